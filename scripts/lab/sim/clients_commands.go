@@ -33,7 +33,7 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		return err == nil && loadErr == nil
 	})
 	g := generator.New(r.seed, r.has("recover") || r.has("restore")) // these faults check keys of their own
-	steps := logUniform(suite.Rand(r.seed, "steps"), 3, 100)
+	steps := logUniform(suite.Rand(r.seed, "steps"), 10, 300)
 	for id := range r.plan.clients {
 		var last suite.Conn
 		var checked *witness.Client

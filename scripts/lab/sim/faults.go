@@ -489,7 +489,7 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 	for range 1 + rng.IntN(4) {
 		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
 		changes := [][]string{
-			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where}, {"PREFIX", "last", where},
+			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where},
 			{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
 			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},

@@ -255,7 +255,7 @@ func (r *run) droppedOldReplicas(node string) error {
 
 // markers returns commands that write value to keys in all groups, and commands that read them.
 func markers(value time.Duration) (writes, reads [][]string) {
-	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", "last", appendworkload.Everywhere, appendworkload.Ordinary, ""} { // the prefixes that may have their own placement rule
+	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", appendworkload.Everywhere, appendworkload.Ordinary, ""} { // the prefixes that may have their own placement rule
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
 			writes, reads = append(writes, []string{"SET", key, value.String()}), append(reads, []string{"GET", key})

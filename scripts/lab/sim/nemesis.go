@@ -17,9 +17,6 @@ type fault struct {
 	inject func(r *run, rng *rand.Rand) bool
 }
 
-// maxConcurrent is the maximum number of overlapping faults.
-const maxConcurrent = 3
-
 // nemesis injects the faults of a run.
 type nemesis struct {
 	r     *run
@@ -35,14 +32,14 @@ type nemesis struct {
 }
 
 func newNemesis(r *run) *nemesis {
-	return &nemesis{r: r, slots: make(chan struct{}, maxConcurrent), over: make(chan struct{}), count: map[string]int{}}
+	return &nemesis{r: r, slots: make(chan struct{}, r.plan.concurrent), over: make(chan struct{}), count: map[string]int{}}
 }
 
 // run injects faults in episodes, for the planned duration. Each episode ends with a check of liveness.
 func (s *nemesis) run() {
 	for n, end := 0, time.Now().Add(s.r.plan.faultPhase); time.Now().Before(end); n++ {
 		rng := suite.Rand(s.r.seed, fmt.Sprint("episode ", n))
-		s.end = time.Now().Add(logUniform(rng, minEpisode, s.r.plan.faultPhase))
+		s.end = time.Now().Add(logUniform(rng, s.r.plan.minEpisode, s.r.plan.faultPhase))
 		s.r.quiet.Store(false)
 		for number := 100*n + 1; time.Now().Before(s.end); number++ {
 			s.start(number, s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
@@ -60,7 +57,7 @@ func (s *nemesis) run() {
 	}
 }
 
-// start starts a fault as soon as fewer than maxConcurrent are running, unless the episode ends first.
+// start starts a fault as soon as a slot is free, unless the episode ends first.
 func (s *nemesis) start(number int, f fault, rng *rand.Rand) {
 	select {
 	case s.slots <- struct{}{}:
@@ -74,6 +71,7 @@ func (s *nemesis) start(number int, f fault, rng *rand.Rand) {
 		}
 		if s.r.event("fault", f.name); f.inject(s.r, rng) {
 			s.note(f.name)
+			s.pause(between(rng, 0, s.r.plan.gap))
 		}
 	})
 }
@@ -152,11 +150,11 @@ func (s *nemesis) exclusive() (done func(), ok bool) {
 	if !s.single.TryLock() {
 		return nil, false
 	}
-	for range maxConcurrent - 1 {
+	for range cap(s.slots) - 1 {
 		s.slots <- struct{}{}
 	}
 	return func() {
-		for range maxConcurrent - 1 {
+		for range cap(s.slots) - 1 {
 			<-s.slots
 		}
 		s.single.Unlock()

@@ -23,32 +23,32 @@ import (
 const (
 	minFaultPhase = 8 * time.Second // the duration of the fault phase
 	maxFaultPhase = 60 * time.Second
-	minEpisode    = 2 * time.Second
 	maxGap        = 6 * time.Second // the longest time between the starts of two faults
 )
 
 // plan holds the choices that the seed makes before the run starts.
 type plan struct {
-	regions           []clustertest.Region
-	goal              placement.Goal
-	keys              placement.Default // the default placement of keys
-	reads             string            // the read mode: quorum or lease
-	everywhere        []string          // the read-everywhere prefixes
-	store             simdisk.Kind
-	interRegionRTT    time.Duration // the round-trip time between regions
-	intraRegionRTT    time.Duration // the round-trip time within a region
-	clients           int
-	workloads         []string
-	faultPhase        time.Duration
-	gap               time.Duration // the longest time between the starts of two faults
-	faults            []fault       // the fault kinds of this run
-	heldLevel         int           // the feature level at which the fault "upgrade-hold" starts the cluster
-	limits            group.Limits
-	leaderReturnDelay time.Duration
-	thinkTime         time.Duration // the longest pause of a client between two operations
-	burst             time.Duration // how long the clients hardly pause, around the start of a fault
-	expiries          int           // see [fsm.Config]
-	readReplyBytes    int64
+	regions                []clustertest.Region
+	goal                   placement.Goal
+	keys                   placement.Default // the default placement of keys
+	reads                  string            // the read mode: quorum or lease
+	everywhere             []string          // the read-everywhere prefixes
+	store                  simdisk.Kind
+	interRegionRTT         time.Duration // the round-trip time between regions
+	intraRegionRTT         time.Duration // the round-trip time within a region
+	clients                int
+	workloads              []string
+	faultPhase, minEpisode time.Duration
+	gap                    time.Duration // the longest time between the starts of two faults
+	faults                 []fault       // the fault kinds of this run
+	concurrent             int           // how many faults may overlap
+	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
+	limits                 group.Limits
+	leaderReturnDelay      time.Duration
+	thinkTime              time.Duration // the longest pause of a client between two operations
+	burst                  time.Duration // how long the clients hardly pause, around the start of a fault
+	expiries               int           // see [fsm.Config]
+	readReplyBytes         int64
 
 	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
 	yieldOdds, stallOdds uint64        // see [replay.Seed]
@@ -77,6 +77,7 @@ func makePlan(o Options) (plan, error) {
 		syncTime:          logUniform(rng, 100*time.Microsecond, 10*time.Millisecond),
 		yieldOdds:         perhaps[uint64](rng, 2, 100),
 		stallOdds:         perhaps[uint64](rng, 100, 10_000),
+		concurrent:        []int{1, 2, 3, 3}[rng.IntN(4)],
 	}
 	p.maxStall = time.Duration(p.stallOdds) * 4 * time.Microsecond // the rarer, the longer
 	err := p.pickWorkloads(suite.Rand(o.Seed, "workloads"), o.Workloads)
@@ -119,9 +120,9 @@ func (p *plan) pickWorkloads(rng *rand.Rand, only []string) error {
 	for len(p.workloads) == 0 {
 		p.workloads = slices.DeleteFunc(slices.Clone(modelWorkloads), func(string) bool { return rng.IntN(2) == 0 })
 	}
-	if slices.Equal(p.workloads, []string{commandsWorkload}) {
+	if p.minEpisode = p.faultPhase; slices.Equal(p.workloads, []string{commandsWorkload}) {
 		p.clients, p.burst = logUniform(rng, 6, 40), logUniform(rng, 50*time.Millisecond, 400*time.Millisecond)
-		p.scriptTime = logUniform(rng, 4*time.Millisecond, 500*time.Millisecond)
+		p.minEpisode, p.scriptTime = 2*time.Second, logUniform(rng, 4*time.Millisecond, 500*time.Millisecond)
 		p.thinkTime = time.Duration(p.clients) * logUniform(rng, 5*time.Millisecond, 50*time.Millisecond)
 	} else if slices.ContainsFunc(only, func(name string) bool { return !slices.Contains(modelWorkloads, name) }) {
 		return fmt.Errorf("workloads %q: want %s alone, or any of %v", only, commandsWorkload, modelWorkloads)

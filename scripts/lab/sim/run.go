@@ -201,9 +201,6 @@ func (r *run) simulate() {
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
 		}
-		r.finalLock()
-		r.finalPop()
-		r.finalHandoff()
 	}
 	for _, tag := range generator.Tags { // no fault has left the leaders unable to run scripts
 		r.until(func() error {

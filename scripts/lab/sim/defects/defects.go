@@ -28,16 +28,15 @@ type Defect struct {
 	// Also holds the edits of files other than File, by path.
 	Also map[string][]Edit
 	// Decls holds package-level declarations that the edits need. They can use the packages sync and time.
-	Decls    string
-	MaxSeeds int // the maximum number of simulation seeds needed to detect the defect
+	Decls string
 	// Faults restricts the fault kinds; "" allows all. Some defects would otherwise take many more seeds.
 	Faults string
 	// Workload restricts the run to one workload; "" runs all.
 	Workload string
 	// Sign is a regular expression that the first violation must match, so that a false alarm does not count as
-	// a detection.
+	// a detection. The default is [Anomaly].
 	Sign string
-	// Chaos holds the flags of the chaos test, for defects that virtual time cannot expose. MaxSeeds is then 0.
+	// Chaos holds the flags of the chaos test, for defects that it must find in real processes.
 	Chaos []string
 }
 

@@ -2,44 +2,38 @@ package defects
 
 // Regular expressions for classes of violations.
 const (
-	// anomaly matches violations in which clients got replies that no correct cluster gives.
-	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
-	queueAnomaly = `queue anomalies`
+	// Anomaly matches violations in which clients got replies that no correct cluster gives.
+	Anomaly      = `not linearizable|not (strictly )?serializable|wrong effects|stale read: |dirty read|aborted without|message not in|session expired early|` + queueAnomaly
+	queueAnomaly = `queue anomalies|applied (twice|although|after)|lost wakeup`
 	// mergeAnomaly matches violations in which a REF.MERGE was lost, duplicated or wrongly applied.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
-	// staleOrAnomaly matches the same violations as anomaly, and also stale reads served by a local replica.
-	staleOrAnomaly = `stale read: |` + anomaly
 	// diverged matches reports, by the simulation or the product, of replicas with different digests.
 	diverged = `diverged at index|this replica's state differs`
 	// lostEntries matches the error of a node whose log lacks entries that it had acknowledged.
-	lostEntries = `this is an old copy of the node's data directory`
+	lostEntries = `this is an old copy of the node's data directory|not on its disk`
 )
 
 // typical lists common bugs of such systems; some are known from other projects.
 var typical = []Defect{
 	{
 		Name: "dedup-off", What: "a retried request is executed again",
-		Sign: anomaly,
 		File: "fsm/apply.go",
 		Edits: []Edit{{
 			"if replies, ok := o.replies(r.Seq); ok {",
 			"if replies, ok := o.replies(r.Seq); ok && false {",
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "dedup-not-in-snapshot", What: "snapshots omit the deduplication table",
-		Sign: anomaly + `|` + diverged,
+		Sign: Anomaly + `|` + diverged,
 		File: "fsm/format_snapshot.go",
 		Edits: []Edit{
 			{"e.uvarint(uint64(o.done.Len()))", "e.uvarint(0)"},
 			{"o.done.Scan(func(seq uint64, replies []resp.Value) bool {", "o.done.Scan(func(seq uint64, replies []resp.Value) bool {\nif true {\nreturn false\n}"},
 		},
-		MaxSeeds: 200,
 	},
 	{
 		Name: "new-id", What: "a forwarding node retries with a new request id",
-		Sign: anomaly,
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"		a := r.try(q)\n",
@@ -49,11 +43,10 @@ var typical = []Defect{
 		a := r.try(q)
 `,
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
-		Sign: staleOrAnomaly + `|stale cache|staleness bound exceeded|non-monotonic read`,
+		Sign: Anomaly + `|stale cache`,
 		File: "cluster/group/read_index.go",
 		Edits: []Edit{{
 			"	next := g.nextDeadline.Load()\n",
@@ -71,116 +64,101 @@ var typical = []Defect{
 			{"	if string(key) != keyVoteTerm {\n", "	if true {\n"},
 			{"	if string(key) != keyVoteCand {\n		return w.stable", "	if true {\n		return w.stable"},
 		},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "wall-stamps", What: "entries are timestamped with the leader's wall clock instead of the cluster clock",
-		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
 			"Stamp: timestamp,",
 			"Stamp: wall,",
 		}},
-		MaxSeeds: 100,
+		Workload: "locks",
 	},
 	{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
-		Sign:     anomaly + `|` + diverged,
-		File:     "fsm/apply_clock.go",
-		Edits:    []Edit{{"e.deadline() < m.clock }", "e.deadline() < m.clock+localTime().UnixMilli()-m.wall }"}},
-		Decls:    "var localTime = time.Now",
-		MaxSeeds: 100,
+		Sign:  Anomaly + `|` + diverged,
+		File:  "fsm/apply_clock.go",
+		Edits: []Edit{{"e.deadline() < m.clock }", "e.deadline() < m.clock+localTime().UnixMilli()-m.wall }"}},
+		Decls: "var localTime = time.Now",
 	},
 	{
 		Name: "map-order", What: "a command depends on Go's map iteration order",
-		Sign: anomaly + `|` + diverged,
+		Sign: Anomaly + `|` + diverged,
 		File: "fsm/cmd_list.go",
 		Edits: []Edit{{
 			"	for _, element := range args[2:] {\n		l.push(at, string(element))\n	}\n",
 			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.push(at, string(element))\n	}\n",
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "uncertain-is-refused", What: "a write with an unknown outcome is reported as not applied",
-		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
 			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n",
 			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n		if errors.Is(err, ErrUncertain) {\n			err = ErrNotLeader\n		}\n",
 		}},
-		MaxSeeds: 100,
 	},
 	{
 		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
-		Sign: anomaly + `|log not found|deleted committed entry|Log Matching violated|` + lostEntries,
+		Sign: Anomaly + `|voted for|log not found|deleted committed entry|Log Matching violated|` + lostEntries,
 		File: "cluster/group/raftshim/store.go",
 		Edits: []Edit{{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failOp(what, err)\n	}\n	return err\n",
 			"	_ = w.tryWrite(what, f)\n	return nil\n",
 		}},
-		Faults: "disk-fail", MaxSeeds: 100,
+		Faults: "disk-fail",
 	},
 	{
 		Name: "leader-not-waited-for", What: "a leader replies before the entry is on its own disk",
-		Sign:     anomaly + `|deleted committed entry|` + diverged + `|` + lostEntries,
-		File:     "cluster/group/apply.go",
-		Edits:    []Edit{{"	g.raft.AwaitDurable(l.Index)\n", ""}},
-		MaxSeeds: 200,
+		Sign:  Anomaly + `|deleted committed entry|` + diverged + `|` + lostEntries,
+		File:  "cluster/group/apply.go",
+		Edits: []Edit{{"	g.raft.AwaitDurable(l.Index)\n", ""}},
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
-		Sign: anomaly + `|non-monotonic read|staleness bound exceeded`,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{
 			{"beginningTerm.Store(false)\n\t\tif err := f.Error(); err != nil {", "beginningTerm.Store(false)\n\t\tif false {"},
 			{"if done, ok := f.Response().(applied); !ok || done.void {", "if false {"},
 		},
-		Faults: "crash-all,disk-slow,crash", MaxSeeds: 200,
+		Faults: "crash-all,disk-slow,crash",
 	},
 	{
 		Name: "replica-without-number", What: "a node with an empty disk votes under the identity of its lost replica",
-		Sign:     anomaly + `|regressed from term|voted for|` + diverged,
-		File:     "cluster/placement/replica_names.go",
-		Edits:    []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
-		MaxSeeds: 200,
+		Sign: Anomaly + `|regressed from term|voted for|` + diverged,
+		File: "cluster/placement/replica_names.go", Faults: "wipe",
+		Edits: []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
 	},
 	{
 		Name: "clock-leaps", What: "a new leader advances the cluster clock by two seconds",
-		Sign: anomaly,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{{
 			"		clock, start := g.recoverClock()\n",
 			"		clock, start := g.recoverClock()\n		clock += 2000\n",
 		}},
-		MaxSeeds: 200,
+		Workload: "locks",
 	},
 	{
 		Name: "refused-on-retry", What: "a retry of a possibly applied request takes the no-op fast path",
-		Sign:     anomaly,
-		File:     "cluster/group/submit.go",
-		Edits:    []Edit{{"!ok || r.Retry || ", "!ok || "}},
-		MaxSeeds: 300,
+		File:  "cluster/group/submit.go",
+		Edits: []Edit{{"!ok || r.Retry || ", "!ok || "}},
 	},
 	{
 		Name: "watch-ignored", What: "EXEC ignores WATCH",
-		Sign: anomaly,
 		File: "fsm/cmd_watch.go",
 		Edits: []Edit{{
 			"return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })",
 			"return !slices.ContainsFunc(r.Reads, func(command.KeyVersion) bool { return false })",
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
-		Sign: anomaly,
 		File: "cluster/group/script_speculate.go",
 		Edits: []Edit{{
 			"	if cmd.Has(command.DenyOOM) && !s.wrote {",
 			"	if cmd.Has(command.DenyOOM) {",
 		}},
-		MaxSeeds: 200,
+		Faults: "disk-low", Workload: "values",
 	},
 	{
 		Name: "wait-with-new-id", What: "a retried blocking pop gets a new id",
@@ -193,17 +171,14 @@ var typical = []Defect{
 			q.wait.Ended = q.wait.client.Err() != nil
 `,
 		}},
-		MaxSeeds: 200,
 	},
 	{
 		Name: "not-offered", What: "a new waiter is not served an element that is already available",
-		Sign: queueAnomaly + `|pop an available element`,
 		File: "cluster/group/wait.go",
 		Edits: []Edit{{
 			"	case is == servable:\n		g.queue.addReadyKeys(w.keys...)\n",
 			"	case is == servable:\n",
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
@@ -213,7 +188,7 @@ var typical = []Defect{
 			"	if g.last.before(o.last) {\n",
 			"	if g.last != o.last {\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "streams",
 	},
 	{
 		Name: "caches-not-warned", What: "tracking clients are not invalidated when their node loses a group's change feed",
@@ -223,87 +198,79 @@ var typical = []Defect{
 			"			h.flushedAt[name], missed = time.Now(), true\n",
 			"			h.flushedAt[name] = time.Now()\n",
 		}},
-		Faults: "cut", MaxSeeds: 50,
+		Faults: "region-cut", Workload: "caches",
 	},
 	{
 		Name: "release-any-token", What: "LOCK.RELEASE ignores the fencing token",
-		Sign: anomaly,
 		File: "fsm/coord_lock_commands.go",
 		Edits: []Edit{{
 			"	return l, l.holders.byToken(n), lost\n",
 			"	_ = n\n	return l, l.holders.last(), lost\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "sessions-without-grace", What: "a new leader expires sessions without waiting for their TTL",
-		Sign: anomaly + `|session expired early`,
 		File: "cluster/group/session_expirer.go",
 		Edits: []Edit{{
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(s)\n",
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(fsm.Session{ID: s.ID, TTL: 100})\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "permits-outlive-sessions", What: "the end of a session does not release its permits",
-		Sign: anomaly,
 		File: "fsm/coord_session_end.go",
 		Edits: []Edit{{
 			"	if e == nil || e.lock() == nil {\n		return\n	}\n	l := e.lock()",
 			"	if e == nil || e.lock() == nil || e.lock().mode == semaphore {\n		return\n	}\n	l := e.lock()",
 		}},
-		MaxSeeds: 100,
+		Workload: "locks",
 	},
 	{
 		Name: "asked-again-is-new", What: "an owner that reacquires its lock gets a new token",
-		Sign: anomaly,
 		File: "fsm/coord_lock_acquire.go",
 		Edits: []Edit{{
 			"		h.repeats++\n",
 			"		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.machine().token(t.tokens)\n		}\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "permits-for-who-waits", What: "a blocking SEM.ACQUIRE ignores the limit",
-		Sign: anomaly,
 		File: "fsm/coord_lock_acquire.go",
 		Edits: []Edit{{
 			"	case q.permits > l.limit-l.inUse():\n",
 			"	case q.permits > l.limit-l.inUse() && q.wait < 0:\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "undo-uncounted", What: "a disconnected client's grant is released although a retry has delivered it",
-		Sign: anomaly,
 		File: "fsm/coord_lock_commands.go",
 		Edits: []Edit{{
 			"		case h.repeats > 0:\n			l.holders.edit(h, func(h *holder) { h.repeats-- })\n",
 			"		case false:\n",
 		}},
-		MaxSeeds: 300,
+		Workload: "locks",
 	},
 	{
 		Name: "crash-completes-nothing", What: "references lost with an expired session leave no completion",
-		Sign: anomaly,
 		File: "fsm/coord_ref.go",
 		Edits: []Edit{{
 			"	t.complete(r, process, d)\n",
 			"	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "two-executors", What: "REF.WAITLAST ignores the current executor",
-		Sign: anomaly,
 		File: "fsm/coord_ref_commands.go",
 		Edits: []Edit{{
 			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
 			"	free := l.holders.len() >= 0 && v.hasCompletion(q.resource)\n",
 		}},
-		MaxSeeds: 50,
+		Workload: "locks",
 	},
 	{
 		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
@@ -312,7 +279,7 @@ var typical = []Defect{
 			"		return to == group || slot >= s.closed\n",
 			"		return true\n",
 		}},
-		Faults: "place", MaxSeeds: 50,
+		Faults: "place",
 	},
 	{
 		Name: "tokens-start-again", What: "fencing tokens of migrated keys restart below the old ones",
@@ -321,7 +288,7 @@ var typical = []Defect{
 			"	t.minToken = token\n",
 			"	t.minToken = token & 0\n",
 		}},
-		Faults: "place", MaxSeeds: 50,
+		Faults: "place", Workload: "locks",
 	},
 	{
 		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
@@ -330,7 +297,7 @@ var typical = []Defect{
 			"	m.BeginEpoch(to.Token)\n",
 			"",
 		}},
-		Faults: "recover", MaxSeeds: 50,
+		Sign: Anomaly + `|issued fencing token`, Faults: "recover",
 	},
 	{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
@@ -339,7 +306,7 @@ var typical = []Defect{
 			"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n",
 			"		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n",
 		}},
-		Faults: "recover", MaxSeeds: 50,
+		Sign: Anomaly + `|does not serve`, Faults: "recover",
 	},
 	{
 		Name: "empty-replica-wins", What: "a node discards the replica from which a group is to be recovered",
@@ -348,7 +315,7 @@ var typical = []Defect{
 			"	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:",
 			"	case false:",
 		}},
-		Faults: "recover", MaxSeeds: 50,
+		Sign: Anomaly + `|does not serve`, Faults: "recover",
 	},
 	{
 		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
@@ -358,7 +325,7 @@ var typical = []Defect{
 			"if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {",
 			"if t.db = db; false {",
 		}},
-		Faults: "restore", MaxSeeds: 20,
+		Faults: "restore",
 	},
 	{
 		Name: "may-always-restart", What: "may-restart approves every node",
@@ -368,7 +335,7 @@ var typical = []Defect{
 			"		if !r.Voter || r.down {\n",
 			"		if true {\n",
 		}},
-		Faults: "may-restart", MaxSeeds: 20,
+		Faults: "may-restart",
 	},
 	{
 		Name: "time-stays-wrong", What: "PHONON.CLOCK SET always does a dry run",
@@ -378,7 +345,7 @@ var typical = []Defect{
 			"	if !dry {\n",
 			"	if !dry && by == 0 {\n",
 		}},
-		Faults: "clock-set", MaxSeeds: 20,
+		Faults: "clock-set",
 	},
 	{
 		Name: "hold-is-ignored", What: "an upgrade finishes although it is held",
@@ -388,92 +355,80 @@ var typical = []Defect{
 			`s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features`,
 			`s.Settings[UpgradeHeldSetting] != "" && s.Features < 0`,
 		}},
-		Faults: "upgrade-hold", MaxSeeds: 20,
+		Faults: "upgrade-hold",
 	},
 	{
 		Name: "expired-not-offered", What: "a freed lock is not granted to waiters that missed its entry",
-		Sign: anomaly + `|wait for a released lock`,
 		File: "cluster/group/wait_queues.go",
 		Edits: []Edit{{
 			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
 			"t.pops[k] != nil || t.streams[k] != nil {",
 		}},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
-		Sign: `read-your-writes violated`,
 		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
 		}},
-		MaxSeeds: 20,
 	},
 	{
 		Name: "near-goes-back", What: "local reads of one connection are not monotonic",
-		Sign: `non-monotonic read`,
 		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
 			{"least = max(least, seen.index)", "least = p.index"},
 		},
-		MaxSeeds: 50,
 	},
 	{
 		Name: "near-too-old", What: "local reads ignore the staleness bound",
-		Sign: `staleness bound exceeded`,
 		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
 			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
 		},
-		Faults: "region-cut", MaxSeeds: 50,
+		Faults: "region-cut", Workload: "commands",
 	},
 	{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its write intent",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/intent.go",
 		Edits: []Edit{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
 		},
-		Workload: "order", MaxSeeds: 20,
+		Workload: "order",
 	},
 	{
 		Name: "no-intent-check", What: "the state machine commits an unpredicted change without a write intent",
-		Sign: staleOrAnomaly,
 		File: "fsm/everywhere_intent.go",
 		Edits: []Edit{
 			{"return m.everywhere.guarded && !m.speculative", "return false"},
 		},
-		Workload: "order", MaxSeeds: 100,
+		Workload: "order",
 	},
 	{
 		Name: "intent-closed-early", What: "a write intent is closed when its write is proposed instead of applied",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/intent.go",
 		Edits: []Edit{
 			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
 			{"\tl.index = max(l.index, index)\n", ""},
 			{"\t\t\tb.entries++\n", ""},
 		},
-		Workload: "order", MaxSeeds: 20,
+		Workload: "order",
 	},
 	{
 		Name: "lease-checked-before", What: "a replica checks its lease at renewal instead of at each read",
-		Sign: staleOrAnomaly,
 		File: "cluster/group/everywhere_lease.go",
 		Edits: []Edit{
 			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(lastRenewal(g), f)"},
 			{"\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n", "\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n\t\t\trenewals.Store(g, g.cfg.Uptime())\n"},
 		},
 		Decls:  "var renewals sync.Map; func lastRenewal(g *Group) time.Duration { v, _ := renewals.Load(g); d, _ := v.(time.Duration); return d }",
-		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
+		Faults: "region-cut,cut", Workload: "order",
 	},
 	{
 		Name: "two-step-transaction", What: "a transaction is applied as two log entries",
-		Sign: staleOrAnomaly,
 		File: "cluster/route/transaction.go",
 		Edits: []Edit{
 			{"	if reads := r.AsReads(calls); readOnly(reads) {\n", `	if len(watched) == 0 && len(calls) > 1 && !readOnly(calls) {
@@ -491,88 +446,81 @@ var typical = []Defect{
 `},
 		},
 		Decls:    "func betweenSteps() { time.Sleep(5 * time.Millisecond) }",
-		Workload: "order", MaxSeeds: 20,
+		Workload: "order",
 	},
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait for its predecessor's leases to expire",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"},
 		},
-		Faults: "region-cut,cut,transfer", Workload: "order", MaxSeeds: 200,
+		Faults: "region-cut,cut,transfer", Workload: "order",
 	},
 	{
 		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
-		Sign: staleOrAnomaly,
 		File: "cluster/group/everywhere_lease.go",
 		Edits: []Edit{
 			{"g.holder.lease.ApplyGrant(grant, asked)", "g.holder.lease.ApplyGrant(grant, max(asked, g.cfg.Uptime()))"},
 		},
-		Faults: "slow-replies,cut,region-cut", Workload: "order", MaxSeeds: 400,
+		Faults: "slow-replies,cut,region-cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
 		},
-		Faults: "disk-stall-cut", Workload: "order", MaxSeeds: 100,
+		Faults: "disk-stall-cut", Workload: "commands",
 	},
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "},
 		},
-		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
+		Faults: "region-cut,cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read for write intents",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
 		},
-		Workload: "order", MaxSeeds: 400,
+		Workload: "order",
 	},
 	{
 		Name: "everywhere-expiry", What: "a replica serves a key that may have expired on the leader",
-		Sign: staleOrAnomaly,
 		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"if f.Deadline != 0 && ", "if false && "},
 		},
-		Workload: "order", MaxSeeds: 100,
+		Workload: "order",
 	},
 	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
-		Sign:   staleOrAnomaly,
 		File:   "cluster/followerread/everywhere/lease.go",
 		Edits:  []Edit{{"g.LeaseDuration - g.LeaseDuration/drift", "g.LeaseDuration + g.LeaseDuration/drift + g.LeaseDuration/5"}},
-		Faults: "region-cut,cut", MaxSeeds: 400,
+		Faults: "region-cut,cut", Workload: "commands",
 	},
 	{
 		Name: "no-receipt", What: "REF.MERGE writes no receipt",
 		Sign:     mergeAnomaly,
 		File:     "fsm/coord_ref_receipts.go",
 		Edits:    []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
-		MaxSeeds: 5,
+		Workload: "merges",
 	},
 	{
 		Name: "receipts-stay", What: "receipts do not migrate with their resource",
 		Sign:   mergeAnomaly,
 		File:   "cluster/rebalance/migration.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
-		Faults: "place", MaxSeeds: 50,
+		Faults: "place", Workload: "merges",
 	},
 	{
 		Name: "receipts-not-in-snapshot", What: "snapshots omit the receipts",
 		Sign:   mergeAnomaly + `|` + diverged,
 		File:   "fsm/format_snapshot.go",
 		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
-		Faults: "crash-all", MaxSeeds: 20,
+		Faults: "crash-all", Workload: "merges",
 	},
 }

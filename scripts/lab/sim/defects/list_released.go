@@ -9,11 +9,10 @@ var released = []Defect{
 			{`return spec.Flags&(command.NoScript|command.Internal) != 0 && spec.Group != "scripting"`, "return false"},
 			{"r.exclusive, r.everyKey = true, true", ""},
 		},
-		MaxSeeds: 300,
 	},
 	{
 		Name: "log-matching", What: "a deposed leader sends its successor's entries, and a follower merges them without comparing terms",
-		File: "cluster/group/raftshim/inbox_append.go",
+		File: "cluster/group/raftshim/inbox_append.go", Sign: `Log Matching|not from that term's leader`,
 		Edits: []Edit{
 			{"(entryID{next.PrevLogTerm, next.PrevLogEntry}) == entryAfter(merged, len(merged.Entries))", "next.PrevLogEntry == lastIndexOf(merged)"},
 			{"if req.LastLogTerm > req.Term {", "if false {"},
@@ -31,7 +30,6 @@ var released = []Defect{
 	}`,
 			}},
 		},
-		MaxSeeds: 300,
 	},
 	{
 		Name: "retry-in-batch", What: "a retried script runs beside its first attempt, and conflicts with it or publishes again",
@@ -41,8 +39,7 @@ var released = []Defect{
 			{"return !t.replayed && ", "return !t.replayed && !t.watched && "},
 			{"if a.Status() == fsm.Applied && len(", "if (a.Status() == fsm.Applied || a.Status() == fsm.Duplicate) && len("},
 		},
-		Also:     map[string][]Edit{"cluster/group/script_batch.go": {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}}},
-		MaxSeeds: 300,
+		Also: map[string][]Edit{"cluster/group/script_batch.go": {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}}},
 	},
 	{
 		Name: "dirty-read", What: "a slow script commits what it read from a rejected script, whose version another write has reused",
@@ -51,7 +48,6 @@ var released = []Defect{
 			{"(r.stateVersion != r.loggedVersion || r.stateVersion == 0)", "r.stateVersion == 0"},
 			{" && !r.unlogged", ""},
 		},
-		MaxSeeds: 300,
 	},
 	{
 		Name: "stale-timeout", What: "a leader reports timeouts, and WATCH conflicts of scripts, without a ReadIndex round",
@@ -64,12 +60,10 @@ var released = []Defect{
 				"case t.watched && t.after == nil && t.pristine:\nt.Done(answer.Confirm(nil).Conflict())\ncase t.needsEntry():",
 			}},
 		},
-		MaxSeeds: 300,
 	},
 	{
 		Name: "withheld-configuration", What: "a restarted leader withholds a committed configuration from a voter that its quorum needs",
-		File:     "cluster/group/raftshim/transport.go",
-		Edits:    []Edit{{"(l.Term == args.Term || !isVoter(t.members(), id))", "true"}},
-		MaxSeeds: 300,
+		File: "cluster/group/raftshim/transport.go", Sign: `no progress with a quorum`,
+		Edits: []Edit{{"(l.Term == args.Term || !isVoter(t.members(), id))", "true"}},
 	},
 }

@@ -79,7 +79,9 @@ func (c *Client) expand(spec *command.Spec) []string {
 		if word = pick(c.rng, strings.Split(word, "|")); word == "numkeys" {
 			word = strconv.Itoa(strings.Count(syntax, " key"))
 		} else if word != strings.ToUpper(word) {
-			word = c.argument(spec, word)
+			if word = c.argument(spec, word); word < "a" && c.sometimes("bad numbers", 0.02) {
+				word = "bad"
+			}
 		}
 		args = append(args, word)
 	}

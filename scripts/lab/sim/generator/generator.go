@@ -86,7 +86,7 @@ type Generator struct {
 func New(seed uint64, shared bool) *Generator {
 	exempt := map[string]bool{"flushall": shared, "pfselftest": true} // the latter computes for seconds, and reads no state
 	rng := suite.Rand(seed, "generator")
-	g := &Generator{seed: seed, keys: pick(rng, []int{1, 1, 2, 4}), owners: 2 << rng.IntN(5), learned: map[string][]string{}}
+	g := &Generator{seed: seed, keys: pick(rng, []int{1, 1, 2, 4}), owners: 2 << rng.IntN(6), learned: map[string][]string{}}
 	sizes := map[string]float64{}
 	for _, top := range fsm.DataCommands().Specs() {
 		for _, s := range append([]*command.Spec{top}, top.Subcommands...) {
@@ -127,6 +127,7 @@ type Client struct {
 	*Generator
 	rng          *rand.Rand
 	tag, lastKey string
+	reader       bool // the connection hardly writes, so that replicas serve it
 }
 
 // Client returns a client that draws from rng.
@@ -187,9 +188,10 @@ func (c *Client) call(spec *command.Spec) []string {
 
 // Connect sets the options of a new connection.
 func (c *Client) Connect(conn *witness.Client) error {
-	if conn.DB, conn.Rand, conn.ReadOnly = 1, c.rng, c.sometimes("READONLY", 0.3); c.sometimes("two databases", 0.3) {
+	if conn.DB, conn.Rand, conn.ReadOnly = 1, c.rng, c.sometimes("READONLY", 0.5); c.sometimes("two databases", 0.3) {
 		conn.DB = 2
 	}
+	c.reader = c.sometimes("readers", 0.2) || conn.ReadOnly && c.rng.IntN(4) > 0
 	_, err := conn.Pipe([][]string{{"SELECT", strconv.Itoa(conn.DB)}, {map[bool]string{true: "READONLY", false: "READWRITE"}[conn.ReadOnly]}})
 	return err
 }
@@ -220,15 +222,18 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	if c.tag = Tags[0]; c.sometimes("second tag", 0.6) {
 		c.tag = Tags[1]
 	}
-	if c.rng.IntN(20) == 0 || c.sometimes("sessions", 0.1) {
+	if c.reader && c.rng.IntN(50) > 0 {
+		return [][]string{c.call(c.command(func(s *command.Spec) bool {
+			return s.Flags&(command.Write|command.Clock|command.Blocking) == 0 && s.HasKeys()
+		}))}, nil, false
+	} else if c.rng.IntN(20) == 0 || c.sometimes("sessions", 0.1) {
 		name, syntax, _ := strings.Cut(nodeCommands[c.rng.IntN(1+c.rng.IntN(len(nodeCommands)))], " ")
 		return [][]string{c.expand(&command.Spec{Name: name, Syntax: syntax, Group: "session"})}, nil, false
 	}
 	exec = c.sometimes("transactions", 0.5)
 	for len(commands) == 0 || len(commands) < 12 && (c.sometimes("pipelines", 0.8) || exec && c.rng.IntN(2) == 0) {
-		script := c.sometimes("scripts", 0.7)
 		spec := c.command(anywhere)
-		if script {
+		if c.sometimes("scripts", 0.7) {
 			spec = fsm.Call(pick(c.rng, []string{"eval", "eval", "eval", "evalsha", "evalsha", "fcall", "eval_ro"}))[0].Spec
 		}
 		if commands = append(commands, c.call(spec)); c.rng.IntN(2) == 0 { // the transaction need not use a watched key

@@ -3,6 +3,7 @@
 package mutationtest_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -56,7 +57,7 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 				t.Fatalf("defect not detected (%s):\n%s", d.What, tail(out))
 			}
 			sign, when := found.FindSubmatch(out), number.FindSubmatch(out)
-			if sign == nil || when == nil || !regexp.MustCompile(d.Sign).Match(sign[1]) {
+			if sign == nil || when == nil || !regexp.MustCompile(cmp.Or(d.Sign, defects.Anomaly)).Match(sign[1]) {
 				t.Fatalf("defect caused an unexpected failure (%s):\n%s", d.What, tail(out))
 			}
 			fmt.Printf("| %s | %s | %.0f | %s |\n", d.What, when[1], time.Since(start).Seconds(), shorten(string(sign[1])))
@@ -80,7 +81,7 @@ func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 	if d.Chaos != nil {
 		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
-	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-shrink=0", "-faults="+d.Faults, "-workload="+d.Workload), seed
+	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=300", "-in-turn", "-shrink=0", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
 // overlay returns the flag that makes the go command build all defects into the product. Planting all of

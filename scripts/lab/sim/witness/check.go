@@ -226,18 +226,16 @@ func (w *Witness) joins(o *op, chosen []resp.Value) bool {
 	return rest.Int == 0 && len(rest.Elems) == 0
 }
 
-// watchBroken reports whether a watched key has changed between the reply to WATCH and x.
+// watchBroken reports whether the watched keys at x differ from every state that WATCH can have read.
 func (o *op) watchBroken(x execution) bool {
-	for _, key := range o.watched {
-		version := x.before.Version(o.client.DB, []byte(key))
-		for s := x.state; s.since > o.watchReply && s.parent != nil; s = s.parent {
-			// SWAPDB can take a key away and bring it back unchanged.
-			if s.parent.Version(o.client.DB, []byte(key)) != version && (version == 0 || s.parent.since <= o.watchReply) {
-				return true
-			}
+	for s := x.state; s != nil && (s.until == 0 || s.until >= o.watchSent); s = s.parent {
+		if s.since <= o.watchReply && !slices.ContainsFunc(o.watched, func(key string) bool {
+			return s.Version(o.client.DB, []byte(key)) != x.before.Version(o.client.DB, []byte(key))
+		}) {
+			return false
 		}
 	}
-	return false
+	return len(o.watched) > 0
 }
 
 // mayAbort reports whether a watched key has changed, or was missing, so that other keys' deletions count too.

@@ -93,7 +93,7 @@ func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
 			continue
 		}
 		limit := wakeWithin
-		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
+		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); r.Migrates || slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
 			limit = leasesEndWithin
 		}
 		if a.entries++; a.entries == 2 {

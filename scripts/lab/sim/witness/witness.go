@@ -28,7 +28,7 @@ type Config struct {
 	Steps     int64                            // the nodes' limit on the steps of a script
 	Staleness time.Duration                    // the bound for READONLY connections
 	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
-	Migrates  bool                             // keys may migrate
+	Migrates  bool                             // keys may migrate, and their placement rules change
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
 }
 
