@@ -190,6 +190,21 @@ func (c *selection) take(w *waiter) {
 	for _, k := range w.targets {
 		c.add(c.t.pops[k], 1)
 	}
+	if w.call.Queued && len(w.keys) > 1 {
+		for _, k := range w.keys {
+			c.addAhead(c.t.queued[k], w)
+		}
+	}
+}
+
+// addAhead selects the waiters that stand before w in a lock queue, up to the first exclusive one. The state machine
+// knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the others.
+func (c *selection) addAhead(queue []*waiter, w *waiter) {
+	for i := 0; i < len(queue) && queue[i] != w; i++ {
+		if c.add(queue[i:i+1], 1); !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
+			return
+		}
+	}
 }
 
 // addGroups selects the first n waiters of each consumer group, since consumer groups read a stream
