@@ -283,3 +283,15 @@ func BenchmarkMigration(b *testing.B) {
 		from.do(MoveLoad, "1", blocks[i])
 	})
 }
+
+func TestWaiterOfMigratedKeyGetsNoErrorFromItsFormerGroup(t *testing.T) {
+	r := migratingHarness(t, "eu")
+	c := ParseBlocking(Call("SEM.ACQUIRE", "mine", "me", "1000", "WAIT", "0")[0])
+	if v := r.m.ErrorReply(c); !v.IsError() {
+		t.Fatalf("before the migration: %+v, want an error for the missing semaphore", v)
+	}
+	r.do("MOVE.CLOSE", "1", "10")
+	if v := r.m.ErrorReply(c); v.IsError() || !r.m.Ready(c) {
+		t.Errorf("after the migration: %+v, want the call to be ready for its redirect", v)
+	}
+}

@@ -141,7 +141,7 @@ func (m *machine) Holds(c *BlockingCall) bool {
 func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
 	v := &view{untracked: m, db: c.DB}
-	if claim := v.validClaim(c); claim != nil {
+	if claim := v.validClaim(c); claim != nil && m.Misrouted([]command.Call{c.Call}) == nil && !m.Fenced(c.Call) {
 		reply, _ = claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
