@@ -235,3 +235,22 @@ func (r *run) operator(node string) suite.Operator {
 		return v, err
 	}
 }
+
+// finalHandoff has a client start waiting for a lock while its release is in flight, so that the entry cannot carry
+// the waiter. In the lock workload, a later operation on the key would wake it.
+func (r *run) finalHandoff() {
+	const write = 200 * time.Millisecond
+	node := r.cluster.Names()[0]
+	_, _ = r.reply(node, "LOCK.ACQUIRE", "last-handoff", "first", "60000") // after an error, the lock may just be free
+	for _, n := range r.nodes {
+		n.disk.Slow(write, write)
+		defer n.disk.Slow(0, 0)
+	}
+	var releasing sync.WaitGroup
+	defer releasing.Wait()
+	releasing.Go(func() { _, _ = r.reply(node, "DEL", "last-handoff") })
+	time.Sleep(write / 2)
+	if v, err := r.reply(node, "LOCK.ACQUIRE", "last-handoff", "second", "300", "WAIT", "0"); len(v.Elems) == 0 {
+		r.monitor.violation("wait for a released lock through %s: %v, %v", node, v, err)
+	}
+}

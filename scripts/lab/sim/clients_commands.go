@@ -32,7 +32,7 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
 		return err == nil && loadErr == nil
 	})
-	g := generator.New(r.seed, r.has("recover") || r.has("restore")) // these faults check keys of their own
+	g := generator.New(r.seed, r.has("recover") || r.has("restore") || r.has("disk-stall-cut")) // these faults check keys of their own
 	steps := logUniform(suite.Rand(r.seed, "steps"), 10, 300)
 	for id := range r.plan.clients {
 		var last suite.Conn

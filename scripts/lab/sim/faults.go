@@ -4,8 +4,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
 	"phonond/scripts/harness/simdisk"
@@ -319,15 +323,23 @@ func stallDisk(r *run, rng *rand.Rand) bool {
 }
 
 // stallDiskAndPartition briefly partitions a node whose disk is stalled, and drops the messages in flight. The
-// node then exchanges RPCs again, but its replicas cannot catch up yet.
+// node then exchanges RPCs again, but its replicas cannot catch up yet. It must not serve a stale value of an
+// everywhere key that was written meanwhile. The workloads rewrite their keys too often to show that.
 func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
 	victim := []string{r.anyNode(rng)}
-	others := r.others(victim...)
-	r.onDisks(victim, diskHangs, 3*time.Second, func(d *simdisk.Disk) {
+	others, key := r.others(victim...), fmt.Sprint(appendworkload.Everywhere, "missed:", rng.Uint64())
+	var written atomic.Bool
+	r.nemesis.all.Go(func() { written.Store(r.expect(others[0], [][]string{{"SET", key, "v"}}, "OK") == nil) })
+	r.onDisks(victim, diskHangs, 0, func(d *simdisk.Disk) {
 		d.Stall()
-		r.cut(rng, links(victim, others), between(rng, time.Second, 5*time.Second), 0)
+		r.cut(rng, links(victim, others), between(rng, 2*time.Second, 5*time.Second), 0)
 		for _, o := range others {
 			r.cluster.Net.Reset(victim[0], o)
+		}
+		for n := 0; n < 30 && r.nemesis.active(); n++ {
+			if r.nemesis.pause(100 * time.Millisecond); written.Load() && r.expect(victim[0], [][]string{{"GET", key}}, "") == nil {
+				r.monitor.violation("stale read: node %s does not have %s after its write was acknowledged", victim, key)
+			}
 		}
 	}, (*simdisk.Disk).Resume)
 	return true
@@ -390,17 +402,26 @@ func (r *run) transfer(ask, group, to string) bool {
 	return err == nil
 }
 
-// straggling makes a node lag behind half of the membership changes that a fault causes. A disk fault at a random
-// time would rarely hit the few seconds that a change takes.
+// straggling makes a node fall behind when a fault changes a group's members, and keeps it down for the rest of the
+// episode. A fault at a random time would rarely hit the few seconds that a change takes.
 func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool {
 	return func(r *run, rng *rand.Rand) bool {
-		if rng.IntN(2) == 0 {
-			victim, d := r.anyNode(rng), between(rng, 2*time.Second, 8*time.Second)
-			r.nemesis.all.Go(func() {
+		var straggler sync.WaitGroup
+		defer straggler.Wait()
+		victim, d, changed := []string{r.anyNode(rng)}, between(rng, 2*time.Second, 6*time.Second), r.monitor.reconfigured.Wait()
+		if rng.IntN(4) > 0 {
+			straggler.Go(func() {
 				select {
-				case <-r.monitor.reconfigured.Wait():
-					r.onDisks([]string{victim}, diskHangs, d, (*simdisk.Disk).Stall, (*simdisk.Disk).Resume)
-				case <-r.nemesis.over:
+				case <-changed:
+					for _, s := range r.monitor.latestConfig.Load().Servers {
+						if s.Suffrage != raft.Voter { // the change goes on without a learner
+							victim[0] = placement.ReplicaNode(string(s.ID))
+							break
+						}
+					}
+					r.onDisks(victim, diskHangs, d, (*simdisk.Disk).Stall, func(d *simdisk.Disk) { r.crash(victim[0]); d.Resume() })
+					r.keepDown(victim, r.crash, maxFaultPhase)
+				case <-time.After(min(8*time.Second, time.Until(r.nemesis.end))):
 				}
 			})
 		}

@@ -11,21 +11,21 @@ import (
 const persistent = "persistent"
 
 // checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
-// their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Half of the checks
+// their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Most checks
 // follow a power failure, so that the nodes have nothing but their disks.
 //
 // A faulty node fails towards all others alike, because a group is not served around a single failed link.
 func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	all := r.cluster.Names()
-	r.hold(all)
-	if rng.IntN(2) == 0 {
+	current := slices.DeleteFunc(r.cluster.Names(), func(name string) bool { return r.cluster.Node(name) == nil })
+	if r.hold(all); rng.IntN(3) > 0 {
 		r.endAll(all, r.crash)
 	}
 	endFaults()
 	time.Sleep(time.Millisecond) // the faults undo what they have done
 	var faulty []string
-	for range 2 * len(r.nodes) {
-		if more := append(faulty, r.target(rng)); !slices.Contains(faulty, more[len(faulty)]) && r.monitor.hasQuorums(more) {
+	for _, name := range shuffled(rng, current) { // the quorums must make do with the nodes that were down
+		if more := append(faulty, name); r.monitor.hasQuorums(more) {
 			faulty = more
 		}
 	}

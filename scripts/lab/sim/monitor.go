@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +29,7 @@ type monitor struct {
 	now          func() time.Duration
 	report       func(violation string) // ends the run
 	reconfigured tasks.Broadcast        // signalled by each new configuration entry
+	latestConfig atomic.Pointer[raft.Configuration]
 
 	mu          sync.Mutex
 	ahead       time.Duration // how far a group's wall time may be ahead of the true time
@@ -180,7 +182,7 @@ func (w *monitor) hasQuorums(without []string) bool {
 			for _, s := range c.Servers {
 				switch {
 				case s.Suffrage != raft.Voter:
-				case g.lost[string(s.ID)] || slices.Contains(without, placement.ReplicaNode(string(s.ID))):
+				case g.lost[string(s.ID)], g.applied == 0 && g.stored[string(s.ID)] == nil, slices.Contains(without, placement.ReplicaNode(string(s.ID))):
 					margin--
 				default:
 					margin++
@@ -245,6 +247,7 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		}
 		if _, known := g.logs[at]; !known && l.Type == raft.LogConfiguration {
 			g.configs[at] = raft.DecodeConfiguration(l.Data)
+			d.latestConfig.Store(new(g.configs[at]))
 			d.reconfigured.Signal()
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at

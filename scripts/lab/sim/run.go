@@ -201,6 +201,7 @@ func (r *run) simulate() {
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
 		}
+		r.finalHandoff()
 	}
 	for _, tag := range generator.Tags { // no fault has left the leaders unable to run scripts
 		r.until(func() error {

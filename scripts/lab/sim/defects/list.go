@@ -17,11 +17,8 @@ const (
 var typical = []Defect{
 	{
 		Name: "dedup-off", What: "a retried request is executed again",
-		File: "fsm/apply.go",
-		Edits: []Edit{{
-			"if replies, ok := o.replies(r.Seq); ok {",
-			"if replies, ok := o.replies(r.Seq); ok && false {",
-		}},
+		File:  "fsm/apply.go",
+		Edits: []Edit{{"if replies, ok := o.replies(r.Seq); ok {", "if replies, ok := o.replies(r.Seq); ok && false {"}},
 	},
 	{
 		Name: "dedup-not-in-snapshot", What: "snapshots omit the deduplication table",
@@ -46,12 +43,9 @@ var typical = []Defect{
 	},
 	{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
-		Sign: Anomaly + `|stale cache`,
-		File: "cluster/group/read_index.go",
-		Edits: []Edit{{
-			"	next := g.nextDeadline.Load()\n",
-			"	next := g.nextDeadline.Load()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n",
-		}},
+		Sign:  Anomaly + `|stale cache`,
+		File:  "cluster/group/read_index.go",
+		Edits: []Edit{{"	next := g.nextDeadline.Load()\n", "	next := g.nextDeadline.Load()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n"}},
 		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
@@ -67,11 +61,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "wall-stamps", What: "entries are timestamped with the leader's wall clock instead of the cluster clock",
-		File: "cluster/group/propose.go",
-		Edits: []Edit{{
-			"Stamp: timestamp,",
-			"Stamp: wall,",
-		}},
+		File:     "cluster/group/propose.go",
+		Edits:    []Edit{{"Stamp: timestamp,", "Stamp: wall,"}},
 		Workload: "locks",
 	},
 	{
@@ -131,11 +122,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "clock-leaps", What: "a new leader advances the cluster clock by two seconds",
-		File: "cluster/group/leader.go",
-		Edits: []Edit{{
-			"		clock, start := g.recoverClock()\n",
-			"		clock, start := g.recoverClock()\n		clock += 2000\n",
-		}},
+		File:     "cluster/group/leader.go",
+		Edits:    []Edit{{"		clock, start := g.recoverClock()\n", "		clock, start := g.recoverClock()\n		clock += 2000\n"}},
 		Workload: "locks",
 	},
 	{
@@ -153,11 +141,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
-		File: "cluster/group/script_speculate.go",
-		Edits: []Edit{{
-			"	if cmd.Has(command.DenyOOM) && !s.wrote {",
-			"	if cmd.Has(command.DenyOOM) {",
-		}},
+		File:   "cluster/group/script_speculate.go",
+		Edits:  []Edit{{"	if cmd.Has(command.DenyOOM) && !s.wrote {", "	if cmd.Has(command.DenyOOM) {"}},
 		Faults: "disk-low", Workload: "values",
 	},
 	{
@@ -174,39 +159,27 @@ var typical = []Defect{
 	},
 	{
 		Name: "not-offered", What: "a new waiter is not served an element that is already available",
-		File: "cluster/group/wait.go",
-		Edits: []Edit{{
-			"	case is == servable:\n		g.queue.addReadyKeys(w.keys...)\n",
-			"	case is == servable:\n",
-		}},
+		File:  "cluster/group/wait.go",
+		Edits: []Edit{{"	case is == servable:\n		g.queue.addReadyKeys(w.keys...)\n", "	case is == servable:\n"}},
 	},
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
-		Sign: queueAnomaly,
-		File: "fsm/cmd_stream_pending.go",
-		Edits: []Edit{{
-			"	if g.last.before(o.last) {\n",
-			"	if g.last != o.last {\n",
-		}},
+		Sign:     queueAnomaly,
+		File:     "fsm/cmd_stream_pending.go",
+		Edits:    []Edit{{"	if g.last.before(o.last) {\n", "	if g.last != o.last {\n"}},
 		Workload: "streams",
 	},
 	{
 		Name: "caches-not-warned", What: "tracking clients are not invalidated when their node loses a group's change feed",
-		Sign: `stale cache`,
-		File: "cluster/pubsub/invalidate.go",
-		Edits: []Edit{{
-			"			h.flushedAt[name], missed = time.Now(), true\n",
-			"			h.flushedAt[name] = time.Now()\n",
-		}},
+		Sign:   `stale cache`,
+		File:   "cluster/pubsub/invalidate.go",
+		Edits:  []Edit{{"			h.flushedAt[name], missed = time.Now(), true\n", "			h.flushedAt[name] = time.Now()\n"}},
 		Faults: "region-cut", Workload: "caches",
 	},
 	{
 		Name: "release-any-token", What: "LOCK.RELEASE ignores the fencing token",
-		File: "fsm/coord_lock_commands.go",
-		Edits: []Edit{{
-			"	return l, l.holders.byToken(n), lost\n",
-			"	_ = n\n	return l, l.holders.last(), lost\n",
-		}},
+		File:     "fsm/coord_lock_commands.go",
+		Edits:    []Edit{{"	return l, l.holders.byToken(n), lost\n", "	_ = n\n	return l, l.holders.last(), lost\n"}},
 		Workload: "locks",
 	},
 	{
@@ -229,38 +202,26 @@ var typical = []Defect{
 	},
 	{
 		Name: "asked-again-is-new", What: "an owner that reacquires its lock gets a new token",
-		File: "fsm/coord_lock_acquire.go",
-		Edits: []Edit{{
-			"		h.repeats++\n",
-			"		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.machine().token(t.tokens)\n		}\n",
-		}},
+		File:     "fsm/coord_lock_acquire.go",
+		Edits:    []Edit{{"		h.repeats++\n", "		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.machine().token(t.tokens)\n		}\n"}},
 		Workload: "locks",
 	},
 	{
 		Name: "permits-for-who-waits", What: "a blocking SEM.ACQUIRE ignores the limit",
-		File: "fsm/coord_lock_acquire.go",
-		Edits: []Edit{{
-			"	case q.permits > l.limit-l.inUse():\n",
-			"	case q.permits > l.limit-l.inUse() && q.wait < 0:\n",
-		}},
+		File:     "fsm/coord_lock_acquire.go",
+		Edits:    []Edit{{"	case q.permits > l.limit-l.inUse():\n", "	case q.permits > l.limit-l.inUse() && q.wait < 0:\n"}},
 		Workload: "locks",
 	},
 	{
 		Name: "undo-uncounted", What: "a disconnected client's grant is released although a retry has delivered it",
-		File: "fsm/coord_lock_commands.go",
-		Edits: []Edit{{
-			"		case h.repeats > 0:\n			l.holders.edit(h, func(h *holder) { h.repeats-- })\n",
-			"		case false:\n",
-		}},
+		File:     "fsm/coord_lock_commands.go",
+		Edits:    []Edit{{"		case h.repeats > 0:\n			l.holders.edit(h, func(h *holder) { h.repeats-- })\n", "		case false:\n"}},
 		Workload: "locks",
 	},
 	{
 		Name: "crash-completes-nothing", What: "references lost with an expired session leave no completion",
-		File: "fsm/coord_ref.go",
-		Edits: []Edit{{
-			"	t.complete(r, process, d)\n",
-			"	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n",
-		}},
+		File:     "fsm/coord_ref.go",
+		Edits:    []Edit{{"	t.complete(r, process, d)\n", "	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n"}},
 		Workload: "locks",
 	},
 	{
@@ -274,77 +235,53 @@ var typical = []Defect{
 	},
 	{
 		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
-		File: "fsm/migration.go",
-		Edits: []Edit{{
-			"		return to == group || slot >= s.closed\n",
-			"		return true\n",
-		}},
+		File:   "fsm/migration.go",
+		Edits:  []Edit{{"		return to == group || slot >= s.closed\n", "		return true\n"}},
 		Faults: "place",
 	},
 	{
 		Name: "tokens-start-again", What: "fencing tokens of migrated keys restart below the old ones",
-		File: "fsm/coord_token.go",
-		Edits: []Edit{{
-			"	t.minToken = token\n",
-			"	t.minToken = token & 0\n",
-		}},
+		File:   "fsm/coord_token.go",
+		Edits:  []Edit{{"	t.minToken = token\n", "	t.minToken = token & 0\n"}},
 		Faults: "place", Workload: "locks",
 	},
 	{
 		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
-		File: "cluster/group/recovery.go",
-		Edits: []Edit{{
-			"	m.BeginEpoch(to.Token)\n",
-			"",
-		}},
-		Sign: Anomaly + `|issued fencing token`, Faults: "recover",
+		File:  "cluster/group/recovery.go",
+		Edits: []Edit{{"	m.BeginEpoch(to.Token)\n", ""}},
+		Sign:  Anomaly + `|issued fencing token`, Faults: "recover",
 	},
 	{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
-		File: "cluster/replicamanager/recovery.go",
-		Edits: []Edit{{
-			"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n",
-			"		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n",
-		}},
-		Sign: Anomaly + `|does not serve`, Faults: "recover",
+		File:  "cluster/replicamanager/recovery.go",
+		Edits: []Edit{{"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n", "		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n"}},
+		Sign:  Anomaly + `|does not serve`, Faults: "recover",
 	},
 	{
 		Name: "empty-replica-wins", What: "a node discards the replica from which a group is to be recovered",
-		File: "cluster/replicamanager/reconcile.go",
-		Edits: []Edit{{
-			"	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:",
-			"	case false:",
-		}},
-		Sign: Anomaly + `|does not serve`, Faults: "recover",
+		File:  "cluster/replicamanager/reconcile.go",
+		Edits: []Edit{{"	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:", "	case false:"}},
+		Sign:  Anomaly + `|does not serve`, Faults: "recover",
 	},
 	{
 		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
-		Sign: `restored keys differ from the backup`,
-		File: "fsm/restore_apply.go",
-		Edits: []Edit{{
-			"if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {",
-			"if t.db = db; false {",
-		}},
+		Sign:   `restored keys differ from the backup`,
+		File:   "fsm/restore_apply.go",
+		Edits:  []Edit{{"if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {", "if t.db = db; false {"}},
 		Faults: "restore",
 	},
 	{
 		Name: "may-always-restart", What: "may-restart approves every node",
-		Sign: `may-restart approved`,
-		File: "cluster/health/health.go",
-		Edits: []Edit{{
-			"		if !r.Voter || r.down {\n",
-			"		if true {\n",
-		}},
+		Sign:   `may-restart approved`,
+		File:   "cluster/health/health.go",
+		Edits:  []Edit{{"		if !r.Voter || r.down {\n", "		if true {\n"}},
 		Faults: "may-restart",
 	},
 	{
 		Name: "time-stays-wrong", What: "PHONON.CLOCK SET always does a dry run",
-		Sign: `cannot correct the cluster wall time`,
-		File: "cluster/admin/cmd_clock.go",
-		Edits: []Edit{{
-			"	if !dry {\n",
-			"	if !dry && by == 0 {\n",
-		}},
+		Sign:   `cannot correct the cluster wall time`,
+		File:   "cluster/admin/cmd_clock.go",
+		Edits:  []Edit{{"	if !dry {\n", "	if !dry && by == 0 {\n"}},
 		Faults: "clock-set",
 	},
 	{
@@ -359,22 +296,16 @@ var typical = []Defect{
 	},
 	{
 		Name: "expired-not-offered", What: "a freed lock is not granted to waiters that missed its entry",
-		File: "cluster/group/wait_queues.go",
-		Edits: []Edit{{
-			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
-			"t.pops[k] != nil || t.streams[k] != nil {",
-		}},
+		File: "cluster/group/wait_queues.go", Sign: Anomaly + `|wait for a released lock`,
+		Edits: []Edit{{"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {", "t.pops[k] != nil || t.streams[k] != nil {"}},
 	},
 	{
 		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
-		File: "cluster/followerread/followerread.go",
-		Edits: []Edit{{
-			"return p.index >= seen.index && (recent || seen.asked > barrier)",
-			"return p.index >= seen.index",
-		}},
+		File:  "cluster/followerread/followerread.go",
+		Edits: []Edit{{"return p.index >= seen.index && (recent || seen.asked > barrier)", "return p.index >= seen.index"}},
 	},
 	{
-		Name: "near-goes-back", What: "local reads of one connection are not monotonic",
+		Name: "near-goes-back", What: "local reads of one connection are not monotonic", Faults: "disk-slow", Workload: "commands",
 		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
@@ -401,10 +332,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "no-intent-check", What: "the state machine commits an unpredicted change without a write intent",
-		File: "fsm/everywhere_intent.go",
-		Edits: []Edit{
-			{"return m.everywhere.guarded && !m.speculative", "return false"},
-		},
+		File:     "fsm/everywhere_intent.go",
+		Edits:    []Edit{{"return m.everywhere.guarded && !m.speculative", "return false"}},
 		Workload: "order",
 	},
 	{
@@ -450,57 +379,45 @@ var typical = []Defect{
 	},
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait for its predecessor's leases to expire",
-		File: "cluster/followerread/everywhere/ledger.go",
-		Edits: []Edit{
-			{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"},
-		},
+		File:   "cluster/followerread/everywhere/ledger.go",
+		Edits:  []Edit{{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"}},
 		Faults: "region-cut,cut,transfer", Workload: "order",
 	},
 	{
 		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
-		File: "cluster/group/everywhere_lease.go",
-		Edits: []Edit{
-			{"g.holder.lease.ApplyGrant(grant, asked)", "g.holder.lease.ApplyGrant(grant, max(asked, g.cfg.Uptime()))"},
-		},
+		File:   "cluster/group/everywhere_lease.go",
+		Edits:  []Edit{{"g.holder.lease.ApplyGrant(grant, asked)", "g.holder.lease.ApplyGrant(grant, max(asked, g.cfg.Uptime()))"}},
 		Faults: "slow-replies,cut,region-cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",
-		File: "cluster/followerread/everywhere/lease.go",
-		Edits: []Edit{
-			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
-		},
-		Faults: "disk-stall-cut", Workload: "commands",
+		File:   "cluster/followerread/everywhere/lease.go",
+		Edits:  []Edit{{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"}},
+		Faults: "disk-stall-cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
-		File: "cluster/followerread/everywhere/ledger.go",
-		Edits: []Edit{
-			{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "},
-		},
+		File:   "cluster/followerread/everywhere/ledger.go",
+		Edits:  []Edit{{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "}},
 		Faults: "region-cut,cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read for write intents",
-		File: "cluster/followerread/everywhere/lease.go",
-		Edits: []Edit{
-			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
-		},
+		File:     "cluster/followerread/everywhere/lease.go",
+		Edits:    []Edit{{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"}},
 		Workload: "order",
 	},
 	{
 		Name: "everywhere-expiry", What: "a replica serves a key that may have expired on the leader",
-		File: "cluster/followerread/everywhere/lease.go",
-		Edits: []Edit{
-			{"if f.Deadline != 0 && ", "if false && "},
-		},
+		File:     "cluster/followerread/everywhere/lease.go",
+		Edits:    []Edit{{"if f.Deadline != 0 && ", "if false && "}},
 		Workload: "order",
 	},
 	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
 		File:   "cluster/followerread/everywhere/lease.go",
 		Edits:  []Edit{{"g.LeaseDuration - g.LeaseDuration/drift", "g.LeaseDuration + g.LeaseDuration/drift + g.LeaseDuration/5"}},
-		Faults: "region-cut,cut", Workload: "commands",
+		Faults: "region-cut", Workload: "order",
 	},
 	{
 		Name: "no-receipt", What: "REF.MERGE writes no receipt",

@@ -222,7 +222,7 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	if c.tag = Tags[0]; c.sometimes("second tag", 0.6) {
 		c.tag = Tags[1]
 	}
-	if c.reader && c.rng.IntN(50) > 0 {
+	if c.reader && !c.sometimes("writing readers", 0.2) {
 		return [][]string{c.call(c.command(func(s *command.Spec) bool {
 			return s.Flags&(command.Write|command.Clock|command.Blocking) == 0 && s.HasKeys()
 		}))}, nil, false
