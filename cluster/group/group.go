@@ -94,7 +94,7 @@ type proposal struct {
 	// once forbids an automatic retry: if the request's writes were not announced, Done gets a noIntentError.
 	once     bool
 	complete *proposal // on the last chunk of a large request: the full request
-	waiter   *waiter   // the blocked call, if its write had to be announced first: see [Group.proposeWaiterAfter]
+	waiter   *waiter   // set for a blocked call, so that [Group.waitersFor] puts it into an entry at most once
 }
 
 // Group is one replica of a Raft group.

@@ -169,8 +169,8 @@ func (p *proposer) send(due bool) bool {
 	// The writes of scripts go first, because they were computed on the state before this entry. Blocked calls
 	// precede new requests, because they are older.
 	hasRequests := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
-	calls, announced := splitAnnounced(calls)
-	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
+	calls, waits := splitBlocked(calls)
+	waiting := p.waitersFor(slices.Concat(first, calls), waits, append(readyKeys, p.expiredBy(timestamp)...))
 	calls, p.manyWaiters = slices.Concat(first, waiting, calls), len(waiting) > p.cfg.Limits.EntryWaiters
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range readOnly {

@@ -228,7 +228,7 @@ func (g *Group) deliver(next followUp) {
 
 // proposal wraps a waiter's call for the next entry. The caller must have called [waiter.joinEntry].
 func (g *Group) proposal(w *waiter) *proposal {
-	return &proposal{Request: w.request, once: true, Done: func(a answer.Answer) { g.entryDone(w, a) }}
+	return &proposal{Request: w.request, once: true, waiter: w, Done: func(a answer.Answer) { g.entryDone(w, a) }}
 }
 
 // proposeWaiterAfter queues a blocked call once replicas have stopped reading the given key buckets locally.

@@ -20,12 +20,12 @@ const (
 // proposals, oldest first. It considers readyKeys and the keys that the calls write or release.
 //
 // For each key it selects as many waiters as the entry could serve. It also selects those that are in an entry
-// in flight, in case that entry does not serve them, and those in the argument announced, whose writes the
-// replicas have been notified of, unless they already have a reply.
-func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*proposal {
+// in flight, in case that entry does not serve them, and those in the argument queued, unless they already have
+// a reply. No call is selected twice: the state machine would let both copies wait, and then serve both.
+func (g *Group) waitersFor(calls, queued []*proposal, readyKeys []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
-		finish(announced, nil, errNotProposed)
+		finish(queued, nil, errNotProposed)
 		return nil
 	}
 	released := g.releasedBy(calls)
@@ -35,7 +35,7 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	defer t.mu.Unlock()
 	c := t.newSelection()
 	proposals := map[*waiter]*proposal{}
-	for _, p := range announced {
+	for _, p := range queued {
 		w := p.waiter
 		if t.byID[w.id] != w || w.state == stateAnswered || proposals[w] != nil {
 			unused = append(unused, p)
@@ -103,18 +103,17 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	return requests
 }
 
-// splitAnnounced separates blocked calls whose writes were announced to the replicas from other queued
-// requests.
-func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
+// splitBlocked separates blocked calls from other queued requests.
+func splitBlocked(queued []*proposal) (calls, waits []*proposal) {
 	calls = queued[:0]
 	for _, c := range queued {
 		if c.waiter != nil {
-			announced = append(announced, c)
+			waits = append(waits, c)
 		} else {
 			calls = append(calls, c)
 		}
 	}
-	return calls, announced
+	return calls, waits
 }
 
 // expiredBy returns the keys and locks that an entry with the given timestamp would expire. It returns nil if
