@@ -72,9 +72,6 @@ func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
 	if passed {
 		at = t.now()
 	}
-	if cond.gt || cond.lt {
-		t.pin()
-	}
 	if !cond.allows(e.deadline(), at) {
 		return resp.Int(0)
 	}

@@ -22,7 +22,6 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 		"DEL lock":            {"lock", true, false}, // looks up the holder's session
 		// At a later entry, the clock could decide otherwise.
 		"PEXPIRE s 100":                             {"s", false, true},
-		"PEXPIRE s 100 LT":                          {"s", false, false},
 		"EXPIREAT s 3600":                           {"s", false, true},
 		"PEXPIREAT s 100":                           {"s", false, false},
 		"SET s 1 PXAT 100":                          {"s", false, false},

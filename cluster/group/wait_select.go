@@ -170,7 +170,7 @@ func (t *waiterTable) newSelection() selection {
 func (c *selection) add(queue []*waiter, n int) {
 	for _, w := range queue {
 		switch {
-		case n == 0, len(c.waiters) == maxWaitersPerEntry, c.bytes > maxEntryBytes:
+		case n == 0, len(c.waiters) >= maxWaitersPerEntry, c.bytes > maxEntryBytes:
 			return
 		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
 			continue
@@ -184,15 +184,15 @@ func (c *selection) add(queue []*waiter, n int) {
 
 func (c *selection) take(w *waiter) {
 	w.selectedIn = c.t.selections
-	c.waiters = append(c.waiters, w)
-	c.bytes += len(w.request)
-	for _, k := range w.targets {
-		c.add(c.t.pops[k], 1)
-	}
 	if w.call.Queued && len(w.keys) > 1 {
 		for _, k := range w.keys {
 			c.addAhead(c.t.queued[k], w)
 		}
+	}
+	c.waiters = append(c.waiters, w)
+	c.bytes += len(w.request)
+	for _, k := range w.targets {
+		c.add(c.t.pops[k], 1)
 	}
 }
 

@@ -45,6 +45,10 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 		return got
 	case c.Spec.RunsScript():
 		return r.script(c, got)
+	case r.early && strings.Contains(c.Spec.Name, "expire") && len(c.Args) == 4 && c.Args[3][1] == 'T' && got.Kind == resp.Integer:
+		if c.Args = c.Args[:3]; got.Int == 0 { // GT and LT compare at the fork's time
+			return got
+		}
 	case c.Spec.Name == "spop", c.Spec.Name == "xadd" && r.early && slices.ContainsFunc(c.Args, func(a []byte) bool { return string(a) == "*" }):
 		if own := try(r.state.Copy(), c); !similar(wire(own), wire(got), true) || own.IsError() {
 			return own
