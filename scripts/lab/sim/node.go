@@ -24,6 +24,7 @@ type node struct {
 	activeFaults map[fatalReason]int
 	allowed      map[fatalReason]bool
 
+	off      atomic.Bool   // true from a crash until the next start
 	dying    atomic.Bool   // true once the process has reported a fatal error
 	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees
 }

@@ -128,7 +128,12 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		c.Scripts.Steps, c.MaxStaleness, c.MaxMemory = maxSteps, suite.MaxStaleness, 1<<30
 	}
 	r.cluster.Instrument = r.instrument
-	r.cluster.Storage = func(name, group string) (*storage.Storage, error) { return r.nodes[name].disk.Storage(group) }
+	r.cluster.Storage = func(name, group string) (*storage.Storage, error) {
+		if r.nodes[name].off.Load() { // the node crashed while it was starting
+			return nil, simdisk.ErrGone
+		}
+		return r.nodes[name].disk.Storage(group)
+	}
 	r.cluster.Space = func(name string) (uint64, uint64, error) { return r.nodes[name].space() }
 	r.cluster.Fatal = r.onFatal
 	dir := t.TempDir()
@@ -325,6 +330,7 @@ func (r *run) start(name string) {
 	}
 	n.up = true
 	n.dying.Store(false)
+	n.off.Store(false)
 	maps.DeleteFunc(n.allowed, func(why fatalReason, _ bool) bool { return n.activeFaults[why] == 0 })
 	r.event("start", name)
 	defer replay.Enter(replay.Enter(n.process))
@@ -342,6 +348,7 @@ func (r *run) crash(name string) bool {
 		return false
 	}
 	n.up = false
+	n.off.Store(true)
 	r.event("crash", name)
 	n.disk.Crash()
 	r.cluster.Crash(name)

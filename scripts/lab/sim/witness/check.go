@@ -83,7 +83,7 @@ func (w *Witness) check(o *op) (how string) {
 			wanted = append(wanted, fmt.Sprintf("%s at %v", show(x.reply), x.state))
 		case x.precedes(last):
 			wanted = append(wanted, fmt.Sprintf("a place after the connection's previous command at %v, not %v", last.state, x.state))
-		case o.watchBroken(x):
+		case len(o.watched) > 0 && o.watchBroken(x):
 			wanted = append(wanted, fmt.Sprintf("nil, because a watched key has changed, at %v", x.state))
 		default:
 			if len(o.keys()) > 0 { // otherwise any group may have answered
@@ -235,7 +235,7 @@ func (o *op) watchBroken(x execution) bool {
 			return false
 		}
 	}
-	return len(o.watched) > 0
+	return true
 }
 
 // mayAbort reports whether a watched key has changed, or was missing, so that other keys' deletions count too.
