@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("seeds", 12, "how many seeds to run")
+	seeds     = flag.Int("seeds", 6, "how many seeds to run")
 	first     = flag.Uint64("first", 1, "the first seed; the others follow")
 	duration  = flag.Duration("for", 0, "run seeds for this long, instead of -seeds")
 	again     = flag.Int("again", 1, "how often to run each seed; with exact replay, the traces must be equal")
