@@ -437,7 +437,7 @@ var typical = []Defect{
 		Name: "receipts-not-in-snapshot", What: "snapshots omit the receipts",
 		Sign:   mergeAnomaly + `|` + diverged,
 		File:   "fsm/format_snapshot.go",
-		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
+		Edits:  []Edit{{"e.receipts(s.m)", "e.receipts(newMachine(s.m.cfg))"}},
 		Faults: "crash-all", Workload: "merges",
 	},
 }
