@@ -28,8 +28,9 @@ var faultClasses = [][]fault{
 	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
 	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},
-	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(leaveCluster)}, {"region", straggling(changeRegions)}, {"place", migrateKeys}},
-	{{"recover", recoverRegion}, {"restore", restoreKeys}, {"may-restart", rollingRestart}, {"upgrade-hold", holdAgain}, {"wall", jumpWall}, {"clock-set", setTime}, {"memory", fillMemory}},
+	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(removeNode(false))}, {"remove", straggling(removeNode(true))}},
+	{{"region", straggling(changeRegions)}, {"place", migrateKeys}, {"may-restart", rollingRestart}, {"upgrade-hold", holdAgain}},
+	{{"recover", recoverRegion}, {"restore", restoreKeys}, {"wall", jumpWall}, {"clock-set", setTime}, {"memory", fillMemory}},
 }
 
 // some returns between one and max random nodes.
@@ -112,14 +113,16 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// pauseNode stops a node for a while, as SIGSTOP does.
+// pauseNode stops a node for a while, as SIGSTOP does. A third of its goroutines resume late, as if they had been
+// swapped out, so the others act on what was true before the pause.
 func pauseNode(r *run, rng *rand.Rand) bool {
 	n, d := r.nodes[r.target(rng)], min(between(rng, time.Second, 15*time.Second), time.Until(r.nemesis.end))
 	r.event("pause", fmt.Sprint(n.name, " for ", d))
+	resume := logUniform(rng, 200*time.Millisecond, 3*time.Second)
 	r.mu.Lock()
-	r.paused += d
+	r.paused += d + resume
 	r.mu.Unlock()
-	replay.Pause(n.process, int64(d))
+	replay.Pause(n.process, int64(d), func() int64 { return int64(rand.IntN(3)/2) * rand.Int64N(int64(resume)) })
 	r.nemesis.pause(d)
 	return replay.Exact
 }
@@ -403,14 +406,15 @@ func (r *run) transfer(ask, group, to string) bool {
 }
 
 // straggling makes a node fall behind when a fault changes a group's members, and keeps it down for the rest of the
-// episode. A fault at a random time would rarely hit the few seconds that a change takes.
+// episode, which often ends there. A fault at a random time would rarely hit the few seconds that a change takes.
 func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool {
 	return func(r *run, rng *rand.Rand) bool {
 		var straggler sync.WaitGroup
 		defer straggler.Wait()
 		victim, d, changed := []string{r.anyNode(rng)}, between(rng, 2*time.Second, 6*time.Second), r.monitor.reconfigured.Wait()
-		if rng.IntN(4) > 0 {
+		if rng.IntN(4) > 0 && r.straggling.TryLock() {
 			straggler.Go(func() {
+				defer r.straggling.Unlock()
 				select {
 				case <-changed:
 					for _, s := range r.monitor.latestConfig.Load().Servers {
@@ -420,8 +424,11 @@ func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool 
 						}
 					}
 					r.onDisks(victim, diskHangs, d, (*simdisk.Disk).Stall, func(d *simdisk.Disk) { r.crash(victim[0]); d.Resume() })
+					if rng.IntN(3) > 0 {
+						r.nemesis.cutShort()
+					}
 					r.keepDown(victim, r.crash, maxFaultPhase)
-				case <-time.After(min(8*time.Second, time.Until(r.nemesis.end))):
+				case <-time.After(min(12*time.Second, time.Until(r.nemesis.end))):
 				}
 			})
 		}
@@ -440,50 +447,57 @@ func wipeDisk(r *run, rng *rand.Rand) bool {
 	if !r.nemesis.await(r.redundant) {
 		return false
 	}
-	name := r.target(rng)
-	r.keepDown([]string{name}, func(name string) bool {
-		r.crash(name)
-		r.wipe(name)
-		return true
-	}, between(rng, 0, 5*time.Second))
-	for r.nemesis.active() && (r.ready(name) != nil || !r.redundant()) {
-		r.nemesis.pause(time.Second)
-	}
+	r.rejoin(rng, r.target(rng), true)
 	return true
 }
 
-// leaveCluster starts removing a node and later cancels the removal. If the node has already left, it rejoins
-// with an empty disk.
-func leaveCluster(r *run, rng *rand.Rand) bool {
-	if len(r.nodes) < 3 || !r.wiping.TryLock() {
-		return false
-	}
-	defer r.wiping.Unlock()
-	name := r.target(rng)
-	n := r.nodes[name]
-	n.trackFault(hasLeft, 1)
-	defer n.trackFault(hasLeft, -1)
-	_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE") // the command may take effect despite an error
-	r.nemesis.pause(between(rng, 0, 25*time.Second))
-	for { // retry even after the faults have ended: the run must end with all nodes
-		left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
-		if err != nil {
-			time.Sleep(time.Second)
-			continue
+// removeNode returns a fault that removes a dead node, or lets a live one leave and later cancels that. If the node is
+// gone by then, it rejoins with an empty disk.
+func removeNode(dead bool) func(*run, *rand.Rand) bool {
+	return func(r *run, rng *rand.Rand) bool {
+		if len(r.nodes) < 3 || !r.wiping.TryLock() {
+			return false
 		}
-		if left {
+		defer r.wiping.Unlock()
+		if dead && !r.nemesis.await(r.redundant) {
+			return false
+		}
+		name, d := r.target(rng), between(rng, 0, 25*time.Second)
+		r.nodes[name].trackFault(hasLeft, 1)
+		defer r.nodes[name].trackFault(hasLeft, -1)
+		if dead { // either command may take effect despite an error
 			r.keepDown([]string{name}, func(name string) bool {
 				r.crash(name)
-				r.wipe(name)
+				if _, err := r.operator(r.others(name)[0])("PHONON.NODE", "REMOVE", name, "FORCE"); err == nil {
+					r.monitor.diskLost(name)
+				}
 				return true
-			}, between(rng, 0, 5*time.Second))
+			}, d)
+		} else {
+			_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE")
+			r.nemesis.pause(d)
 		}
-		break
+		for { // retry even after the faults have ended: the run must end with all nodes
+			left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
+			if err == nil {
+				r.rejoin(rng, name, left)
+				return true
+			}
+			time.Sleep(time.Second)
+		}
 	}
-	for r.nemesis.active() && (r.ready(name) != nil || !r.redundant()) {
-		r.nemesis.pause(time.Second)
+}
+
+// rejoin waits until a node has all its replicas. If wipe is set, it first restarts the node with an empty disk.
+func (r *run) rejoin(rng *rand.Rand, name string, wipe bool) {
+	if wipe {
+		r.keepDown([]string{name}, func(name string) bool {
+			r.crash(name)
+			r.wipe(name)
+			return true
+		}, between(rng, 0, 5*time.Second))
 	}
-	return true
+	r.nemesis.await(func() bool { return r.ready(name) == nil && r.redundant() })
 }
 
 // changeRegions changes the primary region, the set of regions and the survival goal a few times.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -125,10 +126,10 @@ func (r *run) writable(through string) error {
 	return errors.Join(r.haveLeaders(), r.expect(through, append(writes, []string{"PHONON.NODE", "RESUME"}), "OK"))
 }
 
-// haveLeaders returns an error if any group has no leader.
-func (r *run) haveLeaders() (err error) {
+// haveLeaders returns an error if any group has no leader, apart from the exceptions.
+func (r *run) haveLeaders(except ...string) (err error) {
 	for _, group := range r.allGroups() {
-		if r.cluster.Leader(group) == "" {
+		if r.cluster.Leader(group) == "" && !slices.Contains(except, group) {
 			err = errors.Join(err, fmt.Errorf("group %s has no leader", group))
 		}
 	}

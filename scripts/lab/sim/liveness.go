@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -12,7 +11,8 @@ const persistent = "persistent"
 
 // checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
 // their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Most checks
-// follow a power failure, so that the nodes have nothing but their disks.
+// follow a power failure, so that the nodes have nothing but their disks. Half of them give up some data groups, so
+// that a group that can spare no voter does not shield the others, and then ask the rest only for a serving leader.
 //
 // A faulty node fails towards all others alike, because a group is not served around a single failed link.
 func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
@@ -24,8 +24,9 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	endFaults()
 	time.Sleep(time.Millisecond) // the faults undo what they have done
 	var faulty []string
+	abandoned := shuffled(rng, r.groups()[1:])[:rng.IntN(2)*(1+rng.IntN(len(r.plan.regions)))]
 	for _, name := range shuffled(rng, current) { // the quorums must make do with the nodes that were down
-		if more := append(faulty, name); r.monitor.hasQuorums(more) {
+		if more := append(faulty, name); r.monitor.hasQuorums(more, abandoned) {
 			faulty = more
 		}
 	}
@@ -55,9 +56,12 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	}
 	end := time.Now().Add(availableWithin)
 	for _, name := range healthy {
-		for r.monitor.hasQuorums(faulty) {
+		for r.monitor.hasQuorums(faulty, abandoned) {
 			writes, _ := markers(r.monitor.now())
-			err := errors.Join(r.haveLeaders(), r.expect(name, writes, "OK"))
+			err := r.haveLeaders(abandoned...)
+			if err == nil && r.monitor.hasQuorums(faulty, nil) {
+				err = r.expect(name, writes, "OK")
+			}
 			if err == nil {
 				break
 			} else if time.Now().After(end) {

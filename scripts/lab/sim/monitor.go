@@ -167,12 +167,13 @@ func (w *monitor) diskLost(node string) {
 	}
 }
 
-// hasQuorums reports whether every configuration that may be in force has a quorum without the given nodes.
-func (w *monitor) hasQuorums(without []string) bool {
+// hasQuorums reports whether every configuration that may be in force has a quorum without the given nodes,
+// except in the abandoned groups.
+func (w *monitor) hasQuorums(without, abandoned []string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for at, g := range w.groups {
-		if at.number < w.generations.current[at.group] {
+		if at.number < w.generations.current[at.group] || slices.Contains(abandoned, at.group) {
 			continue
 		} else if len(g.configs) == 0 { // a recovered group starts from a snapshot
 			return false

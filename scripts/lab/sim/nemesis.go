@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -25,6 +26,8 @@ type nemesis struct {
 	end   time.Time     // when that is
 	all   sync.WaitGroup
 
+	cutShort context.CancelFunc // ends the episode early, so that the check of liveness meets a transient state
+
 	single sync.Mutex // held by a fault that must run alone
 
 	mu    sync.Mutex
@@ -41,9 +44,14 @@ func (s *nemesis) run() {
 		rng := suite.Rand(s.r.seed, fmt.Sprint("episode ", n))
 		s.end = time.Now().Add(logUniform(rng, s.r.plan.minEpisode, s.r.plan.faultPhase))
 		s.r.quiet.Store(false)
-		for number := 100*n + 1; time.Now().Before(s.end); number++ {
-			s.start(number, s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
-			time.Sleep(min(between(rng, 0, s.r.plan.gap), time.Until(s.end)))
+		episode, cancel := context.WithDeadline(context.Background(), s.end)
+		s.cutShort = cancel
+		for number := 100*n + 1; episode.Err() == nil; number++ {
+			s.start(episode, number, s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
+			select {
+			case <-time.After(between(rng, 0, s.r.plan.gap)):
+			case <-episode.Done():
+			}
 		}
 		if s.r.includes("f", 100*n) && s.single.TryLock() {
 			s.r.checkLiveness(rng, func() { close(s.over) })
@@ -58,10 +66,10 @@ func (s *nemesis) run() {
 }
 
 // start starts a fault as soon as a slot is free, unless the episode ends first.
-func (s *nemesis) start(number int, f fault, rng *rand.Rand) {
+func (s *nemesis) start(episode context.Context, number int, f fault, rng *rand.Rand) {
 	select {
 	case s.slots <- struct{}{}:
-	case <-time.After(time.Until(s.end)):
+	case <-episode.Done():
 		return
 	}
 	s.all.Go(func() {

@@ -85,6 +85,7 @@ type run struct {
 	stacks        string        // all goroutine stacks, if the cluster did not recover in time
 	recovery      time.Duration
 	wiping        sync.Mutex // held until a node that lost its disk has all its replicas again
+	straggling    sync.Mutex // held while a fault keeps a node behind: see [straggling]
 	restoring     sync.Mutex // held during a restoreScenario
 	settingClocks sync.Mutex // held during the fault "clock-set"
 	wallOffsets   wallOffsets
@@ -428,6 +429,9 @@ func (r *run) onFatal(name string, err error) {
 	n := r.nodes[name]
 	if n.dying.Swap(true) {
 		return // the node's later fatal errors are consequences of its first
+	}
+	if strings.Contains(err.Error(), string(hasLeft)) { // it counts for no quorum, even while it is still a voter
+		r.monitor.diskLost(name)
 	}
 	n.disk.Crash()
 	r.cluster.Net.Crash(name)

@@ -11,6 +11,7 @@ var (
 	Seed = func(seed, yieldOdds, stallOdds uint64, maxStall int64) {}
 	// Enter moves the calling goroutine to a process, or with 0 to none. New goroutines and timers inherit it.
 	Enter = func(process uint8) (previous uint8) { return 0 }
-	// Pause stops the goroutines of a process for ns, as SIGSTOP does.
-	Pause = func(process uint8, ns int64) {}
+	// Pause stops the goroutines of a process for ns, as SIGSTOP does. Each one stops for resumeDelay() ns more,
+	// a function that must use no mutex or channel.
+	Pause = func(process uint8, ns int64, resumeDelay func() int64) {}
 )
