@@ -405,8 +405,8 @@ func (r *run) transfer(ask, group, to string) bool {
 	return err == nil
 }
 
-// straggling makes a node fall behind when a fault changes a group's members, and keeps it down for the rest of the
-// episode, which often ends there. A fault at a random time would rarely hit the few seconds that a change takes.
+// straggling makes a node fall behind when a fault changes a group's members, and ends the episode with that node
+// down. A fault at a random time would rarely hit the few seconds that a change takes.
 func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool {
 	return func(r *run, rng *rand.Rand) bool {
 		var straggler sync.WaitGroup
@@ -424,9 +424,7 @@ func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool 
 						}
 					}
 					r.onDisks(victim, diskHangs, d, (*simdisk.Disk).Stall, func(d *simdisk.Disk) { r.crash(victim[0]); d.Resume() })
-					if rng.IntN(3) > 0 {
-						r.nemesis.cutShort()
-					}
+					r.nemesis.cutShort()
 					r.keepDown(victim, r.crash, maxFaultPhase)
 				case <-time.After(min(12*time.Second, time.Until(r.nemesis.end))):
 				}

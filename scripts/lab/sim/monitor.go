@@ -149,9 +149,7 @@ func (w *monitor) applied(name, replica string, m fsm.Position, term uint64, lea
 	}
 	for ; g.applied < m.Index(); g.applied++ {
 		if at, ok := g.stored[replica][g.applied+1]; ok {
-			if g.committed[at.index], g.since[at.index] = at, term; g.configs[at].Servers != nil {
-				maps.DeleteFunc(g.configs, func(old position, _ raft.Configuration) bool { return old.index < at.index })
-			}
+			g.committed[at.index], g.since[at.index] = at, term
 		}
 	}
 }
@@ -179,22 +177,20 @@ func (w *monitor) hasQuorums(without, abandoned []string) bool {
 			return false
 		}
 		for _, c := range g.configs {
-			margin := 0
-			for _, s := range c.Servers {
-				switch {
-				case s.Suffrage != raft.Voter:
-				case g.lost[string(s.ID)], g.applied == 0 && g.stored[string(s.ID)] == nil, slices.Contains(without, placement.ReplicaNode(string(s.ID))):
-					margin--
-				default:
-					margin++
-				}
-			}
-			if margin <= 0 {
+			if !isQuorum(c, func(id string) bool {
+				return !g.lost[id] && (g.applied > 0 || g.stored[id] != nil) && !slices.Contains(without, placement.ReplicaNode(id))
+			}) {
 				return false
 			}
 		}
 	}
 	return true
+}
+
+// isQuorum reports whether ok holds for a majority of the voters of c.
+func isQuorum(c raft.Configuration, ok func(replica string) bool) bool {
+	voters := slices.DeleteFunc(slices.Clone(c.Servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	return len(voters) < 2*len(slices.DeleteFunc(voters, func(s raft.Server) bool { return !ok(string(s.ID)) }))
 }
 
 // disk returns the observer for a node's disk.
@@ -252,6 +248,10 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 			d.reconfigured.Signal()
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
+		holds := func(id string) bool { return g.stored[id][at.index] == at && g.terms[id] <= at.term }
+		if isQuorum(g.configs[at], holds) { // the configuration is committed
+			maps.DeleteFunc(g.configs, func(old position, _ raft.Configuration) bool { return old.index < at.index })
+		}
 	}
 }
 
