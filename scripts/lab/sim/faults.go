@@ -99,9 +99,7 @@ func crashAtWrite(r *run, rng *rand.Rand) bool {
 // moveAll crashes all nodes and restarts them at new addresses.
 func moveAll(r *run, rng *rand.Rand) bool {
 	r.hold(r.cluster.Names())
-	for name := range r.nodes {
-		r.crash(name)
-	}
+	r.endAll(r.cluster.Names(), r.crash)
 	r.nemesis.pause(between(rng, 0, 3*time.Second))
 	r.cluster.Move()
 	r.release(r.cluster.Names())
@@ -257,21 +255,15 @@ func staleLeader(r *run, rng *rand.Rand) bool {
 		r.cluster.Net.Delay(o, victim, 300*time.Millisecond+between(rng, 0, 150*time.Millisecond))
 	}
 	r.nemesis.pause(time.Second)
-	cut := rng.IntN(2) == 0
-	if cut {
-		for _, o := range others {
-			r.cluster.Net.CutOneWay(victim, o)
-		}
+	if rng.IntN(2) == 0 {
+		r.cut(rng, slices.DeleteFunc(links([]string{victim}, others), func(l [2]string) bool { return l[1] == victim }), 2*time.Second, 0)
 	} else {
 		to := others[rng.IntN(len(others))]
 		r.nemesis.all.Go(func() { r.transfer(victim, name, to) })
+		r.nemesis.pause(2 * time.Second)
 	}
-	r.nemesis.pause(2 * time.Second)
 	for _, o := range others {
 		r.cluster.Net.NoDelay(o, victim)
-		if cut {
-			r.cluster.Net.Heal(victim, o)
-		}
 	}
 	return true
 }
@@ -464,12 +456,11 @@ func removeNode(dead bool) func(*run, *rand.Rand) bool {
 		r.nodes[name].trackFault(hasLeft, 1)
 		defer r.nodes[name].trackFault(hasLeft, -1)
 		if dead { // either command may take effect despite an error
-			r.keepDown([]string{name}, func(name string) bool {
+			r.keepDown([]string{name}, func(name string) {
 				r.crash(name)
 				if _, err := r.operator(r.others(name)[0])("PHONON.NODE", "REMOVE", name, "FORCE"); err == nil {
 					r.monitor.diskLost(name)
 				}
-				return true
 			}, d)
 		} else {
 			_, _ = r.operator(r.anyNode(rng))("PHONON.NODE", "LEAVE", name, "FORCE")
@@ -489,11 +480,7 @@ func removeNode(dead bool) func(*run, *rand.Rand) bool {
 // rejoin waits until a node has all its replicas. If wipe is set, it first restarts the node with an empty disk.
 func (r *run) rejoin(rng *rand.Rand, name string, wipe bool) {
 	if wipe {
-		r.keepDown([]string{name}, func(name string) bool {
-			r.crash(name)
-			r.wipe(name)
-			return true
-		}, between(rng, 0, 5*time.Second))
+		r.keepDown([]string{name}, func(name string) { r.crash(name); r.wipe(name) }, between(rng, 0, 5*time.Second))
 	}
 	r.nemesis.await(func() bool { return r.ready(name) == nil && r.redundant() })
 }

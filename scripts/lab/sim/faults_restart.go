@@ -40,13 +40,13 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 	names, wipe, restarted := r.cluster.Names(), rng.IntN(2) == 0, false
 	for _, i := range rng.Perm(len(names)) {
 		name := names[i]
-		if !r.awaitMayRestart(name, rng) {
+		if !r.nemesis.await(func() bool { return r.nemesis.active() && r.mayRestart(r.anyNode(rng), name) }) {
 			break
 		}
 		restarted = true
 		end, down, ended := r.stopper(rng, wipe), between(rng, 0, 8*time.Second), make(chan struct{})
 		starting.Go(func() {
-			r.keepDown([]string{name}, func(name string) bool { defer close(ended); return end(name) }, down)
+			r.keepDown([]string{name}, func(name string) { defer close(ended); end(name) }, down)
 		})
 		<-ended
 		r.checkAvailable(name, rng)
@@ -55,30 +55,16 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 }
 
 // stopper returns a function that crashes or stops a node, and optionally wipes its disk.
-func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) bool {
+func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) {
 	end := r.crash
 	if rng.IntN(2) == 0 {
 		end = r.stop
 	}
-	return func(name string) bool {
-		ok := end(name)
-		if wipe {
+	return func(name string) {
+		if end(name); wipe {
 			r.wipe(name)
 		}
-		return ok
 	}
-}
-
-// awaitMayRestart waits until the cluster reports that a node may be restarted. It returns false if the faults
-// end first.
-func (r *run) awaitMayRestart(name string, rng *rand.Rand) bool {
-	for r.nemesis.active() {
-		if r.mayRestart(r.anyNode(rng), name) {
-			return true
-		}
-		r.nemesis.pause(between(rng, 0, time.Second))
-	}
-	return false
 }
 
 // mayRestart asks one node whether the named node can be restarted safely.

@@ -147,7 +147,7 @@ func (s *nemesis) await(ok func() bool) bool {
 		if !s.active() {
 			return false
 		}
-		s.pause(time.Second)
+		s.pause(time.Second / 2)
 	}
 	return true
 }

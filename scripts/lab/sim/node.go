@@ -17,13 +17,12 @@ type node struct {
 
 	mu lock // held while the node starts or stops
 	up bool
-	// down is the number of faults that require the node to stay down.
-	down int
 	// activeFaults counts the node's current faults by the fatal error that each may cause. The field allowed
 	// lists the fatal errors that any fault since the process started can explain.
 	activeFaults map[fatalReason]int
 	allowed      map[fatalReason]bool
 
+	down     atomic.Int32  // the number of faults that require the node to stay down
 	off      atomic.Bool   // true from a crash until the next start
 	dying    atomic.Bool   // true once the process has reported a fatal error
 	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees

@@ -326,7 +326,7 @@ func (r *run) start(name string) {
 	n := r.nodes[name]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.up || n.down > 0 || r.ending.Load() {
+	if n.up || n.down.Load() > 0 || r.ending.Load() {
 		return
 	}
 	n.up = true
@@ -340,44 +340,41 @@ func (r *run) start(name string) {
 	}
 }
 
-// crash stops a node as a power failure does. It returns false if the node was not running.
-func (r *run) crash(name string) bool {
+// halt ends a node's process with the given function, unless the node is not running.
+func (r *run) halt(name, event string, end func(*node)) {
 	n := r.nodes[name]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.up {
-		return false
+	if n.up {
+		n.up = false
+		r.event(event, name)
+		end(n)
 	}
-	n.up = false
-	n.off.Store(true)
-	r.event("crash", name)
-	n.disk.Crash()
-	r.cluster.Crash(name)
-	return true
+}
+
+// crash stops a node as a power failure does.
+func (r *run) crash(name string) {
+	r.halt(name, "crash", func(n *node) {
+		n.off.Store(true)
+		n.disk.Crash()
+		r.cluster.Crash(name)
+	})
 }
 
 // killTimeout is how long after SIGTERM a process exits even if its shutdown hangs.
 const killTimeout = 9500 * time.Millisecond
 
-// stop stops a node as SIGTERM does. It returns false if the node was not running.
-func (r *run) stop(name string) bool {
-	n := r.nodes[name]
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.up {
-		return false
-	}
-	n.up = false
-	r.event("terminate", name)
-	kill := time.AfterFunc(killTimeout, n.disk.Crash)
-	r.cluster.Stop(name)
-	kill.Stop()
-	n.disk.Crash()
-	return true
+// stop stops a node as SIGTERM does.
+func (r *run) stop(name string) {
+	r.halt(name, "terminate", func(n *node) {
+		defer time.AfterFunc(killTimeout, n.disk.Crash).Stop()
+		r.cluster.Stop(name)
+		n.disk.Crash()
+	})
 }
 
 // keepDown stops nodes with the given function, and starts them again after d.
-func (r *run) keepDown(names []string, end func(name string) bool, d time.Duration) {
+func (r *run) keepDown(names []string, end func(name string), d time.Duration) {
 	r.hold(names)
 	r.endAll(names, end)
 	r.nemesis.pause(d)
@@ -385,7 +382,7 @@ func (r *run) keepDown(names []string, end func(name string) bool, d time.Durati
 }
 
 // endAll stops nodes at the same time.
-func (r *run) endAll(names []string, end func(name string) bool) {
+func (r *run) endAll(names []string, end func(name string)) {
 	var ending sync.WaitGroup
 	for _, name := range names {
 		ending.Go(func() { end(name) })
@@ -396,19 +393,13 @@ func (r *run) endAll(names []string, end func(name string) bool) {
 // hold prevents restarts of the named nodes until a matching call of release.
 func (r *run) hold(names []string) {
 	for _, name := range names {
-		n := r.nodes[name]
-		n.mu.Lock()
-		n.down++
-		n.mu.Unlock()
+		r.nodes[name].down.Add(1)
 	}
 }
 
 func (r *run) release(names []string) {
 	for _, name := range names {
-		n := r.nodes[name]
-		n.mu.Lock()
-		n.down--
-		n.mu.Unlock()
+		r.nodes[name].down.Add(-1)
 		r.start(name)
 	}
 }
