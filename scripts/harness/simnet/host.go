@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,6 +26,8 @@ type Host struct {
 	net    *Network
 	name   string
 	region string
+
+	lastHeard atomic.Int64 // in Unix nanoseconds: see [Network.Silence]
 
 	// The following fields are guarded by net.mu.
 	ip        netip.Addr

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
 	"phonond/fsm"
@@ -21,7 +22,12 @@ func (r *run) instrument(c *group.Config) {
 	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
 	c.Machine.OnPanic = func(command string, p any) { r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p) }
 	if r.runs(commandsWorkload) && c.Name != placement.System {
-		t.witness = r.witness.Replica(c)
+		t.witness = r.witness.Replica(c, func() time.Duration {
+			if r.plan.reads == config.ReadsLease || r.monitor.isSoleVoter(t.group, t.replica) {
+				return 0
+			}
+			return r.cluster.Net.Silence(placement.ReplicaNode(t.replica))
+		})
 	}
 	c.Tracer, c.Scripts = t, slowScripts{c.Scripts, r.plan.scriptTime}
 }

@@ -187,6 +187,14 @@ func (w *monitor) hasQuorums(without, abandoned []string) bool {
 	return true
 }
 
+// isSoleVoter reports whether a replica may be a quorum on its own.
+func (w *monitor) isSoleVoter(group, replica string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	configs := slices.Collect(maps.Values(w.group(group, replica).configs)) // a recovered group has none at first
+	return configs == nil || slices.ContainsFunc(configs, func(c raft.Configuration) bool { return isQuorum(c, func(id string) bool { return id == replica }) })
+}
+
 // isQuorum reports whether ok holds for a majority of the voters of c.
 func isQuorum(c raft.Configuration, ok func(replica string) bool) bool {
 	voters := slices.DeleteFunc(slices.Clone(c.Servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })

@@ -247,24 +247,15 @@ func (r *run) heal() {
 		n.healDisk()
 		r.start(n.name)
 	}
-	for {
-		missing := r.allReady()
-		if missing == nil {
-			r.recovery = time.Since(start)
-			return
-		}
+	for missing := r.allReady(); missing != nil; missing = r.allReady() {
 		if time.Since(start) > availableWithin {
-			r.stacks = allStacks()
+			b := make([]byte, 16<<20)
+			r.stacks = string(b[:runtime.Stack(b, true)])
 			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", availableWithin, missing)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-}
-
-// allStacks returns the stacks of all goroutines.
-func allStacks() string {
-	b := make([]byte, 16<<20)
-	return string(b[:runtime.Stack(b, true)])
+	r.recovery = time.Since(start)
 }
 
 // waitLevel waits until the cluster has reached this release's feature level, which membership changes need.
@@ -306,10 +297,7 @@ func (r *run) end() {
 	r.ending.Store(true)
 	r.restarting.Wait()
 	for _, name := range r.cluster.Names() {
-		n := r.nodes[name]
-		n.mu.Lock()
-		n.up = false
-		n.mu.Unlock()
+		r.halt(name, "end", func(*node) {}) // Close stops them together
 	}
 	r.t.Cleanup(func() {
 		for _, n := range r.nodes {

@@ -108,10 +108,12 @@ type Replica struct {
 	latest  *state
 	chunks  bool // small requests are chunked
 	machine fsm.Config
+	silence func() time.Duration
 }
 
-// Replica returns the observer for a replica that is about to be opened.
-func (w *Witness) Replica(c *group.Config) *Replica {
+// Replica returns the observer for a replica that is about to be opened. The function silence returns the time since
+// the replica last heard from a peer, or 0 if it may answer without asking one.
+func (w *Witness) Replica(c *group.Config, silence func() time.Duration) *Replica {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.groups[c.Name] == nil {
@@ -125,7 +127,7 @@ func (w *Witness) Replica(c *group.Config) *Replica {
 				g.steps = append(g.steps, step{r, i, s.Copy()})
 			}
 		},
-	}}
+	}, silence}
 	if len(g.states) == 0 {
 		r.add(&state{Machine: fsm.New(r.machine)})
 	}
@@ -196,8 +198,12 @@ func (r *Replica) Submitted(q group.Request) (answered func(error)) {
 				r.shadow.keptAlive[id] = from
 			}
 		}
-		if s := r.latest; (err == nil && q.Encoded == nil && q.Wait == nil || err == group.ErrConflict || err == group.ErrCancelled) && s != nil && s.until != 0 && s.until < from {
+		switch s := r.latest; {
+		case (err != nil || q.Encoded != nil || q.Wait != nil) && err != group.ErrConflict && err != group.ErrCancelled:
+		case s != nil && s.until != 0 && s.until < from:
 			r.Report("stale read: replica %s answered %s (%v) from %v, which was outdated at %v", r.name, showCalls(original.Calls), err, s, s.until)
+		case a.answered-r.silence() < from: // the replica would have answered alike if it had been deposed
+			r.Report("possibly stale read: replica %s answered %s (%v) without hearing from a peer since %v", r.name, showCalls(original.Calls), err, from)
 		}
 	}
 }
