@@ -1,6 +1,7 @@
 package route
 
 import (
+	"context"
 	"fmt"
 
 	"phonond/cluster/group"
@@ -31,18 +32,20 @@ func (r *Router) isPartitioned(name string) bool {
 }
 
 // worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
-// voters, and during a membership change others can have a quorum. A blocking call goes only to a presumed leader,
-// because it cannot fail fast once it has reached a replica.
+// voters, and during a membership change others can have a quorum.
 func (r *Router) worthAsking(node string, q *request) bool {
-	r.mu.Lock()
-	leads := r.leaders[q.group] == node
-	r.mu.Unlock()
-	if node == "" || q.wait != nil && !leads {
+	if node == "" || q.wait != nil && !q.leaderServes {
 		return false
 	}
 	peer := r.peers.Peer(node)
 	peer.Probe()
 	return peer.Alive()
+}
+
+// servesDespitePartition reports whether a group seems partitioned, and yet answers a linearizable read. A blocking
+// call asks this first, because it cannot fail fast once it has reached a replica, such as a deposed leader.
+func (r *Router) servesDespitePartition(ctx context.Context, name string) bool {
+	return leaderUnknown(r.peers.Groups()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
 }
 
 // probeVoters pings the voters of a group in the background.

@@ -135,6 +135,31 @@ func TestLeaderIsReachedWhileThePlannedVotersAreDown(t *testing.T) {
 		if v := x.do("INCR", key); v.Int != 1 {
 			t.Errorf("INCR = %+v, want 1", v)
 		}
+		list := "{" + key + "}list"
+		x.do("RPUSH", list, "v")
+		if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", list, "0"})[0]); len(v.Elems) != 2 {
+			t.Errorf("BLPOP = %+v, want the element", v)
+		}
+	})
+}
+
+func TestBlockingCallFailsFastBesideADeposedLeader(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.start("e", "w", "x", "deposed")
+		x := r.nodes["x"]
+		x.cfg.Voters = func(string) []string { return []string{"deposed", "e", "w"} }
+		x.cfg.Replicas, x.leaders["east"] = x.cfg.Voters, "deposed"
+		r.net.Cut("w", "x")
+		r.net.Cut("e", "x")
+		for !x.isPartitioned("east") || !x.peers.Peer("deposed").Alive() {
+			x.probeVoters("east")
+			time.Sleep(20 * time.Millisecond)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		if v, _ := x.Wait(ctx, calls([]string{"BLPOP", r.keyIn("east", 0), "0"})[0]); !strings.Contains(v.Str, "partitioned") {
+			t.Errorf("BLPOP = %+v, want the error for a partition", v)
+		}
 	})
 }
 

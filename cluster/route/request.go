@@ -32,6 +32,7 @@ type request struct {
 	decoded      fsm.Request // the request to send; zero for reads
 	body         []byte      // the encoding of the field decoded; nil for reads
 	maybeApplied bool        // some attempt may have been applied
+	leaderServes bool        // see [Router.servesDespitePartition]
 
 	replies []resp.Value // replies to the first len(replies) calls
 	err     error        // why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached
@@ -107,6 +108,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 	backoff := minBackoff
 	registered := false // whether the previous attempt ended by registering the proposer id
 	for {
+		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
 		a := r.try(q)
 		var err error
 		q.replies, err = r.await(ctx, q, a)
