@@ -156,6 +156,7 @@ type selection struct {
 	t       *waiterTable
 	waiters []*waiter
 	bytes   int
+	passed  map[dbKey]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
 }
 
 // newSelection starts the selection for the next entry. t.mu must be held until the selection is complete.
@@ -186,7 +187,7 @@ func (c *selection) take(w *waiter) {
 	w.selectedIn = c.t.selections
 	if w.call.Queued && len(w.keys) > 1 {
 		for _, k := range w.keys {
-			c.addAhead(c.t.queued[k], w)
+			c.addAhead(k, w)
 		}
 	}
 	c.waiters = append(c.waiters, w)
@@ -196,13 +197,19 @@ func (c *selection) take(w *waiter) {
 	}
 }
 
-// addAhead selects the waiters that stand before w in a lock queue, up to the first exclusive one. The state machine
-// knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the others.
-func (c *selection) addAhead(queue []*waiter, w *waiter) {
-	for i := 0; i < len(queue) && queue[i] != w; i++ {
+// addAhead selects the waiters that stand before w in the lock queue of k, up to the first exclusive one. The state
+// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the
+// others. An older call of the same client holds the place for w, as in [Group.waitersAhead].
+func (c *selection) addAhead(k dbKey, w *waiter) {
+	if c.passed == nil {
+		c.passed = map[dbKey]int{}
+	}
+	queue := c.t.queued[k]
+	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
 		if c.add(queue[i:i+1], 1); !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
 			return
 		}
+		c.passed[k] = max(c.passed[k], i+1)
 	}
 }
 

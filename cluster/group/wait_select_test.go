@@ -28,3 +28,11 @@ func TestProposedWaiterIsNotSelectedAgainForItsEntry(t *testing.T) {
 		t.Errorf("the entry has %d requests, want the waiter and DEL", n)
 	}
 }
+
+func TestMultiLockDoesNotWaitBehindItsOwnClient(t *testing.T) {
+	runWaitTest(t, func(r *harness, n *replica) {
+		n.must("LOCK.ACQUIRE", "a", "holder", "60000")
+		n.waitFor(1, "LOCK.MULTI", "2", "a", "b", "owner", "60000", "WAIT", "0")
+		n.waitFor(2, "LOCK.MULTI", "2", "b", "c", "owner", "50000", "WAIT", "0").want(t, "50000")
+	})
+}
