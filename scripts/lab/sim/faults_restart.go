@@ -82,15 +82,13 @@ func (r *run) mayRestart(ask, name string) bool {
 // checkAvailable checks that all groups accept writes while the given node is down. It checks twice, because a
 // leader that has lost its quorum keeps serving briefly.
 func (r *run) checkAvailable(without string, rng *rand.Rand) {
-	if r.awaitWritable(without, rng) {
-		time.Sleep(stepDownWithin)
-		r.awaitWritable(without, rng)
-	}
+	r.awaitWritable(without, rng)
+	time.Sleep(stepDownWithin)
+	r.awaitWritable(without, rng)
 }
 
-// awaitWritable waits until all groups accept writes while the given node is down. On timeout it reports a
-// violation and returns false.
-func (r *run) awaitWritable(without string, rng *rand.Rand) bool {
+// awaitWritable waits until all groups accept writes while the given node is down, for a limited time.
+func (r *run) awaitWritable(without string, rng *rand.Rand) {
 	began, others := time.Now(), r.others(without)
 	for {
 		err := r.writable(others[rng.IntN(len(others))])
@@ -98,9 +96,8 @@ func (r *run) awaitWritable(without string, rng *rand.Rand) bool {
 		switch {
 		case took > electedWithin:
 			r.monitor.violation("may-restart approved node %s, but the cluster is unavailable %v after it stopped: %v", without, took, err)
-			return false
 		case err == nil:
-			return true
+			return
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -50,7 +50,6 @@ func (r *run) finishUpgrade() {
 	})
 	if err != nil {
 		r.monitor.violation("cannot finish the upgrade: %v", err)
-		return
 	}
 	r.upgrade.done.Store(true)
 }

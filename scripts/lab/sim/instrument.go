@@ -23,6 +23,7 @@ func (r *run) instrument(c *group.Config) {
 	c.Machine.OnPanic = func(command string, p any) { r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p) }
 	if r.runs(commandsWorkload) && c.Name != placement.System {
 		t.witness = r.witness.Replica(c, func() time.Duration {
+			defer replay.Enter(replay.Enter(0)) // a stall would count as silence
 			if r.plan.reads == config.ReadsLease || r.monitor.isSoleVoter(t.group, t.replica) {
 				return 0
 			}

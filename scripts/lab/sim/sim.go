@@ -67,6 +67,9 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 		r.monitor.report = func(violation string) { abort(r.result(violation)) }
 		r.simulate()
 	})
+	if len(r.parts) < len(o.Keep) {
+		t.Fatalf("of %v, only %v have run: the command is mistyped, or from another binary", o.Keep, r.parts)
+	}
 	report := r.suite.Check(history.CheckOptions{
 		MaxDuration: answerWithin + r.paused, Healed: r.healed, Grace: lockGrace, Stable: r.healed + stableAfter,
 		WakeWithin: wakeWithin + leaderReturnTrips*r.plan.interRegionRTT, SubSessionDelay: subSessionTrips * r.plan.interRegionRTT,
