@@ -178,7 +178,7 @@ func (w *monitor) hasQuorums(without, abandoned []string) bool {
 		}
 		for _, c := range g.configs {
 			if !isQuorum(c, func(id string) bool {
-				return !g.lost[id] && (g.applied > 0 || g.stored[id] != nil) && !slices.Contains(without, placement.ReplicaNode(id))
+				return g.stored[id] != nil && !g.lost[id] && !slices.Contains(without, placement.ReplicaNode(id))
 			}) {
 				return false
 			}
