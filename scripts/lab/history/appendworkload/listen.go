@@ -47,14 +47,15 @@ func (w *Workload) keepListening(rng *rand.Rand, listen func(*client)) {
 	}
 }
 
-// receive passes the elements of each message to handle.
+// receive passes the elements of each message to handle. It skips those that were queued behind the reply to the
+// subscription, because the node may have got them long before, in a state that it has since dropped.
 func (c *client) receive(handle func(message []resp.Value)) {
-	for {
-		v, err := c.conn.Next()
-		if err != nil {
+	for subscribed := c.w.o.Now(); ; {
+		if v, err := c.conn.Next(); err != nil {
 			return
+		} else if c.w.o.Now() > subscribed+time.Millisecond {
+			handle(v.Elems)
 		}
-		handle(v.Elems)
 	}
 }
 
