@@ -63,9 +63,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 		split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), recovered)
 		return err
 	})
-	for r.nemesis.active() && !r.redundant() {
-		r.nemesis.pause(time.Second)
-	}
+	r.nemesis.await(r.redundant)
 	if lost != history.Never { // lost is Never if every group still had a quorum, so that none was recovered
 		r.recoveries = append(r.recoveries, split)
 	}
@@ -277,13 +275,10 @@ const (
 // until retries do until it succeeds, and reports a violation after recoveredWithin.
 func (r *run) until(do func() error) {
 	for end := time.Now().Add(recoveredWithin); ; time.Sleep(20 * time.Millisecond) {
-		err := do()
-		if err == nil {
+		if err := do(); err == nil {
 			return
-		}
-		if time.Now().After(end) {
+		} else if time.Now().After(end) {
 			r.monitor.violation("the cluster does not serve: %v", err)
-			return
 		}
 	}
 }

@@ -9,6 +9,7 @@ package witness
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -256,6 +257,9 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 		x := execution{position: position{s, i << 16}, before: parent}
 		for _, step := range r.shadow.steps {
 			if step.logged.ProposerID == q.ProposerID && step.logged.Seq == q.Seq && step.call < len(replies) {
+				if watched := step.logged.Reads[max(0, len(step.logged.Reads)-len(q.Reads)):]; len(q.Reads) > 0 && !reflect.DeepEqual(watched, q.Reads) {
+					r.Report("not serializable: %v applies %s without validating its watched keys", s, showCalls(q.Calls))
+				}
 				if x.before = step.before; !r.checkOriginal(s, q, step, replies) {
 					return
 				}
