@@ -156,8 +156,8 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 		return nil, nil, nil, errReply
 	}
 	sha := string(appendLower(nil, args[1]))
+	v.pin() // the cache has no version, and the log executes this call again
 	if s = lockScripts[sha]; s == nil || !v.hasScript(sha) {
-		v.pin()
 		return nil, nil, nil, resp.ErrNoScript
 	}
 	return s, keys, argv, errReply
