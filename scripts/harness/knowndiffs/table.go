@@ -185,7 +185,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"exec", "eval", "evalsha", "fcall"},
 		What:     "A long-running script never causes BUSY errors, or EXECABORT for EXEC.",
-		Why:      "A slow script does not block other commands, unless it conflicts repeatedly, or its request uses lock or session state, depends on the clock or names an unknown script.",
+		Why:      "A slow script does not block other commands, unless it conflicts repeatedly, or its request uses lock or session state, depends on the clock, or has an EVALSHA of an unknown script or a built-in lock script.",
 	},
 	{
 		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
