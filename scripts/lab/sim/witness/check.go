@@ -47,7 +47,7 @@ func (o *op) applied() []execution {
 func (w *Witness) executed(o *op, x execution) {
 	earlier := o.applied()
 	switch o.executions = append(o.executions, x); {
-	case len(o.applied()) == len(earlier), w.Migrates && strings.HasPrefix(o.calls[0].Spec.Name, "flush"):
+	case len(o.applied()) == len(earlier), w.Migrates && strings.HasPrefix(o.calls[0].Spec.Name, "flush"): // a migration repeats a flush
 	case len(earlier) > 0:
 		w.Report("applied twice: %v is in %v and in %v", o, earlier[0].state, x.state)
 	case o.reply.Kind != resp.None:
