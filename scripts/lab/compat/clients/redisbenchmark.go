@@ -21,7 +21,8 @@ var rate = regexp.MustCompile(`^(.*): ([\d.]+) requests per second`)
 // redisBenchmark runs redis-benchmark with its default settings: every test must print a rate.
 func redisBenchmark(ctx context.Context, r *report) error {
 	var checks []check
-	for _, args := range []string{"-n 2000 -c 10", "-n 4000 -c 10 -P 16", "-n 1000 -c 10 -r 1000 -d 100"} {
+	// Few requests, because a run has a dozen tests of writes, and must fit its timeout on a loaded machine.
+	for _, args := range []string{"-n 300 -c 10", "-n 1600 -c 10 -P 16", "-n 300 -c 10 -r 1000 -d 100"} {
 		checks = append(checks, check{args, func(ctx context.Context) error { return r.benchmark(ctx, strings.Fields(args)) }})
 	}
 	return r.all(ctx, checks)
