@@ -3,6 +3,7 @@ package witness
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/fsm"
@@ -117,7 +118,9 @@ func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
 
 // checkOrder checks that a new grant does not overtake a call that was waiting before o was sent.
 func (w *Witness) checkOrder(o *op, x execution) {
-	if o.exec || isNil(x.reply) || !o.calls[0].Spec.Has(command.Blocking) {
+	// A holder bypasses the queue. Only the hold count shows one that took the lock earlier in the same entry.
+	reentered := strings.HasPrefix(o.calls[0].Spec.Name, "lock.") && len(x.reply.Elems) == 3 && x.reply.Elems[2].Int > 1
+	if o.exec || reentered || isNil(x.reply) || !o.calls[0].Spec.Has(command.Blocking) {
 		return
 	}
 	c := fsm.ParseBlocking(o.calls[0])
