@@ -35,6 +35,7 @@ var (
 	shape     = flag.String("shape", "", "only this topology, as nodes per region, such as 2+2")
 	workload  = flag.String("workload", "", "only this workload: commands, or any of "+strings.Join(modelWorkloads, ","))
 	keep      = flag.String("keep", "", "only these faults and clients, as the shrinker names them")
+	sign      = flag.String("sign", "", "in the search for a planted defect, skip the seeds whose violation does not match this regular expression")
 	shrinks   = flag.Int("shrink", 60, "with exact replay, how many runs may be spent on shrinking the first failure")
 	inTurn    = flag.Bool("in-turn", false, "run seeds one at a time, so that the first failing seed is meaningful")
 	one       = flag.Bool("one", false, "run the first seed in this process and print its result; used for child processes")
@@ -88,7 +89,9 @@ func TestSeeds(t *testing.T) {
 	for range parallel {
 		workers.Go(func() {
 			for seed := range jobs {
-				total.add(runRepeatedly(t.Context(), seed))
+				if res := runRepeatedly(t.Context(), seed); res.Violation == "" || regexp.MustCompile(*sign).MatchString(res.Violation) {
+					total.add(res)
+				}
 			}
 		})
 	}

@@ -33,8 +33,8 @@ type Defect struct {
 	Faults string
 	// Workload restricts the run to one workload; "" runs all.
 	Workload string
-	// Sign is a regular expression that the first violation must match, so that a false alarm does not count as
-	// a detection. The default is [Anomaly].
+	// Sign is a regular expression for the violations that count as a detection, so that a false alarm does
+	// not. The default is [Anomaly].
 	Sign string
 	// Chaos holds the flags of the chaos test, for defects that it must find in real processes.
 	Chaos []string

@@ -91,7 +91,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
-		Sign: Anomaly + `|voted for|log not found|deleted committed entry|Log Matching violated|` + lostEntries,
+		Sign: Anomaly + `|voted for|while in term|log not found|deleted committed entry|Log Matching violated|` + lostEntries,
 		File: "cluster/group/raftshim/store.go",
 		Edits: []Edit{{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failOp(what, err)\n	}\n	return err\n",

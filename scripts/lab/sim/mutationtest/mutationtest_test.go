@@ -60,7 +60,7 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 			if sign == nil || when == nil || !regexp.MustCompile(cmp.Or(d.Sign, defects.Anomaly)).Match(sign[1]) {
 				t.Fatalf("defect caused an unexpected failure (%s):\n%s", d.What, tail(out))
 			}
-			fmt.Printf("| %s | %s | %.0f | %s |\n", d.What, when[1], time.Since(start).Seconds(), shorten(string(sign[1])))
+			fmt.Printf("| %s | %s | %.0f | %.140s |\n", d.What, when[1], time.Since(start).Seconds(), sign[1])
 		})
 	}
 }
@@ -68,20 +68,13 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 // tail returns the end of the output of a process.
 func tail(out []byte) []byte { return out[max(0, len(out)-30_000):] }
 
-func shorten(s string) string {
-	const most = 140
-	if len(s) > most {
-		return s[:most] + "..."
-	}
-	return s
-}
-
 // find returns the command that must detect d, and a regular expression for the seed or round in its output.
 func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 	if d.Chaos != nil {
 		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
-	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=300", "-in-turn", "-shrink=0", "-faults="+d.Faults, "-workload="+d.Workload), seed
+	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=300", "-in-turn", "-shrink=0",
+		"-sign="+cmp.Or(d.Sign, defects.Anomaly), "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
 // overlay returns the flag that makes the go command build all defects into the product. Planting all of
