@@ -49,6 +49,7 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 			if d.Chaos == nil { // only simulations run in parallel: the chaos test runs in real time and needs all CPUs
 				t.Parallel()
 			}
+			d.Sign = cmp.Or(d.Sign, defects.Anomaly)
 			search, number := find(d, sim)
 			search.Env = append(slices.Clone(env), defects.Variable+"="+d.Name)
 			start := time.Now()
@@ -57,7 +58,7 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 				t.Fatalf("defect not detected (%s):\n%s", d.What, tail(out))
 			}
 			sign, when := found.FindSubmatch(out), number.FindSubmatch(out)
-			if sign == nil || when == nil || !regexp.MustCompile(cmp.Or(d.Sign, defects.Anomaly)).Match(sign[1]) {
+			if sign == nil || when == nil || !regexp.MustCompile(d.Sign).Match(sign[1]) {
 				t.Fatalf("defect caused an unexpected failure (%s):\n%s", d.What, tail(out))
 			}
 			fmt.Printf("| %s | %s | %.0f | %.140s |\n", d.What, when[1], time.Since(start).Seconds(), sign[1])
@@ -74,7 +75,7 @@ func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
 	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=300", "-in-turn", "-shrink=0",
-		"-sign="+cmp.Or(d.Sign, defects.Anomaly), "-faults="+d.Faults, "-workload="+d.Workload), seed
+		"-sign="+d.Sign, "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
 // overlay returns the flag that makes the go command build all defects into the product. Planting all of
