@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,9 @@ var (
 	// ErrPending is returned when a merged record was not stored by [Update.Execute] in time. The record is
 	// durable in the cluster, and this or another process will store it later.
 	ErrPending = errors.New("client: completion pending")
+	// ErrDeadLetter is returned when a merged record will not be stored until an operator retries it. The cluster
+	// keeps it with its error.
+	ErrDeadLetter = errors.New("client: dead letter")
 )
 
 // Update holds the callbacks of a [Cache] for records of type T. They may be called concurrently.
@@ -31,10 +35,20 @@ type Update[T any] struct {
 	// reference to the resource is released, or when an update expires after [CacheOptions.Hard]. If it fails,
 	// this or another process calls it again later. See [Completion] for how to store each record exactly once.
 	Execute func(ctx context.Context, name string, c Completion, record T) error
+	// ExecuteBatch, if set, is called instead of Execute. It stores records of distinct names in one transaction.
+	ExecuteBatch func(ctx context.Context, records []Record[T]) error
 	// Encode and Decode serialize a record. The default is JSON, in which case [Cache.Set] rejects an update
 	// that would not survive a round trip, such as one with an unexported field.
 	Encode func(T) ([]byte, error)
 	Decode func([]byte) (T, error)
+}
+
+// Record is a finished record, as [Update.ExecuteBatch] receives it.
+type Record[T any] struct {
+	// Name is the one passed to [Cache.Set].
+	Name string
+	Completion
+	Value T
 }
 
 // CacheOptions configures a [Cache]. All fields are optional.
@@ -54,6 +68,14 @@ type CacheOptions struct {
 	// Hard is the age at which an update expires even if in use. [Update.Execute] then stores the record even
 	// if other processes hold references, so that hot records are stored too. Default [DefaultHardSession].
 	Hard time.Duration
+	// BackgroundReferences lets [Cache.Set] return before the reference for a new name is acquired.
+	BackgroundReferences bool
+	// BatchSize is the maximum number of records in a call of [Update.ExecuteBatch].
+	BatchSize int
+	// ExecuteTimeout is the deadline of a call of [Update.Execute] or [Update.ExecuteBatch].
+	ExecuteTimeout time.Duration
+	// MaxAttempts is the number of failures after which a record becomes a dead letter.
+	MaxAttempts int
 	// OnError is called when merging or storing a record fails in the background; both are retried. The name is
 	// empty if the process ends while updates are cached. Default: log a warning with [slog].
 	OnError func(name string, err error)
@@ -122,8 +144,13 @@ func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists()
 
 // NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
+	if u.ExecuteBatch != nil {
+		u.Execute = func(ctx context.Context, name string, c Completion, record T) error {
+			return u.ExecuteBatch(ctx, []Record[T]{{name, c, record}})
+		}
+	}
 	if u.Merge == nil || u.Execute == nil {
-		return nil, fmt.Errorf("%w: Update.Merge and Update.Execute are required", ErrConfig)
+		return nil, fmt.Errorf("%w: Update.Merge and either Update.Execute or Update.ExecuteBatch are required", ErrConfig)
 	}
 	if (u.Encode == nil) != (u.Decode == nil) {
 		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
@@ -382,6 +409,13 @@ func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 		reported[f.name] = true
 	}
 	return append(failed, c.finishPending(ctx, func(name string) bool { return !reported[name] })...).orNil()
+}
+
+// MergeAll merges all cached updates. If it returns nil, they are durable in the cluster, and the program may
+// acknowledge its input, whatever the database does.
+func (c *Cache[T]) MergeAll(ctx context.Context) error {
+	failed := c.flush(ctx, c.selectEntries(func(*cached[T]) bool { return true }))
+	return slices.DeleteFunc(failed, func(f failure) bool { return !isUnavailable(f.err) }).orNil()
 }
 
 // name returns the name of a resource without the cache's prefix.

@@ -30,6 +30,18 @@ type Completion struct {
 // process retries later. ctx is cancelled if the session is lost, since another process may then take over.
 type Complete func(ctx context.Context, c Completion) error
 
+// Permanent marks an error that no retry can cure, such as a violated constraint. Permanent(nil) is nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanentError{err}
+}
+
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
 // executeAll calls f for completions (final payloads) that this process has claimed, and returns an error for
 // each. It reports the results in one pipeline: REF.DONE on success, REF.YIELD on failure.
 func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) []error {
