@@ -353,6 +353,17 @@ func (a Admin) SetTime(ctx context.Context, dry bool) ([]TimeChange, error) {
 	return readAs[[]TimeChange](ctx, a.c, args...) // idempotent: a retry finds nothing to correct
 }
 
+// HighestToken returns the highest fencing token or generation that any group has issued.
+func (a Admin) HighestToken(ctx context.Context) (uint64, error) {
+	return readAs[uint64](ctx, a.c, "PHONON.TOKENS")
+}
+
+// RaiseTokens makes all later fencing tokens and generations larger than floor, and returns the highest token. It
+// cannot be undone.
+func (a Admin) RaiseTokens(ctx context.Context, floor uint64) (uint64, error) {
+	return readAs[uint64](ctx, a.c, "PHONON.TOKENS", "ABOVE", decimal(floor)) // idempotent: tokens never fall
+}
+
 // readAs sends a read-only command and decodes its reply into a T.
 func readAs[T any](ctx context.Context, c *Client, args ...any) (all T, err error) {
 	v, err := c.read(ctx, args...)

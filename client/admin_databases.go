@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -57,11 +59,36 @@ type DatabaseStats struct {
 	Resources   int64 `json:"resources"`
 	References  int64 `json:"references"`
 	Completions int64 `json:"completions"` // final payloads that are not stored yet
+
+	// The fields below are -1 until the cluster tracks records: see [ErrNoRecordSupport].
+	DeadLetters int64 `json:"dead_letters"`
+	Failing     int64 `json:"failing"` // resources whose oldest completion has failed at least once
+	// OldestRecordMs is the time since the first merge of the oldest record that is neither stored nor a dead letter.
+	OldestRecordMs int64 `json:"oldest_record_ms"`
+	// OldestCompletionMs is the time since the generation of the oldest completion ended.
+	OldestCompletionMs int64 `json:"oldest_completion_ms"`
 }
 
 // Stats counts the sessions, locks and references of all databases. It needs release 0.3.0.
-func (a Admin) Stats(ctx context.Context) (Stats, error) {
-	return readAs[Stats](ctx, a.c, "LOCK.STATS")
+func (a Admin) Stats(ctx context.Context) (s Stats, _ error) {
+	v, err := a.c.read(ctx, "LOCK.STATS")
+	if err != nil {
+		return s, err
+	}
+	var reported struct {
+		Databases []struct {
+			DeadLetters string `json:"dead_letters"` // a string is empty if the field is missing
+		} `json:"databases"`
+	}
+	if err := cmp.Or(decode(reflect.ValueOf(&s).Elem(), v), decode(reflect.ValueOf(&reported).Elem(), v)); err != nil {
+		return s, err
+	}
+	for i := range s.Databases {
+		if d := &s.Databases[i]; reported.Databases[i].DeadLetters == "" {
+			d.DeadLetters, d.Failing, d.OldestRecordMs, d.OldestCompletionMs = -1, -1, -1, -1
+		}
+	}
+	return s, nil
 }
 
 // InAllDatabases calls list for each database that may have keys, concurrently, and concatenates the results in the

@@ -1,0 +1,208 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// ErrNoRecordSupport is returned by the record calls of [Admin] until the cluster has finished its upgrade to a
+// release that tracks records. [Admin.Pending] and [Admin.References] work with every release.
+var ErrNoRecordSupport = errors.New("the cluster does not track records until all nodes are upgraded")
+
+// The states of a record.
+const (
+	RecordOpen      = "open"      // updates are still being merged into it
+	RecordQueued    = "queued"    // behind an older completion of its resource
+	RecordReady     = "ready"     // waiting for a worker to claim it
+	RecordExecuting = "executing" // claimed by a worker
+	RecordBackoff   = "backoff"   // failed, and waiting for its next attempt
+	RecordDead      = "dead"      // a dead letter, which only an operator retries
+)
+
+// RecordInfo describes a record: a payload that is not stored yet.
+type RecordInfo struct {
+	Resource      string `json:"resource"`
+	DB            int    `json:"db"`
+	Generation    uint64 `json:"generation"`
+	State         string `json:"state"`    // such as [RecordDead]
+	Type          string `json:"type"`     // empty if the record is untyped
+	AgeMs         int64  `json:"age_ms"`   // time since the first merge; -1 if unknown
+	Attempts      int64  `json:"attempts"` // failed attempts, including Crashes
+	Crashes       int64  `json:"crashes"`  // attempts whose session expired
+	Error         string `json:"error"`    // the error of the last failed attempt
+	RetryMs       int64  `json:"retry_ms"` // time until the backoff ends
+	Executor      string `json:"executor"` // the process that is storing the record; empty if none
+	Bytes         int64  `json:"bytes"`    // size of the payload
+	TimesModified int64  `json:"times_modified"`
+	// Payload is returned only by [Admin.Record].
+	Payload []byte `json:"-"`
+}
+
+// CompareRecords orders records by descending age, for [slices.SortFunc]. Those of unknown age come last.
+func CompareRecords(x, y RecordInfo) int {
+	return cmp.Or(cmp.Compare(y.AgeMs, x.AgeMs), cmp.Compare(x.Resource, y.Resource), cmp.Compare(x.DB, y.DB), cmp.Compare(x.Generation, y.Generation))
+}
+
+// RecordFilter selects records. An empty field matches all.
+type RecordFilter struct {
+	State  string // such as [RecordDead]
+	Type   string
+	Prefix string // of the resource's name
+	Count  int    // the most records to list; default [DefaultRecordCount]
+}
+
+const (
+	// DefaultRecordCount is how many records are listed if the count is 0.
+	DefaultRecordCount = 1000
+	// AllRecords is a count that lists every record.
+	AllRecords = math.MaxInt32
+)
+
+// Records lists the records of a's database in the order of [CompareRecords]. If more than f.Count match, it lists
+// those of the resources that have waited longest. It omits resources that the user may not read, and the open
+// records of clients that predate record tracking.
+func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
+	count := recordCount(f.Count)
+	args := []any{"REF.RECORDS", "COUNT", count}
+	for _, option := range [][2]string{{"STATE", f.State}, {"TYPE", f.Type}, {"PREFIX", f.Prefix}} {
+		if option[1] != "" {
+			args = append(args, option[0], option[1])
+		}
+	}
+	list, err := a.readRecords(ctx, args...)
+	return oldestRecords(list, count), err
+}
+
+// FailingRecords is like [Admin.Records], but lists only the records that have failed and will be tried again.
+func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
+	count, all := recordCount(f.Count), []RecordInfo{}
+	// The states are read in the order in which an attempt passes them, so a record that moves on is seen again.
+	for _, state := range []string{RecordBackoff, RecordReady, RecordExecuting} {
+		if f.State != "" && f.State != state {
+			continue
+		}
+		// The server cannot select by attempts, so the list grows until it has enough failing records, or all.
+		for page := (RecordFilter{state, f.Type, f.Prefix, count}); ; page.Count = min(page.Count, AllRecords/8) * 8 {
+			list, err := a.Records(ctx, page)
+			if err != nil {
+				return nil, err
+			}
+			complete := len(list) < page.Count
+			if list = slices.DeleteFunc(list, func(r RecordInfo) bool { return r.Attempts == 0 }); complete || len(list) >= count {
+				all = append(all, list...)
+				break
+			}
+		}
+	}
+	return oldestRecords(all, count), nil
+}
+
+// ResourceRecords lists up to count records of one resource: its completions in order, its open record, and then
+// its dead letters.
+func (a Admin) ResourceRecords(ctx context.Context, resource string, count int) ([]RecordInfo, error) {
+	return a.readRecords(ctx, "REF.INSPECT", resource, "COUNT", recordCount(count))
+}
+
+// Record describes a record, with its payload. It returns [redis.Nil] if there is no such record.
+func (a Admin) Record(ctx context.Context, resource string, generation uint64) (r RecordInfo, _ error) {
+	v, err := a.c.read(ctx, "REF.INSPECT", resource, "GENERATION", decimal(generation))
+	if err != nil {
+		return r, noRecordSupport(err)
+	}
+	rows, ok := v.([]any)
+	switch {
+	case !ok:
+		return r, errBadReply
+	case len(rows) == 0:
+		return r, redis.Nil
+	}
+	var rest struct {
+		Payload string `json:"payload"`
+	}
+	err = cmp.Or(decode(reflect.ValueOf(&r).Elem(), rows[0]), decode(reflect.ValueOf(&rest).Elem(), rows[0]))
+	r.DB, r.Payload = a.DB(), []byte(rest.Payload)
+	return r, err
+}
+
+// RetryRecord has a record executed as soon as possible: it queues a dead letter again, ends a backoff, or ends the
+// generation of an open record. It returns the record's generation, which is a new one for a dead letter, or
+// [redis.Nil] if there is no such record.
+func (a Admin) RetryRecord(ctx context.Context, resource string, generation uint64) (uint64, error) {
+	n, err := number(a.c.Do(ctx, "REF.RETRY", resource, decimal(generation)))
+	return uint64(n), noRecordSupport(err)
+}
+
+// DropRecord deletes a record for good, without storing it. It returns false if there is no such record, and an
+// error with the prefix BUSY while a worker executes it.
+func (a Admin) DropRecord(ctx context.Context, resource string, generation uint64) (bool, error) {
+	n, err := number(a.c.Do(ctx, "REF.DROP", resource, decimal(generation)))
+	return n == 1, noRecordSupport(err)
+}
+
+// RetryRecords is like [Admin.RetryRecord] for records of a's database, in one pipeline. It returns an error for
+// each: nil, [redis.Nil] if the record does not exist, or why it was not retried.
+func (a Admin) RetryRecords(ctx context.Context, records []RecordInfo) []error {
+	return a.changeRecords(ctx, "REF.RETRY", records)
+}
+
+// DropRecords is like [Admin.RetryRecords], but drops the records.
+func (a Admin) DropRecords(ctx context.Context, records []RecordInfo) []error {
+	return a.changeRecords(ctx, "REF.DROP", records)
+}
+
+func (a Admin) changeRecords(ctx context.Context, command string, records []RecordInfo) []error {
+	commands, errs := make([][]any, len(records)), make([]error, len(records))
+	for i, r := range records {
+		commands[i] = []any{command, r.Resource, decimal(r.Generation)}
+	}
+	for i, r := range a.c.pipeline(ctx, commands) {
+		if errs[i] = noRecordSupport(r.err); r.err == nil && (r.value == nil || r.value == int64(0)) {
+			errs[i] = redis.Nil
+		}
+	}
+	return errs
+}
+
+func (a Admin) readRecords(ctx context.Context, args ...any) ([]RecordInfo, error) {
+	list, err := readAs[[]RecordInfo](ctx, a.c, args...)
+	if err != nil {
+		return nil, noRecordSupport(err)
+	}
+	for i := range list {
+		list[i].DB, list[i].Payload = a.DB(), nil
+	}
+	return list, nil
+}
+
+func recordCount(count int) int { return min(cmp.Or(count, DefaultRecordCount), AllRecords) }
+
+// oldestRecords sorts records, and returns the first count. A record that is listed twice, as by two groups during
+// a migration, is returned once.
+func oldestRecords(list []RecordInfo, count int) []RecordInfo {
+	type id struct {
+		resource   string
+		generation uint64
+	}
+	seen := make(map[id]bool, len(list))
+	list = slices.DeleteFunc(list, func(r RecordInfo) bool {
+		again := seen[id{r.Resource, r.Generation}]
+		seen[id{r.Resource, r.Generation}] = true
+		return again
+	})
+	slices.SortFunc(list, CompareRecords)
+	return list[:min(max(count, 0), len(list))]
+}
+
+func noRecordSupport(err error) error {
+	if needsUpgrade(err) {
+		return fmt.Errorf("%w: %w", ErrNoRecordSupport, err)
+	}
+	return err
+}

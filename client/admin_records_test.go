@@ -1,0 +1,68 @@
+package client
+
+import (
+	"errors"
+	"strconv"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/client/clienttest"
+)
+
+func TestAdminDecodesRecords(t *testing.T) {
+	row := m{"resource", "views", "generation", 7, "state", "backoff", "type", "Views", "age-ms", 900, "attempts", 2, "crashes", 1, "error", "down",
+		"retry-ms", 3000, "executor", "", "bytes", 2, "times-modified", 5, "payload", "\xff\x00"}
+	young := m{"resource", "young", "generation", 8, "age-ms", 1}
+	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
+		node := clienttest.Start(t, map[string]any{
+			"REF.RECORDS COUNT 2 STATE backoff TYPE Views PREFIX v": l{m{"resource", "unknown", "age-ms", -1}, young, row, row}, // of several groups
+			"REF.INSPECT views GENERATION 7":                        l{row}, "REF.INSPECT": l{},
+			"REF.RETRY views 7": 9, "REF.RETRY": nil, "REF.DROP views 7": 1, "REF.DROP": 0,
+		}, options...)
+		admin, ctx := open(t, Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
+		want := RecordInfo{"views", 2, 7, RecordBackoff, "Views", 900, 2, 1, "down", 3000, "", 2, 5, nil}
+		list, err := admin.Records(ctx, RecordFilter{RecordBackoff, "Views", "v", 2})
+		check(t, err, list, []RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
+		one, err := admin.Record(ctx, "views", 7)
+		want.Payload = []byte("\xff\x00")
+		check(t, err, one, want)
+		generation, err := admin.RetryRecord(ctx, "views", 7)
+		check(t, err, generation, uint64(9))
+		check(t, nil, admin.RetryRecords(ctx, list), []error{nil, redis.Nil})
+		check(t, nil, admin.DropRecords(ctx, list), []error{nil, redis.Nil})
+		_, missing := admin.Record(ctx, "views", 8)
+		_, notRetried := admin.RetryRecord(ctx, "views", 8)
+		dropped, err := admin.DropRecord(ctx, "views", 8)
+		check(t, err, []any{missing, notRetried, dropped}, []any{redis.Nil, redis.Nil, false})
+	}
+}
+
+func TestFailingRecordsAreFoundBehindOlderOnes(t *testing.T) {
+	var ready l
+	for i := range 100 {
+		ready = append(ready, m{"resource", "r", "generation", i, "attempts", i / 99})
+	}
+	node := clienttest.Start(t, map[string]any{"REF.RECORDS": func(args []string) any {
+		if count, _ := strconv.Atoi(args[2]); args[4] == RecordReady {
+			return ready[:min(count, len(ready))]
+		}
+		return l{}
+	}})
+	list, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().FailingRecords(t.Context(), RecordFilter{Count: 2})
+	check(t, err, list, []RecordInfo{{Resource: "r", Generation: 99, Attempts: 1}})
+}
+
+func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{"databases", l{
+		m{"db", 0, "completions", 3}, m{"db", 1, "dead-letters", 0, "failing", 1, "oldest-record-ms", 2, "oldest-completion-ms", 3},
+	}}})
+	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
+	stats, err := admin.Stats(t.Context())
+	check(t, err, stats.Databases, []DatabaseStats{
+		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1}, {DB: 1, Failing: 1, OldestRecordMs: 2, OldestCompletionMs: 3},
+	})
+	if _, err := admin.Records(t.Context(), RecordFilter{}); !errors.Is(err, ErrNoRecordSupport) {
+		t.Errorf("Records = %v, want ErrNoRecordSupport", err)
+	}
+}
