@@ -67,6 +67,7 @@ func (n *Node) limits(groups int) group.Limits {
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
+	conf.CanRaiseTokens = func() bool { return name != placement.System && n.state.Supports(system.FeatureMembers) }
 	conf.Peers, conf.OnLeaderChange = n.peers.ForGroup(name), n.sentinel.LeaderChanged
 	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }

@@ -102,6 +102,9 @@ func (m *machine) Due(clock int64, f func(db int, key string)) {
 					break
 				}
 				f(db, d.key)
+				if completions, ok := CompletionsOf(d.key); ok { // a timer may queue a completion
+					f(db, completions)
+				}
 			}
 		}
 	}
@@ -117,6 +120,10 @@ func (m *machine) expireHolders(db int, key string) {
 		m.expireKey(db, key)
 		return
 	}
+	if timer := e.lock().timer(); timer != nil {
+		m.expireTimer(key, e, timer)
+		return
+	}
 	t.reportExpired(db, []byte(key), e)
 	changed := *e
 	l := e.lock().withoutExpired(&t.view)
@@ -125,9 +132,26 @@ func (m *machine) expireHolders(db int, key string) {
 	t.commit()
 }
 
+// expireTimer fires the timer in record e. A key that is not a node list has one only after RENAME or MOVE, or
+// from a crafted backup; it loses its lock record.
+func (m *machine) expireTimer(key string, e *record, timer *holder) {
+	t := &m.tx
+	if r, ok := resourceOfNodelist(key); ok && e.kind() == kindHash {
+		t.fireTimer(r, timer)
+	} else {
+		bare := *e
+		bare.setLock(nil)
+		t.stage(t.db, []byte(key), false, bare)
+	}
+	t.commit()
+}
+
 // reportExpired emits a lock event for each expired holder of record e, and increments the lost-grant counter
 // of the holder's session.
 func (t *txn) reportExpired(db int, key []byte, e *record) {
+	if mode := e.lock().mode; mode == references || mode == completions {
+		return // timers and backoffs are not grants
+	}
 	back := t.db
 	t.db = db
 	defer func() { t.db = back }()

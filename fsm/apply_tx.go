@@ -65,7 +65,7 @@ func (v *view) lookup(db int, key []byte) *item[record] {
 	case t == nil:
 		n := v.untracked.ks[db].keys.get(key)
 		if v.local != nil {
-			v.local.record(v.untracked, key, n)
+			v.local.record(v.untracked, db, key, n)
 		}
 		return n
 	case t.flushed[db]:
@@ -375,7 +375,7 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db
 	for h := range e.lock().holders.all {
-		if h.until == 0 || h.until >= t.now() {
+		if h.until == 0 || h.until >= t.now() && e.lock().mode != references { // a node list's timer is not a grant
 			t.addLockEvent(lockForced, key, h, "by another command")
 			t.countLoss(h.session)
 		}

@@ -148,7 +148,7 @@ const (
 
 func (w *blockWriter) key(db int, key string, v *record) {
 	if !w.migrating {
-		if v = w.m.withoutMergeFields(key, v); v == nil {
+		if v = w.m.withoutMergeFields(db, key, v); v == nil {
 			return
 		}
 	}

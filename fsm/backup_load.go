@@ -61,6 +61,19 @@ func (i *BackupItem) Nodelist() bool {
 	return bytes.HasPrefix(i.Key, []byte(phononPrefix)) && bytes.HasSuffix(i.Key, []byte(nodelistSuffix))
 }
 
+// Level returns the feature level that a cluster needs to load the item, or 0 if any will do.
+func (i *BackupItem) Level() int {
+	if _, ok := ResourceOf(string(i.Key)); !ok {
+		return 0
+	}
+	for item, err := range backupItems(i.Raw, hasher{}) {
+		if h, ok := item.record.obj().(hash); err == nil && ok && (item.record.lock().timer() != nil || !i.Nodelist() && hasJobs(h)) {
+			return command.LevelJobs
+		}
+	}
+	return 0
+}
+
 // Memory estimates the memory that each item of the block takes once loaded.
 func (b Block) Memory() (sizes []int64, err error) {
 	content, err := b.content()
@@ -203,7 +216,9 @@ func (b Block) Count(c *BackupCounts) error {
 			continue
 		case l == nil:
 		case l.mode == references:
-			c.References += l.holders.len()
+			if c.References += l.holders.len(); l.timer() != nil {
+				c.References--
+			}
 		case l.mode == semaphore:
 			c.Semaphores++
 		case l.mode != completions && l.holders.len() > 0:
@@ -365,7 +380,9 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 		c.delayEnd += t.now()
 	}
 	c.holders.editAll(func(h *holder) {
-		h.since = t.heldSince(h.since, migrating)
+		if isTimer := l.mode == references && h.until != 0; !isTimer || h.since != 0 {
+			h.since = t.heldSince(h.since, migrating)
+		}
 		if h.until != 0 {
 			h.until += t.now()
 		}

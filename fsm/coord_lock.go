@@ -97,8 +97,9 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 	return e.lock().withoutExpired(v), true
 }
 
+// withoutExpired removes the holders whose grants have expired. A node list's timer stays until it has fired.
 func (l lock) withoutExpired(v *view) lock {
-	if l.firstExpiry == 0 || l.firstExpiry >= v.now() {
+	if l.firstExpiry == 0 || l.firstExpiry >= v.now() || l.mode == references {
 		return l
 	}
 	for h := range l.holders.expired(v.now()) {

@@ -21,8 +21,8 @@ func usedAsLock(key, value string, ifAbsent bool) bool {
 // errNoLock is the reply to a command that asks for the lock of an ordinary string.
 var errNoLock = resp.Err("WRONGTYPE the key holds an ordinary string, not a lock")
 
-// FilterLocks redacts a reply to LOCK.INFO, SEM.INFO, LOCK.LIST, LOCK.TOP or LOCK.AUDIT for a client. mayRead
-// reports whether the client may read a key. reply is not modified, because the machine may have cached it for
+// FilterLocks redacts a reply to LOCK.INFO, SEM.INFO, LOCK.LIST, LOCK.TOP, LOCK.AUDIT or REF.RECORDS for a client.
+// mayRead reports whether the client may read a key. reply is not modified, because the machine may have cached it for
 // retries.
 func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key string) bool) resp.Value {
 	if reply.IsError() || len(reply.Elems) == 0 {
@@ -41,6 +41,8 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 			}
 			return client.FilterReply(l) // filter again after redaction, or the option could probe hidden values
 		})
+	case refRecords:
+		return filterList(reply, func(row resp.Value) (resp.Value, bool) { return row, mayRead(row.Field("resource").Str) })
 	case "lock.audit": // older releases may have put the value of any string into an audit record
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
 			if !mayRead(a.Field("key").Str) {

@@ -160,6 +160,7 @@ type releaseResult struct {
 	modifications int64  // value of the resource's modification counter (REF.TOUCH ... MODIFIED)
 	generation    uint64 // id of the generation that the reference belonged to
 	session       string // the session that the reference belonged to, "" for none
+	merged        int64  // when the generation's first update was merged, in Unix ms; 0 if it is not tracked
 }
 
 // releaseMode is the option with which a reference is released: none, COMPLETE or DEFER.
@@ -190,6 +191,8 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	}
 	d.generation, d.modifications = t.find(key).token, t.counter(r.timesModified())
 	l := t.lockOfMode(key, references)
+	timer := l.timer()
+	d.merged = t.firstMerge(timer)
 	gone := &holder{owner: process}
 	if known := l.holders.byName(process); known != nil {
 		gone = known
@@ -207,9 +210,9 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	}
 	if d.count > 0 {
 		t.addToCounter(r.refcount(), -1)
-		next := *t.find(key)
-		next.token = t.newToken()
-		t.stage(t.db, key, false, next)
+		if t.renumber(r); timer != nil {
+			t.resetTimer(r)
+		}
 	} else {
 		t.delete(r.refcount())
 	}
@@ -218,10 +221,31 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		t.setRecordType(r, "") // without a session the payload is not queued for storing; the client handles it itself
 		return d, true
 	}
-	deferred := how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil
+	// A tracked payload is never deferred: folding it into the next generation would void its maximum age.
+	deferred := d.merged == 0 && (how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil)
 	t.complete(r, process, d)
 	if deferred {
 		t.deferCompletion(r, d.generation)
 	}
 	return d, true
+}
+
+// renumber gives the open generation of a resource, if there is one, a new id.
+func (t *txn) renumber(r resource) {
+	if e := t.find(r.nodelist()); e != nil {
+		next := *e
+		next.token = t.newToken()
+		t.stage(t.db, r.nodelist(), false, next)
+	}
+}
+
+// endGeneration queues the payload of a resource's open generation. All references carry over to the next one.
+func (t *txn) endGeneration(r resource) {
+	timer := t.timerOf(r)
+	d := releaseResult{generation: t.find(r.nodelist()).token, modifications: t.counter(r.timesModified()), merged: t.firstMerge(timer)}
+	t.delete(r.timesModified())
+	t.complete(r, "", d)
+	if t.renumber(r); timer != nil {
+		t.resetTimer(r)
+	}
 }

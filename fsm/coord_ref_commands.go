@@ -24,9 +24,11 @@ var refCommands = group("reference",
 		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
 		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient),
-	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
+	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
+	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
+		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
@@ -94,7 +96,7 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	r := resource(args[1])
 	waiting, _ := get[hash](v, r.completions())
 	_, _, has, _ := v.references(r, args[2])
-	return errCompletions, !has && waiting.len() >= maxCompletions
+	return errCompletions, !has && queueFull(waiting)
 }
 
 // references returns the hash of a resource's reference holders, its generation id, and whether the given
@@ -166,7 +168,7 @@ func refDeferCmd(t *txn, args [][]byte) resp.Value {
 	if reply, ok := refReleaseNoOp(&t.view, args); ok {
 		return reply
 	}
-	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer, false)
 	return reply
 }
 
@@ -175,19 +177,19 @@ func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 		return reply
 	}
 	how, _ := parseReleaseMode(args)
-	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how)
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, true)
 	return reply
 }
 
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
-// payload and no older one is pending, the process also gets the right to store it.
-func (t *txn) releaseReference(r resource, process string, how releaseMode) (releaseResult, resp.Value) {
-	if waiting, _ := get[hash](&t.view, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
+// payload, no older one is pending, and claim is set, the process also gets the right to store it.
+func (t *txn) releaseReference(r resource, process string, how releaseMode, claim bool) (releaseResult, resp.Value) {
+	if waiting, _ := get[hash](&t.view, r.completions()); how == releaseComplete && queueFull(waiting) {
 		how = releasePlain
 	}
 	d, _ := t.dereference(r, process, "", how)
 	c := completion{modifications: d.modifications, generation: d.generation, payload: resp.Null}
-	if !d.last || d.session == "" || how == releaseDefer {
+	if !d.last || d.session == "" || !claim {
 		return d, releaseReply(d.count, d.last, c, 0)
 	}
 	if oldest, ok := t.oldestCompletion(r); !ok || oldest.generation != d.generation || t.draining(d.session) {
@@ -225,8 +227,8 @@ func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 			continue
 		}
 		token := uint64(0)
-		if i == 0 && executing.holders.len() > 0 && executing.holders.first().owner == process {
-			token = executing.holders.first().token
+		if x := executing.executor(); i == 0 && x != nil && x.owner == process {
+			token = x.token
 		}
 		return releaseReply(h.len(), true, c, token), true
 	}
@@ -333,7 +335,7 @@ func refDoneNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	}
 	l := v.lockOfMode(resource(args[1]).completions(), completions)
-	return resp.Int(0), l.holders.byToken(token) == nil
+	return resp.Int(0), l.claimedWith(token) == nil
 }
 
 func refYieldCmd(t *txn, args [][]byte) resp.Value {
@@ -362,7 +364,7 @@ func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	r := resource(args[1])
 	l := t.lockOfMode(r.completions(), completions)
 	switch {
-	case l.holders.byToken(token) == nil:
+	case l.claimedWith(token) == nil:
 		return resp.Int(0)
 	case l.holders.first().repeats > 0:
 		t.addRepeats(r, -1)
@@ -474,7 +476,7 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 		}
 		inSessions := v.lockOfMode(key, references).holders
 		for h := range inSessions.all {
-			if client.Matches(h.owner, h.session, h.client) {
+			if h.until == 0 && client.Matches(h.owner, h.session, h.client) { // a holder that expires is the timer
 				add(r.name, h)
 			}
 		}

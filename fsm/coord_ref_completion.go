@@ -9,7 +9,7 @@ import (
 )
 
 // The hash phonon_R.completions holds the final payloads of resource R that wait to be stored, each in the
-// fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below.
+// fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below, and those of a [job].
 const (
 	// typeField holds the TYPE that REF.MERGE gave to the unfinished payload, which is still under the
 	// resource's key. A hash with only this field has no lock record, and REF.PENDING omits it.
@@ -37,24 +37,48 @@ func (t *txn) complete(r resource, process string, d releaseResult) {
 		return // the key phonon_R.completions is not a hash, so nothing can be queued
 	}
 	h = h.edit(t)
-	g := strconv.FormatUint(d.generation, 10)
-	h.set(g+".times_modified", strconv.FormatInt(d.modifications, 10))
-	h.set(g+".last", process)
+	c := completion{generation: d.generation, modifications: d.modifications, last: process, payload: resp.Null}
+	if c.tracked = d.merged != 0; c.tracked {
+		c.job = job{merged: d.merged, ended: t.wallNow()}
+	}
 	recordType, typed := h.field([]byte(typeField))
 	if typed {
 		h.delete([]byte(typeField))
 	}
-	if e := t.find([]byte(r)); e != nil && e.isString() && e.lock() == nil {
-		h.set(g+".payload", e.str())
-		if typed {
-			h.set(g+".type", recordType)
-		}
+	if e := t.plainString([]byte(r)); e != nil {
+		c.payload, c.recordType, c.typed = resp.Str(e.str()), recordType, typed
 		t.delete([]byte(r))
 	}
+	addCompletion(h, c)
 	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
 }
 
-// maxCompletions limits the fields of the hash of a resource's pending payloads (two to four fields each),
+// addCompletion adds a pending completion to h, a phonon_R.completions hash that is being edited.
+func addCompletion(h hash, c completion) {
+	g := strconv.FormatUint(c.generation, 10)
+	h.set(g+pendingSuffix, strconv.FormatInt(c.modifications, 10))
+	h.set(g+".last", c.last)
+	if c.hasPayload() {
+		h.set(g+".payload", c.payload.Str)
+	}
+	if c.typed {
+		h.set(g+".type", c.recordType)
+	}
+	if c.tracked {
+		h.set(g+jobSuffix, c.job.encode())
+	}
+	setQueued(h, g, true)
+}
+
+// deleteGeneration deletes the fields of a completion from h, which is being edited.
+func deleteGeneration(h hash, prefix string) {
+	for _, suffix := range [...]string{pendingSuffix, ".last", ".payload", ".type", jobSuffix} {
+		h.delete([]byte(prefix + suffix))
+	}
+	setQueued(h, prefix, false)
+}
+
+// maxCompletions limits the fields of the hash of a resource's pending payloads (two to five fields each),
 // because finding the oldest scans them all. At the limit, REF.ACQUIRE with a session is rejected, because
 // releasing that reference could queue another payload.
 const maxCompletions = 3000
@@ -69,13 +93,33 @@ type completion struct {
 	last          string // name of the process that released the last reference
 	payload       resp.Value
 	recordType    string // the TYPE option of REF.MERGE, or ""
+	job           job
+	// typed and tracked report whether the hash has fields for recordType and job.
+	typed, tracked bool
+	prefix         string // the common prefix of the completion's field names
 }
+
+func (c *completion) hasPayload() bool { return c.payload.Kind != resp.Null.Kind }
 
 // eachGeneration calls f for each pending payload in h, a phonon_R.completions hash, until f returns false.
 // prefix is the common prefix of that payload's field names.
 func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
+	queue, indexed := h.field([]byte(queueField))
+	if !indexed {
+		eachWithSuffix(h, pendingSuffix, f)
+		return
+	}
+	for prefix := range strings.FieldsSeq(queue) {
+		if n, err := strconv.ParseUint(prefix, 10, 64); err == nil && !f(n, prefix) {
+			return
+		}
+	}
+}
+
+// eachWithSuffix calls f for each generation that has a field with this suffix, until f returns false.
+func eachWithSuffix(h hash, suffix string, f func(generation uint64, prefix string) bool) {
 	for name := range h.each {
-		if prefix, is := strings.CutSuffix(name, ".times_modified"); is {
+		if prefix, is := strings.CutSuffix(name, suffix); is {
 			if n, err := strconv.ParseUint(prefix, 10, 64); err == nil && !f(n, prefix) {
 				return
 			}
@@ -84,11 +128,15 @@ func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
 }
 
 func readCompletion(h hash, generation uint64, prefix string) completion {
-	c := completion{generation: generation, payload: h.reply([]byte(prefix + ".payload"))}
-	modified, _ := h.field([]byte(prefix + ".times_modified"))
+	c := completion{generation: generation, prefix: prefix, payload: h.reply([]byte(prefix + ".payload"))}
+	modified, pending := h.field([]byte(prefix + pendingSuffix))
+	if !pending {
+		modified, _ = h.field([]byte(prefix + deadSuffix))
+	}
 	c.modifications, _ = parseInt([]byte(modified))
 	c.last, _ = h.field([]byte(prefix + ".last"))
-	c.recordType, _ = h.field([]byte(prefix + ".type"))
+	c.recordType, c.typed = h.field([]byte(prefix + ".type"))
+	c.job, c.tracked = jobOf(h, prefix)
 	return c
 }
 
@@ -156,7 +204,7 @@ func (t *txn) elect(r resource, process, session string) (completion, uint64) {
 // payload, so that another process can claim it.
 func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 	l := t.lockOfMode(key, completions)
-	if l.holders.byToken(token) == nil {
+	if l.claimedWith(token) == nil {
 		return false
 	}
 	h, _ := get[hash](&t.view, key)
@@ -167,7 +215,7 @@ func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
 func (t *txn) putCompletions(r resource, h hash, l lock, event string) {
-	if h.len() == 1 && h.has([]byte(typeField)) {
+	if queue, indexed := h.field([]byte(queueField)); indexed && queue == "" || h.len() == 1 && h.has([]byte(typeField)) {
 		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
 	}
 	t.putLockedHash(r.completions(), h, l, event)
@@ -192,9 +240,7 @@ func (t *txn) setRecordType(r resource, recordType string) {
 func (t *txn) dropCompletion(r resource, generation string, l lock) {
 	h, _ := get[hash](&t.view, r.completions())
 	h = h.edit(t)
-	for _, field := range []string{".times_modified", ".last", ".payload", ".type"} {
-		h.delete([]byte(generation + field))
-	}
+	deleteGeneration(h, generation)
 	t.putCompletions(r, h, l, "hdel")
 }
 
@@ -244,7 +290,7 @@ func (t *txn) resume(r resource) {
 		return
 	}
 	recordType, _ := h.field([]byte(g + ".type"))
-	modified, _ := h.field([]byte(g + ".times_modified"))
+	modified, _ := h.field([]byte(g + pendingSuffix))
 	t.dropCompletion(r, g, t.lockOfMode(r.completions(), completions))
 	if n, _ := parseInt([]byte(modified)); n != 0 {
 		t.addToCounter(r.timesModified(), n)
@@ -257,8 +303,9 @@ func (t *txn) resume(r resource) {
 
 // withoutMergeFields returns a record as it is backed up, or nil to omit it. It strips what REF.MERGE TYPE and
 // REF.RELEASE DEFER add to phonon_R.completions, because a backup may be restored below feature level 5, where
-// old and new nodes would treat those fields differently.
-func (m *machine) withoutMergeFields(key string, e *record) *record {
+// old and new nodes would treat those fields differently. A resource with jobs or a timer keeps its types, because
+// restoring it needs level 6 anyway: see [BackupItem.Level].
+func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
 		return e
 	}
@@ -266,9 +313,10 @@ func (m *machine) withoutMergeFields(key string, e *record) *record {
 	if !ok {
 		return e
 	}
+	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
 	kept := newHash(m.hasher())
 	for name, value := range h.each {
-		if name != typeField && name != deferredField && !strings.HasSuffix(name, ".type") {
+		if isType := name == typeField || strings.HasSuffix(name, ".type"); name != deferredField && (keepTypes || !isType) {
 			kept.set(name, value)
 		}
 	}
@@ -289,7 +337,7 @@ func (m *machine) withoutMergeFields(key string, e *record) *record {
 // right to store that payload. Otherwise token is 0.
 func (v *view) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
-	if l.holders.len() == 0 || l.holders.first().owner != process {
+	if x := l.executor(); x == nil || x.owner != process {
 		return c, 0
 	}
 	if c, _ = v.oldestCompletion(r); c.generation != generation {

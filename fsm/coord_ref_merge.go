@@ -3,17 +3,26 @@ package fsm
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strconv"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // maxRecordType is the length of the longest TYPE of REF.MERGE, in bytes.
 const maxRecordType = 256
 
+// longestMaxAge is the highest MAXAGE of REF.MERGE in ms, and the default for a tracked merge: about 35 years.
+const longestMaxAge = 1 << 40
+
+// refTrack replaces REF.MERGE in the log if it has an option of feature level 6: see [command.Spec.Rewrite].
+const refTrack = "ref.track"
+
 var (
 	errDigest     = resp.Err("ERR the digest must be empty, or the SHA-256 of the stored payload in 64 hexadecimal digits")
 	errRecordType = resp.Err("ERR TYPE must have 1 to " + strconv.Itoa(maxRecordType) + " bytes")
+	errMaxAge     = resp.Err("ERR MAXAGE must be a number of milliseconds from 1 to " + strconv.Itoa(longestMaxAge))
 	errPayloadKey = resp.Err("WRONGTYPE the key of the resource holds a lock, or a value that is not a string")
 	errMerged     = resp.Err("MERGED this process name has merged into the resource: use a new name for each reference")
 )
@@ -27,10 +36,42 @@ type merge struct {
 	payload    []byte
 	recordType string
 	complete   bool
+
+	tracked bool  // the call is a [refTrack], so the payload will become a [job]
+	maxAge  int64 // the generation ends after this many ms at the latest
+	noClaim bool  // leave the completion to another call
+	split   bool  // queue the stored payload instead of replacing it
+}
+
+// tracksMerge reports whether a call of REF.MERGE has an option of feature level 6.
+func tracksMerge(args [][]byte) bool {
+	for i := 5; i < len(args); i++ {
+		switch {
+		case is(args[i], "TYPE"):
+			i++
+		case is(args[i], "MAXAGE"), is(args[i], "NOCLAIM"), is(args[i], "SPLIT"):
+			return true
+		}
+	}
+	return false
+}
+
+func refMergeLevel(args [][]byte) int {
+	if tracksMerge(args) {
+		return command.LevelJobs
+	}
+	return command.LevelMerge
+}
+
+func refMergeRewrite(args [][]byte) [][]byte {
+	if tracksMerge(args) {
+		return slices.Concat([][]byte{[]byte(refTrack)}, args[1:])
+	}
+	return args
 }
 
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
-	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4]}
+	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4], tracked: is(args[0], "REF.TRACK"), maxAge: longestMaxAge}
 	if n := len(args[3]); n != 0 && n != 2*sha256.Size {
 		return q, errDigest
 	}
@@ -48,6 +89,15 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 				return q, errRecordType
 			}
 			q.recordType = string(args[i])
+		case q.tracked && is(args[i], "MAXAGE") && i+1 < len(args):
+			i++
+			if q.maxAge, _ = parseCount(args[i]); q.maxAge < 1 || q.maxAge > longestMaxAge {
+				return q, errMaxAge
+			}
+		case q.tracked && is(args[i], "NOCLAIM"):
+			q.noClaim = true
+		case q.tracked && is(args[i], "SPLIT"):
+			q.split = true
 		default:
 			return q, resp.ErrSyntax
 		}
@@ -78,9 +128,11 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 	case !stored.isString() || stored.lock() != nil:
 		return errPayloadKey, true
 	}
-	sum := sha256.Sum256([]byte(stored.str()))
-	recordType, _ := waiting.field([]byte(typeField))
-	return changedReply(resp.Str(stored.str()), recordType), string(sum[:]) != string(q.digest)
+	if sum := sha256.Sum256([]byte(stored.str())); string(sum[:]) != string(q.digest) {
+		recordType, _ := waiting.field([]byte(typeField))
+		return changedReply(resp.Str(stored.str()), recordType), true
+	}
+	return errCompletions, q.split && queueFull(waiting)
 }
 
 func mergedReply(release resp.Value) resp.Value {
@@ -105,6 +157,16 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 	}
 	q, _ := parseMerge(args)
 	r := q.resource
+	if q.split && len(q.digest) > 0 {
+		t.endGeneration(r)
+	}
+	if q.tracked {
+		stale, _ := t.staleReferences(r)
+		for _, process := range slices.DeleteFunc(stale, func(process string) bool { return process == q.owner }) {
+			t.dereference(r, process, staleReason, releasePlain)
+		}
+		t.limitAge(r, q.maxAge)
+	}
 	t.setString([]byte(r), string(q.payload), 0)
 	if q.recordType != "" {
 		t.setRecordType(r, q.recordType)
@@ -114,7 +176,7 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 	if q.complete {
 		how = releaseComplete
 	}
-	d, reply := t.releaseReference(r, q.owner, how)
+	d, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
 	t.receipts = append(t.receipts, &receipt{
 		db: t.db, resource: r, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
 	})

@@ -152,7 +152,7 @@ func (t *txn) releaseGrant(key []byte, token uint64, reason string, how releaseM
 	case l.mode == references:
 		t.dropReference(key, l, h, reason, how)
 	case l.mode == completions:
-		t.yieldCompletion(key, token)
+		t.abandonClaim(key, h, reason)
 	default:
 		t.endGrant(key, l, h, reason == "")
 		t.addLockEvent(lockReleased, key, h, reason)

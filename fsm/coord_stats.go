@@ -15,6 +15,12 @@ type Stats struct {
 	Resources   int   // resources with references
 	References  int
 	Completions int // final payloads of resources that are not stored yet
+
+	DeadLetters int
+	Failing     int // resources whose oldest completion has failed at least once
+	// OldestRecord is the time in ms since the first merge of the oldest record that is neither stored nor a dead letter.
+	// OldestCompletion is the time since the oldest completion was queued. Both cover only tracked records: see [job].
+	OldestRecord, OldestCompletion int64
 }
 
 func (m *machine) Stats() (sum Stats) {
@@ -22,6 +28,7 @@ func (m *machine) Stats() (sum Stats) {
 		sum = Stats{
 			sum.Keys + s.Keys, sum.Locks + s.Locks, max(sum.Longest, s.Longest), sum.Waiters + s.Waiters,
 			sum.Resources + s.Resources, sum.References + s.References, sum.Completions + s.Completions,
+			sum.DeadLetters + s.DeadLetters, sum.Failing + s.Failing, max(sum.OldestRecord, s.OldestRecord), max(sum.OldestCompletion, s.OldestCompletion),
 		}
 	}
 	return sum
@@ -32,7 +39,8 @@ func (m *machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 func (m *machine) databaseStats() (all [Databases]Stats) {
 	for db := range all {
 		r := &m.ks[db].rankings
-		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references, Completions: r.pendingCompletions}
+		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references}
+		r.records.count(&all[db], m.estimatedClock(), m.Offset())
 		if oldest, ok := r.locks.Min(); ok && oldest.rank < rankAgeUnknown {
 			all[db].Longest = max(m.estimatedClock()-oldest.rank, 0)
 		}
@@ -69,7 +77,8 @@ func lockCountsCmd(v *view, _ [][]byte) resp.Value {
 	for db, s := range v.machine().databaseStats() {
 		if s != (Stats{}) {
 			databases = append(databases, resp.Fields("db", db, "keys", s.Keys, "locks", s.Locks, "waiters", s.Waiters,
-				"resources", s.Resources, "references", s.References, "completions", s.Completions))
+				"resources", s.Resources, "references", s.References, "completions", s.Completions,
+				"dead-letters", s.DeadLetters, "failing", s.Failing, "oldest-record-ms", s.OldestRecord, "oldest-completion-ms", s.OldestCompletion))
 		}
 	}
 	return resp.Fields("sessions", v.machine().OwnSessions(), "databases", resp.List(databases...))

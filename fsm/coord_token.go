@@ -12,29 +12,46 @@ import (
 // Fencing tokens only ever increase: each grant of a lock has a higher token than all earlier grants of that
 // lock, so storage that has seen a token can reject lower ones.
 //
-// A token is the group's epoch in the high bits and a counter in the low bits. Deletion, expiry, FLUSHALL and
-// snapshots do not reset the counter. A group skips past tokens issued elsewhere in three cases:
+// Deletion, expiry, FLUSHALL and snapshots do not reset a group's counter. It starts at the wall time in microseconds
+// ([FirstToken]), and a group issues fewer than a million tokens per second. Tokens therefore stay below the wall time,
+// and a cluster that is built later starts above them without knowing this one. They also stay below 2^53, up to which
+// the floating-point numbers of many clients are exact, until the year 2255.
+//
+// A group skips past tokens issued elsewhere in three cases, and passes the wall time only if it must:
 //
 //   - Migration: the source group issues no more tokens for the keys, so its last token is known
 //     ([RaiseTokens]).
-//   - Recovery: the lost replicas may have issued any token of their epoch, so a new epoch starts
-//     ([Machine.BeginEpoch]).
+//   - Recovery: the lost replicas may have issued more tokens ([Machine.BeginEpoch]).
 //   - Restore or import: the source cluster may have issued tokens beyond its last known one
-//     ([TokensSince], [TokensAbove]).
+//     ([TokensSince], [TokensAfterRestore], [TokensAbove]).
 //
-// Many clients hold tokens as floating-point numbers, which are exact up to 2^53. A cluster reaches that after
-// 31 recoveries, or several thousand restores.
+// The state holds the last token as epoch<<48 + counter, modulo 2^64. From feature level 6, a recovery raises the epoch
+// by more than the token, and the counter wraps around.
 
 // tokenBits is the width of the counter in a token.
 const tokenBits = 48
 
-// tokenMargin is the gap between the source cluster's last fencing token and our first, after a restore or
+// tokenMargin is the gap between the source cluster's last fencing token and our first, after an
 // import. If the source stays in use at 10,000 tokens per second, it takes over three years to close the gap.
 const tokenMargin = 1 << 40
 
 // maxStartToken is the highest token that a cluster may start from, so that no single operation exhausts the
 // token space.
 const maxStartToken = 1 << 62
+
+// latestWall is the latest wall time, in Unix ms, from which tokens are derived: the year 2112. It keeps a wrong clock
+// from using them up.
+const latestWall = 1 << 52 / 1000
+
+// FirstToken returns the token to which a leader raises the counter of a group that has issued none, and whether the
+// group is such a one. wall is the wall time in Unix ms.
+func FirstToken(m State, wall int64) (token uint64, unused bool) {
+	token = tokenAt(min(wall, latestWall))
+	return token, m.LastToken() == 1<<tokenBits && token > m.LastToken()
+}
+
+// tokenAt returns the wall time in microseconds, given in Unix ms.
+func tokenAt(wall int64) uint64 { return uint64(max(wall, 0)) * 1000 }
 
 // TokensSince returns an upper bound on the fencing tokens that a cluster can have reached, given its highest
 // token (last) some time ago. It assumes fewer than a million tokens per second. Because the bound grows with
@@ -43,7 +60,16 @@ func TokensSince(last uint64, ago time.Duration) uint64 {
 	return last + uint64(max(ago.Microseconds(), 0))
 }
 
-// TokensAbove returns the lower bound for a cluster's fencing tokens after a restore or import. The argument is
+// TokensAfterRestore returns the lower bound for a cluster's fencing tokens after a restore. last is the highest token
+// that the source cluster can have reached.
+func TokensAfterRestore(last uint64, now time.Time) (uint64, error) {
+	if wall := tokenAt(now.UnixMilli()); last <= wall {
+		return wall, nil
+	}
+	return TokensAbove(last)
+}
+
+// TokensAbove returns the lower bound for a cluster's fencing tokens after an import. The argument is
 // the highest token of the source cluster.
 func TokensAbove(last uint64) (uint64, error) {
 	if last > maxStartToken-tokenMargin {
@@ -69,7 +95,8 @@ func (m *machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter
 // advanceTokens records token as the last fencing token issued; it must not be lower than the current one. If
 // that changes the epoch, log entries in flight are ignored, and their requests are retried.
 func (m *machine) advanceTokens(token uint64) {
-	m.epoch, m.counter = token>>tokenBits, token&(1<<tokenBits-1)
+	m.epoch = max(m.epoch, token>>tokenBits)
+	m.counter = token - m.epoch<<tokenBits
 }
 
 // newToken returns a fencing token that is higher than all earlier ones.
@@ -104,9 +131,36 @@ func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int64(int64(max(token, last)))
 }
 
-func (m *machine) BeginEpoch(known uint64) {
-	next := max(known, m.LastToken())>>tokenBits + 1
-	m.advanceTokens(next << tokenBits)
+// Recovery describes the circumstances of a group's recovery: see [Machine.BeginEpoch].
+type Recovery struct {
+	// Known is the highest token that any group is known to have issued. The recovered replica may have missed a
+	// migration that brought keys with higher tokens than its own.
+	Known uint64
+	// Wall is the wall time in Unix ms. It must be 0 below feature level 6: older releases cannot raise a counter that
+	// has wrapped around.
+	Wall int64
+}
+
+// firstToken returns a token above all that the lost replicas may have issued after state m. Without a plausible wall
+// time, that is the first token of the next epoch.
+func (r Recovery) firstToken(m *machine) uint64 {
+	last, now := m.LastToken(), tokenAt(r.Wall)
+	if r.Wall <= m.wall || r.Wall > latestWall {
+		return (max(r.Known, last)>>tokenBits + 1) << tokenBits
+	}
+	if r.Known > now {
+		last = max(last, r.Known)
+	}
+	return max(now, TokensSince(last, time.Duration(r.Wall-m.wall)*time.Millisecond))
+}
+
+func (m *machine) BeginEpoch(r Recovery) {
+	token := r.firstToken(m)
+	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
+	m.advanceTokens(token)
+	if r.Wall != 0 || !m.receipts.empty() { // otherwise the cluster may be below the feature level of receipts
+		m.receipts.evictUpTo(m.clock) // the receipts of lost merges are lost too
+	}
 	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore
 		m.restoring = nil
 	}
@@ -122,6 +176,7 @@ func (m *machine) BeginEpoch(known uint64) {
 			m.tx.reissueTokens([]byte(key))
 			m.tx.commit()
 		}
+		m.endOpenGenerations(db)
 	}
 	var all []sessionState
 	for _, s := range m.sessions.each {

@@ -40,10 +40,10 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 			what := rnd.IntN(5)
 			switch what {
 			case 0:
-				r.m.BeginEpoch(0)
+				r.m.BeginEpoch(Recovery{})
 			case 1: // the recovered replica missed a migration from a group with higher tokens
 				last += 1 << tokenBits
-				r.m.BeginEpoch(last)
+				r.m.BeginEpoch(Recovery{Known: last})
 			case 2: // the tokens of the epoch are used up
 				last |= 1<<tokenBits - 1
 				above(last)
@@ -105,7 +105,7 @@ func TestNewEpochInvalidatesFencingTokens(t *testing.T) {
 	r.do("SET", "plain", "random", "NX", "PX", "60000")
 	grants["plain"] = tok(uint64(r.do("LOCK.ACQUIRE", "plain", "random", "60000").Elems[0].Int))
 
-	r.m.BeginEpoch(0)
+	r.m.BeginEpoch(Recovery{})
 	for key, token := range grants {
 		if v := r.do("LOCK.CHECK", key, token); v.Int != 0 {
 			t.Errorf("%s: the old token is valid", key)

@@ -38,9 +38,9 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 }
 
 // record adds a key lookup to the footprint. n is nil if the key does not exist.
-func (r *localRead) record(m *machine, key []byte, n *item[record]) {
+func (r *localRead) record(m *machine, db int, key []byte, n *item[record]) {
 	b, covered := r.keys.bucket(key)
-	if !covered || !m.migration.has(m.cfg.Group, key) {
+	if !covered || !m.migration.has(m.cfg.Group, key) || m.hasTimer(db, key) {
 		r.ineligible = true
 		return
 	}
@@ -53,4 +53,15 @@ func (r *localRead) record(m *machine, key []byte, n *item[record]) {
 		x = x.merge(l.holders.expiries())
 	}
 	r.Deadline = x.first
+}
+
+// hasTimer reports whether a key belongs to a resource with a timer. A timer changes the resource's keys without a
+// write intent, so only the leader may read them.
+func (m *machine) hasTimer(db int, key []byte) bool {
+	if m.ks[db].rankings.records.timers.Len() == 0 {
+		return false
+	}
+	v := &view{untracked: m, db: db}
+	name, ok := ResourceOf(string(key))
+	return v.timerOf(resource(key)) != nil || ok && v.timerOf(resource(name)) != nil
 }

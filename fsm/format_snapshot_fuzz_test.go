@@ -101,7 +101,9 @@ func checkInvariants(t *testing.T, m *machine) {
 			return true
 		})
 		describe := func(r rankings) string {
-			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.completions.len(), r.heldLocks, r.references, r.pendingCompletions)
+			x := r.records
+			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.heldLocks, r.references, x.backlogs.len(), x.timers.Items(),
+				x.pending.Items(), x.queued.Items(), x.ready.Items(), x.dead.Items(), x.completions, x.deadLetters, x.failing)
 		}
 		if got, want := describe(d.rankings), describe(ranks); got != want {
 			t.Fatalf("database %d: rankings %s, want %s", db, got, want)

@@ -110,8 +110,8 @@ type machine struct {
 	// request must arrive in one term.
 	partialRequests []partialRequest
 
-	epoch     uint64     // high bits of fencing tokens; raised by recovery and restore
-	counter   uint64     // low bits of the last fencing token
+	epoch     uint64     // raised by a recovery, and when the high bits of the tokens pass it
+	counter   uint64     // the last fencing token minus epoch<<48, modulo 2^64
 	version   uint64     // number of key writes so far
 	deletions *deletions // when keys were deleted, for WATCH
 	clock     int64      // cluster clock, ms; never goes back

@@ -30,11 +30,10 @@ type Machine interface {
 	//
 	// The lost replicas may have granted any lock to another client, so every existing grant is invalidated.
 	//
-	// known is the highest token that any group is known to have issued. It matters because this replica may have
-	// missed a migration that brought keys with tokens of a later epoch.
+	// They may also have ended any open generation of a resource, so each is ended here too.
 	//
 	// The other replicas receive the result as a snapshot.
-	BeginEpoch(known uint64)
+	BeginEpoch(r Recovery)
 
 	// Snapshot captures the current state.
 	Snapshot() Snapshot

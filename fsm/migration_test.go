@@ -62,7 +62,7 @@ func migratedMachine(t *testing.T) *machine {
 func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock = 1000
-	from.m.BeginEpoch(0) // as after a recovery, so that the source's tokens are higher than the destination's
+	from.m.BeginEpoch(Recovery{}) // as after a recovery, so that the source's tokens are higher than the destination's
 	from.do("SET", "mine", "1")
 	from.do("SET", "stays", "2")
 	from.do("SET", "m-long", "3")

@@ -193,7 +193,11 @@ func (t *txn) completeRestored(r resource, nodelist *record, modifications int64
 	if h := nodelist.lock().holders.first(); h != nil {
 		last = h.owner
 	}
-	t.complete(r, last, releaseResult{generation: nodelist.token, modifications: modifications})
+	d := releaseResult{generation: nodelist.token, modifications: modifications}
+	if nodelist.lock().timer() != nil {
+		d.merged = t.wallNow()
+	}
+	t.complete(r, last, d)
 }
 
 // restoreReferencesCmd loads the hashes of reference holders (node lists) into an empty cluster. The references

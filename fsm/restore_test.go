@@ -105,7 +105,7 @@ func TestQuorumLossRecoveryAbortsPartlyStagedRestore(t *testing.T) {
 		r := newHarness(t)
 		r.stage("", nil)
 		r.restoreStep(step, "id")
-		if r.m.BeginEpoch(0); r.do(RestorePrepare, "id").IsError() == kept {
+		if r.m.BeginEpoch(Recovery{}); r.do(RestorePrepare, "id").IsError() == kept {
 			t.Errorf("recovery after %s left the wrong restore state: %+v", step, r.m.Restoring())
 		}
 	}

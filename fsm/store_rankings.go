@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"math"
+	"strings"
 
 	"github.com/tidwall/btree"
 )
@@ -9,11 +10,11 @@ import (
 // rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It
 // is derived from the keys, so snapshots omit it.
 type rankings struct {
-	locks       *btree.BTreeG[ranked] // by the time of the oldest grant: see lockRank
-	resources   *btree.BTreeG[ranked] // by the negated number of references
-	completions *dict[int]            // the number of completions, by key
+	locks     *btree.BTreeG[ranked] // by the time of the oldest grant: see lockRank
+	resources *btree.BTreeG[ranked] // by the negated number of references
+	records   recordRankings
 
-	heldLocks, references, pendingCompletions int
+	heldLocks, references int
 }
 
 // ranked is an entry of a ranking. The lowest rank comes first.
@@ -41,11 +42,11 @@ const (
 )
 
 func newRankings(h hasher) rankings {
-	return rankings{locks: newRanking(), resources: newRanking(), completions: newDict(h, func(*item[int]) int64 { return 0 })}
+	return rankings{locks: newRanking(), resources: newRanking(), records: newRecordRankings(h)}
 }
 
 func (r rankings) clone() rankings {
-	r.locks, r.resources, r.completions = r.locks.Copy(), r.resources.Copy(), r.completions.clone()
+	r.locks, r.resources, r.records = r.locks.Copy(), r.resources.Copy(), r.records.clone()
 	return r
 }
 
@@ -63,9 +64,9 @@ func (r *rankings) replace(key string, old, e *record) {
 	}
 	if name, ok := resourceOfNodelist(key); ok {
 		r.replaceResource(string(name), objectLen(old), e)
-	}
-	if old.hasCompletions() || e.hasCompletions() {
-		r.replaceCompletions(key, e)
+		r.records.replaceTimer(string(name), old, e)
+	} else if strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) {
+		r.records.replaceBacklog(string(resourceOf(key, completionsSuffix)), e)
 	}
 }
 
@@ -115,27 +116,6 @@ func (r *rankings) replaceResource(name string, was int, e *record) {
 		r.resources.Set(ranked{-int64(is), name, e.holderNames()})
 	}
 	r.references += max(is, 0) - max(was, 0)
-}
-
-func (e *record) hasCompletions() bool {
-	return e != nil && e.kind() == kindHash && e.lock() != nil && e.lock().mode == completions
-}
-
-func (r *rankings) replaceCompletions(key string, e *record) {
-	if was := r.completions.get([]byte(key)); was != nil {
-		r.pendingCompletions -= was.val
-		r.completions.drop(key)
-	}
-	if !e.hasCompletions() {
-		return
-	}
-	n := 0
-	eachGeneration(e.obj().(hash), func(uint64, string) bool {
-		n++
-		return true
-	})
-	r.completions.set(key, n)
-	r.pendingCompletions += n
 }
 
 // sessionRankings orders a group's sessions, like [rankings].

@@ -125,6 +125,10 @@ func SessionOf(c command.Call) string {
 		if id, errReply := refSession(c.Args); !errReply.IsError() {
 			return id
 		}
+	case name == refClaim:
+		if q, errReply := parseJobClaim(c.Args); !errReply.IsError() {
+			return q.session
+		}
 	}
 	return ""
 }

@@ -202,6 +202,9 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Valu
 
 // filterReply removes the names and values of keys that the client's user may not read.
 func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
+	if spec.Name == "ref.records" { // its rows tell no more than REF.INSPECT, which needs no permission for GET
+		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayRead)
+	}
 	if spec.ShowsOwners {
 		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)
 	}

@@ -84,6 +84,9 @@ type Config struct {
 	// CanDrain reports whether all nodes can release a session's locks over several entries
 	// ([fsm.SessionStop]). Nil means that they can.
 	CanDrain func() bool
+	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued no
+	// token first raises its counter: see [fsm.FirstToken]. Nil means never.
+	CanRaiseTokens func() bool
 	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
 	// that may grow the state with [ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"strconv"
 	"sync"
 	"time"
 
@@ -62,6 +63,9 @@ func (g *Group) beginTerm() {
 		wallTimeSync.Go(g.syncWallTime)
 		clock, start := g.recoverClock()
 		wallTimeSync.Wait() // sync the wall time before serving: only the term's first timestamped entry may make it jump forward
+		if !g.raiseFirstToken(term) {
+			return
+		}
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)
@@ -87,12 +91,30 @@ func (g *Group) beginTerm() {
 	})
 }
 
-// firstEntry encodes the first entry of a term. It does not advance the cluster clock, whose value is known
-// only after all earlier entries are applied.
-func (g *Group) firstEntry(term uint64) []byte {
+// raiseFirstToken raises the token counter of a new group, before the group serves any request. It returns false if
+// the leadership was lost meanwhile.
+func (g *Group) raiseFirstToken(term uint64) bool {
+	g.mu.RLock()
+	token, unused := fsm.FirstToken(g.machine, g.wallAt(g.machine.Clock()))
+	g.mu.RUnlock()
+	if !unused || g.cfg.CanRaiseTokens == nil || !g.cfg.CanRaiseTokens() {
+		return true
+	}
+	raise := fsm.Request{Kind: fsm.FromLeader, Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))}
+	f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term, raise)}, 0)
+	if f.Error() != nil {
+		return false
+	}
+	done, ok := f.Response().(applied)
+	return ok && !done.void
+}
+
+// firstEntry encodes an entry that a leader proposes before it serves requests. It does not advance the cluster clock,
+// whose value is known only after all earlier entries are applied.
+func (g *Group) firstEntry(term uint64, requests ...fsm.Request) []byte {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	e := fsm.Entry{Term: term, Stamp: g.machine.Clock(), Wall: g.wallAt(g.machine.Clock()), Epoch: g.machine.Epoch()}
+	e := fsm.Entry{Term: term, Stamp: g.machine.Clock(), Wall: g.wallAt(g.machine.Clock()), Epoch: g.machine.Epoch(), Requests: requests}
 	return appendChecksum(e.Append(nil))
 }
 

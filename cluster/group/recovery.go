@@ -16,7 +16,7 @@ type RecoveryTarget struct {
 	Replica string           // name of the new replica
 	Storage *storage.Storage // the new replica's storage, which must be empty
 	Calls   []command.Call   // if not nil, commands applied to the recovered state in one extra entry
-	Token   uint64           // the highest fencing token that any group is known to have issued
+	Tokens  fsm.Recovery     // what bounds the fencing tokens that the lost replicas have issued
 }
 
 // Recover closes this replica and seeds a new one with its state, as the group's only voter. It is meant for a
@@ -67,7 +67,7 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 			}
 		}
 	}
-	m.BeginEpoch(to.Token)
+	m.BeginEpoch(to.Tokens)
 	if g.cfg.Tracer != nil {
 		g.cfg.Tracer.Recovered(m.Snapshot())
 	}

@@ -83,7 +83,7 @@ func (r *region) fork(from *replica, generation uint64) *replica {
 	c.entries = slices.Clone(c.entries)
 	next := c.newReplica(r.mirror)
 	next.follow(0)
-	next.machine.BeginEpoch(0)
+	next.machine.BeginEpoch(fsm.Recovery{})
 	next.changes.Restart(next.machine)
 	c.epoch, next.generation, next.outdated = next.machine.Epoch(), generation, []uint64{from.generation}
 	return next

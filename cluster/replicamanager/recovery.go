@@ -3,6 +3,7 @@ package replicamanager
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
@@ -88,15 +89,18 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Group, []command.Call, error)) error {
 	var spec *system.Group
 	var dir string
-	token := uint64(0) // the system group issues no fencing tokens
-	if old.Name() != placement.System {
-		token = m.Survey.LastToken()
+	var tokens fsm.Recovery
+	if old.Name() != placement.System { // the system group issues no fencing tokens
+		tokens.Known = m.Survey.LastToken()
+		if m.State.Load().Features >= system.FeatureJobs {
+			tokens.Wall = time.Now().UnixMilli()
+		}
 	}
 	err := old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
 		if spec, to.Calls, err = plan(machine); err != nil {
 			return to, err
 		}
-		to.Replica, to.Token = placement.ReplicaName(m.node, spec.Numbers[m.node]), token
+		to.Replica, to.Tokens = placement.ReplicaName(m.node, spec.Numbers[m.node]), tokens
 		dir = placement.ReplicaDir(old.Name(), to.Replica)
 		to.Storage, err = m.openStorage(dir)
 		return to, err

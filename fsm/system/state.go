@@ -20,7 +20,7 @@ import (
 
 // Features is the highest feature level that this release supports. A cluster runs at the level in its state,
 // which is raised only when all nodes support the new level.
-const Features = FeatureMerge
+const Features = FeatureJobs
 
 // The feature levels. A new cluster starts at the highest level that all of its nodes support.
 const (
@@ -35,6 +35,9 @@ const (
 	// FeatureMerge enables REF.MERGE, and the other log and state formats that release b77a793 does not
 	// support.
 	FeatureMerge = command.LevelMerge
+	// FeatureJobs enables attempts, backoff, dead letters and maximum ages for records, and the other log and
+	// state formats that release 0.3.0 does not support.
+	FeatureJobs = command.LevelJobs
 )
 
 // State is the state of the system group.

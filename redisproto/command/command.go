@@ -180,6 +180,7 @@ func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 const (
 	LevelVersionGated = 3 // required by commands with the flag VersionGated
 	LevelMerge        = 5
+	LevelJobs         = 6
 )
 
 // Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the

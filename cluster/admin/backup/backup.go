@@ -69,7 +69,8 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.restore|replace", 4, "O(N)", "id token", "For an older phononctl: raises the fencing tokens. Replies with the id.", c.replace).ShowArgs(),
 			row("phonon.restore|delete", -5, "O(1)", "id database key [key ...]", "For an older phononctl: returns the number of keys, which are deleted after END.", c.delete).AuditIfDenied(),
 		),
-		row("phonon.raise-tokens", 2, "O(N)", "token", "Makes all future fencing tokens exceed the given one, for locks migrated from another cluster.", c.raiseTokens).ShowArgs(),
+		row("phonon.raise-tokens", 2, "O(N)", "token", "Makes all future fencing tokens exceed the given one, for locks migrated from another cluster.", c.raiseAfterImport).ShowArgs(),
+		row("phonon.tokens", -1, "O(N)", "[ABOVE token]", "Returns the highest fencing token that any reachable node knows. ABOVE first makes all future tokens exceed the given one.", c.tokens).ShowArgs(),
 	}
 }
 

@@ -92,6 +92,9 @@ func (c *Commands) onAllGroups(args ...string) resp.Value {
 func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
 	table, raw := c.Table.Load(), map[string][]byte{}
 	for _, i := range items {
+		if err := metadata.CheckFeatureLevel(c.State.Load(), i.Level()); err != nil {
+			return resp.Err("ERR the backup has records that cannot be restored during this upgrade: " + err.Error())
+		}
 		group := table.Region(i.Key)
 		raw[group] = append(raw[group], i.Raw...)
 	}
@@ -116,23 +119,3 @@ func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
 	return total
 }
 
-// raiseTokens implements PHONON.RAISE-TOKENS token.
-func (c *Commands) raiseTokens(args [][]byte) resp.Value {
-	token, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if err != nil {
-		return resp.ErrNotInteger
-	}
-	return c.raiseTokensAbove(token)
-}
-
-// raiseTokensAbove makes every group issue fencing tokens above last, the highest token of another cluster.
-func (c *Commands) raiseTokensAbove(last uint64) resp.Value {
-	token, err := fsm.TokensAbove(last)
-	if err != nil {
-		return resp.Err("ERR " + err.Error())
-	}
-	if err := metadata.CheckFeatureLevel(c.State.Load(), metadata.RequiredFeatureLevel(fsm.RaiseTokens)); err != nil {
-		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
-	}
-	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(token, 10))
-}

@@ -44,7 +44,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		c.setRestore(id, "")
 		return reply
 	}
-	return c.raiseTokensAbove(token)
+	return c.raiseTokens(strconv.AppendUint(nil, token, 10), afterRestore)
 }
 
 // checkLoad replies with an error if a backup with the given highest fencing token cannot be loaded.

@@ -147,7 +147,7 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
 	prepared := c.step(markFenced, id)
 	if !prepared.IsError() && token != nil {
-		prepared = c.raiseTokens([][]byte{nil, token})
+		prepared = c.raiseTokens(token, afterRestore)
 	}
 	if !prepared.IsError() {
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
@@ -225,7 +225,7 @@ func (c *Commands) hold(args [][]byte) resp.Value {
 func (c *Commands) replace(args [][]byte) resp.Value {
 	reply := c.checkInPlace(parseRestoreID(string(args[2])))
 	if !reply.IsError() {
-		reply = c.raiseTokens(args[2:])
+		reply = c.raiseTokens(args[3], afterRestore)
 	}
 	if reply.IsError() {
 		return reply

@@ -248,7 +248,7 @@ var typical = []Defect{
 	{
 		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
 		File:  "cluster/group/recovery.go",
-		Edits: []Edit{{"	m.BeginEpoch(to.Token)\n", ""}},
+		Edits: []Edit{{"	m.BeginEpoch(to.Tokens)\n", ""}},
 		Sign:  Anomaly + `|issued fencing token`, Faults: "recover",
 	},
 	{

@@ -1,0 +1,245 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// From feature level 6, a completion is a job: it has an age and a history of attempts, backs off after a failure,
+// and may end as a dead letter. These fields of phonon_R.completions hold that state. Only commands of that level
+// create them, so a hash without them is treated as in older releases.
+const (
+	// jobSuffix ends the name of the field that holds a generation's encoded [job].
+	jobSuffix = ".job"
+	// pendingSuffix ends the name of the field that holds a pending completion's modification count. A dead letter
+	// has that count under deadSuffix instead, and keeps its other fields.
+	pendingSuffix, deadSuffix = ".times_modified", ".dead"
+	// deadField holds the number of dead letters, and queueField the pending generations, separated by spaces. They
+	// exist while there are dead letters, whose number is unlimited, so that no other command has to scan those.
+	deadField, queueField = "dead", "queue"
+)
+
+const (
+	// maxQueued is [maxCompletions] for a hash with dead letters, in generations.
+	maxQueued = maxCompletions / 5
+	// maxJobError limits the stored error of a job, in bytes.
+	maxJobError = 1024
+	// maxCrashes is how many executors may die with a job before it becomes a dead letter.
+	maxCrashes = 5
+	// The backoff after a failed attempt, in ms, triples from minBackoff to maxBackoff. That allows five attempts in
+	// a job's first minute, and two in each later one.
+	minBackoff, maxBackoff = 1000, 30_000
+	// backoffOwner names the holder that blocks claims during a backoff. As a holder, the backoff also binds clients
+	// that use REF.WAITLAST, and its expiry wakes them.
+	backoffOwner = "(backoff)"
+)
+
+// job is the history of a completion. Its times are wall times in Unix ms, which remain valid in another group or
+// cluster, and serve only for reports. The zero value means that the completion is not tracked.
+type job struct {
+	merged, ended     int64 // when the first update was merged, and when the completion was queued
+	attempts, crashes int64 // failed attempts, and how many of them ended with the executor's session
+	err               string
+}
+
+func (j job) encode() string {
+	b := make([]byte, 0, 40+len(j.err))
+	for _, n := range [...]int64{j.merged, j.ended, j.attempts, j.crashes} {
+		b = append(strconv.AppendInt(b, n, 10), ' ')
+	}
+	return string(append(b, j.err...))
+}
+
+// jobOf returns the job of the generation whose fields start with prefix. ok is false if it has none.
+func jobOf(h hash, prefix string) (j job, ok bool) {
+	text, ok := h.field([]byte(prefix + jobSuffix))
+	for _, n := range [...]*int64{&j.merged, &j.ended, &j.attempts, &j.crashes} {
+		var number string
+		number, text, _ = strings.Cut(text, " ")
+		*n, _ = parseCount([]byte(number))
+	}
+	j.err = text
+	return j, ok
+}
+
+// trackedJob is like jobOf, but starts a job for a completion that has none.
+func (t *txn) trackedJob(h hash, prefix string) job {
+	if j, ok := jobOf(h, prefix); ok {
+		return j
+	}
+	return job{merged: t.wallNow(), ended: t.wallNow()}
+}
+
+// hasJobs reports whether a phonon_R.completions hash has state of feature level 6.
+func hasJobs(h hash) bool {
+	for name := range h.each {
+		if strings.HasSuffix(name, jobSuffix) {
+			return true
+		}
+	}
+	return false
+}
+
+// queueFull reports whether a phonon_R.completions hash may take no more generations.
+func queueFull(h hash) bool {
+	if queue, ok := h.field([]byte(queueField)); ok {
+		return strings.Count(queue, " ")+1 >= maxQueued
+	}
+	return h.len() >= maxCompletions
+}
+
+// setQueued adds a generation to queueField, or removes it, if h has that field.
+func setQueued(h hash, generation string, queued bool) {
+	queue, ok := h.field([]byte(queueField))
+	if !ok {
+		return
+	}
+	list := slices.DeleteFunc(strings.Fields(queue), func(g string) bool { return g == generation })
+	if queued {
+		list = append(list, generation)
+	}
+	h.set(queueField, strings.Join(list, " "))
+}
+
+func deadLetters(h hash) int {
+	text, _ := h.field([]byte(deadField))
+	n, _ := parseCount([]byte(text))
+	return int(n)
+}
+
+// countDeadLetters adds n to deadField, and creates or deletes it together with queueField.
+func countDeadLetters(h hash, n int) {
+	total := deadLetters(h) + n
+	if total <= 0 {
+		h.delete([]byte(deadField))
+		h.delete([]byte(queueField))
+		return
+	}
+	if !h.has([]byte(queueField)) {
+		var queue []string
+		eachGeneration(h, func(_ uint64, prefix string) bool {
+			queue = append(queue, prefix)
+			return true
+		})
+		slices.Sort(queue)
+		h.set(queueField, strings.Join(queue, " "))
+	}
+	h.set(deadField, strconv.Itoa(total))
+}
+
+// executor returns the holder that executes the oldest completion, or nil. l is the lock record of the hash.
+func (l *lock) executor() *holder {
+	if h := l.holders.first(); h != nil && h.until == 0 {
+		return h
+	}
+	return nil
+}
+
+// claimedWith returns the executor if it has this token, or nil.
+func (l *lock) claimedWith(token uint64) *holder {
+	if h := l.executor(); h != nil && h.token == token {
+		return h
+	}
+	return nil
+}
+
+// backoff returns the delay in ms after a job's latest failure. The jitter spreads the retries of jobs that failed
+// together; it derives from the claim's token, so all replicas agree.
+func (j job) backoff(token uint64) int64 {
+	delay := int64(minBackoff)
+	for n := j.attempts; n > 1 && delay < maxBackoff; n-- {
+		delay = min(3*delay, maxBackoff)
+	}
+	return delay + int64(token*0x9e3779b97f4a7c15>>33)%(delay/4)
+}
+
+// attempt describes a failed execution.
+type attempt struct {
+	executor    *holder
+	err         string
+	maxAttempts int64 // the job becomes a dead letter after this many attempts
+	crashed     bool  // the executor's session has ended
+}
+
+// fail ends the claim on a resource's oldest completion, and counts a failed attempt. It returns the job, and either
+// the delay until the next attempt or that the completion has become a dead letter.
+//
+// A crash causes no backoff: it is seldom the record's fault, and the session's TTL has already delayed the retry.
+func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
+	key := r.completions()
+	c, _ := t.oldestCompletion(r)
+	h, _ := get[hash](&t.view, key)
+	j = t.trackedJob(h, c.prefix)
+	j.attempts, j.err = j.attempts+1, truncate(a.err, maxJobError)
+	if a.crashed {
+		j.crashes++
+	}
+	h = h.edit(t)
+	h.set(c.prefix+jobSuffix, j.encode())
+	l := lock{mode: completions}
+	switch dead = j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes; {
+	case dead:
+		h.delete([]byte(c.prefix + pendingSuffix))
+		h.set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))
+		setQueued(h, c.prefix, false)
+		countDeadLetters(h, 1)
+	case !a.crashed:
+		delay = j.backoff(a.executor.token)
+		l.holders = holdersOf(&holder{owner: backoffOwner, token: t.newToken(), holds: 1, since: t.now(), until: t.now() + delay})
+	}
+	t.addLockEvent(lockReleased, key, a.executor, "failed")
+	t.putCompletions(r, h, l, "hset")
+	return j, delay, dead
+}
+
+// truncate cuts s to at most n bytes, without splitting a UTF-8 sequence.
+func truncate(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	for cut := n; cut > n-utf8.UTFMax; cut-- {
+		if utf8.RuneStart(s[cut]) {
+			return s[:cut]
+		}
+	}
+	return s[:n]
+}
+
+// abandonClaim ends the claim of an ended session on a resource's oldest completion. A non-empty reason marks an
+// unclean end. It counts against a job, so that a record that kills its executors does not do so forever.
+func (t *txn) abandonClaim(key []byte, executor *holder, reason string) {
+	r := resourceOf(string(key), completionsSuffix)
+	if c, _ := t.oldestCompletion(r); reason == "" || !c.tracked {
+		t.yieldCompletion(key, executor.token)
+		return
+	}
+	t.fail(r, attempt{executor, "the session of executor " + executor.owner + " ended: " + reason, unlimitedAttempts, true})
+}
+
+// removeDeadLetter deletes a dead letter from h, which is being edited.
+func removeDeadLetter(h hash, prefix string) {
+	deleteGeneration(h, prefix)
+	h.delete([]byte(prefix + deadSuffix))
+	countDeadLetters(h, -1)
+}
+
+// requeue moves a dead letter to the end of the resource's queue, and returns its new generation.
+//
+// A guard skips generations below the last one stored. So the letter needs a new generation, and the open generation,
+// which will be stored after it, needs an even newer one.
+func (t *txn) requeue(r resource, letter completion) (generation uint64) {
+	key := r.completions()
+	t.undefer(r)
+	h, _ := get[hash](&t.view, key)
+	l := t.lockOfMode(key, completions)
+	h = h.edit(t)
+	removeDeadLetter(h, letter.prefix)
+	letter.generation = t.newToken()
+	letter.job, letter.tracked = job{merged: letter.job.merged, ended: t.wallNow()}, true
+	addCompletion(h, letter)
+	t.putCompletions(r, h, l, "hset")
+	t.renumber(r)
+	return letter.generation
+}

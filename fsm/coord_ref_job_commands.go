@@ -1,0 +1,255 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+const (
+	refClaim   = "ref.claim"
+	refRecords = "ref.records"
+)
+
+// The REF.* commands of feature level 6, which treat completions as jobs. The two reads report ages as of the call
+// (see [view.current]), so they must never be logged, and are not allowed in transactions.
+var jobCommands = group("reference",
+	write(refClaim, -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
+		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
+		flags(command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
+	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
+		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token no longer holds it.").
+		flags(command.NoScript).moreKeys(refKeys).noOp(refFailNoOp).level(jobsLevel).complexity("O(C)"),
+	write("ref.retry", 3, 1, refRetryCmd, "resource generation",
+		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
+		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().complexity("O(C)"),
+	write("ref.drop", 3, 1, refDropCmd, "resource generation", "Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
+		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().complexity("O(C)"),
+	read("ref.inspect", -2, 1, refInspectCmd, "resource [GENERATION generation] [COUNT count]", "Lists the unstored records of a resource, or returns one with its payload.").
+		flags(command.NoScript|command.NoMulti).moreKeys(refKeys).level(jobsLevel).complexity("O(C*log(C))"),
+	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]", "Lists unstored records, with their states, ages and errors.").
+		flags(command.NoScript|command.NoMulti).scatter(command.AllGroups).level(jobsLevel).complexity("O(M)"),
+)
+
+func jobsLevel([][]byte) int { return command.LevelJobs }
+
+const unlimitedAttempts = math.MaxInt64
+
+var (
+	errGeneration   = resp.Err("ERR the generation must be a non-negative integer")
+	errExecuting    = resp.Err("BUSY a worker is executing the record: try again when the attempt has ended")
+	errPhononLocked = resp.Err("BUSY the lock of the resource is held: try again when it is released")
+)
+
+func parseGeneration(arg []byte) (uint64, resp.Value) {
+	n, ok := parseCount(arg)
+	if !ok {
+		return 0, errGeneration
+	}
+	return uint64(n), resp.Value{}
+}
+
+// jobClaim holds the arguments of REF.CLAIM.
+type jobClaim struct {
+	resource         resource
+	process, session string
+	until            uint64   // the latest generation to claim
+	types            []string // the types to claim; nil for all
+}
+
+func parseJobClaim(args [][]byte) (q jobClaim, errReply resp.Value) {
+	if len(args) < 5 || len(args)%2 == 0 || !is(args[3], "SESSION") || len(args[4]) == 0 {
+		return q, resp.ErrSyntax
+	}
+	q = jobClaim{resource: resource(args[1]), process: string(args[2]), session: string(args[4]), until: math.MaxUint64}
+	for i := 5; i < len(args) && !errReply.IsError(); i += 2 {
+		switch {
+		case is(args[i], "UNTIL"):
+			q.until, errReply = parseGeneration(args[i+1])
+		case is(args[i], "TYPE"):
+			q.types = append(q.types, string(args[i+1]))
+		default:
+			errReply = resp.ErrSyntax
+		}
+	}
+	return q, errReply
+}
+
+func claimedReply(c completion, token uint64) resp.Value {
+	return resp.List(resp.Str("claimed"), resp.Int64(int64(c.generation)), resp.Int64(int64(token)), resp.Int64(c.modifications),
+		c.payload, resp.Str(c.recordType), resp.Int64(c.job.attempts), resp.Int64(c.job.crashes))
+}
+
+// noOp returns the reply to a REF.CLAIM, and whether that is final. If not, it is the reply for a claim that must
+// give way to a waiting REF.WAITLAST.
+func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
+	h, ok := get[hash](v, q.resource.completions())
+	switch {
+	case v.session(q.session) == nil:
+		return ErrNoSession, true
+	case !ok:
+		return resp.ErrWrongType, true
+	}
+	c, found := v.oldestCompletion(q.resource)
+	if !found || c.generation > q.until {
+		if letter, dead := deadLetter(h, q.until); dead {
+			return resp.List(resp.Str("dead"), resp.Int64(int64(q.until)), resp.Str(letter.job.err)), true
+		}
+		return resp.List(resp.Str("none")), true
+	}
+	row := v.headRow(q.resource, c)
+	if x := row.holder; row.state == stateExecuting && x.owner == q.process && x.session == q.session {
+		return claimedReply(row.completion, x.token), true
+	}
+	busy := resp.List(resp.Str("busy"), resp.Int64(int64(c.generation)), resp.Str(row.state), resp.Str(row.recordType), resp.Int64(v.retryIn(&row)), resp.Str(c.job.err))
+	return busy, row.state != stateReady || q.types != nil && !slices.Contains(q.types, row.recordType) && !slices.Contains(q.types, c.recordType)
+}
+
+func refClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseJobClaim(args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return q.noOp(v)
+}
+
+func refClaimCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseJobClaim(args)
+	r := q.resource
+	if reply, final := refClaimNoOp(&t.view, args); final || t.isReserved([][]byte{r.completions()}) {
+		return reply
+	}
+	c, token := t.elect(r, q.process, q.session)
+	if !c.tracked { // start a job, so that crashes are counted
+		h, _ := get[hash](&t.view, r.completions())
+		l := t.lockOfMode(r.completions(), completions)
+		h = h.edit(t)
+		h.set(c.prefix+jobSuffix, t.trackedJob(h, c.prefix).encode())
+		t.putCompletions(r, h, l, "hset")
+	}
+	return claimedReply(t.headRow(r, c).completion, token)
+}
+
+// parseFailure parses REF.FAIL. The executor is nil if the token holds nothing.
+func parseFailure(v *view, args [][]byte) (a attempt, errReply resp.Value) {
+	token, errReply := parseToken(args[2])
+	a = attempt{err: string(args[3]), maxAttempts: unlimitedAttempts}
+	switch {
+	case errReply.IsError():
+		return a, errReply
+	case len(args) == 6 && is(args[4], "MAXATTEMPTS"):
+		if a.maxAttempts, _ = parseCount(args[5]); a.maxAttempts < 1 {
+			return a, resp.Err("ERR MAXATTEMPTS must be a positive integer")
+		}
+	case len(args) != 4:
+		return a, resp.ErrSyntax
+	}
+	if r := resource(args[1]); v.hasCompletion(r) {
+		l := v.lockOfMode(r.completions(), completions)
+		a.executor = l.claimedWith(token)
+	}
+	return a, errReply
+}
+
+func refFailNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	a, errReply := parseFailure(v, args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return resp.NullArray, a.executor == nil
+}
+
+func refFailCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refFailNoOp(&t.view, args); ok {
+		return reply
+	}
+	a, _ := parseFailure(&t.view, args)
+	j, delay, dead := t.fail(resource(args[1]), a)
+	state := stateBackoff
+	if dead {
+		state = stateDead
+	}
+	return resp.List(resp.Str(state), resp.Int64(j.attempts), resp.Int64(delay))
+}
+
+// recordArg returns the record that the arguments "resource generation" name. Its state is "" if there is none.
+func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
+	generation, errReply := parseGeneration(args[2])
+	if errReply.IsError() {
+		return row, errReply
+	}
+	if _, ok := get[hash](v, resource(args[1]).completions()); !ok {
+		return row, resp.ErrWrongType
+	}
+	if row = v.findRecord(resource(args[1]), generation); row.state == stateOpen && v.lockedByPhonon(row.resource) {
+		return row, errPhononLocked
+	}
+	return row, errReply
+}
+
+func refRetryCmd(t *txn, args [][]byte) resp.Value {
+	row, errReply := t.recordArg(args)
+	r := resource(args[1])
+	h, _ := get[hash](&t.view, r.completions())
+	switch {
+	case errReply.IsError():
+		return errReply
+	case row.state == "":
+		return resp.Null
+	case (row.state == stateDead || row.state == stateOpen) && queueFull(h):
+		return errCompletions
+	case row.state == stateDead:
+		row.generation = t.requeue(r, row.completion)
+	case row.state == stateOpen:
+		t.endGeneration(r)
+	case row.state == stateBackoff:
+		t.putCompletions(r, h, lock{mode: completions}, "hset")
+	}
+	return resp.Int64(int64(row.generation))
+}
+
+func refDropCmd(t *txn, args [][]byte) resp.Value {
+	row, errReply := t.recordArg(args)
+	r := resource(args[1])
+	switch {
+	case errReply.IsError():
+		return errReply
+	case row.state == "":
+		return resp.Int(0)
+	case row.state == stateExecuting:
+		return errExecuting
+	case row.state == stateOpen:
+		t.delete([]byte(r))
+		t.delete(r.timesModified())
+		t.setRecordType(r, "")
+		t.renumber(r) // a repeated call must not drop later updates
+		t.resetTimer(r)
+		return resp.Int(1)
+	}
+	t.undefer(r)
+	h, _ := get[hash](&t.view, r.completions())
+	l := t.lockOfMode(r.completions(), completions)
+	switch row.state {
+	case stateDead:
+		h = h.edit(t)
+		removeDeadLetter(h, row.prefix)
+		t.putCompletions(r, h, l, "hdel")
+	case stateQueued:
+		t.dropCompletion(r, row.prefix, l)
+	default:
+		t.dropCompletion(r, row.prefix, lock{mode: completions})
+	}
+	return resp.Int(1)
+}
+
+// deadLetter returns the dead letter of a generation in h, a phonon_R.completions hash.
+func deadLetter(h hash, generation uint64) (c completion, ok bool) {
+	prefix := strconv.FormatUint(generation, 10)
+	if _, ok := h.field([]byte(prefix + deadSuffix)); !ok {
+		return c, false
+	}
+	return readCompletion(h, generation, prefix), true
+}

@@ -1,0 +1,253 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"phonond/redisproto/resp"
+)
+
+// The states of a record: a resource's payload that is not stored yet.
+const (
+	stateOpen      = "open"      // still under the resource's key, where updates are merged into it
+	stateQueued    = "queued"    // a completion behind an older one
+	stateReady     = "ready"     // the oldest completion, unclaimed
+	stateExecuting = "executing" // the oldest completion, claimed
+	stateBackoff   = "backoff"   // the oldest completion, after a failed attempt
+	stateDead      = "dead"
+)
+
+var recordStates = []string{stateOpen, stateQueued, stateReady, stateExecuting, stateBackoff, stateDead}
+
+// defaultRecordCount is the default COUNT of REF.RECORDS and REF.INSPECT.
+const defaultRecordCount = 1000
+
+// recordRow is a record as REF.RECORDS shows it.
+type recordRow struct {
+	completion
+	resource resource
+	state    string
+	holder   *holder // the executor or the backoff, in those states
+}
+
+// headRow describes c, the oldest completion of a resource.
+//
+// A worker that dies before it has merged leaves a completion without a payload or type. That takes the type of the
+// record that it blocks, so that the workers of that type remove it.
+func (v *view) headRow(r resource, c completion) recordRow {
+	l := v.lockOfMode(r.completions(), completions)
+	row := recordRow{c, r, stateReady, l.holders.first()}
+	if l.executor() != nil {
+		row.state = stateExecuting
+	} else if row.holder != nil {
+		row.state = stateBackoff
+	}
+	if c.hasPayload() {
+		return row
+	}
+	later := v.completions(r)
+	if i := slices.IndexFunc(later, func(c completion) bool { return c.hasPayload() }); i >= 0 {
+		row.recordType = later[i].recordType
+	} else if open, ok := v.openRow(r); ok {
+		row.recordType = open.recordType
+	}
+	return row
+}
+
+// openRow describes the open record of a resource, if it has one.
+func (v *view) openRow(r resource) (row recordRow, ok bool) {
+	payload := v.openPayload(r)
+	if payload == nil {
+		return row, false
+	}
+	h, _ := get[hash](v, r.completions())
+	c := completion{generation: v.find(r.nodelist()).token, modifications: v.counter(r.timesModified()), payload: resp.Str(payload.str())}
+	c.recordType, _ = h.field([]byte(typeField))
+	c.job.merged = v.firstMerge(v.timerOf(r))
+	return recordRow{completion: c, resource: r, state: stateOpen}, true
+}
+
+// findRecord returns the record of a generation. Its state is "" if there is none.
+func (v *view) findRecord(r resource, generation uint64) recordRow {
+	h, _ := get[hash](v, r.completions())
+	if c, ok := deadLetter(h, generation); ok {
+		return recordRow{completion: c, resource: r, state: stateDead}
+	}
+	var found recordRow
+	v.eachRecord(r, func(state string) bool { return state != stateDead }, func(row recordRow) bool {
+		if row.generation == generation {
+			found = row
+		}
+		return found.state == ""
+	})
+	return found
+}
+
+// eachRecord calls f for the records of a resource whose states are wanted, until f returns false: the completions
+// in order, the open record, and the dead letters in order. It returns false if f did.
+func (v *view) eachRecord(r resource, wanted func(state string) bool, f func(recordRow) bool) bool {
+	if c, ok := v.oldestCompletion(r); ok {
+		if row := v.headRow(r, c); wanted(row.state) && !f(row) {
+			return false
+		}
+		if wanted(stateQueued) {
+			for _, c := range v.completions(r)[1:] {
+				if !f(recordRow{completion: c, resource: r, state: stateQueued}) {
+					return false
+				}
+			}
+		}
+	}
+	if wanted(stateOpen) {
+		if row, ok := v.openRow(r); ok && !f(row) {
+			return false
+		}
+	}
+	h, _ := get[hash](v, r.completions())
+	if !wanted(stateDead) || deadLetters(h) == 0 {
+		return true
+	}
+	var generations []uint64
+	eachWithSuffix(h, deadSuffix, func(n uint64, _ string) bool {
+		generations = append(generations, n)
+		return true
+	})
+	slices.Sort(generations)
+	for _, n := range generations {
+		if c, ok := deadLetter(h, n); ok && !f(recordRow{completion: c, resource: r, state: stateDead}) {
+			return false
+		}
+	}
+	return true
+}
+
+// retryIn returns the time in ms until a record's backoff is over, or 0.
+func (v *view) retryIn(row *recordRow) int64 {
+	if row.state != stateBackoff {
+		return 0
+	}
+	return max(row.holder.until-v.now(), 1)
+}
+
+func (v *view) describeRecord(row *recordRow) resp.Value {
+	age, executor := int64(-1), ""
+	if row.job.merged != 0 {
+		age = max(v.wallNow()+v.elapsed-row.job.merged, 0)
+	}
+	if row.state == stateExecuting {
+		executor = row.holder.owner
+	}
+	return resp.Fields("resource", string(row.resource), "generation", int64(row.generation), "state", row.state, "type", row.recordType,
+		"age-ms", age, "attempts", row.job.attempts, "crashes", row.job.crashes, "error", row.job.err, "retry-ms", v.retryIn(row),
+		"executor", executor, "bytes", len(row.payload.Str), "times-modified", row.modifications)
+}
+
+func refInspectCmd(v *view, args [][]byte) resp.Value {
+	r, count, generation := resource(args[1]), int64(defaultRecordCount), []byte(nil)
+	for i := 2; i < len(args); i += 2 {
+		ok := true
+		switch {
+		case i+1 < len(args) && is(args[i], "GENERATION"):
+			generation = append([]byte{}, args[i+1]...)
+		case i+1 < len(args) && is(args[i], "COUNT"):
+			count, ok = parseCount(args[i+1])
+		default:
+			return resp.ErrSyntax
+		}
+		if !ok {
+			return resp.ErrNotInteger
+		}
+	}
+	v = v.current()
+	list := []resp.Value{}
+	switch n, errReply := parseGeneration(generation); {
+	case generation != nil && errReply.IsError():
+		return errReply
+	case count == 0:
+	case generation == nil:
+		v.eachRecord(r, func(string) bool { return true }, func(row recordRow) bool {
+			list = append(list, v.describeRecord(&row))
+			return int64(len(list)) < count
+		})
+	default:
+		if row := v.findRecord(r, n); row.state != "" {
+			list = append(list, resp.Pairs(append(v.describeRecord(&row).Elems, resp.Str("payload"), row.payload)...))
+		}
+	}
+	return resp.List(list...)
+}
+
+// recordQuery holds the arguments of REF.RECORDS.
+type recordQuery struct {
+	state, prefix string
+	recordType    *string // nil for all types
+	count         int64
+}
+
+func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
+	q.count = defaultRecordCount
+	for i := 1; i < len(args); i += 2 {
+		if i+1 == len(args) {
+			return q, resp.ErrSyntax
+		}
+		ok := true
+		switch value := string(args[i+1]); {
+		case is(args[i], "STATE"):
+			if q.state = strings.ToLower(value); !slices.Contains(recordStates, q.state) {
+				return q, resp.Err("ERR STATE must be one of " + strings.Join(recordStates, ", "))
+			}
+		case is(args[i], "TYPE"):
+			q.recordType = &value
+		case is(args[i], "PREFIX"):
+			q.prefix = value
+		case is(args[i], "COUNT"):
+			q.count, ok = parseCount(args[i+1])
+		default:
+			return q, resp.ErrSyntax
+		}
+		if !ok {
+			return q, resp.ErrNotInteger
+		}
+	}
+	return q, errReply
+}
+
+func (q *recordQuery) wants(state string) bool { return q.state == "" || q.state == state }
+
+// refRecordsCmd implements REF.RECORDS. It lists the completions first, then the open records, then the dead letters.
+// Workers poll for the state ready, so that has a ranking of its own, and its cost does not grow during an outage.
+func refRecordsCmd(v *view, args [][]byte) resp.Value {
+	q, errReply := parseRecordQuery(args)
+	if errReply.IsError() {
+		return errReply
+	}
+	v = v.current()
+	rankings, list := &v.machine().ks[v.db].rankings.records, []resp.Value{}
+	add := func(row recordRow) bool {
+		if q.recordType == nil || *q.recordType == row.recordType {
+			list = append(list, v.describeRecord(&row))
+		}
+		return int64(len(list)) < q.count
+	}
+	scan := func(ranking *btree.BTreeG[ranked], states ...string) {
+		wanted := func(state string) bool { return q.wants(state) && slices.Contains(states, state) }
+		if !slices.ContainsFunc(states, q.wants) || int64(len(list)) >= q.count {
+			return
+		}
+		for e := range ranking.Scan {
+			if strings.HasPrefix(e.name, q.prefix) && v.isListed(e.name) && !v.eachRecord(resource(e.name), wanted, add) {
+				return
+			}
+		}
+	}
+	if q.state == stateReady {
+		scan(rankings.ready, stateReady)
+	} else {
+		scan(rankings.pending, stateQueued, stateReady, stateExecuting, stateBackoff)
+	}
+	scan(rankings.timers, stateOpen)
+	scan(rankings.dead, stateDead)
+	return resp.List(list...)
+}

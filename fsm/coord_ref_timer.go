@@ -1,0 +1,155 @@
+package fsm
+
+import (
+	"cmp"
+	"math"
+)
+
+// A node list may have a timer, which bounds how long the resource's payload stays unstored: see REF.MERGE MAXAGE.
+// It is a holder without a session or hash field, and the only holder of a node list that expires. As a holder, it is
+// indexed, migrated and backed up like a grant with a TTL.
+//
+// holder.since is when the open generation's first update was merged. It is 0 if the timer only waits for references
+// without a session to become stale.
+const timerOwner = "(max-age)"
+
+const (
+	// staleReferenceAge is how long, in ms, a reference without a session stays valid after its last refresh. phonon
+	// applies the same limit to the references of other processes.
+	staleReferenceAge = 30 * 60 * 1000
+	staleReason       = "it was not refreshed for 30 minutes"
+	// timerRetry is how long, in ms, a timer is postponed if it cannot fire.
+	timerRetry = 250
+)
+
+// timer returns the timer in a node list's lock record, or nil.
+func (l *lock) timer() *holder {
+	if l == nil || l.mode != references || l.firstExpiry == 0 {
+		return nil
+	}
+	for h := range l.holders.expired(math.MaxInt64) {
+		return h
+	}
+	return nil
+}
+
+// timerOf returns the timer of a resource, or nil.
+func (v *view) timerOf(r resource) *holder {
+	if e := v.find(r.nodelist()); e != nil {
+		return e.lock().timer()
+	}
+	return nil
+}
+
+// firstMerge returns when the first update of a timer's generation was merged, in Unix ms, or 0 if unknown.
+func (v *view) firstMerge(timer *holder) int64 {
+	if timer == nil || timer.since == 0 {
+		return 0
+	}
+	return v.wallNow() - (v.untracked.clock - timer.since)
+}
+
+// setTimer replaces the timer of a resource, if its node list exists. If until is 0, it only removes the timer.
+func (t *txn) setTimer(r resource, since, until int64) {
+	key := r.nodelist()
+	e := t.find(key)
+	if e == nil || e.kind() != kindHash {
+		return
+	}
+	l := t.lockOfMode(key, references)
+	if old := l.timer(); old != nil {
+		l.holders.remove(old)
+	} else if until == 0 {
+		return
+	}
+	if until != 0 && l.holders.len() < maxHolders {
+		l.holders.add(&holder{owner: timerOwner, token: t.newToken(), holds: 1, since: since, until: until})
+	}
+	changed := *e
+	if changed.setLock(nil); l.holders.len() > 0 {
+		changed.setLock(l.seal())
+	}
+	t.stage(t.db, key, false, changed)
+}
+
+// limitAge makes the open generation of a resource end within maxAge ms.
+func (t *txn) limitAge(r resource, maxAge int64) {
+	switch old, until := t.timerOf(r), t.now()+maxAge; {
+	case old == nil || old.since == 0:
+		t.setTimer(r, cmp.Or(t.now(), -1), until)
+	case until < old.until:
+		t.setTimer(r, old.since, until)
+	}
+}
+
+// resetTimer is called when no merged update is left in the open generation. The timer remains only to expire
+// references without a session.
+func (t *txn) resetTimer(r resource) {
+	until := int64(0)
+	if _, next := t.staleReferences(r); next != 0 {
+		until = t.now() + next
+	}
+	t.setTimer(r, 0, until)
+}
+
+// staleReferences returns the processes whose references have no session and are stale. next is the time in ms until
+// the next such reference must be checked, or 0 if there is none.
+func (v *view) staleReferences(r resource) (stale []string, next int64) {
+	h, _ := get[hash](v, r.nodelist())
+	l := v.lockOfMode(r.nodelist(), references)
+	inSessions := l.holders.len()
+	if l.timer() != nil {
+		inSessions--
+	}
+	if h.len() <= inSessions {
+		return nil, 0
+	}
+	for process, text := range h.each {
+		refreshed, ok := parseCount([]byte(text))
+		if !ok || l.holders.byName(process) != nil {
+			continue
+		}
+		left := staleReferenceAge - max(v.wallNow()-refreshed, 0)
+		if left <= 0 {
+			stale = append(stale, process)
+		}
+		if left = max(left, timerRetry); next == 0 || left < next {
+			next = left
+		}
+	}
+	return stale, next
+}
+
+// lockedByPhonon reports whether the resource's lock is held. phonon reads and rewrites the payload under that lock,
+// so moving the payload meanwhile would store its updates twice.
+func (v *view) lockedByPhonon(r resource) bool {
+	return v.find([]byte(r+".lock")) != nil
+}
+
+// openPayload returns the payload of a resource's open generation, or nil.
+func (v *view) openPayload(r resource) *record {
+	if e := v.find(r.nodelist()); e == nil || e.kind() != kindHash {
+		return nil
+	}
+	return v.plainString([]byte(r))
+}
+
+// fireTimer handles the expiry of a resource's timer. It postpones the timer while the resource's keys may be
+// incomplete, because they are being migrated or restored.
+func (t *txn) fireTimer(r resource, timer *holder) {
+	m := t.machine()
+	waiting, ok := get[hash](&t.view, r.completions())
+	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || queueFull(waiting) {
+		t.setTimer(r, timer.since, t.now()+timerRetry)
+		return
+	}
+	nodes, _ := get[hash](&t.view, r.nodelist())
+	stale, _ := t.staleReferences(r)
+	if t.openPayload(r) != nil && (timer.since != 0 || len(stale) == nodes.len()) {
+		t.endGeneration(r)
+	}
+	for _, process := range stale {
+		t.dereference(r, process, staleReason, releasePlain)
+	}
+	t.resetTimer(r)
+}

@@ -1,0 +1,133 @@
+package fsm
+
+import (
+	"math"
+
+	"github.com/tidwall/btree"
+)
+
+// recordRankings orders and counts the resources that have unstored records. Entries are named after the resource.
+type recordRankings struct {
+	backlogs *dict[backlog]
+	timers   *btree.BTreeG[ranked] // resources with a timer, by the cluster clock time of the first merge
+	// The others rank a resource by a wall time in the job of its oldest completion.
+	pending *btree.BTreeG[ranked] // by job.merged
+	queued  *btree.BTreeG[ranked] // by job.ended
+	ready   *btree.BTreeG[ranked] // like pending, but only if that completion can be claimed
+	dead    *btree.BTreeG[ranked] // resources with dead letters, by name
+
+	completions, deadLetters, failing int
+}
+
+// rankUntracked is the rank of a record whose age is unknown.
+const rankUntracked = math.MaxInt64
+
+// backlog summarizes a phonon_R.completions hash. The rankings keep it, because the hash is edited in place.
+type backlog struct {
+	pending, dead  int
+	merged, ended  int64
+	ready, failing bool
+}
+
+func newRecordRankings(h hasher) recordRankings {
+	return recordRankings{
+		backlogs: newDict(h, func(*item[backlog]) int64 { return 0 }),
+		timers:   newRanking(), pending: newRanking(), queued: newRanking(), ready: newRanking(), dead: newRanking(),
+	}
+}
+
+func (r recordRankings) clone() recordRankings {
+	r.backlogs = r.backlogs.clone()
+	r.timers, r.pending, r.queued, r.ready, r.dead = r.timers.Copy(), r.pending.Copy(), r.queued.Copy(), r.ready.Copy(), r.dead.Copy()
+	return r
+}
+
+// replaceTimer updates the rankings after the node list of a resource has changed from old to e.
+func (r *recordRankings) replaceTimer(name string, old, e *record) {
+	rank := func(e *record) int64 {
+		if e == nil || e.lock().timer() == nil {
+			return 0
+		}
+		if since := e.lock().timer().since; since != 0 {
+			return since
+		}
+		return rankUntracked
+	}
+	was, is := rank(old), rank(e)
+	rerank(r.timers, name, was, was != 0, is, is != 0)
+}
+
+// rerank moves, adds or removes an entry. had and has tell whether it exists before and after.
+func rerank(ranking *btree.BTreeG[ranked], name string, was int64, had bool, is int64, has bool) {
+	if had == has && was == is {
+		return
+	}
+	if had {
+		ranking.Delete(ranked{rank: was, name: name})
+	}
+	if has {
+		ranking.Set(ranked{rank: is, name: name})
+	}
+}
+
+func backlogOf(e *record) (b backlog) {
+	if e == nil || e.kind() != kindHash {
+		return b
+	}
+	h := e.obj().(hash)
+	if b.dead = deadLetters(h); e.lock() == nil || e.lock().mode != completions {
+		return b
+	}
+	oldest, prefix := uint64(math.MaxUint64), ""
+	eachGeneration(h, func(n uint64, p string) bool {
+		if b.pending++; n <= oldest {
+			oldest, prefix = n, p
+		}
+		return true
+	})
+	b.merged, b.ended, b.ready = rankUntracked, rankUntracked, b.pending > 0 && e.lock().abandoned()
+	if j, tracked := jobOf(h, prefix); tracked && b.pending > 0 {
+		b.merged, b.ended, b.failing = j.merged, j.ended, j.attempts > 0
+	}
+	return b
+}
+
+// replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was deleted.
+func (r *recordRankings) replaceBacklog(name string, e *record) {
+	was, is := backlog{}, backlogOf(e)
+	if old := r.backlogs.get([]byte(name)); old != nil {
+		was = old.val
+	}
+	switch {
+	case is == was:
+		return
+	case is == backlog{}:
+		r.backlogs.drop(name)
+	default:
+		r.backlogs.set(name, is)
+	}
+	rerank(r.pending, name, was.merged, was.pending > 0, is.merged, is.pending > 0)
+	rerank(r.queued, name, was.ended, was.pending > 0, is.ended, is.pending > 0)
+	rerank(r.ready, name, was.merged, was.ready, is.merged, is.ready)
+	rerank(r.dead, name, 0, was.dead > 0, 0, is.dead > 0)
+	r.completions += is.pending - was.pending
+	r.deadLetters += is.dead - was.dead
+	if was.failing {
+		r.failing--
+	}
+	if is.failing {
+		r.failing++
+	}
+}
+
+// count fills in the fields of s that describe records. now is the cluster clock, and now+offset the wall time.
+func (r *recordRankings) count(s *Stats, now, offset int64) {
+	age := func(ranking *btree.BTreeG[ranked], now int64) int64 {
+		if oldest, ok := ranking.Min(); ok && oldest.rank != rankUntracked {
+			return max(now-oldest.rank, 0)
+		}
+		return 0
+	}
+	s.Completions, s.DeadLetters, s.Failing = r.completions, r.deadLetters, r.failing
+	s.OldestRecord, s.OldestCompletion = max(age(r.timers, now), age(r.pending, now+offset)), age(r.queued, now+offset)
+}
