@@ -46,7 +46,7 @@ func (v *view) firstMerge(timer *holder) int64 {
 	if timer == nil || timer.since == 0 {
 		return 0
 	}
-	return v.wallNow() - (v.untracked.clock - timer.since)
+	return v.wallNow() - (v.machine().clock - timer.since)
 }
 
 // setTimer replaces the timer of a resource, if its node list exists. If until is 0, it only removes the timer.
