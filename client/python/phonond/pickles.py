@@ -4,15 +4,31 @@ Unrestricted unpickling lets the writer run arbitrary code. This reader creates 
 decimals, and returns the update's attributes rather than an update.
 """
 
+import copy
 import datetime
 import io
+import logging
 import pickle
 import uuid
 from collections import Counter, OrderedDict, defaultdict, deque
 from decimal import Decimal
-from typing import Any, Dict, Tuple
+from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
+from .coroutines import resolve
 from .exceptions import EncodingError
+
+logger = logging.getLogger("phonond")
+
+# The keys that lead from a record to a dict within it, starting with the name of an attribute.
+Path = Tuple[Any, ...]
+
+
+class _Collision(NamedTuple):
+    """A Python 2 str key that decodes to another key of its dict. Python 2 tells them apart unless they are ASCII."""
+
+    path: Path
+    text: Any  # the decoded key
+    raw: Any  # the key as bytes, under which its value is kept until it is merged
 
 
 class _Bytes(bytes):
@@ -96,17 +112,74 @@ def dumps(update: Any) -> bytes:
     return data
 
 
-def loads(data: bytes) -> Tuple[str, Dict[str, Any]]:
-    """Returns the class name and the attributes."""
+def loads(data: bytes, kind: Any = None) -> Tuple[str, Dict[str, Any]]:
+    """Returns the class name and the attributes.
+
+    :param kind: the update's class, whose merge joins the values of keys that differ only in their Python 2 type.
+        Without it, or if it cannot, one of the keys remains bytes
+    """
     shell = _Reader(io.BytesIO(data), encoding="bytes").load()
     if not isinstance(shell, _Shell):
         raise pickle.UnpicklingError(f"{type(shell).__name__} is not an update")
     python3 = data[0] == 0x80 and data[1] > 2  # protocols 3 and later have a native bytes type
-    return shell.name, _text(shell.state, python3)
+    collisions: List[_Collision] = []
+    state = _text(shell.state, python3, (), collisions)
+    if kind is not None:
+        for batch in _batches(collisions):
+            _join(kind, state, batch)
+    return shell.name, state
 
 
-def _text(value: Any, keep_bytes: bool = False) -> Any:
-    """Recursively decodes Python 2 strings, as UTF-8 if possible."""
+def _batches(collisions: Sequence[_Collision]) -> List[List[_Collision]]:
+    """Groups the collisions that one merge can resolve: those of distinct keys at one depth. The deepest come first."""
+    batches: Dict[Tuple[int, int], List[_Collision]] = defaultdict(list)
+    seen: "Counter[Tuple[Path, Any]]" = Counter()
+    for each in collisions:
+        seen[each.path, each.text] += 1
+        batches[-len(each.path), seen[each.path, each.text]].append(each)
+    return [batches[order] for order in sorted(batches)]
+
+
+def _join(kind: Any, state: Dict[str, Any], collisions: Sequence[_Collision]) -> None:
+    """Replaces the two values of each collision with their merge.
+
+    merge expects whole records. So it gets two copies that differ only in these values, and the rest of its result,
+    which counts everything twice, is discarded.
+    """
+    ours, theirs = copy.deepcopy(state), copy.deepcopy(state)
+    for path, text, raw in collisions:
+        del _follow(ours, path)[raw]
+        _follow(theirs, path)[text] = _follow(theirs, path).pop(raw)
+    try:
+        update, other = kind.__new__(kind), kind.__new__(kind)
+        update.__setstate__(ours)
+        other.__setstate__(theirs)
+        resolve(update.merge(other), None)
+        merged = [_follow(getattr(update, path[0]), (*path[1:], text)) for path, text, _ in collisions]
+    except Exception as error:
+        logger.warning("%s.merge cannot join the str and unicode forms of the key %r, so one remains bytes: %r",
+                       kind.__name__, collisions[0].text, error)
+        return
+    for (path, text, raw), value in zip(collisions, merged):
+        del _follow(state, path)[raw]
+        _follow(state, path)[text] = value
+
+
+def _follow(value: Any, path: Path) -> Any:
+    for key in path:
+        if key not in value:  # a Counter or defaultdict would invent a value
+            raise KeyError(key)
+        value = value[key]
+    return value
+
+
+def _text(
+    value: Any, keep_bytes: bool = False, path: Path = (), collisions: Optional[List[_Collision]] = None,
+) -> Any:
+    """Recursively decodes Python 2 strings, as UTF-8 if possible. A key that would replace another remains bytes.
+
+    :param collisions: collects such keys, except within sequences, whose positions a merge does not preserve
+    """
     if isinstance(value, bytes):
         if keep_bytes or isinstance(value, _Bytes):
             return bytes(value)
@@ -115,7 +188,14 @@ def _text(value: Any, keep_bytes: bool = False) -> Any:
         except UnicodeError:
             return value.decode("latin1")
     if isinstance(value, dict):
-        items = {_text(key, keep_bytes): _text(each, keep_bytes) for key, each in value.items()}
+        items: Dict[Any, Any] = {}
+        for key, each in value.items():
+            name = text = _text(key, keep_bytes)
+            if text != key and (text in value or text in items):
+                name = _text(key, keep_bytes=True)
+                if collisions is not None:
+                    collisions.append(_Collision(path, text, name))
+            items[name] = _text(each, keep_bytes, (*path, name), collisions)
         if isinstance(value, defaultdict):
             return defaultdict(Decimal if value.default_factory is _decimal else value.default_factory, items)
         return type(value)(items)

@@ -124,7 +124,7 @@ class Update:
     def decode(cls, data: bytes) -> Tuple[str, Dict[str, Any]]:
         """Deserializes a record, and returns its class name and attributes."""
         try:
-            return documents.loads(data, cls.__name__) if documents.is_json(data) else pickles.loads(data)
+            return documents.loads(data, cls.__name__) if documents.is_json(data) else pickles.loads(data, cls)
         except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, EOFError, PickleError) as error:
             raise EncodingError(f"the stored value is not a {cls.__name__} record: {error}") from error
 
