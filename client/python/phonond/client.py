@@ -1,8 +1,11 @@
 """Client sends commands to any node of the cluster."""
 
+import functools
 import inspect
+import socket
 import threading
 import time
+import weakref
 from contextlib import contextmanager
 from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
 
@@ -17,6 +20,7 @@ from .commands import Commands
 from .exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
 from .link import TRANSIENT, Command, Link
 from .nodes import DEFAULT_PORT, Address, Nodes
+from .watchdog import Watchdog
 
 # Initial and maximum retry delay, in seconds. The delay doubles after each attempt.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
@@ -27,10 +31,24 @@ MAX_IDLE_CONNECTIONS = 10
 # Every node accepts arguments of this size, in bytes.
 SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
+# TCP keepalive detects within a minute that a silent connection was dropped although its node responds, as by a
+# firewall or a reboot. The usual default is two hours. Platforms have different subsets of these options.
+_KEEPALIVE = {
+    getattr(socket, name): value for name, value in (("TCP_KEEPIDLE", 15), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 9))
+    if hasattr(socket, name)}
+
 
 def _accepts_option(kind: Any, option: str) -> bool:
     """Whether the constructor of a class or of one of its bases accepts an option."""
     return any(option in inspect.signature(each.__init__).parameters for each in kind.__mro__)
+
+
+def _dial(kind: Any, options: Dict[str, Any], timeout: float, address: Address) -> Link:
+    """Connects to one node. timeout applies to each step."""
+    options = {**options, "socket_connect_timeout": timeout, "socket_timeout": timeout}
+    connection = kind(host=address.host, port=address.port, **options)
+    connection.connect()
+    return Link(address, connection, timeout)
 
 
 class Client:
@@ -41,7 +59,8 @@ class Client:
     :param db: the database number
     :param ssl: whether to use TLS
     :param connect_timeout: the connect timeout per node, in seconds
-    :param reply_timeout: how long to wait for a reply before failing over to another node, in seconds
+    :param reply_timeout: how long to wait for a reply before failing over to another node, in seconds. A
+        blocking command also gets the time that it asks for, while its node answers pings
     :param timeout: the total timeout of a command including retries, in seconds
     :param options: username, password, ssl_ca_certs and other redis-py connection options
     """
@@ -58,10 +77,13 @@ class Client:
             raise ConfigError("timeouts must be positive")
         self.timeout = timeout
         self.patience = reply_timeout
+        if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
+            options.pop("socket_timeout", None)
+        self.pipeline_timeout: float = max(reply_timeout, options.get("socket_timeout", 0))
         self._class = SSLConnection if ssl else Connection
         self._options: Dict[str, Any] = {
             "db": db, "socket_connect_timeout": connect_timeout, "socket_timeout": connect_timeout,
-            "socket_keepalive": True, "retry": Retry(NoBackoff(), 0), **options,
+            "socket_keepalive": True, "socket_keepalive_options": _KEEPALIVE, "retry": Retry(NoBackoff(), 0), **options,
         }
         if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
             self._options["protocol"] = 2
@@ -74,6 +96,8 @@ class Client:
         self._commands: Optional[Commands] = None
         self._mu = threading.RLock()
         self._idle: List[Link] = []
+        self._dedicated: List["weakref.ref[Link]"] = []
+        self._watchdog = Watchdog(functools.partial(_dial, self._class, self._options, reply_timeout), reply_timeout)
         self._closed = False
         forks.watch(self)
 
@@ -81,9 +105,7 @@ class Client:
         if name.startswith("_") or not hasattr(Commands, name):
             raise AttributeError(f"'Client' object has no attribute {name!r}")
         if self._commands is None:
-            host, port = self._nodes.order()[0]
-            pool = redis.ConnectionPool(connection_class=self._class, host=host, port=port, **self._options)
-            self._commands = Commands(self.execute, pool)
+            self._commands = Commands(self, redis.ConnectionPool(connection_class=self._class, **self._options))
         return getattr(self._commands, name)
 
     @property
@@ -102,10 +124,11 @@ class Client:
         with self._mu:
             self._closed = True
             idle, self._idle = self._idle, []
-        for link in idle:
-            link.close()
-        if self._commands is not None:
-            self._commands.connection_pool.disconnect()
+            dedicated, self._dedicated = self._dedicated, []
+        for link in *idle, *(each() for each in dedicated):
+            if link is not None:
+                link.close()
+        self._watchdog.close()
 
     def _forked(self) -> None:
         self._mu = threading.RLock()
@@ -203,11 +226,11 @@ class Client:
     @contextmanager
     def link(self, within: Optional[float] = None) -> Iterator[Link]:
         """Borrows a pooled connection, for commands that must share one."""
-        link = self._get_idle() or self.connect(within)
+        link = self.borrow(within)
         try:
             yield link
         except redis.ResponseError:
-            self._put_idle(link)
+            self.give_back(link)
             raise
         except BaseException as error:
             link.close()
@@ -215,7 +238,21 @@ class Client:
                 self.leave(link.address)
             raise
         else:
-            self._put_idle(link)
+            self.give_back(link)
+
+    def borrow(self, within: Optional[float] = None) -> Link:
+        """Takes a connection from the pool, or opens one. Pass it to give_back, or close it."""
+        return self._get_idle() or self.connect(within)
+
+    def dedicate(self) -> Link:
+        """Opens a connection outside the pool, which close closes."""
+        link = self.connect()
+        with self._mu:
+            if not self._closed:
+                self._dedicated = [weakref.ref(link), *(each for each in self._dedicated if each() is not None)]
+                return link
+        link.close()
+        raise ClosedError("the client is closed")
 
     def connect(self, within: Optional[float] = None, each: Optional[float] = None) -> Link:
         """Connects to the first node that responds. within is the total timeout, each the timeout per node."""
@@ -245,7 +282,7 @@ class Client:
                 cause = error
                 continue
             self._nodes.works(address)
-            return Link(address, connection, self.patience)
+            return Link(address, connection, self.patience, self._watchdog)
         raise NotAppliedError("no node answered: " + "; ".join(failures)) from cause
 
     def _get_idle(self) -> Optional[Link]:
@@ -260,7 +297,8 @@ class Client:
                 return link
             link.close()
 
-    def _put_idle(self, link: Link) -> None:
+    def give_back(self, link: Link) -> None:
+        """Returns a connection to the pool. If it is closed, its node counts as failed."""
         if link.closed:
             return self.leave(link.address)
         with self._mu:

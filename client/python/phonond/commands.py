@@ -1,9 +1,16 @@
 """redis-py's methods, such as get and set, for a Client."""
 
 import threading
-from typing import Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable, Optional
 
 import redis
+
+from .link import checked
+from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, convert
+from .subscriptions import Monitor, PubSub
+
+if TYPE_CHECKING:
+    from .client import Client
 
 
 class _Capture(threading.local):
@@ -15,21 +22,33 @@ _capture = _Capture()
 
 
 class Commands(redis.Redis):  # type: ignore[misc]
-    """Sends commands through a Client. Only pipelines and subscriptions use the pool, which connects to one node."""
+    """Sends commands through a Client. The pool never connects: redis-py only reads the options from it."""
 
-    def __init__(self, execute: Callable[..., Any], pool: redis.ConnectionPool) -> None:
+    def __init__(self, client: "Client", pool: redis.ConnectionPool) -> None:
         super().__init__(connection_pool=pool)
-        self._execute = execute
+        self._client = client
 
     def execute_command(self, *args: Any, **options: Any) -> Any:
         if capturing() and args[0] in ("SET", "SETEX", "PSETEX") and args[1] == _capture.key:
             _capture.value = self.connection_pool.get_encoder().encode(args[2 if args[0] == "SET" else 3])
             return True
-        reply = self._execute(*args)
-        for internal in "keys", "NEVER_DECODE", "EMPTY_RESPONSE":
-            options.pop(internal, None)
-        convert = self.response_callbacks.get(args[0])
-        return reply if convert is None else convert(reply, **options)
+        if EMPTY_RESPONSE in options:
+            return options[EMPTY_RESPONSE]
+        if NEVER_DECODE in options:
+            with self._client.link() as link:
+                [reply] = checked(link.pipeline([args], binary=[0]))
+        else:
+            reply = self._client.execute(*args)
+        return convert(self.response_callbacks, (args, options), reply)
+
+    def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
+        return Pipeline(self._client, self.connection_pool, self.response_callbacks, transaction, shard_hint)
+
+    def pubsub(self, **options: Any) -> PubSub:
+        return PubSub(self._client, self.connection_pool, **options)
+
+    def monitor(self) -> Monitor:
+        return Monitor(self._client)
 
 
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:
