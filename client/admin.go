@@ -353,7 +353,7 @@ func (a Admin) SetTime(ctx context.Context, dry bool) ([]TimeChange, error) {
 	return readAs[[]TimeChange](ctx, a.c, args...) // idempotent: a retry finds nothing to correct
 }
 
-// HighestToken returns the highest fencing token or generation that any group has issued.
+// HighestToken returns the highest fencing token or generation that any reachable node knows.
 func (a Admin) HighestToken(ctx context.Context) (uint64, error) {
 	return readAs[uint64](ctx, a.c, "PHONON.TOKENS")
 }

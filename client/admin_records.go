@@ -65,9 +65,9 @@ const (
 	AllRecords = math.MaxInt32
 )
 
-// Records lists the records of a's database in the order of [CompareRecords]. If more than f.Count match, it lists
-// those of the resources that have waited longest. It omits resources that the user may not read, and the open
-// records of clients that predate record tracking.
+// Records lists the records of a's database in the order of [CompareRecords]. If more than f.Count match, it prefers
+// completions to open records, and those to dead letters. It omits the open records of clients that predate record
+// tracking, and resources that the user may not read, although these count toward f.Count.
 func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
 	count := recordCount(f.Count)
 	args := []any{"REF.RECORDS", "COUNT", count}

@@ -41,6 +41,9 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		l.positional, err, wantsHelp = l.positional[1:], nil, true
 	}
 	l.findCommand()
+	if strings.HasPrefix(pathOf(l.command), recordsName+" ") { // clients choose the names of resources, which may start with a dash
+		l.positional, l.child = append(l.positional, l.child...), nil
+	}
 	switch {
 	case l.command == root && len(l.positional) > 0:
 		return l, usageError{unknownCommandError(root, l.positional[0])}

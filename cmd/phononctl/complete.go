@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +33,8 @@ func (a *app) registerCompletions(root *cobra.Command) {
 		"mirror status": {regionNames}, "mirror resync": {regionNames}, "mirror verify": {regionNames},
 		"place": {placedPrefixes, places}, "lock info": {lockNames}, "lock force": {lockNames, tokens},
 		"refs": {resourceNames}, "references": {resourceNames}, "sessions close": {sessionIDs},
+		"records list": {recordNames}, "records show": {recordNames, generations},
+		"records retry": {recordNames, generations}, "records drop": {recordNames, generations},
 	} {
 		c, _, _ := root.Find(strings.Fields(path))
 		c.ValidArgsFunction = a.completer(sources)
@@ -119,6 +122,26 @@ func tokens(ctx context.Context, a *app, before []string, _ string) []string {
 func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	sessions, _ := a.client.Admin().Sessions(ctx)
 	return mapStrings(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
+}
+
+func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
+	list := recordCandidates(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
+	})
+	return slices.Compact(slices.Sorted(slices.Values(mapStrings(list, func(r client.RecordInfo) string { return r.Resource }))))
+}
+
+func generations(ctx context.Context, a *app, before []string, _ string) []string {
+	list := recordCandidates(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+		return recordsOf(ctx, db, before[0], maxCompletions)
+	})
+	return mapStrings(list, func(r client.RecordInfo) string { return strconv.FormatUint(r.Generation, 10) + "\t" + r.State })
+}
+
+// recordCandidates lists records in all databases. Unlike [inDatabases], it prints no warnings.
+func recordCandidates(ctx context.Context, a *app, list func(client.Admin) ([]client.RecordInfo, error)) []client.RecordInfo {
+	all, _ := client.InAllDatabases(ctx, a.client.Admin(), list)
+	return all
 }
 
 // resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.

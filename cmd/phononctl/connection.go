@@ -51,7 +51,7 @@ func (o *connection) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "ACL user `NAME` (env PHONONCTL_USER)")
 	fs.StringVar(&o.password, "password", "", "the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
 	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` containing the password, in the same format as on a node (env PHONONCTL_PASSWORD_FILE)")
-	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "timeout for the command; for lock, mirror, import, export, backup, restore and recover: for each request")
+	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "timeout for the command; for lock, mirror, import, export, backup, restore, recover, records retry and records drop: for each request")
 	fs.BoolVar(&o.tls, "tls", false, "use TLS")
 	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"), "`FILE` with CA certificates to trust instead of the system roots (env PHONONCTL_CACERT); implies --tls")
 	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"), "client certificate `FILE` (env PHONONCTL_CERT); implies --tls")

@@ -5,7 +5,7 @@ var commandGroups = []struct {
 	title string
 	names []string
 }{
-	{"Lock commands", []string{"lock", "locks", "sessions", "references"}},
+	{"Lock commands", []string{"lock", "locks", "sessions", "references", "records", "tokens"}},
 	{"Health commands", []string{"status", "members", "groups", "regions", "digest", "clock"}},
 	{"Cluster commands", []string{"node", "region", "place", "survive", "transfer-leader", "upgrade", "recover"}},
 	{"Data commands", []string{"backup", "restore", "import", "export", "mirror"}},
@@ -81,6 +81,62 @@ var topics = map[string]topic{
 			"List the most referenced resources", "phononctl references",
 			"Show who references one resource", "phononctl references views",
 			"Find completions that no worker executes", "phononctl references --pending",
+		},
+	},
+	"records": {
+		summary: "List, show, retry or drop records that are not stored",
+		about: "List the records of all databases that are not stored yet, the oldest first. AGE counts from a record's first merge.\n" +
+			"A record is open while updates are merged into it. It is then queued behind older generations, ready for a worker, and executing. After a failure it is in backoff, or dead: a dead letter waits until you retry or drop it.",
+		usage: []string{"records [flags]", "records COMMAND"},
+		examples: []string{
+			"List the dead letters with their errors", "phononctl records --state dead",
+			"See why records fail to be stored", "phononctl records --failing",
+			"Retry all dead letters after fixing the cause", "phononctl records retry --all",
+		},
+	},
+	"records list": {
+		summary: "List all records, or those of one resource",
+		about:   "List the records that are not stored yet, the oldest first. With RESOURCE, list its completions in the order of execution, its open record, and its dead letters.",
+		examples: []string{
+			"Find the records of one type that no worker takes", "phononctl records list --state ready --type shop.Views",
+			"List the records of one resource", "phononctl records list Views.home",
+		},
+	},
+	"records show": {
+		summary: "Show a record's error and payload",
+		about: "Show a record with its attempts, last error and payload. Without GENERATION, show the first one that \"phononctl records list RESOURCE\" lists.\n" +
+			"In JSON, a payload that is not UTF-8 is in payload_base64. Put -- before a RESOURCE that starts with a dash.",
+		examples: []string{
+			"See what holds up a resource", "phononctl records show Views.home",
+			"Save a payload before you drop it", "phononctl records show Views.home 1766199761000042 --payload > saved",
+		},
+	},
+	"records retry": {
+		summary: "Retry a record, or all dead letters",
+		about: "Have a worker execute a record as soon as possible. A dead letter is queued again with a new generation, a backoff ends, and an open record ends its generation.\n" +
+			"--all retries each dead letter once. It does not wait for the workers.",
+		usage: []string{"records retry RESOURCE GENERATION", "records retry --all [--type NAME] [--prefix TEXT]"},
+		examples: []string{
+			"Retry one record", "phononctl records retry Views.home 1766199761000042",
+			"Retry the dead letters of one collection", "phononctl records retry --all --prefix Views.",
+		},
+	},
+	"records drop": {
+		summary: "Delete a record without storing it",
+		about:   "Delete a record without storing it: the updates that were merged into it are lost. A record cannot be dropped while a worker executes it.",
+		usage:   []string{"records drop RESOURCE GENERATION", "records drop --all [--type NAME] [--prefix TEXT]"},
+		examples: []string{
+			"Drop one record", "phononctl records drop Views.home 1766199761000042",
+			"See which dead letters would be dropped", "phononctl records drop --all --type shop.Views --dry-run",
+		},
+	},
+	"tokens": {
+		summary: "Show the highest fencing token, or raise it",
+		about: "Show the highest fencing token or generation that any reachable node knows.\n" +
+			"A new cluster's tokens start at the wall time in microseconds. If it replaces one whose tokens were higher, and no backup was restored, raise them with --above before clients connect. Otherwise your databases reject its tokens and skip its generations.",
+		examples: []string{
+			"Show the highest token", "phononctl tokens",
+			"Continue above the highest generation in your database", "phononctl tokens --above 2251799813685249",
 		},
 	},
 	"refs": {

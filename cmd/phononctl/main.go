@@ -93,7 +93,7 @@ func (a *app) commands() *cobra.Command {
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 	root.AddCommand(
 		a.members(), a.regions(), a.groups(), a.status(), a.digest(), a.transferLeader(),
-		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(), a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
+		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.records(), a.tokens(), a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(), a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
 	)
 	a.registerCompletions(root)
 	addHelpers(root)
@@ -179,8 +179,12 @@ func (a *app) report(err error) int {
 	}
 	a.notify("phononctl: %s: %v", name, err)
 	hint := advice(err)
-	if errors.Is(err, client.ErrUnknownOutcome) && a.line.command.Annotations[mutatesAnnotation] == "" {
+	switch annotations := a.line.command.Annotations; {
+	case !errors.Is(err, client.ErrUnknownOutcome):
+	case annotations[mutatesAnnotation] == "":
 		hint = "This command changes nothing, so it is safe to retry, or to try other nodes with --addr."
+	case annotations[checkAnnotation] != "":
+		hint = checkAdvice(annotations[checkAnnotation])
 	}
 	if hint != "" {
 		a.notify("%s", hint)
@@ -190,6 +194,9 @@ func (a *app) report(err error) int {
 
 // mutatesAnnotation marks commands that modify a cluster or a Redis.
 const mutatesAnnotation = "changes"
+
+// checkAnnotation names the command that shows whether a change was applied, if that is not groups.
+const checkAnnotation = "check"
 
 var mutating = map[string]string{mutatesAnnotation: "yes"}
 
@@ -219,14 +226,20 @@ func advice(err error) string {
 		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		return "Use --user to select a user with permission for administrative commands."
+	case errors.Is(err, client.ErrNoRecordSupport):
+		return `Until then, "phononctl references --pending" lists the completions that no worker executes.`
 	case redis.HasErrorPrefix(err, "unknown command"): // go-redis removes "ERR "
 		return "The server at this address is not phonond, or runs an older version."
 	case errors.Is(err, client.ErrUnknownOutcome):
-		return "The change may or may not have been applied: check \"phononctl groups\" before you retry."
+		return checkAdvice("groups")
 	case errors.Is(err, client.ErrNotApplied):
 		return "Nothing was done: try again."
 	}
 	return ""
+}
+
+func checkAdvice(command string) string {
+	return `The change may or may not have been applied: check "phononctl ` + command + `" before you retry.`
 }
 
 // pathOf returns the name of a command without phononctl, such as "lock info".

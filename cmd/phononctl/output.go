@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode"
 
 	"golang.org/x/term"
 
@@ -42,11 +43,27 @@ func isTerminal(w io.Writer) bool {
 // view writes v as JSON, or as the table that rows returns.
 func (p printer) view(v any, t table, rows func() [][]string) error {
 	if p.json {
-		enc := json.NewEncoder(p.w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(v)
+		text, err := json.MarshalIndent(v, "", "  ")
+		if err == nil {
+			_, err = fmt.Fprintln(p.w, escapeJSON(text))
+		}
+		return err
 	}
 	return p.table(t, rows())
+}
+
+// escapeJSON escapes the control characters that encoding/json leaves in strings, and that a terminal would obey.
+// The result decodes to the same value.
+func escapeJSON(text []byte) string {
+	var b strings.Builder
+	for _, r := range string(text) {
+		if r >= 0x7f && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 // message writes v as JSON, or else the given lines.

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -65,6 +66,8 @@ func longReplies() map[string]any {
 	}
 	replica := m{"node", node, "region", region, "suffrage", "learner", "state", "unreachable", "applied", 1234567890, "lag", 12345, "last_contact_ms", 71000}
 	mirror := m{"region", region, "node", node, "group", region, "target", addr, "role", "writer", "state", "ok", "lag_ms", 412, "copied", 123456789, "error", failure, "error_ms", 61200}
+	record := m{"resource", longKey, "generation", longToken, "state", "executing", "type", owner, "age-ms", 93784005, "attempts", 2880,
+		"error", failure, "executor", owner, "payload", strings.Repeat("\x80\x02}", 100)}
 	return map[string]any{
 		"PHONON.MEMBERS": l{m{"id", node, "region", region, "status", "alive", "cluster_addr", addr, "resp_addr", addr, "gossip_addr", addr, "version", "0.3.0-dev+22489801.dirty"}},
 		"PHONON.GROUPS":  l{m{"group", region, "leader", node, "home_region", region, "term", 1234, "replicas", l{replica}}},
@@ -85,6 +88,8 @@ func longReplies() map[string]any {
 		"LOCK.DEADLOCKS":         l{l{m{"session", longSession, "key", longKey, "db", 1, "blocker", owner}}},
 		"LOCK.AUDIT":             l{m{"time_ms", 1766199761000, "db", 1, "key", longKey, "owner", owner, "token", longToken, "holder", addr, "reason", failure, "client", addr}},
 		"SESSION.LIST":           l{m{"id", longSession, "name", owner, "ttl_ms", 30000, "open_ms", 93784005, "client", addr, "meta", failure}},
+		"REF.RECORDS":            l{record},
+		"REF.INSPECT":            l{record},
 		"REF.PENDING":            l{longKey, hugeKey},
 		"REF.LIST":               l{m{"resource", longKey, "references", 10000}, m{"resource", hugeKey, "references", 1}},
 		"REF.INFO":               m{"generation", longToken, "processes", l{m{"process", owner, "session", longSession, "client", addr, "held_ms", 93784005}}, "completions", l{m{"generation", longToken}}},
@@ -127,6 +132,7 @@ func TestHelpPagesAndTablesFit80Columns(t *testing.T) {
 	for _, args := range []string{
 		"members", "groups", "regions", "status", "digest", "clock", "place --list", "mirror status", "mirror verify", "recover system --dry-run", "version",
 		"locks", "locks --client billing", "lock info " + longKey, "lock audit", "sessions", "references", "references --pending", "references " + longKey,
+		"records", "records show " + longKey,
 	} {
 		shows[args] = func(w io.Writer) { Run(strings.Fields("--addr "+node.Addr+" "+args), w, w) }
 	}
@@ -198,6 +204,7 @@ func TestNarrowTablesKeepKeysAndIDsWhole(t *testing.T) {
 		"lock audit":    {longKey},
 		"sessions":      {longSession, "26h3m4s"},
 		"references":    {longKey},
+		"records":       {longKey, strconv.Itoa(longToken)},
 		"members":       {"ap-southeast-2-node-11"},
 		"regions":       {"70.7ms to us-west-1\n", "80.7ms to eu-west-1\n"},
 		"status":        {`prefix "eu:": eu-west-1`, `prefix "x=y:": spread`, `"phononctl node leave ap-southeast-2-node-11 --cancel"`},
@@ -271,5 +278,17 @@ func TestNamesCannotReorderOrEraseTerminalText(t *testing.T) {
 	}
 	if _, stdout, _ := run("sessions", "--addr", node.Addr); !strings.Contains(stdout, "a\u202eb?[2J") {
 		t.Errorf("a pipe got %q, want the released form", stdout)
+	}
+}
+
+func TestRecordsCannotControlTheTerminal(t *testing.T) {
+	const text = "a\x1b[2J\u009b\u202e\r\xffz"
+	record := m{"resource", text, "generation", 7, "state", "dead", "type", text, "error", text, "payload", text}
+	fakeRecords(t, map[string]any{"REF.RECORDS": l{record}, "REF.INSPECT": l{record}, "REF.RETRY": 8, "REF.DROP": 1})
+	for _, args := range []string{"records", "records -o json", "records show x", "records show x -o json", "records show x --payload", "records retry x 7", "records drop x 7 --yes"} {
+		got := runOnTerminal(t, 200, strings.Fields(args)...)
+		if strings.ContainsAny(got, "\x1b\u009b\u202e\r") || !utf8.ValidString(got) || !strings.Contains(got, `\u202e`) {
+			t.Errorf("%s prints %q", args, got)
+		}
 	}
 }

@@ -111,6 +111,16 @@ var (
 		{name: "SESSION", importance: high},
 		{name: "CLIENT", importance: medium},
 	}
+	recordsTable = table{
+		{name: "RESOURCE"},
+		{name: "GENERATION"},
+		{name: "STATE"},
+		{name: "TYPE", importance: low, elastic: true},
+		{name: "AGE", importance: high, readable: roundDuration},
+		{name: "ATTEMPTS", importance: medium},
+		{name: "ERROR", importance: high, elastic: true},
+		{name: "DB"},
+	}
 	placesTable = table{
 		{name: "PREFIX"},
 		{name: "REGION"},

@@ -1,0 +1,202 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
+
+	"phonond/client"
+	"phonond/cmd/cli"
+)
+
+// recordChange is what "records retry" and "records drop" do to one record, or to a list of dead letters.
+type recordChange struct {
+	one func(ctx context.Context, r client.RecordInfo) error
+	all func(ctx context.Context, dead []client.RecordInfo) error
+}
+
+// changeRecords builds a command that finds the records that its arguments and flags select, and applies change.
+func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
+	c := &cobra.Command{Use: verb + " RESOURCE GENERATION", Args: argCount(0, 2)}
+	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: recordsName}
+	filter := client.RecordFilter{State: client.RecordDead, Count: client.AllRecords}
+	all := c.Flags().Bool("all", false, verb+" all dead letters instead of one record")
+	filterFlags(c, &filter, "with --all: ")
+	dry := c.Flags().Bool("dry-run", false, "only list the records")
+	a.db.flag(c.Flags(), "only this database `NUMBER` (default: the one that has the record; with --all, all)")
+	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
+		switch err := checkFilter(c); {
+		case err != nil:
+			return err
+		case len(a.line.unusedFlags) > 0: // it may be meant as a filter
+			return usageError{fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), a.line.unusedFlags[0])}
+		case *all && len(args) > 0, !*all && (len(args) < 2 || filter.Type != "" || filter.Prefix != ""):
+			return usageError{errors.New("name either RESOURCE and GENERATION, or --all with optional --type and --prefix")}
+		}
+		// The dead letters are listed only once, so the command ends even if they die again.
+		list := make([]client.RecordInfo, 1)
+		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
+			if *all {
+				list, err = inDatabases(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) { return db.Records(ctx, filter) })
+			} else {
+				list[0], err = a.findRecord(ctx, args)
+			}
+			return err
+		})
+		switch {
+		case err != nil:
+			return err
+		case *dry:
+			return a.printRecords(list)
+		case *all:
+			return change.all(ctx, list)
+		}
+		return change.one(ctx, list[0])
+	})
+	return c
+}
+
+func (a *app) retryRecords() *cobra.Command {
+	return a.changeRecords("retry", recordChange{a.retryRecord, func(ctx context.Context, dead []client.RecordInfo) error {
+		return a.changeDeadLetters(ctx, dead, "retried", client.Admin.RetryRecords)
+	}})
+}
+
+func (a *app) dropRecords() *cobra.Command {
+	var yes bool
+	confirm := func(what string) error {
+		if yes {
+			return nil
+		}
+		a.notify("%s", what)
+		return a.confirm("Type yes to drop: ")
+	}
+	c := a.changeRecords("drop", recordChange{
+		one: func(ctx context.Context, r client.RecordInfo) error {
+			if r.State == client.RecordExecuting {
+				return fmt.Errorf("a worker is executing %s: wait for the attempt to end, or close the worker's session", describeRecord(r))
+			}
+			what := fmt.Sprintf("Dropping %s (%s, %s) loses all updates that were merged into it.", describeRecord(r), r.State, plural(r.Bytes, "byte"))
+			if err := confirm(what); err != nil {
+				return err
+			}
+			return a.dropRecord(ctx, r)
+		},
+		all: func(ctx context.Context, dead []client.RecordInfo) error {
+			if len(dead) > 0 {
+				if err := confirm("Dropping " + plural(len(dead), "dead letter") + " loses all their updates. --dry-run lists them."); err != nil {
+					return err
+				}
+			}
+			return a.changeDeadLetters(ctx, dead, "dropped", client.Admin.DropRecords)
+		},
+	})
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+// describeRecord names a record in a sentence, on one line.
+func describeRecord(r client.RecordInfo) string {
+	return fmt.Sprintf("generation %d of %s", r.Generation, cli.Escape(r.Resource))
+}
+
+func errGone(r client.RecordInfo) error {
+	return fmt.Errorf("%s has just been stored, retried or dropped", describeRecord(r))
+}
+
+// changedRecord is the JSON result of a change to one record.
+type changedRecord struct {
+	Resource   string `json:"resource"`
+	DB         int    `json:"db"`
+	Generation uint64 `json:"generation"` // after the change
+	Result     string `json:"result"`     // retried, dropped or unchanged
+}
+
+func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	generation, err := a.client.Admin().In(r.DB).RetryRecord(ctx, r.Resource, r.Generation)
+	switch {
+	case errors.Is(err, redis.Nil):
+		return errGone(r)
+	case err != nil:
+		return err
+	}
+	result, text := "retried", "Ended the backoff of "+describeRecord(r)+"."
+	switch {
+	case generation != r.Generation:
+		text = fmt.Sprintf("Queued %s again, as generation %d.", describeRecord(r), generation)
+	case r.State == client.RecordOpen:
+		text = "Ended " + describeRecord(r) + ", so that a worker stores it."
+	case r.State != client.RecordBackoff:
+		result, text = "unchanged", fmt.Sprintf("Nothing to do: %s is already %s.", describeRecord(r), r.State)
+	}
+	return a.out.message(changedRecord{r.Resource, r.DB, generation, result}, text)
+}
+
+func (a *app) dropRecord(ctx context.Context, r client.RecordInfo) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	switch dropped, err := a.client.Admin().In(r.DB).DropRecord(ctx, r.Resource, r.Generation); {
+	case err != nil:
+		return err
+	case !dropped:
+		return errGone(r)
+	}
+	return a.out.message(changedRecord{r.Resource, r.DB, r.Generation, "dropped"}, "Dropped "+describeRecord(r)+".")
+}
+
+// changeBatch is how many records share a pipeline, and one --timeout.
+const changeBatch = 500
+
+// changeDeadLetters applies change to each dead letter once, and prints how many it has changed. A record that the
+// cluster rejects does not stop the others. done is the past participle of the change.
+func (a *app) changeDeadLetters(ctx context.Context, dead []client.RecordInfo, done string, change func(client.Admin, context.Context, []client.RecordInfo) []error) error {
+	// Retries keep the order of a resource's generations.
+	slices.SortFunc(dead, func(x, y client.RecordInfo) int {
+		return cmp.Or(cmp.Compare(x.DB, y.DB), cmp.Compare(x.Generation, y.Generation))
+	})
+	var changed, gone int
+	var failure error
+	for rest, stop := dead, false; len(rest) > 0 && !stop; {
+		batch := rest[:min(len(rest), changeBatch)]
+		if other := slices.IndexFunc(batch, func(r client.RecordInfo) bool { return r.DB != batch[0].DB }); other > 0 {
+			batch = batch[:other]
+		}
+		rest = rest[len(batch):]
+		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		errs := change(a.client.Admin().In(batch[0].DB), ctx, batch)
+		cancel()
+		for i, err := range errs {
+			switch {
+			case err == nil:
+				changed++
+			case errors.Is(err, redis.Nil):
+				gone++
+			case !stop:
+				// If the cluster is unavailable, each further batch would only wait for its timeout.
+				if stop = errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome); stop || failure == nil {
+					failure = fmt.Errorf("%s: %w", describeRecord(batch[i]), err)
+				}
+			}
+		}
+	}
+	failed := len(dead) - changed - gone
+	text := fmt.Sprintf("%d of %s %s.", changed, plural(len(dead), "dead letter"), done)
+	switch {
+	case len(dead) == 0:
+		text = "No dead letters match."
+	case gone > 0:
+		text += fmt.Sprintf(" Another client has retried or dropped %d.", gone)
+	}
+	if err := a.out.message(map[string]int{done: changed, "gone": gone, "failed": failed}, text); err != nil || failed == 0 {
+		return err
+	}
+	// The cause is not wrapped: the advice for a single command, such as "nothing was done", would be wrong.
+	return fmt.Errorf("%s may be left; it is safe to run the command again. The cause for %v", plural(failed, "dead letter"), failure)
+}
