@@ -70,6 +70,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.metrics = metrics.New(source)
 	n.sampler = metrics.NewSampler(metrics.SampleSource{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Mirrors: source.Mirrors, Unreachable: n.unreachableNodes,
+		TracksRecords: source.TracksRecords,
 	}, n.cfg.Uptime)
 	n.archive.Fetch = func(after int64) map[string]metrics.History {
 		if !n.isRunning() { // the other nodes are not known yet

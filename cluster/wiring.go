@@ -102,7 +102,7 @@ func (n *Node) wireServices() {
 	n.admin = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Archive: &n.archive, Leader: n.leader,
-		Membership: n.membership, Router: n.router.Load, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
+		Membership: n.membership, Router: n.router.Load, Groups: n.localGroups, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		Mirror:    func() mirrortoredis.Mirror { return n.replicas.Mirror },
 		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
@@ -159,14 +159,15 @@ func (n *Node) metricsSource() metrics.Source {
 			}
 			return nil
 		},
-		Disk:         func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
-		Memory:       func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
-		MemoryFull:   n.memory.Full,
-		Certificates: func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
-		Backup:       func() time.Time { return backup.LastBackup(n.state.Load()) },
-		Clocks:       n.clock.Clocks.Comparison,
-		Deadlocks:    n.countDeadlocks,
-		LocalReads:   n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
+		Disk:          func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
+		Memory:        func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
+		MemoryFull:    n.memory.Full,
+		Certificates:  func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
+		Backup:        func() time.Time { return backup.LastBackup(n.state.Load()) },
+		Clocks:        n.clock.Clocks.Comparison,
+		Deadlocks:     n.countDeadlocks,
+		TracksRecords: func() bool { return n.state.Supports(system.FeatureJobs) },
+		LocalReads:    n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
+	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
@@ -44,6 +45,7 @@ type Commands struct {
 	Leader     *rebalance.Leader
 	Membership *membership.Membership
 	Router     func() *route.Router
+	Groups     func() map[string]*group.Group // the local replicas
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
 	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
@@ -133,6 +135,8 @@ func (c *Commands) Handlers() map[string]rpc.Handler {
 		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
 		// returns why this node would not start with its current configuration files
 		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
+		// returns the numbers of dead letters and failing resources, and the age of the oldest completion, by led group
+		"records": rpc.JSON(func(struct{}) (map[string]recordCounts, error) { return c.localRecords(), nil }),
 		// returns this node's client traffic, by group and key prefix
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
 		// returns this node's metrics and events since a Unix time, for at most the last hour

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -97,30 +96,6 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 	}
 	slices.SortStableFunc(all, func(a, b resp.Value) int { return cmp.Compare(b.Field(rank).Int, a.Field(rank).Int) })
 	return resp.List(all[:min(count, len(all))]...)
-}
-
-// lockStats implements LOCK.STATS.
-func (c *InfoCommands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
-	replies, errReply := c.askOwners(client.Context(), 0, "lock.counts")
-	if errReply.IsError() {
-		return errReply
-	}
-	sessions, sums := int64(0), map[int64]resp.Value{}
-	for _, reply := range replies {
-		sessions += reply.Field("sessions").Int
-		for _, counts := range reply.Field("databases").Elems {
-			db := counts.Field("db").Int
-			for i := 3; i < len(counts.Elems); i += 2 { // the values after that of db
-				counts.Elems[i].Int += sums[db].Field(counts.Elems[i-1].Str).Int
-			}
-			sums[db] = counts
-		}
-	}
-	var databases []resp.Value
-	for _, db := range slices.Sorted(maps.Keys(sums)) {
-		databases = append(databases, sums[db])
-	}
-	return resp.Fields("sessions", sessions, "databases", resp.List(databases...))
 }
 
 // heldReferences implements REF.HELD.

@@ -24,7 +24,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		mirrors    map[string]mirrorReply
 		files      []string
 		badConfigs []health.NeededNode
+		records    map[string]map[string]recordCounts
 	)
+	wg.Go(func() { records = c.queryRecords() })
 	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
 	wg.Go(func() { files = c.certificateWarnings() })
 	wg.Go(func() { badConfigs = c.badConfigs() })
@@ -55,7 +57,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"last_backup", max(backup.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
+		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
 		"health", healthList(groups),
 	)
 }

@@ -37,7 +37,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	}
 	var tally group.LockStats
 	for name, g := range c.Groups() {
-		out.group(name, g, closed)
+		out.group(name, g, closed, c.TracksRecords())
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
@@ -143,7 +143,7 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(authFailures, float64(n.AuthFailures.Load()))
 }
 
-func (s sink) group(name string, g *group.Group, closed error) {
+func (s sink) group(name string, g *group.Group, closed error, tracksRecords bool) {
 	v := g.Status()
 	s.set(leads, boolValue(v.Serving), name)
 	s.set(hasLeader, boolValue(v.Leader != ""), name)
@@ -182,6 +182,12 @@ func (s sink) group(name string, g *group.Group, closed error) {
 		s.set(longestLock, float64(c.Longest)/1000, name)
 		s.set(references, float64(c.References), name)
 		s.set(completions, float64(c.Completions), name)
+		if tracksRecords {
+			s.set(oldestRecord, float64(c.OldestRecord)/1000, name)
+			s.set(oldestCompletion, float64(c.OldestCompletion)/1000, name)
+			s.set(failingResources, float64(c.Failing), name)
+			s.set(deadLetters, float64(c.DeadLetters), name)
+		}
 	}
 }
 

@@ -112,6 +112,11 @@ var (
 	references    = gauge("references", "On the leader: references to resources.", "group")
 	completions   = gauge("completions", "On the leader: pending completions, which are resources whose last reference was released and whose final work is not done yet.", "group")
 
+	oldestRecord     = gauge("oldest_record_seconds", "On the leader: the time since the first merge of the oldest record that is neither stored nor a dead letter.", "group")
+	oldestCompletion = gauge("oldest_completion_seconds", "On the leader: how long the oldest completion has waited to be stored since its generation ended.", "group")
+	failingResources = gauge("failing_resources", "On the leader: resources whose oldest completion has failed at least once, and will be tried again.", "group")
+	deadLetters      = gauge("dead_letters", "On the leader: records that are not stored until an operator retries them.", "group")
+
 	mirrorLag     = gauge("mirror_lag_seconds", "The age of the oldest change not yet copied to the region's Redis, or the time since the replica heard from a leader if that is longer.", "group")
 	mirrorWaiting = gauge("mirror_waiting_keys", "Changed keys not yet copied to the region's Redis.", "group")
 	mirrorOK      = gauge("mirror_ok", "1 if the mirror of the group is in state ok.", "group")

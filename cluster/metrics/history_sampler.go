@@ -20,7 +20,8 @@ type SampleSource struct {
 	Mirrors func() []mirrortoredis.Status
 	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
 	// recording them.
-	Unreachable func() (nodes []string, ok bool)
+	Unreachable   func() (nodes []string, ok bool)
+	TracksRecords func() bool // see [Source.TracksRecords]
 }
 
 // Sampler periodically samples a node into a [Recorder].
@@ -117,6 +118,10 @@ func (s *Sampler) values() map[Name]int64 {
 				"sessions": sessions, "waiting": g.Waiters(), "locks": c.Locks, "lock-waiters": c.Waiters, "references": c.References, "completions": c.Completions,
 			} {
 				v[Name{what, name}] = int64(n)
+			}
+			if s.TracksRecords() {
+				v[Name{"dead-letters", name}], v[Name{"failing", name}] = int64(c.DeadLetters), int64(c.Failing)
+				v[Name{"oldest-record", name}], v[Name{"oldest-completion", name}] = c.OldestRecord*1000, c.OldestCompletion*1000
 			}
 			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.LockStats().Wait)
 		}

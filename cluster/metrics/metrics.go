@@ -39,6 +39,9 @@ type Source struct {
 	Backup       func() time.Time            // time of the last backup; zero if there is none
 	Clocks       func() *clocksync.Comparison
 	Deadlocks    func() (n int, ok bool) // ok is false if another node reports them, or a group does not respond
+	// TracksRecords reports whether the feature level lets groups track records. Until then, their ages and failures are
+	// unknown, and are not reported as zero.
+	TracksRecords func() bool
 
 	// Counters since the process started.
 	FencingRejects, MessagesLost, EventsDropped, EverywhereReads func() int64

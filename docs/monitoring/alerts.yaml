@@ -160,6 +160,37 @@ groups:
           summary: "Clients wait for each other's locks"
           action: "phononctl locks names them. Close one of their sessions, or force one of the locks."
 
+      # Only a group's leader reports its records. Without the instance, these alerts last through a leader change.
+      - alert: PhonondDeadLetters
+        expr: max without (instance) (phonond_dead_letters) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has dead letters ({{ $value }}), which are not stored until they are retried"
+          action: "phononctl records --state dead shows the errors. After fixing their cause, run phononctl records retry --all."
+
+      - alert: PhonondRecordsFailing
+        expr: max without (instance) (phonond_failing_resources) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Workers keep failing to store records of group {{ $labels.group }}"
+          action: "phononctl records --failing shows the errors. Check the database that the workers write to."
+
+      - alert: PhonondCompletionLate
+        expr: max without (instance) (phonond_oldest_completion_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "A completion in group {{ $labels.group }} has waited {{ $value | humanizeDuration }} to be stored"
+          action: "phononctl records lists the oldest records first. One that stays ready needs a running worker of its type."
+
+      - alert: PhonondRecordOld
+        # Keep the threshold above your workers' longest hard timeout. Python's default is 30 minutes.
+        expr: max without (instance) (phonond_oldest_record_seconds) > 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "Updates that were merged {{ $value | humanizeDuration }} ago in group {{ $labels.group }} are not stored"
+          action: "phononctl records lists the oldest records first. phononctl records retry RESOURCE GENERATION ends an open one."
+
       - alert: PhonondClientsRefused
         expr: increase(phonond_client_connections_total{outcome="refused"}[5m]) > 0
         labels: {severity: warning}

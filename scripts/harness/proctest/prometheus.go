@@ -19,7 +19,7 @@ type Prometheus struct {
 }
 
 // StartPrometheus starts a Prometheus that scrapes the cluster and evaluates docs/monitoring/alerts.yaml. If
-// quick is set, it drops the rules' "for" delays above 15 s.
+// quick is set, it drops the rules' "for" delays above 15 s, and lets records wait only 3 s.
 func StartPrometheus(c *Cluster, dir string, quick bool) (*Prometheus, error) {
 	text, err := os.ReadFile("docs/monitoring/alerts.yaml")
 	if err != nil {
@@ -27,6 +27,7 @@ func StartPrometheus(c *Cluster, dir string, quick bool) (*Prometheus, error) {
 	}
 	if quick {
 		text = regexp.MustCompile(`(?m)^ +for: (30s|\d+[mh])\n`).ReplaceAll(text, nil)
+		text = regexp.MustCompile(`(phonond_oldest_\w+\) >) \d+`).ReplaceAll(text, []byte("$1 3"))
 	}
 	conf := "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yaml]\n" +
 		"scrape_configs:\n- job_name: phonond\n"

@@ -107,9 +107,14 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		}
 	}
 	memoryAlerts := []string{"PhonondGroupNotWritable", "PhonondMemoryAlmostFull", "PhonondMemoryFull"}
+	record := &unstoredRecord{node: nodes[0]}
 	var fire []string
 	for _, s := range []step{
 		{"certificates expire soon, and there is no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
+		{"a record is merged, and no worker stores it", record.merge, []string{"PhonondCompletionLate", "PhonondRecordOld"}, nil},
+		{"a worker fails to store it", record.fail("2"), []string{"PhonondRecordsFailing"}, nil},
+		{"the worker gives up", record.fail("1"), []string{"PhonondDeadLetters"}, []string{"PhonondCompletionLate", "PhonondRecordOld", "PhonondRecordsFailing"}},
+		{"the dead letter is dropped", record.drop, nil, []string{"PhonondDeadLetters"}},
 		{"the memory of all nodes is full", limitMemory("1mb"), memoryAlerts, nil},
 		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
 		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
