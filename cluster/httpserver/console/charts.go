@@ -19,6 +19,8 @@ var chartedMetrics = []metric{
 	{"commits", "Commits per second", "", true}, {"commit-p99", "Commit latency p99", "us", true}, {"sync-p99", "Disk fsync latency p99", "us", false},
 	{"locks", "Locks held", "", true}, {"lock-waiters", "Lock waiters", "", true}, {"lock-wait-p99", "Lock wait p99", "us", true},
 	{"sessions", "Sessions", "", true}, {"references", "References", "", true}, {"completions", "Pending completions", "", true},
+	{"oldest-record", "Oldest unstored record", "us", true}, {"oldest-completion", "Oldest completion", "us", true},
+	{"failing", "Failing resources", "", true}, {"dead-letters", "Dead letters", "", true},
 	{"clients", "Connections", "", false}, {"waiting", "Blocked clients", "", true}, {"memory", "Memory", "bytes", false},
 	{"mirror-lag", "Mirror lag", "us", false},
 }

@@ -1,4 +1,4 @@
-// Package console is the web UI: nodes, groups, warnings, locks, sessions, references and recent metrics. Package
+// Package console is the web UI: nodes, groups, warnings, locks, sessions, references, records and recent metrics. Package
 // cluster mounts it on the HTTP port. It is an ordinary client of its node, with the user's ACL rights, and never
 // accesses node state directly.
 //
@@ -44,8 +44,9 @@ var (
 	locksTab      = tab{"/locks", "Locks"}
 	sessionsTab   = tab{"/sessions", "Sessions"}
 	referencesTab = tab{"/references", "References"}
+	recordsTab    = tab{"/records", "Records"}
 	metricsTab    = tab{"/hour", "Metrics"}
-	tabs          = []tab{clusterTab, locksTab, sessionsTab, referencesTab, metricsTab}
+	tabs          = []tab{clusterTab, locksTab, sessionsTab, referencesTab, recordsTab, metricsTab}
 )
 
 // pages defines the pages by their paths.
@@ -61,6 +62,8 @@ var pages = map[string]page{
 	"/holder":     {"holder", sessionsTab, "Client", readHolder, nil},
 	"/references": {"references", referencesTab, "", readReferences, nil},
 	"/resource":   {"resource", referencesTab, "Resource", readResource, nil},
+	"/records":    {"records", recordsTab, "", readRecords, nil},
+	"/record":     {"record", recordsTab, "Record", readRecord, nil},
 	"/hour":       {"hour", metricsTab, "", readHour, nil},
 }
 

@@ -53,7 +53,10 @@ func get(t *testing.T, c Console, path string, wants ...string) string {
 func cluster() map[string]any {
 	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", xssPayload, "client", xssPayload, "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1}
 	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "free_in_ms", -1, "holders", l{holder}, "queue", l{holder}}
+	record := l{"resource", xssPayload, "generation", 7, "state", "dead", "type", xssPayload, "age-ms", 65000, "attempts", 3, "error", xssPayload,
+		"bytes", 9000, "payload", xssPayload + "\x00\x80\u202e" + strings.Repeat(" ", shownPayloadBytes) + "the end"}
 	return map[string]any{
+		"REF.RECORDS": l{record}, "REF.INSPECT": l{record}, "REF.INSPECT x GENERATION 8": l{},
 		"PHONON.STATUS":  l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low", xssPayload}},
 		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "b-1", "region", "b", "status", "alive"}},
 		"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1", "home_region", "a", "term", 3, "replicas", l{
@@ -64,7 +67,7 @@ func cluster() map[string]any {
 		"PHONON.NODE":          l{xssPayload},
 		"PHONON.HISTORY": l{l{"node", "a-1", "from", 1_800_000_000, "step", 10, "events", l{l{"what", xssPayload}, l{"what", xssPayload, "who", xssPayload}},
 			"series", l{l{"what", "commands", "values", l{5, -1, 1234}}}}},
-		"LOCK.STATS":     l{"sessions", 1, "databases", l{l{"db", 0, "locks", 1}}},
+		"LOCK.STATS":     l{"sessions", 1, "databases", l{l{"db", 0, "locks", 1, "dead-letters", 0}}},
 		"LOCK.DEADLOCKS": l{l{l{"owner", xssPayload, "key", xssPayload, "blocker", xssPayload}}},
 		"LOCK.AUDIT":     l{l{"key", "a b&c", "owner", xssPayload, "reason", xssPayload, "client", xssPayload}},
 		"LOCK.LIST":      l{"0", l{lock}}, "LOCK.TOP": l{lock}, "LOCK.INFO": lock,
@@ -88,12 +91,17 @@ var samplePages = map[string][]string{
 	"/sessions":                 {"s1", "5 s"},
 	"/references":               {"Unclaimed"},
 	"/resource?name=x":          {"Pending completions"},
-	"/group?name=a":             {"<dd>3", "<option>b-1</option>"},
-	"/group?name=nothing":       {"There is no group"},
-	"/node?name=b-1":            {"Safe to restart", `class="button danger"`},
-	"/leave?name=b-1":           {`<button class="danger">Remove b-1`},
-	"/moves":                    {"40 % of the affected keys"},
-	"/hour":                     {"1,234", "Audit log"},
+	"/records":                  {"Dead letter<", "1 min 5 s", "generation=7"},
+	"/records?state=failing&prefix=%3Cscript%3E": {"Failing: resources that start with", "!<script>"},
+	"/record?name=x&generation=7":                {"Last error", `\x00\x80\u202e`, "9,000 bytes", "The payload is cut", "!the end"},
+	"/record?name=x&generation=8":                {"has no record with generation 8", "!Payload"},
+	"/record?name=x":                             {"must be a number"},
+	"/group?name=a":                              {"<dd>3", "<option>b-1</option>"},
+	"/group?name=nothing":                        {"There is no group"},
+	"/node?name=b-1":                             {"Safe to restart", `class="button danger"`},
+	"/leave?name=b-1":                            {`<button class="danger">Remove b-1`},
+	"/moves":                                     {"40 % of the affected keys"},
+	"/hour":                                      {"1,234", "Audit log"},
 }
 
 func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
@@ -191,6 +199,26 @@ func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 	}
 }
 
+func TestRecordFiguresCoverAllDatabases(t *testing.T) {
+	replies := cluster()
+	replies["LOCK.STATS"] = l{"databases", l{
+		l{"db", 0, "dead-letters", 40, "failing", 30, "oldest-record-ms", 7000, "oldest-completion-ms", 2000},
+		l{"db", 1, "dead-letters", 2, "failing", 1, "oldest-record-ms", 5000, "oldest-completion-ms", 4000},
+	}}
+	get(t, open(t, replies), "/", "with 1 deadlock and 42 dead letters:", "<strong>42<", "<strong>31<", "<strong>7 s<", "<strong>4 s<", "!"+needsUpgrade)
+}
+
+func TestRecordsAreUnknownBeforeTheUpgrade(t *testing.T) {
+	replies := cluster()
+	replies["LOCK.STATS"] = l{"databases", l{l{"db", 0, "completions", 3}}}
+	replies["REF.RECORDS"] = clienttest.Error("ERR this command can be used when all nodes run a release that has it")
+	c := open(t, replies)
+	if n := strings.Count(get(t, c, "/", "!dead letter"), needsUpgrade); n != 4 {
+		t.Errorf("%d figures need the upgrade, want 4", n)
+	}
+	get(t, c, "/records", "does not track records until all nodes are upgraded", `!class="empty"`)
+}
+
 func TestVerdictReflectsGroupHealth(t *testing.T) {
 	group := func(name string, readable, writable bool, spare int) client.GroupHealth {
 		voter := client.ReplicaHealth{Voter: true}
@@ -202,7 +230,7 @@ func TestVerdictReflectsGroupHealth(t *testing.T) {
 		{"bad", "Read-only", "Writes fail in group a."}:                   {group("a", true, false, -1), group("b", true, true, 0)},
 		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
-		o := overview{Deadlocks: new(result[[]client.Deadlock])}
+		o := overview{Deadlocks: new(result[[]client.Deadlock]), Stats: new(result[client.Stats])}
 		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{Status: "alive"}, {Status: "alive"}}
 		if got := o.Verdict(); got != want {
 			t.Errorf("verdict = %v, want %v", got, want)

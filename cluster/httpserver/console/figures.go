@@ -41,18 +41,34 @@ func (o overview) Figures() []figure {
 		return f
 	}
 	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
-		f := newFigure(label, link, lines.total(what, o.Groups))
+		f := newFigure(label, link, lines.total(what, o.Groups, sum))
 		if o.Stats.Err != nil {
 			f.Note = unknownNote(o.Stats.Err)
 			return f
 		}
 		n := o.Stats.value.Sessions
 		if of != nil {
-			n = o.total(of)
+			n = o.total(of, sum)
+		}
+		if n < 0 {
+			f.Note = needsUpgrade
+			return f
 		}
 		f.Value = count(n)
 		if of != nil && o.Places.Err == nil && o.Places.value.MovedPercent != 100 { // keys in transit count twice
 			f.Note = "or fewer"
+		}
+		return f
+	}
+	oldest := func(label, what string, of func(client.DatabaseStats) int64) figure {
+		f := newFigure(label, "/records", lines.total(what, o.Groups, largest))
+		switch ms := o.total(of, largest); {
+		case o.Stats.Err != nil:
+			f.Note = unknownNote(o.Stats.Err)
+		case ms < 0:
+			f.Note = needsUpgrade
+		default:
+			f.Value = millis(ms)
 		}
 		return f
 	}
@@ -67,12 +83,25 @@ func (o overview) Figures() []figure {
 		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
 		counted("Pending completions", "/references", "completions", func(d client.DatabaseStats) int64 { return d.Completions }),
 		mirror,
+		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 { return d.OldestRecordMs }),
+		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 { return d.OldestCompletionMs }),
+		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d client.DatabaseStats) int64 { return d.Failing }),
+		counted("Dead letters", recordsLink(client.RecordDead, ""), "dead-letters", deadLetters),
 	}
 }
 
-func (o overview) total(of func(client.DatabaseStats) int64) (n int64) {
+// needsUpgrade replaces a figure that the cluster does not track yet.
+const needsUpgrade = "Needs upgrade"
+
+func deadLetters(d client.DatabaseStats) int64 { return d.DeadLetters }
+
+// total combines a value of all databases. It returns -1 if one is unknown.
+func (o overview) total(of func(client.DatabaseStats) int64, combine func(a, b int64) int64) (n int64) {
 	for _, d := range o.Stats.value.Databases {
-		n += of(d)
+		if of(d) < 0 {
+			return -1
+		}
+		n = combine(n, of(d))
 	}
 	return n
 }

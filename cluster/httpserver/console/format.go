@@ -22,7 +22,8 @@ import (
 // formats are the functions of the templates.
 var formats = template.FuncMap{
 	"ms": millis, "at": clockTime, "count": count, "clip": clip, "sentence": sentence, "reason": reason, "denied": denied,
-	"lockLink": lockLink, "resourceLink": resourceLink, "link": link, "andList": andList,
+	"lockLink": lockLink, "resourceLink": resourceLink, "link": link, "andList": andList, "plural": plural,
+	"recordLink": recordLink, "recordsLink": recordsLink, "recordBadge": recordBadge,
 	"ago": func(unix int64) string {
 		if unix == 0 {
 			return "never"
@@ -146,11 +147,15 @@ func sentence(text string) template.HTML {
 	if text == "" {
 		return ""
 	}
-	if text[0] >= 'a' && text[0] <= 'z' {
-		text = strings.ToUpper(text[:1]) + text[1:]
-	}
-	text = template.HTMLEscapeString(strings.TrimSuffix(text, ".") + ".")
+	text = template.HTMLEscapeString(strings.TrimSuffix(capitalized(text), ".") + ".")
 	return template.HTML(quotedCommand.ReplaceAllString(text, "<code>$1</code>"))
+}
+
+func capitalized(text string) string {
+	if text == "" || text[0] < 'a' || text[0] > 'z' {
+		return text
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
 }
 
 func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
@@ -159,6 +164,9 @@ func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
 func reason(err error) string {
 	if refused, ok := errors.AsType[notApplied](err); ok {
 		err = refused.error
+	}
+	if errors.Is(err, client.ErrNoRecordSupport) {
+		return client.ErrNoRecordSupport.Error()
 	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		text, _, _ := strings.Cut(reply.Error(), ", the request was not applied") // the rest is advice to Redis clients
@@ -181,6 +189,19 @@ func link(path, name string) string { return path + "?name=" + url.QueryEscape(n
 func lockLink(db int, key string) string { return "/lock?key=" + url.QueryEscape(key) + dbParam(db) }
 
 func resourceLink(db int, name string) string { return link("/resource", name) + dbParam(db) }
+
+func recordLink(db int, resource string, generation uint64) string {
+	return link("/record", resource) + "&generation=" + strconv.FormatUint(generation, 10) + dbParam(db)
+}
+
+// recordsLink returns the address of a [recordView], for the resources with a prefix.
+func recordsLink(view, prefix string) string {
+	address := "/records?state=" + view
+	if prefix != "" {
+		address += "&prefix=" + url.QueryEscape(prefix)
+	}
+	return address
+}
 
 func dbParam(db int) string {
 	if db == 0 {

@@ -95,8 +95,15 @@ func (o overview) Verdict() verdict {
 		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
 	}
 	up := pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))
-	if len(o.Deadlocks.value) > 0 {
-		return verdict{"warn", "Healthy, with " + plural(len(o.Deadlocks.value), "deadlock"), up}
+	var stuck []string
+	if n := len(o.Deadlocks.value); n > 0 {
+		stuck = append(stuck, plural(n, "deadlock"))
+	}
+	if n := o.total(deadLetters, sum); n > 0 {
+		stuck = append(stuck, plural(n, "dead letter"))
+	}
+	if len(stuck) > 0 {
+		return verdict{"warn", "Healthy, with " + andList(stuck), up}
 	}
 	return verdict{"good", "Healthy", up}
 }
@@ -123,6 +130,12 @@ func (o overview) Findings() (list []finding) {
 		switch {
 		case kind == "degraded:" && len(o.down()) > 0:
 			continue
+		case strings.Contains(text, `"phononctl records --state dead"`):
+			f.Link, f.LinkText = recordsLink(client.RecordDead, ""), "View dead letters"
+		case strings.Contains(text, `"phononctl records --failing"`):
+			f.Link, f.LinkText = recordsLink(failingView, ""), "View records"
+		case strings.Contains(text, `"phononctl records"`):
+			f.Link, f.LinkText = recordsTab.Path, "View records"
 		case kind == "node" && o.member(name) != nil:
 			f.Link, f.LinkText = link("/node", name), "View node"
 		case kind == "group" && o.group(name) != nil:

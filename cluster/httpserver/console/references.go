@@ -51,6 +51,7 @@ func readReferences(r *request) (any, error) {
 // resource is the data of the resource page.
 type resource struct {
 	client.ReferenceInfo
+	Name    string
 	DB      int
 	Holders table[client.ReferenceHolder]
 	Pending table[client.CompletionInfo]
@@ -65,5 +66,5 @@ func readResource(r *request) (any, error) {
 	slices.SortFunc(info.Processes, func(a, b client.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(b.HeldMs, a.HeldMs), cmp.Compare(a.Process, b.Process))
 	})
-	return resource{info, db.DB(), pageOf(r, "holders", info.Processes), pageOf(r, "completions", info.Completions)}, err
+	return resource{info, r.query.Get("name"), db.DB(), pageOf(r, "holders", info.Processes), pageOf(r, "completions", info.Completions)}, err
 }

@@ -67,8 +67,8 @@ func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 
 	return t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what }, combine)
 }
 
-// total sums a metric of the groups' leaders. It is missing wherever one of the groups lacks a sample.
-func (t timeline) total(what string, groups []client.Group) (sums []int64) {
+// total combines a metric of the groups' leaders. It is missing wherever one of the groups lacks a sample.
+func (t timeline) total(what string, groups []client.Group, combine func(a, b int64) int64) (sums []int64) {
 	for _, g := range groups {
 		line := t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what && s.Group == g.Group }, largest)
 		if sums == nil {
@@ -79,7 +79,7 @@ func (t timeline) total(what string, groups []client.Group) (sums []int64) {
 			if v < 0 || sums[i] < 0 {
 				sums[i] = -1
 			} else {
-				sums[i] += v
+				sums[i] = combine(sums[i], v)
 			}
 		}
 	}

@@ -31,6 +31,8 @@ var permissions = []struct{ path, form, commands string }{
 	{"/sessions", "", "session.list"},
 	{"/references", "", "ref.list ref.pending"},
 	{"/resource?name=totals", "", "ref.info"},
+	{"/records", "", "ref.records"},
+	{"/record?name=totals&generation=1", "", "ref.inspect"},
 	{"/lock", "key=job%3A7&token=1&reason=a+test", "lock.force"},
 	{"/group", "name=nothing&node=east-1", "phonon.transfer-leader"},
 	{"/node", "name=nothing", "phonon.groups phonon.transfer-leader"},

@@ -33,8 +33,10 @@ func startWorkload(ctx context.Context, nodes []*proctest.Node) (stop func(), er
 		}
 	}
 	connect(0, func(conn *proctest.Conn) error {
-		_, err := conn.MustPipe(initialState())
-		return err
+		if _, err := conn.MustPipe(initialState()); err != nil {
+			return err
+		}
+		return addDeadLetter(conn)
 	})
 	waits := []string{
 		"job:0 waiter-0 3600000", "job:1 waiter-1 3600000", "job:1 waiter-2 3600000", "job:1 worker-3 3600000",
@@ -90,6 +92,22 @@ func initialState() [][]string {
 	add("REF.ACQUIRE Views.archive worker-6 SESSION worker-6@east")
 	add("REF.RELEASE Views.archive worker-6 DEFER")
 	return commands
+}
+
+// addDeadLetter creates a dead letter with hostile text in its type, error and payload.
+func addDeadLetter(conn *proctest.Conn) error {
+	const resource, process, session = "Orders.17", "worker-6", "worker-6@east"
+	replies, err := conn.MustPipe([][]string{
+		{"REF.ACQUIRE", resource, process, "SESSION", session},
+		{"REF.MERGE", resource, process, "", "\x80\x02" + hostile, "TYPE", hostile, "MAXAGE", "3600000", "NOCLAIM"},
+		{"REF.CLAIM", resource, process, "SESSION", session},
+	})
+	if err != nil {
+		return err
+	}
+	token := replies[2].Elems[2].Int
+	_, err = conn.Must("REF.FAIL", resource, fmt.Sprint(token), "invalid input syntax for type bigint: "+hostile, "MAXATTEMPTS", "1")
+	return err
 }
 
 // work sends a load that swells and ebbs, until ctx is done or its node stops.

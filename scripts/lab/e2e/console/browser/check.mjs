@@ -82,6 +82,7 @@ async function look(page, name) {
 const dataPages = {
   locks: '/locks', wanted: '/locks?by=wanted', search: '/locks?match=worker-3', lock: '/lock?key=job%3A1', semaphore: '/lock?key=uploads', free: '/lock?key=nothing',
   holder: '/holder?name=worker-3', sessions: '/sessions', references: '/references', resource: '/resource?name=totals',
+  records: '/records',
 }
 const pages = {
   overview: '/', metrics: '/hour', group: '/group?name=east', node: '/node?name=east-1', stopped: '/node?name=west-2', leave: '/leave?name=east-3', moves: '/moves',
@@ -119,7 +120,7 @@ const loads = async (_, page) => {
   await page.locator('main:not(:has(.failure, .unknown))').waitFor(patience)
 }
 const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
-const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No such client|It holds no|It waits for no/
+const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No records|No such client|It holds no|It waits for no/
 
 async function checkRefresh(page, open, main) {
   const live = page.locator('#live'), refreshed = () => page.evaluate(() => new Promise(done => addEventListener('refreshed', () => done(), { once: true })))
@@ -162,6 +163,16 @@ async function checkNavigation(page, open, main) {
   await open('/references')
   await page.getByRole('link', { name: 'Views.home' }).click()
   await main.getByText('worker-4', { exact: true }).waitFor()
+
+  await open('/')
+  await page.getByRole('link', { name: /^Dead letters/ }).click()
+  await page.getByLabel('Resource prefix').fill('Orders.')
+  await page.keyboard.press('Enter')
+  await main.getByText('Dead letters: resources that start with').waitFor()
+  await look(page, 'dead-1280-light')
+  await page.getByRole('link', { name: 'Orders.17' }).click()
+  await main.getByText('\\x80\\x02<img src=x').waitFor()
+  await look(page, 'record-1280-light')
 
   await open('/hour')
   await page.locator('.legend').first().waitFor(patience)

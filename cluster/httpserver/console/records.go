@@ -1,0 +1,104 @@
+package console
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/client"
+)
+
+// failingView is the name of the view that lists the failing records. The names of the others are states.
+const failingView = "failing"
+
+// recordView is a selection of records that the page offers.
+type recordView struct{ Name, Text, About, Empty string }
+
+var recordViews = []recordView{
+	{"", "All", "Not stored yet, oldest first", "No records"},
+	{client.RecordDead, "Dead letters", "Not stored until an operator retries them", "No dead letters"},
+	{failingView, "Failing", "Failed at least once, and will be tried again", "No failing records"},
+	{client.RecordReady, "Ready", "Waiting for a worker of their type", "No ready records"},
+	{client.RecordOpen, "Open", "Updates are still being merged into them", "No open records"},
+}
+
+// restrictedScan is how many records of each group and database are searched for those that a user may read.
+const restrictedScan = 5000
+
+// recordList is the data of the page that lists records.
+type recordList struct {
+	View    recordView
+	Views   []tab
+	Prefix  string
+	Records table[client.RecordInfo]
+	// Restricted is true if the user may lack permission for some keys. The node then hides records after it has cut
+	// the list, so a short list may be incomplete.
+	Restricted bool
+}
+
+func readRecords(r *request) (any, error) {
+	page := recordList{View: recordViews[0], Prefix: r.query.Get("prefix")}
+	for _, v := range recordViews {
+		if v.Name == r.query.Get("state") {
+			page.View = v
+		}
+		page.Views = append(page.Views, tab{recordsLink(v.Name, page.Prefix), v.Text})
+	}
+	filter := client.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
+	if _, err := r.Stats(r.ctx); denied(err) { // LOCK.STATS needs all keys
+		page.Restricted, filter.Count = true, restrictedScan
+	}
+	read := client.Admin.Records
+	if page.View.Name == failingView {
+		filter.State, read = "", client.Admin.FailingRecords
+	}
+	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.RecordInfo, error) { return read(a, r.ctx, filter) })
+	slices.SortFunc(list, client.CompareRecords)
+	page.Records = pageOfTop(r, "from", list)
+	return page, err
+}
+
+// shownPayloadBytes is how much of a payload the record page shows.
+const shownPayloadBytes = 8192
+
+// record is the data of the record page.
+type record struct {
+	client.RecordInfo
+	Gone bool
+	Text string // the start of the payload
+	Cut  bool
+}
+
+func readRecord(r *request) (any, error) {
+	db, err := r.database()
+	if err != nil {
+		return nil, err
+	}
+	generation, err := strconv.ParseUint(r.query.Get("generation"), 10, 63)
+	if err != nil {
+		return nil, errors.New("the generation must be a number")
+	}
+	name := r.query.Get("name")
+	info, err := db.Record(r.ctx, name, generation)
+	if errors.Is(err, redis.Nil) {
+		return record{RecordInfo: client.RecordInfo{Resource: name, DB: db.DB(), Generation: generation}, Gone: true}, nil
+	}
+	shown := min(len(info.Payload), shownPayloadBytes)
+	// The template would replace NUL before the page is made visible.
+	return record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}, err
+}
+
+// recordBadge describes the state of a record.
+func recordBadge(r client.RecordInfo) badge {
+	switch r.State {
+	case client.RecordDead:
+		return badge{"bad", "Dead letter"}
+	case client.RecordBackoff:
+		return badge{"warn", "Backoff"}
+	case client.RecordExecuting:
+		return badge{"info", "Executing"}
+	}
+	return badge{"", capitalized(r.State)}
+}
