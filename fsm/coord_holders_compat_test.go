@@ -78,7 +78,7 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 			case 2399:
 				r.m = restored(t, r.m)
 			case 5999:
-				r.m.BeginEpoch(Recovery{})
+				r.m.invalidateGrants(Recovery{})
 			}
 		}
 		if got := sum.Sum64(); got != want || most <= digestHolders {

@@ -131,7 +131,9 @@ func (v *view) retryIn(row *recordRow) int64 {
 	return max(row.holder.until-v.now(), 1)
 }
 
+// describeRecord returns a row of REF.RECORDS. Its times are those of the call, not of the last entry.
 func (v *view) describeRecord(row *recordRow) resp.Value {
+	v = v.current()
 	age, executor := int64(-1), ""
 	if row.job.merged != 0 {
 		age = max(v.wallNow()+v.elapsed-row.job.merged, 0)
@@ -160,7 +162,6 @@ func refInspectCmd(v *view, args [][]byte) resp.Value {
 			return resp.ErrNotInteger
 		}
 	}
-	v = v.current()
 	list := []resp.Value{}
 	switch n, errReply := parseGeneration(generation); {
 	case generation != nil && errReply.IsError():
@@ -223,7 +224,6 @@ func refRecordsCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	v = v.current()
 	rankings, list := &v.machine().ks[v.db].rankings.records, []resp.Value{}
 	add := func(row recordRow) bool {
 		if q.recordType == nil || *q.recordType == row.recordType {

@@ -34,7 +34,7 @@ func (r *harness) idle(ms int64) {
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 }
 
-func wantOutcome(t *testing.T, got resp.Value, want string) {
+func wantOutcome(t testing.TB, got resp.Value, want string) {
 	t.Helper()
 	if len(got.Elems) == 0 || got.Elems[0].Str != want {
 		t.Fatalf("got %s, want %s", show(got), want)

@@ -155,6 +155,14 @@ func (r Recovery) firstToken(m *machine) uint64 {
 }
 
 func (m *machine) BeginEpoch(r Recovery) {
+	m.invalidateGrants(r)
+	for db := range m.ks {
+		m.endOpenGenerations(db)
+	}
+}
+
+// invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
+func (m *machine) invalidateGrants(r Recovery) {
 	token := r.firstToken(m)
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
@@ -176,7 +184,6 @@ func (m *machine) BeginEpoch(r Recovery) {
 			m.tx.reissueTokens([]byte(key))
 			m.tx.commit()
 		}
-		m.endOpenGenerations(db)
 	}
 	var all []sessionState
 	for _, s := range m.sessions.each {

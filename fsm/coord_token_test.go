@@ -37,8 +37,15 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 			}
 		}
 		for range 30 {
-			what := rnd.IntN(5)
+			what, epoch := rnd.IntN(7), r.m.Epoch()
 			switch what {
+			case 5: // the lost replicas have issued tokens for a minute
+				last += 50_000_000
+				r.m.BeginEpoch(Recovery{Wall: r.m.wall + 60_000})
+			case 6: // the recovered replica missed a migration, after which the lost replicas issued tokens
+				known := last + 1<<tokenBits
+				last = known + 50_000_000
+				r.m.BeginEpoch(Recovery{Known: known, Wall: r.m.wall + 60_000})
 			case 0:
 				r.m.BeginEpoch(Recovery{})
 			case 1: // the recovered replica missed a migration from a group with higher tokens
@@ -57,6 +64,10 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 			case 4:
 				above(1) // raising the counter to an already issued token must change nothing
 			}
+			if recovered := what < 2 || what > 4; what != 3 && r.m.Epoch() < epoch || recovered && r.m.Epoch() == epoch {
+				t.Fatalf("seed %d: operation %d changed epoch %d to %d", seed, what, epoch, r.m.Epoch())
+			}
+			r.m = restored(t, r.m)
 			for range 3 {
 				got := uint64(r.do("LOCK.ACQUIRE", tok(last), "me", "1000").Elems[0].Int)
 				if got <= last {
@@ -67,6 +78,44 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 		}
 		if want := uint64(1) << 54; last > want {
 			t.Errorf("seed %d: 30 operations raised the token to %d, want at most 2^54", seed, last)
+		}
+	}
+}
+
+// A cluster that is built later, and knows nothing of this one, must start above all its tokens.
+func TestTokensStayBelowWallTimeThroughRecoveriesAndRestores(t *testing.T) {
+	r := newHarness(t)
+	first, unused := FirstToken(r.m, r.m.wall)
+	r.do(RaiseTokens, tok(first))
+	if _, again := FirstToken(r.m, r.m.wall+1000); !unused || again {
+		t.Fatalf("the group is unused before its first token: %t, and after it: %t", unused, again)
+	}
+	last := first
+	for i := range 100 {
+		r.idle(60_000)
+		if i%2 == 0 {
+			r.m.BeginEpoch(Recovery{Known: last, Wall: r.m.wall + 5000})
+		} else {
+			floor, _ := TokensAfterRestore(TokensSince(last, time.Minute), time.UnixMilli(r.m.wall))
+			r.do(RaiseTokens, tok(floor))
+		}
+		r.idle(5001)
+		token := uint64(r.do("LOCK.ACQUIRE", tok(last), "me", "1000").Elems[0].Int)
+		if rebuilt, _ := FirstToken(newHarness(t).m, r.m.wall); token <= last || token >= rebuilt {
+			t.Fatalf("step %d: token %d, want between %d and a new cluster's first, %d", i, token, last, rebuilt)
+		}
+		last = token
+	}
+}
+
+func TestWrongClockNeitherRepeatsNorUsesUpTokens(t *testing.T) {
+	for _, wall := range []int64{0, testWall - 1, 1 << 60} {
+		r := newHarness(t)
+		r.do(RaiseTokens, tok(tokenAt(testWall)))
+		r.m.BeginEpoch(Recovery{Wall: wall})
+		first, _ := FirstToken(newHarness(t).m, wall)
+		if want := (tokenAt(testWall)>>tokenBits + 1) << tokenBits; r.m.LastToken() != want || first >= 1<<53 {
+			t.Errorf("wall time %d: a recovery continues at %d, want %d; a new group starts at %d", wall, r.m.LastToken(), want, first)
 		}
 	}
 }

@@ -15,8 +15,9 @@ import (
 // left; a client then executes (stores) its payload. The guarantees:
 //
 //   - A generation has one payload, however often it is executed.
-//   - No event is in two payloads, or twice in one.
-//   - An acknowledged event is in the payload of an executed generation, or in the final reads.
+//   - No event is in two payloads, or twice in one, except that REF.RETRY gives a payload a new generation.
+//   - An acknowledged event is in a payload for which a client has sent REF.DONE, or in the final reads.
+//   - An event merged after a recovery is in no generation that a client may have stored before.
 //   - An event is in no payload if all of its merges are known to have had no effect.
 //   - A retried merge gets the first reply again.
 //
@@ -27,9 +28,13 @@ type mergeChecker struct {
 	events      []string         // all merged events, in call order
 	acquires    map[string][]*Op // the REF.ACQUIRE operations of each owner
 	generations map[int64]payloadRead
-	open        []payloadRead   // values of the resource that were read while it was still referenced
-	seen        map[string]bool // events seen in any reply, even one that a recovery invalidated
-	final       *Op             // the last GET of the resource that was followed by HGETALL of its completions
+	lost        map[int64]payloadRead  // payloads of generations that ended in state that a recovery may have lost
+	claims      map[string]payloadRead // the payload that each token has claimed
+	finished    []string               // the tokens of all REF.DONE calls
+	retried     map[string]bool        // the generations of all REF.RETRY calls
+	open        []payloadRead          // values of the resource that were read while it was still referenced
+	seen        map[string]bool        // events that were executed or finally read, even in state that a recovery has lost
+	final       *Op                    // the last GET of the resource that was followed by HGETALL of its completions
 	violation   *Violation
 }
 
@@ -45,7 +50,7 @@ func (p payloadRead) events() []string {
 
 // usesPayloads reports whether only clients of a [MergeWorkload] send this command.
 func usesPayloads(args []string) bool {
-	return isMerge(args) || isReference(args) && slices.Contains(args, "DEFER")
+	return isMerge(args) || isReference(args) && (slices.Contains(args, "DEFER") || args[0] == "REF.CLAIM")
 }
 
 // finalPayloadReads returns commands that read all merged events still in the cluster. When a session ends,
@@ -56,6 +61,7 @@ func finalPayloadReads(resource string) [][]string {
 
 func (c *checker) checkMerges(p *partition) partitionResult {
 	m := &mergeChecker{merges: map[string][]*Op{}, acquires: map[string][]*Op{}, generations: map[int64]payloadRead{}, seen: map[string]bool{}}
+	m.lost, m.claims, m.retried = map[int64]payloadRead{}, map[string]payloadRead{}, map[string]bool{}
 	var get *Op
 	for _, op := range p.ops {
 		m.read(op)
@@ -119,7 +125,7 @@ func (m *mergeChecker) read(op *Op) {
 		m.merges[event] = append(m.merges[event], op)
 		switch status := mergeStatus(v); {
 		case status == "merged" && !isNil(v.Elems[5]):
-			m.ended(v.Elems[4].Int, payloadRead{v.Elems[6].Str, op})
+			m.claimed(v.Elems[4].Int, v.Elems[5].Int, payloadRead{v.Elems[6].Str, op})
 		case status == "changed":
 			m.unfinished(payloadRead{v.Elems[1].Str, op})
 		case status == "" && op.Outcome == Answered && !notEnabled(v):
@@ -131,8 +137,16 @@ func (m *mergeChecker) read(op *Op) {
 		}
 	case "REF.WAITLAST":
 		if len(v.Elems) == 4 {
-			m.ended(v.Elems[1].Int, payloadRead{v.Elems[3].Str, op})
+			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{v.Elems[3].Str, op})
 		}
+	case "REF.CLAIM":
+		if claimed(v) {
+			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{v.Elems[4].Str, op})
+		}
+	case "REF.DONE":
+		m.finished = append(m.finished, op.Args[2])
+	case "REF.RETRY":
+		m.retried[op.Args[2]] = true
 	case "GET":
 		if !v.IsError() {
 			m.unfinished(payloadRead{v.Str, op})
@@ -142,6 +156,7 @@ func (m *mergeChecker) read(op *Op) {
 			if number, ok := strings.CutSuffix(pair[0].Str, ".payload"); ok {
 				generation, _ := strconv.ParseInt(number, 10, 64)
 				m.ended(generation, payloadRead{pair[1].Str, op})
+				m.see(payloadRead{pair[1].Str, op})
 			}
 		}
 	}
@@ -158,12 +173,21 @@ func (m *mergeChecker) unfinished(p payloadRead) {
 	}
 }
 
-func (m *mergeChecker) ended(generation int64, p payloadRead) {
+func (m *mergeChecker) see(p payloadRead) {
 	for _, event := range p.events() {
 		m.seen[event] = true
 	}
+}
+
+func (m *mergeChecker) claimed(generation, token int64, p payloadRead) {
+	m.claims[strconv.FormatInt(token, 10)] = p
+	m.ended(generation, p)
+}
+
+func (m *mergeChecker) ended(generation int64, p payloadRead) {
 	switch first, known := m.generations[generation]; {
 	case p.op.Outcome != Answered:
+		m.lost[generation] = p
 	case !known:
 		m.generations[generation] = p
 	case first.payload != p.payload:
@@ -180,8 +204,16 @@ func (m *mergeChecker) countEvents() {
 			if first := stored[event]; first != nil {
 				m.doubled(event, first, p.op)
 			}
-			stored[event] = p.op
+			if !m.retried[strconv.FormatInt(generation, 10)] {
+				stored[event] = p.op
+			}
+			if lost, ok := m.lost[generation]; ok && !slices.Contains(lost.events(), event) && m.mergedAfter(event, lost.op) {
+				m.failEvent(event, fmt.Sprintf("was merged into generation %d, which had ended before a recovery", generation), lost.op, p.op)
+			}
 		}
+	}
+	for _, token := range m.finished {
+		m.see(m.claims[token])
 	}
 	for _, p := range m.open {
 		m.checkPayload(p)
@@ -189,9 +221,9 @@ func (m *mergeChecker) countEvents() {
 			if first := stored[event]; first != nil && first.Return < p.op.Call {
 				m.doubled(event, first, p.op)
 			}
-			if p.op.Args[0] == "GET" {
-				m.seen[event] = true
-			}
+		}
+		if p.op.Args[0] == "GET" {
+			m.see(p)
 		}
 	}
 	for _, event := range m.events {
@@ -199,6 +231,12 @@ func (m *mergeChecker) countEvents() {
 			m.failEvent(event, "was acknowledged, and is lost", m.final)
 		}
 	}
+}
+
+// mergedAfter reports whether an event was acknowledged, and no merge of it can have taken effect before op returned.
+func (m *mergeChecker) mergedAfter(event string, op *Op) bool {
+	ack := m.acknowledged(event)
+	return ack != nil && ack.Call > op.Return && !slices.ContainsFunc(m.merges[event], func(merge *Op) bool { return merge.Outcome == Unknown })
 }
 
 // checkPayload reports duplicate events in a payload, and events that must not be in it.

@@ -27,7 +27,17 @@ func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 			2 20-21 REF.MERGE R b - e2 = [changed e1 events]
 			2 30-31 REF.MERGE R b - e1,e2 = ?
 			2 40-41 REF.MERGE R b - e1,e2 = [merged 0 1 2 5 9 e1,e2]
-			3 50-51 REF.WAITLAST R c SESSION s@g = [2 5 11 e1,e2]` + nothingLeft},
+			3 50-51 REF.WAITLAST R c SESSION s@g = [2 5 11 e1,e2]
+			3 60-61 REF.DONE R 11 = 1` + nothingLeft},
+		{name: "failed, and never stored", violation: "e1 was acknowledged, and is lost", text: `
+			1 10-11 REF.MERGE R a - e1 = [merged 0 1 1 5 9 e1]
+			1 20-21 REF.FAIL R 9 rejected = [dead 1 0]` + nothingLeft},
+		{name: "a dead letter is retried", text: `
+			1 10-11 REF.MERGE R a - e1 = [merged 0 1 1 5 9 e1]
+			1 20-21 REF.FAIL R 9 rejected = [dead 1 0]
+			1 30-31 REF.RETRY R 5 = 12
+			2 40-41 REF.CLAIM R c SESSION s@g = [claimed 12 13 1 e1 events 0 0]
+			2 50-51 REF.DONE R 13 = 1` + nothingLeft},
 		{name: "left in the key and in a completion", text: `
 			1 10-11 REF.MERGE R a - e1 = [merged 0 1 1 5 nil nil]
 			1 20-21 REF.MERGE R b - e2 = [merged 1 0 1 7 nil nil]
@@ -88,7 +98,11 @@ func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 			1 110-111 REF.MERGE R b - e1,e2 = [merged 1 0 2 5 nil nil]` + nothingLeft},
 		{name: "executed during a recovery", recovered: true, text: `
 			1 10-11 REF.MERGE R a - e1 = [merged 1 0 1 5 nil nil]
-			3 110-111 REF.WAITLAST R c SESSION s@g = [1 5 11 e1]` + nothingLeft},
+			3 110-111 REF.WAITLAST R c SESSION s@g = [1 5 11 e1]
+			3 120-121 REF.DONE R 11 = 1` + nothingLeft},
+		{name: "a recovery reopens a generation", recovered: true, violation: "e2 was merged into generation 5", text: `
+			1 110-111 REF.MERGE R a - e1 = [merged 0 1 1 5 9 e1]
+			1 400-401 REF.MERGE R b - e2 = [merged 0 1 1 5 20 e2]`},
 		{name: "a lost state says noref", recovered: true, text: `
 			1 110-111 REF.MERGE R a - e1 = ?
 			1 200-201 REF.MERGE R a - e1 = [noref 600000]

@@ -15,7 +15,8 @@ import (
 )
 
 // MergeWorkload generates clients that add numbered events to a few shared values (payloads) with REF.MERGE,
-// and finish released ones with REF.DONE. A payload is a comma-separated list of events; see [mergeChecker].
+// and finish released ones with REF.DONE or REF.FAIL, and retry dead letters.
+// A payload is a comma-separated list of events; see [mergeChecker].
 type MergeWorkload struct {
 	name    string
 	seed    uint64
@@ -50,7 +51,8 @@ type Merger struct {
 	ttl       time.Duration
 	keepAlive time.Time // when the next SESSION.KEEPALIVE is due
 	updates   []*update
-	done      []string // the REF.DONE to send next, or nil
+	done      []string // the REF.DONE, REF.FAIL or REF.RETRY to send next, or nil
+	failing   int64    // the generation that the last REF.FAIL was for
 }
 
 // update is an event that has not been merged yet.
@@ -116,6 +118,8 @@ func (c *Merger) next() ([]string, *update) {
 		return cmd("SESSION.KEEPALIVE", c.session), nil
 	case c.done != nil:
 		return c.done, nil
+	case n < 8:
+		return cmd("REF.CLAIM", c.resource(), c.name(), "SESSION", c.session), nil
 	case n < 10:
 		return cmd("REF.WAITLAST", c.resource(), c.name(), "SESSION", c.session), nil
 	}
@@ -133,6 +137,15 @@ func (c *Merger) next() ([]string, *update) {
 		digest, payload = hex.EncodeToString(sum[:]), u.stored+","+u.event
 	}
 	args := cmd("REF.MERGE", u.resource, u.owner, digest, payload, "TYPE", "events")
+	switch option := c.rng.IntN(8); {
+	case option == 0:
+		args[4] = u.event
+		args = append(args, "SPLIT")
+	case option == 1:
+		args = append(args, "NOCLAIM")
+	case option < 5:
+		args = append(args, "MAXAGE", strconv.Itoa(1<<c.rng.IntN(13)))
+	}
 	if n%8 == 0 {
 		args = append(args, "COMPLETE")
 	}
@@ -165,16 +178,26 @@ func (c *Merger) observe(args []string, u *update, v resp.Value) {
 	case args[0] == "REF.ACQUIRE":
 		u.acquired = !v.IsError() || strings.HasPrefix(v.Str, "MERGED ")
 	case args[0] == "REF.WAITLAST" && len(v.Elems) > 2:
-		c.execute(args[1], v.Elems[2])
-	case args[0] == "REF.DONE":
+		c.execute(args[1], v.Elems[1], v.Elems[2])
+	case args[0] == "REF.CLAIM" && claimed(v):
+		c.execute(args[1], v.Elems[1], v.Elems[2])
+	case args[0] == "REF.FAIL" && len(v.Elems) > 0 && v.Elems[0].Str == "dead" && c.rng.IntN(4) > 0:
+		c.done = cmd("REF.RETRY", args[1], strconv.FormatInt(c.failing, 10))
+	case args[0] == "REF.DONE", args[0] == "REF.FAIL", args[0] == "REF.RETRY":
 		c.done = nil
 	}
 }
 
-// execute schedules REF.DONE if a reply gave the client a token for it. The final value is already recorded.
-func (c *Merger) execute(resource string, token resp.Value) {
-	if !isNil(token) {
-		c.done = cmd("REF.DONE", resource, strconv.FormatInt(token.Int, 10))
+func claimed(v resp.Value) bool { return len(v.Elems) == 8 && v.Elems[0].Str == "claimed" }
+
+// execute schedules REF.DONE or REF.FAIL if a reply gave the client a token. The final value is already recorded.
+func (c *Merger) execute(resource string, generation, token resp.Value) {
+	switch text := strconv.FormatInt(token.Int, 10); {
+	case isNil(token):
+	case c.rng.IntN(4) > 0:
+		c.done = cmd("REF.DONE", resource, text)
+	default:
+		c.done, c.failing = cmd("REF.FAIL", resource, text, "rejected", "MAXATTEMPTS", strconv.Itoa(1+c.rng.IntN(2))), generation.Int
 	}
 }
 
@@ -192,7 +215,7 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 	switch mergeStatus(v) { // error replies match no case: they say nothing about earlier attempts
 	case "merged":
 		c.remove(u)
-		c.execute(u.resource, v.Elems[5])
+		c.execute(u.resource, v.Elems[4], v.Elems[5])
 	case "changed":
 		u.stored = v.Elems[1].Str
 	case "noref":

@@ -18,8 +18,8 @@ type upgrade struct {
 	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and b77a793.
-var heldLevels = []int{system.FeatureMembers, system.FeatureChunks}
+// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0, b77a793 and 0.3.0.
+var heldLevels = []int{system.FeatureMembers, system.FeatureChunks, system.FeatureMerge}
 
 // holdUpgrade pins the cluster at its old feature level, unless the upgrade has already finished.
 func (r *run) holdUpgrade() {
@@ -38,8 +38,8 @@ func (r *run) finishUpgrade() {
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
-	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", ""); err == nil && !v.IsError() {
-		r.monitor.violation("REF.MERGE was accepted during a held upgrade: %+v", v)
+	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1"); err == nil && !v.IsError() {
+		r.monitor.violation("REF.MERGE with MAXAGE was accepted during a held upgrade: %+v", v)
 	}
 	err := r.retry(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")

@@ -252,6 +252,18 @@ var typical = []Defect{
 		Sign:  Anomaly + `|issued fencing token`, Faults: "recover",
 	},
 	{
+		Name: "generation-stays-open", What: "a recovered group merges into a generation that the lost replicas have ended",
+		File:  "fsm/coord_token.go",
+		Edits: []Edit{{"		m.endOpenGenerations(db)\n", "		_ = db\n"}},
+		Sign:  `had ended before a recovery`, Faults: "recover", Workload: "merges",
+	},
+	{
+		Name: "timer-drops-payload", What: "the timer of MAXAGE ends a generation without queueing its payload",
+		File:  "fsm/coord_ref.go",
+		Edits: []Edit{{"	t.complete(r, \"\", d)\n", "	t.delete([]byte(r))\n	_ = d\n"}},
+		Sign:  `was acknowledged, and is lost`, Faults: "cut", Workload: "merges",
+	},
+	{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
 		File:  "cluster/replicamanager/recovery.go",
 		Edits: []Edit{{"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n", "		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n"}},

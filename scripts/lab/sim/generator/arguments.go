@@ -36,6 +36,9 @@ var values = map[string]string{
 	"radius width height":                  "1 100 1000",
 	"unit":                                 "km mi",
 	"text name group consumer":             "x x y",
+	"reference/state":                      "open queued ready executing backoff dead",
+	"reference/prefix":                     `"" {mix:a}`,
+	"reference/error":                      "rejected",
 	"payload":                              "a b",
 	"digest":                               fmt.Sprintf(`"" %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
 	"threshold entries-read entries-added": "0 2 5",
@@ -116,7 +119,7 @@ func (c *Client) argument(spec *command.Spec, word string) string {
 		return shaOf(pick(c.rng, texts))
 	case word == "serialized-value":
 		return c.recall("dump")
-	case word == "token", strings.HasSuffix(word, "id") && spec.Group == "stream":
+	case word == "token", word == "generation", strings.HasSuffix(word, "id") && spec.Group == "stream":
 		return c.recall(c.lastKey)
 	case word == "id":
 		return c.recall("session.open")

@@ -140,8 +140,7 @@ func (c *Client) sometimes(feature string, limit float64) bool {
 	return c.rng.Float64() < limit*c.share(feature)
 }
 
-func anywhere(*command.Spec) bool { return true }
-func typed(s *command.Spec) bool  { return s.Group != "generic" }
+func typed(s *command.Spec) bool { return s.Group != "generic" }
 
 // command picks one of the allowed commands, by weight.
 func (c *Client) command(allowed func(*command.Spec) bool) (spec *command.Spec) {
@@ -232,7 +231,7 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	}
 	exec = c.sometimes("transactions", 0.5)
 	for len(commands) == 0 || len(commands) < 12 && (c.sometimes("pipelines", 0.8) || exec && c.rng.IntN(2) == 0) {
-		spec := c.command(anywhere)
+		spec := c.command(func(s *command.Spec) bool { return !exec || !s.Has(command.NoMulti) })
 		if c.sometimes("scripts", 0.7) {
 			spec = fsm.Call(pick(c.rng, []string{"eval", "eval", "eval", "evalsha", "evalsha", "fcall", "eval_ro"}))[0].Spec
 		}
@@ -256,9 +255,12 @@ func (g *Generator) learn(commands [][]string, replies []resp.Value) {
 			g.learned[name] = append(g.learned[name], reply.Str)
 		}
 		for _, key := range commands[i][1:min(3, len(commands[i]))] {
-			if at := slices.IndexFunc(reply.Elems, func(v resp.Value) bool { return v.Int >= 1<<48 }); at >= 0 { // a fencing token
-				g.learned[key] = append(g.learned[key], fmt.Sprint(reply.Elems[at].Int))
-			} else if name == "xadd" && reply.Kind == resp.Bulk {
+			for _, v := range reply.Elems {
+				if v.Int >= 1<<48 { // a fencing token or a generation
+					g.learned[key] = append(g.learned[key], fmt.Sprint(v.Int))
+				}
+			}
+			if name == "xadd" && reply.Kind == resp.Bulk {
 				g.learned[key] = append(g.learned[key], reply.Str)
 			}
 		}

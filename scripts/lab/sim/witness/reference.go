@@ -170,10 +170,14 @@ func wire(v resp.Value) resp.Value {
 
 func isNil(v resp.Value) bool { return v.Kind == resp.Nil || v.Kind == resp.NilArray }
 
-// equal compares replies, except for the field "queue" of LOCK.INFO and the like, which only the leader knows.
+// leaderFields are the fields that only the leader knows: the waiters in LOCK.INFO and the like, and the times in
+// REF.RECORDS.
+var leaderFields = map[string]bool{"queue": true, "age-ms": true, "retry-ms": true}
+
+// equal compares replies, except for the leaderFields.
 func equal(a, b resp.Value) bool {
 	for i := range min(len(a.Elems), len(b.Elems)) {
-		if (i == 0 || a.Elems[i-1].Str != "queue") && !equal(a.Elems[i], b.Elems[i]) {
+		if (i == 0 || !leaderFields[a.Elems[i-1].Str]) && !equal(a.Elems[i], b.Elems[i]) {
 			return false
 		}
 	}
