@@ -159,7 +159,13 @@ client-tools:
 .PHONY: python
 python: build ## Lints and tests the Python package. "make clients" includes this.
 	@scripts/install-tools.sh python
-	/usr/bin/python3 client/python/tests/run.py
+	/usr/bin/python3 client/python/tests/run.py $(PYTHON_TESTS)
+
+# Example: PYTHON_TESTS="b77a793 -only lock"
+.PHONY: python-released
+python-released: build ## Runs the tests of each released Python package against today's. Needs git history.
+	@scripts/install-tools.sh python
+	/usr/bin/python3 client/python/tests/run.py -released $(PYTHON_TESTS)
 
 ## Benchmarks:
 

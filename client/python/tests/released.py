@@ -1,0 +1,50 @@
+"""The tests of the released packages, which stand for the programs that were written for them."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Dict, NamedTuple
+
+CHECKOUT = Path(__file__).resolve().parents[3]
+
+
+class Failure(NamedTuple):
+    """Why a released test cannot pass. Only a private name or an asserted fault is a reason."""
+
+    reason: str
+    error: str  # a regular expression for the traceback, so that any other failure is still reported
+
+
+# The releases that have a Python package, and their tests that must fail.
+FAILURES: Dict[str, Dict[str, Failure]] = {
+    "b77a793": {
+        "tests.test_reference.ReferenceTest.test_a_payload_waits_for_somebody_who_wants_it": Failure(
+            "asserts that each release without a callback queues a completion, which piled up until 0.3.0",
+            r"Lists differ: \[b'payload'\] != \[b'payload', None\]"),
+    },
+    "8da3d6e7": {},
+}
+
+# Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.
+IMPORTS = {
+    "from phonond.completion import MOST_LEFT\n": "MOST_LEFT = 100\n",
+}
+
+
+def export(release: str, directory: Path) -> Path:
+    """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
+    try:
+        archive = subprocess.run(["git", "archive", release, "client/python/tests", "docs/python.md", "README.md"],
+                                 cwd=CHECKOUT, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"cannot read release {release} from git history, so its tests did not run: use a full clone, or run "
+                 f"git fetch --unshallow\n{getattr(error, 'stderr', b'').decode().strip() or error}")
+    subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+    package = directory / "client" / "python"
+    (package / "tests" / "test_style.py").unlink()  # it runs the linters, not the package
+    for path in package.glob("tests/**/*.py"):
+        lines = path.read_text().splitlines(keepends=True)
+        path.write_text("".join(IMPORTS.get(line, line) for line in lines))
+    shutil.copytree(CHECKOUT / "client" / "python" / "phonond", package / "phonond")
+    return package
