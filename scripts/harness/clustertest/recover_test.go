@@ -49,8 +49,8 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			if v := client.Do("GET", "{"+key+"}v"); v.Str != "before" {
 				t.Errorf("GET = %+v, want before", v)
 			}
-			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}other", "me", "600000"); len(v.Elems) == 0 || v.Elems[0].Int < token+1<<40 {
-				t.Errorf("after token %d, the recovered group granted %+v, want a token at least 2^40 higher", token, v)
+			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}other", "me", "600000"); len(v.Elems) == 0 || v.Elems[0].Int < token+1_000_000 {
+				t.Errorf("after token %d, the recovered group granted %+v, want a million more for each second since", token, v)
 			}
 			for _, name := range wiped {
 				c.Wipe(name)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -97,9 +98,14 @@ func (c *openResources) begin(s *script) {
 	s.do("SESSION.CLOSE", closed)
 }
 
-// checkRejected checks that a node rejects the commands of feature level 5, and that they have no effect.
-func (c *openResources) checkRejected(s *script) {
-	for _, args := range [][]string{cmd("REF.MERGE", referenced, "first", oldDigest, "too early"), cmd("REF.RELEASE", referenced, "second", "DEFER")} {
+// checkRejected checks that a node rejects the commands above a feature level, and that they have no effect.
+func (c *openResources) checkRejected(s *script, level int64) {
+	merge := cmd("REF.MERGE", referenced, "first", oldDigest, "too early")
+	gated := [][]string{append(merge, "MAXAGE", "1"), cmd("REF.FAIL", executing, c.token, "too early"), cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session)}
+	if level < system.FeatureMerge {
+		gated = append(gated, merge, cmd("REF.RELEASE", referenced, "second", "DEFER"))
+	}
+	for _, args := range gated {
 		for _, commands := range [][][]string{{args}, {cmd("MULTI"), args, cmd("EXEC")}} {
 			replies, err := s.conn.Pipe(commands)
 			if err == nil && !hasRejection(replies) {
@@ -127,7 +133,7 @@ func hasRejection(replies []resp.Value) bool {
 	return false
 }
 
-// finish releases the resources after the upgrade, using REF.MERGE and the other commands of feature level 5.
+// finish releases the resources after the upgrade, using the commands of feature levels 5 and 6.
 func (c *openResources) finish(s *script) {
 	const newPayload = oldPayload + ", and by the new one"
 	generation := c.generations[referenced]
@@ -136,8 +142,10 @@ func (c *openResources) finish(s *script) {
 		s.expect(cmd("REF.MERGE", referenced, "first", oldDigest, newPayload), "merged", 1, 0, 2, generation, "nil", "nil")
 	}
 	s.expect(cmd("REF.RELEASE", referenced, "second", "DEFER"), 0, 1, 2, generation, "nil", "nil")
+	s.expect(cmd("REF.FAIL", executing, c.token, "rejected", "MAXATTEMPTS", "1"), "dead", 1, 0)
+	retried := s.do("REF.RETRY", executing, fmt.Sprint(c.generations[executing])).Int
 	tokens := map[string]string{
-		executing:  c.token,
+		executing:  s.expect(cmd("REF.CLAIM", executing, "third", "SESSION", c.session), "claimed", retried, anything, 1, oldPayload, "", 0, 0)[2],
 		referenced: s.expect(cmd("REF.WAITLAST", referenced, "third", "SESSION", c.session), 2, generation, anything, newPayload)[2],
 		abandoned:  s.expect(cmd("REF.WAITLAST", abandoned, "third", "SESSION", c.session), 1, c.generations[abandoned], anything, oldPayload)[2],
 	}

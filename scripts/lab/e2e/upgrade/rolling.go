@@ -305,11 +305,11 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 // checkVersionGate checks that every node rejects the new REF commands before the upgrade has finished. An old
 // node does not recognize REF.RELEASE DEFER, and forwards it to a leader of either version.
 func (r *rolling) checkVersionGate() error {
-	if r.ended || r.oldLevel >= system.FeatureMerge {
+	if r.ended || r.oldLevel >= system.Features {
 		return nil
 	}
 	for _, n := range r.cluster.Nodes() {
-		if err := runScript(n, r.openResources.checkRejected); err != nil {
+		if err := runScript(n, func(s *script) { r.openResources.checkRejected(s, r.oldLevel) }); err != nil {
 			return err
 		}
 	}
