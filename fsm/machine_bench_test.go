@@ -6,11 +6,13 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
 )
 
 // benchKeys is the number of keys in the measured machines.
@@ -292,6 +294,31 @@ func BenchmarkManyChanges(b *testing.B) {
 				used += cpuTime() - before
 			}
 			b.ReportMetric(used.Seconds()/float64(b.N), "cpu-s/op")
+		})
+	}
+}
+
+// BenchmarkRecordOnNewKey applies what a worker sends for an event on a new key, in entries of 500 calls.
+func BenchmarkRecordOnNewKey(b *testing.B) {
+	const batch = 500
+	r := newHarness(b)
+	r.do("SESSION.PUT", "s@eu", "5000", "worker", "", "client", "", "0")
+	calls := make([]command.Call, batch)
+	for n := 0; n < b.N; n += batch {
+		each := func(args func(i int, resource, owner string) []string) []resp.Value {
+			for i := range calls {
+				calls[i] = callOf(0, args(i, "phonon_views:"+strconv.Itoa(n+i), "worker/"+strconv.Itoa(n+i))...)
+			}
+			return r.run(calls...)
+		}
+		each(func(_ int, resource, owner string) []string {
+			return []string{"REF.ACQUIRE", resource, owner, "SESSION", "s@eu"}
+		})
+		merged := each(func(_ int, resource, owner string) []string {
+			return []string{"REF.TRACK", resource, owner, "", `{"n":1}`, "TYPE", "go:views", "MAXAGE", "300000"}
+		})
+		each(func(i int, resource, _ string) []string {
+			return []string{"REF.DONE", resource, strconv.FormatInt(merged[i].Elems[5].Int, 10)}
 		})
 	}
 }

@@ -51,7 +51,7 @@ var topics = map[string]topic{
 	"lock force": {
 		summary:  "Release a lock by force",
 		about:    `Release a lock by force, if it is still held with the fencing token TOKEN. "phononctl lock info KEY" shows the token.`,
-		examples: []string{"Take a lock from a worker that hangs", `phononctl lock force invoices.lock 281474976710657 --reason "worker hangs"`},
+		examples: []string{"Take a lock from a worker that hangs", `phononctl lock force invoices.lock 1798497600000007 --reason "worker hangs"`},
 	},
 	"lock audit": {
 		summary:  "List the locks that were released by force",

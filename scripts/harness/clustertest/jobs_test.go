@@ -21,14 +21,14 @@ func (c *Client) mergeFirst(resource string, options ...string) resp.Value {
 func TestRebuiltClusterContinuesAboveOldGenerations(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
-		last := int64(0)
+		last, keys := int64(0), map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		check := func(when string) {
 			client := c.Client("west-1")
 			defer client.Close()
 			before := last
 			for _, region := range []string{"east", "west"} {
 				var v resp.Value
-				c.Wait("a reference", func() bool { v = client.Do("REF.ACQUIRE", "{"+c.keyIn(region)+"}"+when, "me"); return !v.IsError() })
+				c.Wait("a reference", func() bool { v = client.Do("REF.ACQUIRE", "{"+keys[region]+"}"+when, "me"); return !v.IsError() })
 				if generation := v.Elems[1].Int; generation <= before && (region == "east" || when == "rebuilt") || generation >= 1<<53 {
 					t.Errorf("%s: generation %d in %s, want one above %d", when, generation, region, before)
 				}
