@@ -50,8 +50,10 @@ func (p payloadRead) events() []string {
 
 // usesPayloads reports whether only clients of a [MergeWorkload] send this command.
 func usesPayloads(args []string) bool {
-	return isMerge(args) || isReference(args) && (slices.Contains(args, "DEFER") || args[0] == "REF.CLAIM")
+	return isMerge(args) || isReference(args) && slices.Contains(args, "DEFER") || len(args) > 1 && jobCommands[args[0]]
 }
+
+var jobCommands = wordSet("REF.CLAIM REF.FAIL REF.RETRY")
 
 // finalPayloadReads returns commands that read all merged events still in the cluster. When a session ends,
 // they move from the resource's key to its ".completions" hash, so the key is read first.

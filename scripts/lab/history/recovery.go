@@ -79,7 +79,7 @@ func (r *Recovery) Adjust(ops []Op) []Op {
 			continue
 		}
 		if op.Outcome == Answered && r.OnlyInLostState(op.Node, op.Call, op.Return) {
-			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
+			if usesPayloads(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
 				op.Outcome, op.OriginalReply, op.Reply = Rejected, op.Reply, resp.Value{}
 				kept = append(kept, op)
 			}
