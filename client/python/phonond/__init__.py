@@ -14,8 +14,9 @@ from .completion import Completion
 from .connections import configure
 from .election import Election
 from .exceptions import (
-    AlreadyLocked, ClosedError, ConfigError, DisRefError, EncodingError, LostError, NotAcquiredError, NotAppliedError,
-    PhononError, ReentrantCallError, SessionLostError, TooLargeError, UnknownOutcomeError)
+    AlreadyLocked, BackPressureError, ClosedError, ConfigError, DeadLetterError, DisRefError, EncodingError, LostError,
+    NotAcquiredError, NotAppliedError, PendingError, PermanentError, PhononError, ReentrantCallError, SessionLostError,
+    TooLargeError, UnknownOutcomeError)
 from .lock import Lock
 from .model import Model
 from .process import Process
@@ -26,8 +27,9 @@ from .update import TTL, ConflictFreeUpdate, Update
 PHONON_NAMESPACE = "phonon"
 
 __all__ = [
-    "AlreadyLocked", "Client", "ClosedError", "Completion", "ConfigError", "ConflictFreeUpdate", "DisRefError",
-    "Election", "EncodingError", "Lock", "LostError", "LruCache", "Model", "NotAcquiredError", "NotAppliedError",
-    "PHONON_NAMESPACE", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError",
-    "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
+    "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError", "ConflictFreeUpdate",
+    "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LostError", "LruCache", "Model",
+    "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError", "PermanentError", "PhononError",
+    "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError", "TTL", "TooLargeError",
+    "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]

@@ -1,8 +1,8 @@
 """The asyncio API: from phonond.asyncio import Process.
 
-Each blocking call runs in its own thread, so it never blocks the event loop. The session is renewed in a thread too, so
+Blocking calls run in a pool of threads, so they never block the event loop. The session is renewed in a thread too, so
 a blocked loop does not lose its locks. Callbacks and the merge and execute methods of updates also run in threads,
-unless they are coroutine functions, which run in the loop.
+unless they are coroutine functions, which run in the loop. With background_references, set calls merge in the loop.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from typing import Any, Callable, List, Mapping, Optional, Sequence, Tuple
 from . import cache, election, process, reference
 from .asynclock import Holder, Lock, Semaphore
 from .client import LONGEST_PAUSE, Client
+from .clock import now
 from .completion import Complete
 from .coroutines import running_loop
 from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeError
@@ -22,6 +23,9 @@ from .update import Update
 __all__ = ["Election", "Holder", "Lock", "LruCache", "Process", "Reference", "Semaphore", "call", "end_session"]
 
 logger = logging.getLogger("phonond")
+
+# A set that needs no thread lets other tasks run at least this often, in seconds.
+YIELD_INTERVAL = 0.002
 
 
 class Reference:
@@ -117,6 +121,7 @@ class LruCache:
 
     def __init__(self, max_entries: int = 10000, **options: Any) -> None:
         self._sync = cache.LruCache(max_entries, **options)
+        self._yielded = 0.0
 
     def __len__(self) -> int:
         return len(self._sync)
@@ -148,7 +153,13 @@ class LruCache:
 
     async def set(self, key: Any, val: Update) -> Optional[bool]:
         val._process._session.loop = asyncio.get_running_loop()
-        return await call(self._sync.set, key, val, adds_updates=True)
+        added = self._sync._set_without_waiting(key, val)
+        if added is None:
+            return await call(self._sync.set, key, val, adds_updates=True, bounded=True)
+        if now() - self._yielded > YIELD_INTERVAL:
+            await asyncio.sleep(0)
+            self._yielded = now()
+        return added
 
     async def pop(self, key: Any) -> Update:
         return await call(self._sync.pop, key)
@@ -161,6 +172,9 @@ class LruCache:
 
     async def expire_all(self) -> None:
         await after_detached(self._sync.expire_all)
+
+    async def merge_all(self) -> None:
+        await after_detached(self._sync.merge_all)
 
     async def purge(self) -> None:
         await call(self._sync.purge)

@@ -1,19 +1,24 @@
 """LruCache buffers this process's updates until they are merged into their records in the cluster."""
 
 import logging
-import os
 import threading
-import time
 import weakref
-from collections import OrderedDict
+from collections import OrderedDict, deque
+from contextlib import suppress
 from itertools import islice
-from typing import Any, Callable, List, Optional, Sequence, Tuple
+from typing import Any, Callable, Deque, Dict, List, Optional, Sequence, Tuple
 
-from . import forks, merging, outbox
+import redis
+
+from . import forks, merging, outbox, runs
+from .background import Background, Signal
 from .claims import Claim
+from .client import SMALLEST_ARGUMENT_LIMIT
 from .clock import Backoff, now
 from .delivery import Delivery, Failures, Outcome
-from .exceptions import CacheError, EncodingError, PhononError, ReentrantCallError, TooLargeError, UnknownOutcomeError
+from .exceptions import (
+    BackPressureError, CacheError, EncodingError, PhononError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
+from .outbox import Goal
 from .update import Update
 
 __all__ = ["CacheError", "LruCache"]
@@ -22,6 +27,12 @@ logger = logging.getLogger("phonond")
 
 # A full cache evicts this fraction of its entries (at least one) in a single pipeline.
 EVICTION_FRACTION = 0.01
+
+# While evictions lag or fail, a cache grows to twice its max_entries, or to this size if that is more.
+SMALLEST_LIMIT = 100
+
+# How long the thread that acquires references waits for more new keys before it exits, in seconds.
+ACQUIRER_IDLE_TIME = 1.0
 
 # Bounds of the interval between scans for expired updates, in seconds.
 SHORTEST_INTERVAL, LONGEST_INTERVAL = 0.01, 5.0
@@ -48,11 +59,15 @@ class LruCache:
         self._mu = threading.RLock()  # never held during user callbacks or network calls
         self._entries: "OrderedDict[Any, Delivery]" = OrderedDict()
         self._given_up: List[Delivery] = []
-        # Keys removed by force_expiry. Code written for phonon or earlier releases still calls expire on them.
-        self._forced: "OrderedDict[Any, None]" = OrderedDict()
+        # Updates removed by force_expiry. Code written for phonon or earlier releases still changes and expires them.
+        self._forced: "OrderedDict[Any, Optional[Update]]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
-        self._thread: Optional[threading.Thread] = None  # flushes expired updates
-        self._interval = LONGEST_INTERVAL
+        self._flusher = Background("cache", self._flush_in_background)
+        self._interval, self._scanned = LONGEST_INTERVAL, now()
+        self._evicted = Signal()
+        self._unreferenced: Deque[Delivery] = deque()
+        self._acquirer = Background("references", self._acquire_in_background)
+        self._acquired_at = 0.0
 
     _forked = _reset  # the parent process owns the updates and merges them
 
@@ -68,18 +83,19 @@ class LruCache:
         """Merges an update into the cached update with the same key, or adds it.
 
         Returns True if it was added, False if it was merged, and None if the key was flushed from the cache. After a
-        cluster or encoding error, the cache has not accepted the update.
+        cluster or encoding error, the cache has not accepted the update. It never calls execute.
         """
         if val._id is None:
             val._id = key
         val._check_mergeable()
         own = val._delivery
         if own is not None and own.frozen:  # merging it into another update could count it twice
-            self._expire([own])
+            outbox.raise_first(self._flush([own], Goal.MERGE))
             return None
-        if own is not None and own.outcome is Outcome.MERGED and val._sent_by_force:
+        if val._merged_by_force() and (val._sent_by_force or self._forced.get(key) is val):
             val._sent_by_force = False
-            self._note_forced(key)
+            self._note_forced(key, val)
+            outbox.raise_first(self._flush(val._late_changes(), Goal.MERGE))
             return None
         val._carrier = None
         backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
@@ -87,8 +103,8 @@ class LruCache:
         while True:
             entry = self._entries.get(key)
             if entry is None:
-                if len(self._entries) >= self.max_entries and not evicted:
-                    self._evict()
+                if not evicted:
+                    self._make_room(val)
                     evicted = True
                 elif self._add(key, val):
                     return True
@@ -99,7 +115,7 @@ class LruCache:
             elif entry.mutex.taken_by_caller():
                 raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
             elif entry.frozen and not entry.mutex.taken():
-                failures = self._flush([entry], wait=False)
+                failures = self._flush([entry], Goal.TRY)
                 if entry.outcome is None:
                     outbox.raise_first(failures)
             elif not backoff.sleep():
@@ -107,11 +123,53 @@ class LruCache:
         own = val._delivery
         if own is not None and own is not entry and own.cache is None and own.outcome is None:
             own.withdraw()
-            self._flush([own], wait=False)
-        if now() - entry.update._began >= entry.update.hard_session:
-            self._flush([entry], wait=False)
+            self._flush([own], Goal.TRY)
+        if now() - entry.update._began < entry.update.hard_session or _flushed_in_background(entry.update):
+            return False
+        self._flush([entry], Goal.TRY)
+        return None
+
+    def _set_without_waiting(self, key: Any, val: Update) -> Optional[bool]:
+        """Like set, for an event loop. Returns None, and does nothing, if set might block."""
+        kind = val._kind()
+        if not kind.background or kind.merges_in_loop or val._delivery is not None:
             return None
-        return False
+        if val._id is None:
+            val._id = key
+        if val._checked_size() > SMALLEST_ARGUMENT_LIMIT:
+            return None
+        val._carrier = None
+        entry = self._entries.get(key)
+        if entry is not None:
+            return False if self._combine(entry, val) else None
+        if self._obstacle(val) is not None:
+            return None
+        return self._add(key, val) or None
+
+    def _make_room(self, val: Update) -> None:
+        """Evicts if the cache is full, and waits while it cannot take a new key."""
+        if len(self._entries) >= self.max_entries and not _flushed_in_background(val):
+            val._process._scheduler.executor.note_caller()
+            self._evict()
+        end = None
+        while (obstacle := self._obstacle(val)) is not None:
+            end = end or now() + val._process._session.wait_limit
+            if now() >= end:
+                raise BackPressureError(f"update rejected: {obstacle}")
+            val._checked_size()  # the process may have been closed
+            self._flusher.wake()
+            self._evicted.wait(SHORTEST_INTERVAL)
+
+    def _obstacle(self, val: Update) -> Optional[str]:
+        """Returns why the cache cannot take a new key, if so."""
+        if len(self._entries) >= max(2 * self.max_entries, SMALLEST_LIMIT):
+            return "the cache is full, and its updates cannot be merged"
+        # Other records are left to the takeover. execute itself must not wait for the records behind it.
+        process = val._process
+        if process._scheduler.overloaded() and runs.current() is None and (
+                not process._outbox.recover or val._has_local_attributes()):
+            return "too many records are waiting for execute"
+        return None
 
     def _add(self, key: Any, val: Update) -> bool:
         """Adds an update. Returns False if another thread added the key first."""
@@ -134,14 +192,21 @@ class LruCache:
                 if self._entries.setdefault(key, delivery) is not delivery:
                     return False
                 delivery.cache = self
-            try:
-                merging.acquire(delivery.outbox.session, [delivery])
-            except Exception:
-                delivery.withdraw()
-                self._remove(delivery)
-                delivery.cache = None
-                raise
+            if not val._kind().background:
+                try:
+                    with suppress(BackPressureError):  # its changes can accumulate in the cache meanwhile
+                        merging.acquire(delivery.outbox.session, [delivery])
+                except Exception:
+                    delivery.withdraw()
+                    self._remove(delivery)
+                    delivery.cache = None
+                    raise
+        if val._kind().background:
+            self._unreferenced.append(delivery)
+            self._acquirer.wake()
         self._schedule_expiry(val)
+        if len(self._entries) > self.max_entries:
+            self._flusher.nudge()
         return True
 
     def _combine(self, entry: Delivery, val: Update) -> bool:
@@ -156,6 +221,10 @@ class LruCache:
                 entry.move_to(val)
             if entry.frozen:
                 return False
+            ours, theirs = entry.update._kind(), val._kind()
+            if ours is not theirs and not ours.accepts(theirs.type):
+                raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
+                                    "another key, or the same phonond_type")
             entry.raised = False
             self._touch(entry)
             if entry.update is not val:
@@ -175,16 +244,27 @@ class LruCache:
                 self._entries.move_to_end(entry.key)
 
     def _evict(self) -> None:
+        # An overridden end_session may call execute, which must not run in the caller's transaction.
+        for entry, error in self._flush([each for each in self._victims() if not each.update._ends_itself()],
+                                        Goal.TRY).items():
+            if entry.outcome is None:
+                if isinstance(error, PhononError) and not isinstance(
+                        error, (BackPressureError, EncodingError, TooLargeError)):
+                    raise error  # the cache is full and the cluster is not accepting updates
+                self._mark_recent(entry)
+
+    def _victims(self) -> List[Delivery]:
+        """Returns the entries to evict next."""
         count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTION_FRACTION))
         with self._mu:
             oldest = list(islice(self._entries.values(), min(max(count, 1), merging.BATCH)))
-        if len(self._entries) > self.max_entries:  # some evictions failed: do not retry them for every new key
-            oldest = [each for each in oldest if each.retry_at <= now()]
-        for entry, error in self._flush(oldest, wait=False).items():
-            if entry.outcome is None:
-                if isinstance(error, PhononError) and not isinstance(error, (EncodingError, TooLargeError)):
-                    raise error  # the cache is full and the cluster is not accepting updates
-                self._mark_recent(entry)
+        if len(self._entries) <= self.max_entries:
+            return oldest
+        at = now()
+        for each in oldest:
+            if each.retry_at > at:  # its eviction has failed: do not retry it for every new key
+                self._mark_recent(each)
+        return [each for each in oldest if each.retry_at <= at]
 
     def _remove(self, delivery: Delivery) -> None:
         with self._mu:
@@ -192,12 +272,12 @@ class LruCache:
                 if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
                     self._given_up.append(delivery)
                 if delivery.update._forced:
-                    self._note_forced(delivery.key)
+                    self._note_forced(delivery.key, delivery.update)
                 self._entries.pop(delivery.key, None)
 
-    def _note_forced(self, key: Any) -> None:
+    def _note_forced(self, key: Any, update: Update) -> None:
         with self._mu:
-            self._forced[key] = None
+            self._forced[key] = update
             if len(self._forced) > self.max_entries:
                 self._forced.popitem(last=False)
 
@@ -237,7 +317,7 @@ class LruCache:
                 raise KeyError(key)
             entry.withdraw()
             self._remove(entry)
-        self._flush([entry], wait=False)
+        self._flush([entry], Goal.ATTEMPT)
         return entry.update
 
     def expire(self, key: Any) -> None:
@@ -245,6 +325,8 @@ class LruCache:
         record. If an exception is raised before the merge, the update stays cached."""
         if key in self._entries or key not in self._forced:
             self._expire([self._entries[key]])
+        else:
+            self._expire(self._late_changes([key]))
 
     def expire_oldest(self) -> None:
         """Expires the least recently used update."""
@@ -253,37 +335,63 @@ class LruCache:
         self._expire(oldest)
 
     def expire_all(self) -> None:
-        """Expires all updates, and waits for those that other threads are expiring.
+        """Merges all updates, and waits until the records whose generations they ended are stored.
 
-        Continues after an exception, and raises the first one at the end.
+        Continues after an exception, and raises the most serious one at the end.
         """
+        self._expire(self._everything())
+        if runs.current() is None:
+            for box in list(self._outboxes):
+                if not box.session.closed and (error := box.takeover.collect()) is not None:
+                    raise error
+
+    def merge_all(self) -> None:
+        """Merges all updates without waiting for execute. They are then safe in the cluster."""
+        outbox.raise_first(self._flush(self._everything(), Goal.MERGE))
+
+    def _everything(self) -> List[Delivery]:
         entries = self._snapshot()
         # Include interrupted updates that belong to no cache: they may hold references to the same records.
-        leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.active()
+        leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.unstored()
                    if each.cache is self or each.cache is None and not each.raised and not each.mutex.taken()]
-        self._expire(list(dict.fromkeys(leaving + entries)))
+        return list(dict.fromkeys(leaving + entries + self._late_changes(list(self._forced))))
+
+    def _late_changes(self, keys: List[Any]) -> List[Delivery]:
+        """Returns the deliveries for changes to the updates that force_expiry has removed."""
+        found: List[Delivery] = []
+        for key in keys:
+            update = self._forced.get(key)
+            if update is not None:
+                try:
+                    found += update._late_changes()
+                except EncodingError:  # raise it once, so that it does not stop every flush
+                    self._forced[key] = None
+                    raise
+        return found
 
     def purge(self) -> None:
         """Expires the updates whose soft_session or hard_session has elapsed."""
         self._expire([each for each in self._snapshot() if each.update.is_expired()])
 
     def _expire(self, deliveries: Sequence[Delivery]) -> None:
-        outbox.raise_first(self._flush(deliveries, wait=True))
+        for box in list(self._outboxes):
+            box.scheduler.executor.note_caller()
+        outbox.raise_first(self._flush(deliveries, Goal.STORE))
 
-    def _flush(self, deliveries: Sequence[Delivery], wait: bool) -> Failures:
+    def _flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
         for each in deliveries:
             if self._entries.get(each.key) is each:
                 each.cache = self  # an interrupt in _add may have skipped this
-        failures = outbox.expire(deliveries, wait)
+        failures = outbox.expire(deliveries, goal)
         for each in deliveries:
             if each.outcome is not None:
                 self._remove(each)
         outbox.report(failures)
         return failures
 
-    def _report(self, delivery: Delivery, error: Exception) -> None:
+    def _report(self, delivery: Delivery, error: BaseException) -> None:
         self._failed = delivery.update
-        if self._on_error is not None:
+        if self._on_error is not None and isinstance(error, Exception):
             try:
                 delivery.outbox.session.call(self._on_error, delivery.key, error)
             except ReentrantCallError:
@@ -295,30 +403,62 @@ class LruCache:
         """Returns the last update whose flush raised an exception."""
         return self._failed
 
-    def _schedule_expiry(self, update: Update) -> None:
-        """Starts the expiry thread if needed. It runs until the cache has nothing left to flush."""
-        with self._mu:
-            self._interval = max(min(self._interval, update.soft_session / 4, update.hard_session / 4),
-                                 SHORTEST_INTERVAL)
-            if self._thread is None or not self._thread.is_alive():
-                self._thread = threading.Thread(target=self._run, name="phonond cache", daemon=True)
-                self._thread.start()
+    # Background threads
 
-    def _run(self) -> None:
-        pid, last = os.getpid(), now()
-        while True:
-            time.sleep(min(self._interval, 0.1))
-            with self._mu:
-                if pid != os.getpid() or self._thread is not threading.current_thread():
-                    return  # gevent's threads survive a fork
-                if self._entries and now() - last < self._interval:
+    def _schedule_expiry(self, update: Update) -> None:
+        """Starts the flushing thread if needed. It runs until the cache has nothing left to flush."""
+        interval = max(min(update.soft_session, update.hard_session) / 4, SHORTEST_INTERVAL)
+        if interval < self._interval:
+            self._interval = interval
+            self._flusher.nudge()
+        self._flusher.start()
+
+    def _flush_in_background(self) -> Optional[float]:
+        if now() - self._scanned >= self._interval or not self._entries:
+            interval, self._interval = self._interval, LONGEST_INTERVAL  # before the snapshot, so no set is missed
+            entries = [each for each in self._snapshot() if not each.outbox.session.closed]
+            if not entries:
+                return None
+            self._interval = min(self._interval, interval)
+            self._flush([each for each in entries if each.retry_at <= now() and each.update.is_expired()], Goal.TRY)
+            self._scanned = now()
+        size = len(self._entries)
+        if size <= self.max_entries:
+            return self._scanned + self._interval - now()
+        victims = [each for each in self._victims() if not each.outbox.session.closed]
+        self._flush(victims, Goal.TRY)
+        self._evicted.set()
+        return 0 if any(each.outcome is not None for each in victims) else SHORTEST_INTERVAL
+
+    def _acquire_in_background(self) -> Optional[float]:
+        """Acquires the references of new keys. After an error, their merges acquire them, and report it."""
+        if not self._unreferenced:
+            return ACQUIRER_IDLE_TIME if now() - self._acquired_at < ACQUIRER_IDLE_TIME else None
+        groups: Dict[outbox.Outbox, List[Delivery]] = {}
+        claim = Claim()
+        with claim.running:
+            for _ in range(min(len(self._unreferenced), merging.BATCH)):
+                each = self._unreferenced.popleft()
+                if each.outcome is not None:
                     continue
-                entries = [each for each in self._snapshot() if not each.outbox.session.closed]
-                if not entries:
-                    self._thread, self._interval = None, LONGEST_INTERVAL
-                    return
-            try:
-                self._flush([each for each in entries if each.retry_at <= now() and each.update.is_expired()], False)
-            except Exception:
-                logger.exception("failed to flush expired updates")
-            last = now()
+                if not each.mutex.take(claim):
+                    self._unreferenced.append(each)
+                elif each.outcome is None and not each.frozen:
+                    each.acquiring = True
+                    groups.setdefault(each.outbox, []).append(each)
+        try:
+            for box, group in groups.items():
+                try:
+                    merging.acquire(box.session, group)
+                except (PhononError, redis.RedisError) as error:
+                    logger.info("failed to acquire references: %s", error)
+        finally:
+            for group in groups.values():
+                for each in group:
+                    each.acquiring = False
+        self._acquired_at = now()
+        return 0 if groups else SHORTEST_INTERVAL
+
+
+def _flushed_in_background(update: Update) -> bool:
+    return update._kind().background or update._ends_itself()

@@ -8,7 +8,7 @@ import sys
 import threading
 from contextlib import suppress
 from types import FrameType
-from typing import List, Optional
+from typing import Any, List, Optional, Sequence
 
 
 class Latch:
@@ -88,3 +88,25 @@ class Mutex:
             with suppress(ValueError):
                 self._claims.remove(each)
         return None
+
+
+def held_by_interrupted_call(locks: Sequence[Any]) -> bool:
+    """Whether the caller is a signal handler or callback, and the call below it may hold one of the RLocks.
+
+    If there is no such call, an interrupt has skipped the exit of a with statement, and this releases the locks.
+    """
+    owned = [each for each in locks if each._is_owned()]
+    if not owned:
+        return False
+    frame: Optional[FrameType] = sys._getframe()
+    left_package = False
+    while frame is not None:
+        if frame.f_globals.get("__package__") != __package__:
+            left_package = True
+        elif left_package:
+            return True
+        frame = frame.f_back
+    for each in owned:
+        while each._is_owned():
+            each.release()
+    return False

@@ -1,20 +1,24 @@
-"""A completion is the work to do after the last reference of a generation was released."""
+"""A completion is the work to do after the last reference of a generation was released.
 
-import logging
+A Job executes the completions of one resource, oldest first, and a Task is its claim on one of them. Each step is
+idempotent and recorded by a single assignment, so any thread can resume an interrupted job.
+"""
+
+import enum
 import os
-from typing import Any, Callable, Dict, List, NamedTuple, Optional, Sequence
+from typing import TYPE_CHECKING, Any, Callable, List, NamedTuple, Optional, Tuple
 
-from . import replies
+from .claims import Mutex
 from .clock import now
-from .exceptions import PhononError, ReentrantCallError
+from .exceptions import PhononError
 from .lease import Lease
-from .session import Session
 
-logger = logging.getLogger("phonond")
+if TYPE_CHECKING:
+    from .delivery import Delivery
+    from .runs import Run
 
-# Executed completions are acknowledged at least this often within a batch, in seconds. This bounds the work that is
-# repeated after a crash.
-REPORT_INTERVAL = 1.0
+# The default deadline of a handler, in seconds. It is far above any healthy database call.
+EXECUTE_TIMEOUT = 600.0
 
 
 class Completion(NamedTuple):
@@ -35,44 +39,117 @@ class Completion(NamedTuple):
 
 Complete = Callable[[Completion], object]
 
-# Maps a record type ("" if untyped) to its completion handler. None leaves the completion to other processes.
-Select = Callable[[str], Optional[Complete]]
-
 
 class NotMineError(PhononError):
     """Raised by a completion handler to leave the completion to other processes."""
 
 
-class _Election(NamedTuple):
+class Policy:
+    """How the completions of one Update class, or of one callback, are executed."""
+
+    def __init__(self, store: Callable[[List[Any]], object]) -> None:
+        self.store = store  # takes up to batch_size results of Handler.load
+        self.batch_size = 1
+        self.timeout: Optional[float] = EXECUTE_TIMEOUT
+        self.max_attempts: Optional[int] = None
+        self.stored_at = float("-inf")  # when store last succeeded
+
+
+class Handler(NamedTuple):
+    policy: Policy
+    load: Callable[[Completion], Any]  # returns an item for policy.store, or None if there is nothing to store
+
+
+def callback_handler(complete: Complete) -> Handler:
+    return Handler(Policy(lambda items: complete(items[0])), lambda done: done)
+
+
+# Maps a record type ("" if untyped) to its handler. None leaves the completion to other processes.
+Select = Callable[[str], Optional[Handler]]
+
+
+class Verdict(enum.Enum):
+    STORED = enum.auto()
+    FAILED = enum.auto()
+    DECLINED = enum.auto()  # the record belongs to another application
+    RETURNED = enum.auto()  # the attempt was cancelled, or never began
+
+
+class Result(NamedTuple):
+    verdict: Verdict
+    error: Optional[BaseException]
+    at: float
+
+
+class Task:
     """The exclusive right to execute a completion. It expires with the lease."""
 
-    done: Completion
-    lease: Optional[Lease]
-    complete: Optional[Complete]
+    def __init__(self, done: Completion, lease: Lease, handler: Optional[Handler], alone: bool = False) -> None:
+        self.done = done
+        self.lease = lease
+        self.handler = handler
+        self.alone = alone  # whether it must not be part of a batch
+        self.mutex = Mutex()  # held while it runs
+        self.queued_at: Optional[float] = None
+        self.run: Optional["Run"] = None
+        self.results: List[Result] = []  # only the first counts: a late handler races with its deadline
+        if handler is None:
+            self.finish(Verdict.DECLINED)
+
+    def finish(self, verdict: Verdict, error: Optional[BaseException] = None) -> None:
+        self.results.append(Result(verdict, error, now()))
+
+
+class Watch:
+    """Tells the background thread that a flush is working on some jobs. It lapses unless the flush renews it."""
+
+    LIFETIME = 1.0
+
+    def __init__(self, exclusive: bool) -> None:
+        self.exclusive = exclusive  # whether the background thread must not help
+        self.renew()
+
+    def renew(self) -> None:
+        self.until = now() + self.LIFETIME
 
 
 class Job:
-    """Executes the completions of a resource, oldest first, up to a generation.
+    """Executes the completions of a resource, oldest first, up to a generation."""
 
-    Each step is idempotent and recorded by a single assignment, so advance can resume an interrupted job.
-    """
+    # Defaults, which most jobs never change.
+    generation: Optional[int] = None  # the last one to execute; None for all that are ready
+    own: Optional[Handler] = None  # the handler for that generation; overrides select
+    origin: Optional["Delivery"] = None  # the delivery that ended that generation
+    insists = False  # whether to wait for completions of other types, rather than finish
+    split = False  # whether the origin also ended the generation before
+    private = False  # whether only its creator advances it
+    types: Tuple[str, ...] = ()  # the record types to claim; empty for all
+    task: Optional[Task] = None
+    claiming = False  # whether the cluster may have granted a claim that task does not show
+    alone = False  # whether an attempt has timed out, so that the record must not be part of a batch
+    executed = 0  # the last generation that was stored
+    head = 0  # the oldest pending generation, as last seen
+    steps = 0  # counts signs of progress
+    obstacle = "no executor is free"  # why it is waiting
+    due = 0.0  # no claim before this time
+    pause = 0.0  # the last polling interval
+    retry_at = 0.0  # when the backoff of the oldest completion ends
+    error: Optional[BaseException] = None  # of the last failed attempt
+    dead: Optional[BaseException] = None  # set if a generation that the origin ended is a dead letter
+    finished = False
+    watch: Optional[Watch] = None
 
     def __init__(self, resource: str, owner: str, select: Select) -> None:
         self.resource = resource
         self.owner = owner
         self.select = select
-        self.generation: Optional[int] = None  # the last one to execute; None for all orphaned completions
-        self.own: Optional[Complete] = None  # the handler for self.generation; overrides select
-        self.election: Optional[_Election] = None
-        self.executed = 0  # the last generation whose handler has returned
-        self.executing = False
-        self.error: Optional[Exception] = None  # pauses the job until cleared
-        self.finished = False
+        self.mutex = Mutex()
+        self.created = now()
         self.pid = os.getpid()
 
     @classmethod
     def after_release(
-        cls, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select, own: Optional[Complete],
+        cls, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select, own: Optional[Handler],
     ) -> Optional["Job"]:
         """Returns the job that follows from a REF.RELEASE reply, or None if the generation still has references."""
         if reply is None or reply[1] != 1:
@@ -80,109 +157,20 @@ class Job:
         _, _, modified, generation, token, payload = reply
         job = cls(resource, owner, select)
         job.generation, job.own = generation, own
-        if token is not None and own is not None:
-            job.election = _Election(Completion(resource, generation, modified, payload, token), lease, own)
+        if token is None:
+            job.types = ("",)
+        elif own is not None and lease is not None:
+            job.task = Task(Completion(resource, generation, modified, payload, token), lease, own)
+        else:
+            job.claiming = True  # claiming it again reveals its type
         return job
 
-    def runnable(self) -> bool:
-        return not self.finished and self.error is None and self.pid == os.getpid()
-
-    def elected(self) -> bool:
-        return self.election is not None and self.election.lease is not None and self.election.lease.error() is None
-
-    def choose(self, generation: int, kind: str) -> Optional[Complete]:
+    def choose(self, generation: int, kind: str) -> Optional[Handler]:
         return self.own if generation == self.generation and self.own is not None else self.select(kind)
 
+    def watched(self, at: float) -> bool:
+        return self.watch is not None and at < self.watch.until
 
-def advance(session: Session, jobs: Sequence[Job]) -> None:
-    """Runs the jobs, pipelined, as far as possible without waiting for another executor."""
-    while jobs := [job for job in jobs if job.runnable()]:
-        _elect(session, [job for job in jobs if not job.elected()])
-        jobs = [job for job in jobs if job.election is not None]
-        unreported: List[Job] = []
-        reported = now()
-        for job in jobs:
-            if job.elected():
-                _execute(session, job)
-                unreported.append(job)
-            if now() - reported > REPORT_INTERVAL:
-                _report(session, unreported)
-                unreported, reported = [], now()
-        _report(session, unreported)
-
-
-def _elect(session: Session, jobs: List[Job]) -> None:
-    """Claims the oldest pending completion for each job that can handle it."""
-    kinds: Dict[Job, Dict[int, str]] = {}
-    for job, info in zip(jobs, session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
-        job.election = None
-        if isinstance(info, Exception):
-            job.error = info
-            continue
-        waiting = [replies.mapping(each) for each in replies.mapping(info)["completions"]]
-        known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
-        if not waiting or job.generation is not None and job.generation not in known:
-            job.finished = True
-        elif replies.text(waiting[0]["executor"]) not in ("", job.owner):
-            job.finished = job.generation in (None, waiting[0]["generation"])  # else wait for the older one
-        elif job.choose(*next(iter(known.items()))) is None:
-            _decline(job, "an older completion of another type is pending")
-        else:
-            kinds[job] = known
-    if not kinds:
-        return
-    for job in kinds:
-        session.remember(job.owner)
-    found, lease = session.acquire_all(
-        lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])
-    for (job, known), reply in zip(kinds.items(), found):
-        if isinstance(reply, Exception):
-            job.error = reply
-        elif reply is not None:
-            modified, generation, token, payload = reply
-            complete = job.choose(generation, known[generation]) if generation in known else None
-            job.election = _Election(Completion(job.resource, generation, modified, payload, token), lease, complete)
-
-
-def _decline(job: Job, reason: object) -> None:
-    logger.info("leaving the completion of %s to other processes: %s", job.resource, reason)
-    job.finished = True
-
-
-def _execute(session: Session, job: Job) -> None:
-    assert job.election is not None
-    done, _, complete = job.election
-    if job.executed == done.generation:
-        return
-    if complete is None:
-        return _decline(job, "it has a different record type")
-    try:
-        job.executing = True
-        result = complete(done)
-        if result is not None:
-            session.call(lambda: result)
-        job.executed = done.generation
-    except NotMineError as error:
-        _decline(job, error)
-    except ReentrantCallError:
-        raise
-    except Exception as error:
-        job.error = error
-    finally:
-        job.executing = False
-
-
-def _report(session: Session, jobs: List[Job]) -> None:
-    """Acknowledges the executed completions with REF.DONE, and hands the others back with REF.YIELD."""
-    held = [(job, job.election.done) for job in jobs if job.election is not None]
-    found = session.client.persist_all(
-        [("REF.DONE" if job.executed == done.generation else "REF.YIELD", job.resource, done.token)
-         for job, done in held])
-    for (job, done), reply in zip(held, found):
-        if isinstance(reply, Exception):
-            job.error = job.error or reply
-            continue
-        # After a reply of 0, the next _elect finds out whether the completion is still pending.
-        if reply == 1 and job.executed == job.generation:
-            job.finished = True
-        job.election = None
+    def reserved(self, at: float) -> bool:
+        """Whether a flush advances it without the background thread."""
+        return self.watch is not None and self.watch.exclusive and at < self.watch.until

@@ -4,7 +4,7 @@ import asyncio
 import concurrent.futures
 import inspect
 from contextvars import ContextVar
-from typing import Any, Awaitable, Optional
+from typing import Any, Awaitable, Callable, Optional
 
 Loop = Optional[asyncio.AbstractEventLoop]
 
@@ -19,8 +19,15 @@ def running_loop() -> Loop:
         return None
 
 
-def resolve(result: Any, loop: Loop) -> None:
-    """Runs an awaitable result to completion: in the application's event loop, or in a new one if none is running."""
+class _StoppedError(concurrent.futures.CancelledError, RuntimeError):
+    """The event loop stopped, which is no failure of the coroutine."""
+
+
+def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: False) -> None:
+    """Runs an awaitable result to completion: in the application's event loop, or in a new one if none is running.
+
+    :param abandoned: whether nobody needs the result any more, so that it is cancelled in the application's loop
+    """
     if result is None or not inspect.isawaitable(result):
         return
     if running_loop() is not None:
@@ -32,7 +39,9 @@ def resolve(result: Any, loop: Loop) -> None:
     future = asyncio.run_coroutine_threadsafe(_await(result), loop)
     while not concurrent.futures.wait([future], 0.1).done:
         if not loop.is_running() and future.cancel():
-            raise RuntimeError("the event loop stopped before the coroutine finished")
+            raise _StoppedError("the event loop stopped before the coroutine finished")
+        if abandoned() and future.cancel():
+            break
     future.result()
 
 

@@ -4,8 +4,10 @@ An interrupt can abort a call anywhere. So each fact is recorded by a single ass
 on it is sent, and every step is idempotent. The next holder of the mutex resumes from the recorded state.
 """
 
+import copy
 import enum
 import os
+import time
 from typing import TYPE_CHECKING, Any, Dict, Optional
 
 from .claims import Mutex
@@ -33,17 +35,23 @@ class Delivery:
         self.mutex = Mutex()
         self.cache: Optional["LruCache"] = None
         self.key: Any = None  # the cache key
+        self.resource: str = ""  # set by prepare
+        self.acquiring = False  # whether a thread is acquiring the reference without the mutex, so that set can go on
         self.reference: Optional[Reference] = None  # its owner name is the idempotency key of the merge
         self.encoded = b""  # the update's encoding, fixed while it is frozen
+        self.empty = False  # whether it holds no change, so that only its reference is released
+        self.snapshot: Optional[Dict[str, Any]] = None  # the encoded state, if the update was forced to expire
+        self.split = False  # whether the last attempt had the option SPLIT
         # The earliest time at which an attempt with unknown outcome may have been applied; None if there is none.
         self.in_doubt_since: Optional[float] = None
         self.fallback = False  # whether the attempt used the MULTI fallback instead of REF.MERGE
         self.outcome: Optional[Outcome] = None
-        self.released = False  # whether the cluster has released the reference
+        self.released: bool = False  # whether the cluster has released the reference
         self.job: Optional[Job] = None  # set if the released reference was the last one
-        self.finished = False
+        self.finished = False  # whether only the job, if any, remains
+        self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
         self.retry_at = 0.0  # no background retry before this time
-        self.reported: Optional[Exception] = None  # the last error given to the cache's on_error
+        self.reported: Optional[BaseException] = None  # the last error given to the cache's on_error
         self.raised = False  # whether its error has been raised to a caller
 
     @property
@@ -59,10 +67,26 @@ class Delivery:
         """Returns the reference, creating it if needed, without acquiring it."""
         self.check_process()
         if self.reference is None or self.reference.released and not self.frozen:
-            self.outbox.session.client.check_key(self.update.resource_id)
+            self.resource = self.update.resource_id
+            self.outbox.session.client.check_key(self.resource)
             self.outbox.add(self)
-            self.reference = Reference.prepared(self.outbox.session, self.update.resource_id)
+            self.reference = Reference.prepared(self.outbox.session, self.resource)
         return self.reference
+
+    def await_acquisition(self) -> None:
+        while self.acquiring:
+            time.sleep(0.001)
+
+    def encode(self) -> None:
+        """Captures the change that the next attempt merges."""
+        self.empty = self.update._is_empty()
+        self.encoded = b"" if self.empty else self.update._to_payload()
+        if self.update._forced:
+            self.snapshot = copy.deepcopy(self.update.__getstate__())
+
+    def pinned(self) -> bool:
+        """Whether the takeover could not execute the record as this update would."""
+        return not self.outbox.recover or self.update._has_local_attributes()
 
     def move_to(self, other: "Update") -> None:
         """Moves the delivery to the Process of another update. It keeps its owner name, and thus any receipt."""
@@ -81,12 +105,20 @@ class Delivery:
     def record_release(self, reply: Any) -> None:
         """Records a reply of REF.RELEASE."""
         assert self.reference is not None
-        held = self.reference.held
-        own = self.update._execute if self.outcome is not Outcome.WITHDRAWN else None
-        self.job = Job.after_release(
-            self.reference.resource, self.reference.owner, reply, held.lease if held else None,
-            self.update._select_older, own)
+        reference, update = self.reference, self.update
+        merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
+        job = Job.after_release(reference.resource, reference.owner, reply,
+                                reference.held.lease if reference.held else None, update._select_older,
+                                update._handler() if merged else None)
+        if job is None and self.split and reply is not None:  # it has still ended the generation before its own
+            job = Job(reference.resource, reference.owner, update._select_older)
+            job.generation, job.types = reply[3] - 1, ("",)
+        if job is not None:
+            job.origin, job.insists, job.split = self, merged, self.split
+            if job.types:
+                job.types += (update._kind().type,)
+        self.job = job
         self.released = True
 
 
-Failures = Dict[Delivery, Exception]
+Failures = Dict[Delivery, BaseException]

@@ -18,7 +18,7 @@ import uuid
 import zoneinfo
 from collections import Counter, OrderedDict, defaultdict, deque
 from decimal import Decimal
-from typing import Any, Callable, Dict, List, Tuple
+from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from .exceptions import EncodingError
 
@@ -30,6 +30,9 @@ _SCALARS = frozenset((str, int, float, bool, type(None)))
 _SEQUENCES = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
 _MAPPINGS: Dict[str, Any] = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
 _FACTORIES = {kind.__name__: kind for kind in (int, float, str, list, set, dict, Counter, Decimal)}  # for defaultdict
+
+
+_to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 def _base64(value: bytes) -> str:
@@ -58,7 +61,7 @@ def dumps(name: str, state: State) -> bytes:
             reason = error if isinstance(error, EncodingError) else "it contains itself"
             raise EncodingError(f"{name}.{attribute} cannot be stored unchanged: {reason}. "
                                 "Convert the value, or define encode and decode") from None
-    return json.dumps({**record, _TYPES: types}, separators=(",", ":")).encode()
+    return _to_json({**record, _TYPES: types}).encode()
 
 
 def loads(data: bytes, default_name: str) -> Tuple[str, State]:
@@ -83,6 +86,22 @@ def is_plain(data: bytes) -> bool:
 
 def mark_plain(data: bytes) -> bytes:
     return data[:-1] + _PLAIN_END if is_record(data) and not is_plain(data) else data
+
+
+def carry(data: bytes, stored: bytes, names: List[str]) -> Optional[bytes]:
+    """Copies attributes from one record into another without decoding them. Returns None for other encodings."""
+    if not (is_record(data) and is_record(stored)):
+        return None
+    record, source = json.loads(data), json.loads(stored)
+    if _TYPES not in record or not source.keys() >= set(names):
+        return None
+    types, their_types = record.pop(_TYPES), source.get(_TYPES, {})
+    for name in names:
+        if name not in record:
+            record[name] = source[name]
+            if name in their_types:
+                types[name] = their_types[name]
+    return _to_json({**record, _TYPES: types}).encode()
 
 
 def align(own: bytes, stored: bytes) -> Tuple[bytes, bytes]:

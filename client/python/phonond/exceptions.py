@@ -17,6 +17,10 @@ class NotAppliedError(PhononError):
     """The command was not applied, and is safe to retry."""
 
 
+class BackPressureError(NotAppliedError):
+    """Updates arrive faster than they are merged or stored. The update was not merged: retry later."""
+
+
 class UnknownOutcomeError(PhononError):
     """No reply arrived, so the command may or may not have been applied."""
 
@@ -43,6 +47,18 @@ class EncodingError(PhononError, TypeError):
 
 class TooLargeError(PhononError, ValueError):
     """A record exceeds the nodes' size limit."""
+
+
+class PermanentError(PhononError):
+    """Raise it from execute if no retry can succeed. The record becomes a dead letter at once."""
+
+
+class PendingError(PhononError):
+    """The updates are merged and safe in the cluster, but a record is not stored yet. It is retried."""
+
+
+class DeadLetterError(PhononError):
+    """The updates are merged, but a record is a dead letter. It stays in the cluster until an operator retries it."""
 
 
 class ReentrantCallError(RuntimeError):

@@ -5,17 +5,21 @@ gets the receipt, so after a lost reply the same update is resent until the clus
 """
 
 import hashlib
-import uuid
+import logging
 from typing import Any, Dict, List, Optional, Sequence, Tuple
 
-from . import fallback, records, replies
+from . import fallback, payloads, replies
 from .clock import Backoff, now, valid_for
 from .delivery import Delivery, Failures, Outcome
-from .exceptions import NotAcquiredError, NotAppliedError, ReentrantCallError, UnknownOutcomeError
+from .exceptions import BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, UnknownOutcomeError
 from .link import TRANSIENT, Command, unsupported
+from .owners import new_owner
 from .recordlocks import locked
 from .reference import acquire_all
+from .scheduler import Scheduler
 from .session import Session
+
+logger = logging.getLogger("phonond")
 
 # Maximum number of deliveries per pipeline.
 BATCH = 1000
@@ -30,9 +34,9 @@ def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
     while todo := [each for each in deliveries if each.prepare().lost]:
         failures: Failures = {}
         with locked(session, todo, failures) as ready:
-            for error in acquire_all(session, [each.prepare() for each in ready]):
+            for each, error in zip(ready, acquire_all(session, [each.prepare() for each in ready])):
                 if error is not None:
-                    raise error
+                    failures[each] = _typed(each, error)
         if failures:
             raise next(iter(failures.values()))
         if len(ready) < len(todo) and not backoff.sleep():
@@ -45,11 +49,13 @@ class Batch:
     Errors that affect one delivery are recorded in failures. Cluster-wide errors are raised.
     """
 
-    def __init__(self, session: Session, failures: Failures) -> None:
+    def __init__(self, session: Session, scheduler: Scheduler, failures: Failures) -> None:
         self._session = session
+        self._support = scheduler.support
+        self._executor = scheduler.executor
         self._client = session.client
         self._failures = failures
-        self._stored: Dict[Delivery, Optional[bytes]] = {}  # the records as last seen
+        self._stored: Dict[Delivery, Tuple[Optional[bytes], str]] = {}  # the records as last seen, with their types
         self._transient: Optional[Exception] = None
         # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
         # disconnects a client with too many unread replies.
@@ -60,7 +66,7 @@ class Batch:
         for each in deliveries:
             try:
                 if not each.frozen:
-                    each.encoded = each.update._to_payload()
+                    each.encode()
                 self._session.remember(each.prepare().owner)  # the delivery may come from a closed Process
             except ReentrantCallError:
                 raise
@@ -92,50 +98,70 @@ class Batch:
         if not deliveries:
             return
         self._acquire(deliveries)
-        has_merge = self._probe(deliveries[0].prepare().resource)
+        resource = deliveries[0].resource
+        has_merge = self._probe(resource)
+        has_jobs = has_merge and self._support.available(resource)
         pipeline: List[Tuple[Delivery, Command]] = []
-        size = 0
+        size, room = 0, self._executor.room()
         for each in self._pending(deliveries):
             if self._transient is not None:
                 return
-            if each.fallback if each.frozen else not has_merge:
+            if each.empty:
+                pipeline.append((each, ("REF.RELEASE", each.resource, each.prepare().owner,
+                                        *each.update._complete_option())))
+            elif each.fallback if each.frozen else not has_merge:
                 self._transact(each)
-                continue
-            stored = self._stored.get(each)
-            payload = self._payload(each, stored)
-            if payload is not None:
-                reference = each.prepare()
-                digest = "" if stored is None else hashlib.sha256(stored).hexdigest()
-                pipeline.append((each, ("REF.MERGE", reference.resource, reference.owner, digest, payload,
-                                        *records.type_option(type(each.update)), *each.update._complete_option())))
-                size += len(payload)
+            elif command := self._command(each, has_jobs, room > 0):
+                pipeline.append((each, command))
+                size, room = size + len(command[4]), room - 1
             if size >= PIPELINE_BYTES or len(pipeline) >= self._window:
                 self._send(pipeline)
                 pipeline, size = [], 0
         self._send(pipeline)
 
+    def _command(self, delivery: Delivery, has_jobs: bool, may_claim: bool) -> Optional[Command]:
+        """Returns the REF.MERGE for a delivery, or None after recording a failure."""
+        stored, kind = self._stored.get(delivery, (None, ""))
+        update, split = delivery.update, False
+        payload = self._payload(delivery, stored, kind)
+        if payload is None:
+            if not (has_jobs and isinstance(self._failures[delivery], payloads.UnmergeableError)):
+                return None
+            logger.warning("starting a new generation: %s", self._failures.pop(delivery))
+            payload, split = delivery.encoded, True
+        delivery.split = split or delivery.split and delivery.frozen
+        options: List[Any] = [*update._kind().type_option, *update._complete_option()]
+        if has_jobs:
+            options += b"MAXAGE", update._max_age_ms()
+            if not may_claim:
+                options.append(b"NOCLAIM")
+            if split:
+                options.append(b"SPLIT")
+        digest = b"" if stored is None else hashlib.sha256(stored).hexdigest()
+        return (b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload, *options)
+
     def _acquire(self, deliveries: List[Delivery]) -> None:
         """Acquires missing references. A frozen update's receipt may have expired, so it needs a "noref" first."""
-        missing = [each for each in deliveries
-                   if (each.prepare().missing if each.frozen else each.prepare().lost or each.prepare().missing)]
+        missing = [each for each in deliveries if (ref := each.prepare()).missing or not each.frozen and ref.lost]
         for each, error in zip(missing, acquire_all(self._session, [each.prepare() for each in missing])):
             if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
-                self._failures[each] = error
+                self._failures[each] = _typed(each, error)
 
     def _probe(self, resource: str) -> bool:
         """Returns whether REF.MERGE is available. The probe uses a random owner, so it has no effect."""
         if self._client.has_merge:
             return True
-        reply, = self._client.persist_all([("REF.MERGE", resource, uuid.uuid4().hex, "", "")])
+        reply, = self._client.persist_all([("REF.MERGE", resource, new_owner("probe"), "", "")])
         if not isinstance(reply, Exception):
             self._client.has_merge = True
         return not unsupported(reply)
 
-    def _payload(self, delivery: Delivery, stored: Optional[bytes]) -> Optional[bytes]:
+    def _payload(self, delivery: Delivery, stored: Optional[bytes], kind: str = "") -> Optional[bytes]:
         """Returns the stored record with the update merged in, or None after recording a failure."""
         try:
-            payload = delivery.encoded if stored is None else delivery.update._merged(delivery.encoded, stored)
-            self._client.check_size(delivery.update.resource_id, len(payload))
+            own = delivery.encoded
+            payload = own if stored is None else payloads.merged(delivery.update, own, stored, kind)
+            self._client.check_size(delivery.resource, len(payload))
             return payload
         except ReentrantCallError:
             raise
@@ -156,7 +182,11 @@ class Batch:
             return
         if isinstance(found[-1], UnknownOutcomeError):
             self._window = max(self._window // 4, 1)
-        for (each, _), before, reply in zip(pipeline, earlier, found):
+        for (each, command), before, reply in zip(pipeline, earlier, found):
+            if each.empty and not isinstance(reply, Exception):
+                reply = ["merged", *(reply or ())]
+            elif isinstance(reply, Exception) and b"MAXAGE" in command[5:]:
+                self._support.rejects(reply)
             self._handle(each, before, sent, reply)
 
     def _transact(self, delivery: Delivery) -> None:
@@ -179,7 +209,7 @@ class Batch:
             if isinstance(reply, TRANSIENT) or unsupported(reply) and "permission" not in str(reply):
                 self._transient = reply
             else:
-                self._failures[delivery] = reply
+                self._failures[delivery] = _typed(delivery, reply)
             return
         status = replies.text(reply[0])
         if status == "merged":
@@ -195,7 +225,7 @@ class Batch:
         if status == "noref":
             delivery.prepare().missing = True
         else:
-            self._stored[delivery] = replies.payload(reply[1])
+            self._stored[delivery] = replies.payload(reply[1]), replies.text(reply[2]) if len(reply) > 2 else ""
 
 
 def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:
@@ -207,6 +237,14 @@ def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[floa
         delivery.fallback = transaction
         delivery.in_doubt_since = sent
     return before
+
+
+def _typed(delivery: Delivery, reply: Exception) -> Exception:
+    if not str(reply).startswith("too many generations") or delivery.frozen:
+        return reply
+    error = BackPressureError(f"{delivery.resource} takes no updates until its older records are stored: {reply}")
+    error.__cause__ = reply
+    return error
 
 
 def expired(delivery: Delivery) -> UnknownOutcomeError:

@@ -1,6 +1,6 @@
 """Model is an Update whose declared fields define how it is merged."""
 
-from typing import Any, Dict, TypeVar, Union
+from typing import Any, Collection, Dict, Iterable, TypeVar, Union
 
 from .exceptions import ArgumentError
 from .fields import ID, Diff, Field
@@ -80,6 +80,15 @@ class Model(Update):
 
     def _writes_itself(self) -> bool:
         return False  # phonon's cache writes one key per field, which cannot be part of an atomic merge
+
+    def _state_names(self) -> Iterable[str]:
+        return self._fields
+
+    def _drop_fields(self, names: Collection[str]) -> None:
+        pass  # __setstate__ gives them their defaults
+
+    def _has_local_attributes(self) -> bool:
+        return any(self._on_complete_args) or super()._has_local_attributes()
 
     def _prefix(self) -> str:
         return type(self).__name__ + "."

@@ -1,35 +1,57 @@
-"""Outbox tracks a process's unfinished deliveries, and drives each through merge, execute and acknowledgement."""
+"""Outbox tracks a process's unfinished deliveries. It merges each, and hands the resulting job to the scheduler."""
 
+import enum
 import logging
 import os
-from typing import Dict, List, Optional, Sequence, Set
+from typing import TYPE_CHECKING, Dict, List, Optional, Sequence, Set
 
 import redis
 
-from . import fallback, forks, merging
-from .claims import Claim
+from . import exits, fallback, forks, merging, runs
+from .claims import Claim, held_by_interrupted_call
 from .clock import Backoff, now
-from .completion import advance
+from .completion import Job, Watch
 from .delivery import Delivery, Failures, Outcome
-from .exceptions import ClosedError, NotAppliedError, PhononError, ReentrantCallError, UnknownOutcomeError
+from .exceptions import (
+    ClosedError, DeadLetterError, NotAppliedError, PendingError, PhononError, ReentrantCallError, UnknownOutcomeError)
 from .link import TRANSIENT
 from .merging import BATCH
 from .records import Classes
+from .scheduler import JobFailures, Scheduler, reentrant, unconfirmed
 from .session import Session
 from .takeover import Takeover
+
+if TYPE_CHECKING:
+    from .update import Update
 
 logger = logging.getLogger("phonond")
 
 # How many extra flushes close makes for updates added meanwhile, by execute or other threads, before rejecting them.
 CLOSING_ROUNDS = 5
 
+# close waits for a backoff only if it ends within this many seconds.
+CLOSING_BACKOFF = 4.0
+
+
+class Goal(enum.Enum):
+    """What a flush waits for."""
+
+    TRY = enum.auto()  # one attempt to merge the updates that no other thread is working on
+    MERGE = enum.auto()  # until all are merged
+    ATTEMPT = enum.auto()  # also for one attempt to store each record that can be claimed at once
+    CLOSE = enum.auto()  # also for other executors and short backoffs
+    STORE = enum.auto()  # also for long backoffs
+
 
 class Outbox:
-    def __init__(self, session: Session, classes: Classes, takeover: Takeover, recover: bool) -> None:
+    def __init__(
+        self, session: Session, scheduler: Scheduler, classes: Classes, takeover: Takeover, recover: bool,
+    ) -> None:
         self.session = session
+        self.scheduler = scheduler
         self.classes = classes
-        self._takeover = takeover
-        self._recover = recover
+        self.takeover = takeover
+        self.recover = recover
         self._reset()
         forks.watch(self)
 
@@ -44,9 +66,9 @@ class Outbox:
     def add(self, delivery: Delivery) -> None:
         if self.session.closed:
             raise ClosedError("the process is closed")
-        if self._recover:
-            self.classes.add(type(delivery.update), delivery.update._prefix())
-        self._takeover.start()
+        delivery.update._register(self.classes if self.recover else None)
+        self.takeover.start()
+        exits.watch_child()
         if delivery not in self._all:
             self._all[delivery] = None
             if self._sealed:  # checked after the insert, so that close either sees the delivery or it is rejected
@@ -57,76 +79,98 @@ class Outbox:
         self._active[delivery] = None
 
     def active(self) -> List[Delivery]:
-        """Returns the unfinished deliveries that are frozen or already have an outcome."""
+        """Returns the deliveries that are frozen, or have an outcome but are not handed to the scheduler yet."""
         return [each for each in list(self._active) if each.frozen or each.outcome is not None]
 
-    def flush(self, deliveries: Sequence[Delivery], wait: bool, execute: bool = True) -> Failures:
-        """Merges updates, and executes the records for which they held the last reference.
+    def unstored(self) -> List[Delivery]:
+        """Returns the active deliveries, and those whose jobs the scheduler is working on."""
+        return self.active() + [job.origin for job in self.scheduler.jobs() if job.origin is not None]
 
-        :param wait: whether to wait for other threads working on them, and for older generations of their records
-        :param execute: whether to execute records in this call, rather than in the next flush or in the background
-        """
+    def updates(self) -> Dict[str, "Update"]:
+        """Returns an unmerged update for each resource, if the takeover may use it."""
+        return {each.resource: each.update for each in list(self._all)} if self.recover else {}
+
+    def flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
+        """Merges updates. The records for which they held the last reference are executed in other threads."""
+        if goal is Goal.TRY:
+            return self._merge_all(deliveries, False, None)
+        holds_lock = self._holds_lock(deliveries)
+        if goal is Goal.MERGE:
+            return self._merge_all(deliveries, True, None)
+        inline = self.scheduler.must_run_inline()
+        # A large flush is faster if the background thread acknowledges records while this one merges.
+        watch = Watch(exclusive=inline or len(deliveries) <= BATCH)
+        known = {each.job: each.job.error for each in deliveries if each.job is not None}
+        failures = self._merge_all(deliveries, True, watch)
+        jobs = {each.job: each for each in deliveries if each.job is not None and each not in failures}
+        run = runs.current()
+        if run is not None:
+            run.note_flush()
+            # Waiting for older jobs would nest the calls of all queued handlers that flush.
+            jobs = {job: each for job, each in jobs.items() if job.created >= run.created}
+        unstored = self.scheduler.finish(
+            [*jobs, *self._older(jobs)], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch,
+            inline=inline, longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else float("inf"), known=known,
+            holds_lock=holds_lock)
+        return {**failures, **{each: unstored[job] for job, each in jobs.items() if job in unstored}}
+
+    def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
+        """Returns this process's jobs for older generations of the same records."""
+        waiting = {job.resource: job.generation or 0 for job in jobs if job.task is None and not job.finished}
+        if not waiting:
+            return []
+        self._background([each for each in self.active() if each.resource in waiting and each.outcome is not None])
+        return [job for job in self.scheduler.jobs()
+                if job not in jobs and (job.generation or 0) < waiting.get(job.resource, 0)]
+
+    def _merge_all(self, deliveries: Sequence[Delivery], wait: bool, watch: Optional[Watch]) -> Failures:
         failures: Failures = {}
-        for each in deliveries:
-            if each.job is not None:
-                each.job.error = None
-        todo, backoff = list(deliveries), Backoff(self.session.wait_limit, 0.001, 0.1)
-        while True:
+        todo, backoff = [each for each in deliveries if not each.finished], Backoff(self.session.wait_limit, 0.001, 0.1)
+        while todo:
             try:
                 for i in range(0, len(todo), BATCH):
                     self._merge(todo[i:i + BATCH], failures)
-                    if execute:
-                        self._finish(todo[i:i + BATCH], failures)
+                    self._hand_over(todo[i:i + BATCH], failures, watch)
             except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
                 failures.update({each: _error_for(each, error) for each in todo
                                  if not each.finished and each not in failures})
-            for each in todo:
-                if each.job is not None and each.job.error is not None:
-                    failures.setdefault(each, each.job.error)
             left = [each for each in todo if not each.finished and each not in failures]
             if not wait or not left:
-                return failures
-            nested = [each for each in left if each.mutex.taken_by_caller()]
-            left = [each for each in left if not each.mutex.taken_by_caller()]
-            # execute may itself call flush. The records of its batch are already merged, and are executed afterwards.
-            executing = any(each.job is not None and each.job.executing for each in nested)
-            if any(each.outcome is None or not executing for each in nested):
-                report({**failures, **self.flush(left, wait)})
-                raise _reentrant()
+                break
+            if any(each.mutex.taken_by_caller() for each in left):
+                report({**failures, **self.flush([each for each in left if not each.mutex.taken_by_caller()],
+                                                 Goal.TRY)})
+                raise reentrant()
+            if self._holds_lock(left):
+                raise reentrant()
             if len(left) < len(todo):
                 backoff.reset()
             elif not backoff.sleep():
-                return {**failures, **self._timed_out(left)}
-            self._unblock(left)
+                return {**failures, **{each: self._timed_out(each) for each in left}}
             todo = left
-
-    def _unblock(self, waiting: List[Delivery]) -> None:
-        """Resumes this process's interrupted deliveries that hold older generations of the same records."""
-        names = {each.job.resource for each in waiting if each.job is not None}
-        if names:
-            self._background([each for each in self.active() if each.job is not None and each.job.resource in names
-                              and each.job.election is not None and each.job.error is None])
-
-    def _timed_out(self, left: List[Delivery]) -> Failures:
-        failures: Failures = {}
-        for each in left:
-            name = each.update.resource_id
-            if each.mutex.taken() or each.outcome is None:
-                failures[each] = UnknownOutcomeError(
-                    f"another thread has been working on {name} for {self.session.wait_limit:g} s")
-            else:
-                logger.warning("%s is merged, and will be executed after the current executor finishes", name)
         return failures
+
+    def _holds_lock(self, deliveries: Sequence[Delivery]) -> bool:
+        """Whether this thread holds a lock that other threads need to finish the deliveries."""
+        session, caches = self.session, {each.cache for each in deliveries}
+        return held_by_interrupted_call([session._opening, session._mu, session.client._mu, session.client._nodes._mu,
+                                         *(each._mu for each in caches if each is not None)])
+
+    def _timed_out(self, delivery: Delivery) -> Exception:
+        text = f"another thread has been working on {delivery.resource} for {self.session.wait_limit:g} s"
+        if delivery.frozen:
+            return UnknownOutcomeError(text)
+        return NotAppliedError(text) if delivery.outcome is None else PendingError(text)
 
     def _merge(self, batch: List[Delivery], failures: Failures) -> None:
         claim = Claim()
         with claim.running:
             mine = [each for each in batch if each.outcome is None and each.mutex.take(claim)]
-            mine = [each for each in mine if each.outcome is None]
+            mine = [each for each in mine if each.outcome is None and not each.acquiring]
             try:
                 if mine and self.session.closed:
                     raise ClosedError("the process is closed")
-                merging.Batch(self.session, failures).run(mine)
+                merging.Batch(self.session, self.scheduler, failures).run(mine)
             finally:
                 for each in batch:
                     if each.outcome is not None:
@@ -139,11 +183,11 @@ class Outbox:
         elif delivery.outcome is Outcome.UNKNOWN and not delivery.finished and delivery not in self.given_up:
             self.given_up.append(delivery)
 
-    def _finish(self, batch: List[Delivery], failures: Failures) -> None:
+    def _hand_over(self, batch: List[Delivery], failures: Failures, watch: Optional[Watch]) -> None:
         claim = Claim()
         with claim.running:
-            mine = [each for each in batch if each.outcome is not None and each.mutex.take(claim)]
-            mine = [each for each in mine if not each.finished and each.pid == os.getpid()]
+            mine, pid = [each for each in batch if each.outcome is not None and each.mutex.take(claim)], os.getpid()
+            mine = [each for each in mine if not each.finished and not each.acquiring and each.pid == pid]
             self._release([each for each in mine if each.outcome is Outcome.WITHDRAWN and not each.released], failures)
             receipts = []
             for each in mine:
@@ -154,10 +198,14 @@ class Outbox:
             self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
             for each, _ in receipts:
                 each.fallback = False
-            advance(self.session, [each.job for each in mine if each.job is not None])
+            jobs = [each.job for each in mine if each.job is not None]
+            if watch is not None:
+                watch.renew()
+                for job in jobs:
+                    job.watch = watch
+            self.scheduler.add(jobs)
             for each in mine:
-                if each.job is None or each.job.finished:
-                    self._forget(each)
+                self._forget(each)
 
     def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
         held = [(each, each.reference) for each in withdrawn if each.reference is not None]
@@ -171,49 +219,63 @@ class Outbox:
 
     def _forget(self, delivery: Delivery) -> None:
         self._uncache(delivery)
-        if delivery.reference is not None:
+        if delivery.reference is not None and delivery.job is None:
             self.session.forget(delivery.reference.owner)
-            if delivery.job is not None and delivery.job.election is not None:
-                self.session.check_orphans()
-        self._all.pop(delivery, None)
-        self._active.pop(delivery, None)
         delivery.encoded = b""
         delivery.finished = True
+        self._all.pop(delivery, None)
+        self._active.pop(delivery, None)
 
-    def resume(self) -> List[str]:
-        """Resumes deliveries stopped by an error or interrupt, and returns the resources that remain unfinished."""
-        self._background([each for each in self.active() if each.retry_at <= now()])
-        return [each.update.resource_id for each in self.active()]
+    def resume(self) -> None:
+        """Resumes the deliveries that an error or an interrupt has stopped."""
+        active = self.active()
+        for each in active:
+            if each.finished:
+                self._forget(each)
+        self._background([each for each in active if each.retry_at <= now() and not each.mutex.taken()])
 
     def _background(self, deliveries: List[Delivery]) -> None:
         if deliveries:
-            report(self.flush(deliveries, wait=False))
+            report(self.flush(deliveries, Goal.TRY))
 
-    def close(self) -> Optional[Exception]:
+    def flush_caches(self) -> None:
+        """Flushes the updates of all caches, and leaves the process usable."""
+        raise_first(self._drain([each for each in [*self._all, *self.unstored()] if each.cache is not None]))
+
+    def close(self) -> Optional[BaseException]:
         """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
+        if self._holds_lock([]):
+            raise reentrant()
         tried: Set[Delivery] = set()
         failures = self.drain(tried)
-        self._takeover.stop()
+        spilled = None if failures else self.takeover.collect()
+        self.takeover.stop(poll=not any(isinstance(error, TRANSIENT) for error in failures.values()))
         for _ in range(CLOSING_ROUNDS):
             failures.update(self.drain(tried))
         self._sealed = True
         failures.update(self.drain(tried))
-        return next((error for each, error in failures.items() if not each.raised), None)
+        self.scheduler.close()
+        return _first({each: error for each, error in failures.items() if not each.raised}) or spilled
 
     def drain(self, tried: Set[Delivery]) -> Failures:
         """Flushes the deliveries that are not in tried, and adds them to tried."""
-        deliveries = [each for each in {**self._all, **self._active} if each not in tried]
-        if any(each.mutex.taken_by_caller() for each in deliveries):
-            raise _reentrant()
+        deliveries = [each for each in dict.fromkeys([*self._all, *self.unstored()]) if each not in tried]
+        run = runs.current()
+        if any(each.mutex.taken_by_caller() or run is not None and each.job is not None and each.job.task in run.tasks
+               for each in deliveries):
+            raise reentrant()
         tried.update(deliveries)
         backoff = Backoff(self.session.wait_limit, 0.001, 0.05)
         for each in deliveries:
             while not _withdraw_uncached(each) and backoff.sleep():
                 pass
-        failed = [each for each in deliveries if each.job is not None and each.job.error is not None]
+        return self._drain(deliveries)
+
+    def _drain(self, deliveries: List[Delivery]) -> Failures:
+        failed = {each for each in deliveries if each.raised and each.job is not None and each.job.error is not None}
         if failed:
             logger.warning("records left to other processes because execute has failed: %d", len(failed))
-        failures = expire([each for each in deliveries if each.job is None or each.job.error is None], wait=True)
+        failures = expire([each for each in deliveries if each not in failed], Goal.CLOSE)
         report(failures)
         return failures
 
@@ -234,23 +296,26 @@ def _withdraw_uncached(delivery: Delivery) -> bool:
         return True
 
 
-def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:
+def expire(deliveries: Sequence[Delivery], goal: Goal) -> Failures:
     """Flushes deliveries across processes. If a cached update's class overrides end_session, calls that first."""
     failures: Failures = {}
     groups: Dict[Outbox, List[Delivery]] = {}
     for each in deliveries:
         if each.cache is not None and each.outcome is None and each.update._ends_itself():
             try:
+                each.merge_only = goal in (Goal.TRY, Goal.MERGE)
                 each.update.end_session()
             except ReentrantCallError:
                 raise
             except Exception as error:
                 failures[each] = error
                 continue
+            finally:
+                each.merge_only = False
             each.withdraw()  # in case the override did not call Update.end_session
         groups.setdefault(each.outbox, []).append(each)
     for outbox, group in groups.items():
-        failures.update(outbox.flush(group, wait))
+        failures.update(outbox.flush(group, goal))
     return failures
 
 
@@ -261,27 +326,47 @@ def report(failures: Failures) -> None:
         each.retry_at = now() + min(each.outbox.session.ttl / 4, 5)
         if each.reported is not error:
             each.reported = error
-            names.setdefault(repr(error), []).append(each)
+            names.setdefault(repr(error).replace(each.resource, ""), []).append(each)
     for group in names.values():
-        error = failures[group[0]]
-        more = f" and {len(group) - 1} more" if len(group) > 1 else ""
-        logger.warning("failed to flush %s%s: %r", group[0].update.resource_id, more, error,
-                       exc_info=None if isinstance(error, (PhononError, redis.RedisError)) else error)
+        _log("flush", group[0].resource, len(group), failures[group[0]])
         for each in group:
             if each.cache is not None:
                 each.cache._report(each, failures[each])
 
 
+def report_jobs(failures: JobFailures) -> None:
+    """Like report, for jobs."""
+    report({job.origin: error for job, error in failures.items() if job.origin is not None})
+    names: Dict[str, List[Job]] = {}
+    for job, error in failures.items():
+        if job.origin is None:
+            names.setdefault(repr(error), []).append(job)
+    for group in names.values():
+        _log("execute", group[0].resource, len(group), failures[group[0]])
+
+
+def _log(action: str, resource: str, count: int, error: BaseException) -> None:
+    more = f" and {count - 1} more" if count > 1 else ""
+    logger.log(logging.ERROR if action == "execute" or isinstance(error, DeadLetterError) else logging.WARNING,
+               "failed to %s %s%s: %r", action, resource, more, error,
+               exc_info=None if isinstance(error, (PhononError, redis.RedisError)) else error)
+
+
+def _first(failures: Failures) -> Optional[BaseException]:
+    """Returns the most serious error, so that one about a merged update implies that all updates are merged."""
+    def rank(each: Delivery) -> int:
+        if each.outcome is None or each.outcome is Outcome.UNKNOWN:
+            return 0
+        return 1 if isinstance(failures[each], DeadLetterError) else 2 + isinstance(failures[each], PendingError)
+    return failures[min(failures, key=rank)] if failures else None
+
+
 def raise_first(failures: Failures) -> None:
-    for each in failures:
-        each.raised = True
-    for error in failures.values():
-        raise error
-
-
-def _reentrant() -> ReentrantCallError:
-    return ReentrantCallError("a signal handler or callback cannot flush the updates that the interrupted call is "
-                              "working on: flush after that call has ended")
+    for each, error in failures.items():
+        each.raised = not isinstance(error, ReentrantCallError)  # that one asks for another flush
+    first = _first(failures)
+    if first is not None:
+        raise first
 
 
 def _error_for(delivery: Delivery, error: Exception) -> Exception:
@@ -292,7 +377,7 @@ def _error_for(delivery: Delivery, error: Exception) -> Exception:
     elif delivery.outcome is None and not delivery.frozen and isinstance(error, UnknownOutcomeError):
         known = NotAppliedError(f"the update was not merged: {error}")
     elif delivery.outcome is Outcome.MERGED and isinstance(error, TRANSIENT):
-        known = UnknownOutcomeError(f"the update was merged, but its record may not have been executed: {error}")
+        return unconfirmed(delivery.resource, error)
     else:
         return error
     known.__cause__ = error

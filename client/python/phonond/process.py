@@ -1,21 +1,21 @@
 """Process owns the locks, permits and references of an application, or of a part of one."""
 
-import atexit
-import logging
 import threading
 import uuid
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, List, Optional, Sequence, Type, Union
+from typing import TYPE_CHECKING, Any, Callable, List, Optional, Sequence, Union
 
-from . import connections, forks
+from . import connections, exits
 from .client import Client
 from .completion import Complete, Completion, NotMineError
 from .election import Election
 from .exceptions import NotAcquiredError, PhononError
+from .kinds import Kind
 from .lock import Lock
-from .outbox import Outbox
+from .outbox import Outbox, report_jobs
 from .records import Classes
 from .reference import Reference
+from .scheduler import Scheduler
 from .semaphore import Semaphore
 from .session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
 from .takeover import Takeover
@@ -23,25 +23,8 @@ from .takeover import Takeover
 if TYPE_CHECKING:
     from .update import Update
 
-logger = logging.getLogger("phonond")
-
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
-
-_sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
-
-
-@atexit.register
-def _close_all() -> None:
-    """Flushes all caches and closes all sessions at interpreter exit."""
-    for session in list(_sessions):
-        process = session.owner()
-        try:
-            if isinstance(process, Process):
-                process.close()
-            session.close()
-        except Exception as error:
-            logger.error("failed to flush updates at exit: %r", error)
 
 
 def _abandon(session: Session) -> None:
@@ -102,21 +85,21 @@ class Process:
         self._facade: Callable[[], Any] = lambda: None  # returns the phonond.asyncio.Process that wraps this one
 
         # Use a weak reference: the session's threads must not keep the Process alive.
-        def execute(kind: Type["Update"], done: Completion) -> object:
+        def load(kind: Kind, done: Completion) -> object:
             process = weak()
             if process is None:
                 raise NotMineError("the Process was garbage-collected")
-            return kind._execute_orphaned(process, done)
+            return kind.cls._load_orphaned(process, done)
 
-        def resume() -> List[str]:
+        def outbox() -> Optional[Outbox]:
             process = weak()
-            return [] if process is None else process._outbox.resume()
-        classes = Classes(execute)
-        self._takeover = Takeover(self._session, classes, resume)
-        self._outbox: Outbox = Outbox(self._session, classes, self._takeover, recover_failed_processes)
-        forks.watch(self._takeover)
+            return None if process is None else process._outbox
+        classes = Classes(load)
+        self._scheduler = Scheduler(self._session, report_jobs)
+        self._takeover = Takeover(self._session, self._scheduler, classes, outbox)
+        self._outbox: Outbox = Outbox(self._session, self._scheduler, classes, self._takeover, recover_failed_processes)
         weakref.finalize(self, _abandon, self._session).atexit = False
-        _sessions.add(self._session)
+        exits.watch(self._session)
 
     @property
     def id(self) -> str:
@@ -210,9 +193,9 @@ class Process:
         """
         if isinstance(wants, str):
             prefix = wants
-            self._takeover.add(lambda name: name.startswith(prefix), complete)
+            self._takeover.add(prefix, lambda name: name.startswith(prefix), complete)
         else:
-            self._takeover.add(wants, complete)
+            self._takeover.add("", wants, complete)
 
 
 _default: Optional[Process] = None

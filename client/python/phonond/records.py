@@ -1,88 +1,85 @@
 """Selects the Update class that executes a record left behind by another process."""
 
-import hashlib
 from functools import partial
-from typing import TYPE_CHECKING, Callable, Dict, List, Optional, Tuple, Type
+from typing import Any, Callable, Dict, List, NamedTuple, Optional, Tuple
 
 from . import replies
-from .completion import Complete, Completion, NotMineError
-
-if TYPE_CHECKING:
-    from .update import Update
+from .completion import Completion, Handler, NotMineError, Policy
+from .kinds import MAIN, Kind, ambiguous
 
 PREFIX = "phonon_Update."
 
-# Maximum length of REF.MERGE's TYPE argument, in bytes.
-LONGEST_TYPE = 256
-
-_MAIN = "py:__main__."
+# With more collections than this, the takeover lists the records of all collections at once.
+MAX_PREFIXES = 16
 
 
-def type_of(kind: Type["Update"]) -> str:
-    """Returns the record type of an Update class."""
-    module = "__main__" if kind.__module__ == "__mp_main__" else kind.__module__  # multiprocessing renames it
-    name = "py:" + (vars(kind).get("phonond_type") or f"{module}.{kind.__name__}")
-    return name if len(name.encode()) <= LONGEST_TYPE else "py:" + hashlib.sha256(name.encode()).hexdigest()
+class Query(NamedTuple):
+    """Arguments of REF.RECORDS."""
 
-
-def type_option(kind: Type["Update"]) -> Tuple[str, ...]:
-    """Returns the TYPE option for REF.MERGE. Pickles get none: they name their own class, and a phonon client that
-    completes the generation would leave a stale type behind."""
-    return () if kind.pickled else ("TYPE", type_of(kind))
-
-
-def _ambiguous(ours: str, theirs: str) -> bool:
-    """Whether two types may name the same class. A script is __main__ when run, but has another name when imported."""
-    return (ours.startswith(_MAIN) or theirs.startswith(_MAIN)) and theirs.startswith("py:") and (
-        ours.rpartition(".")[2] == theirs.rpartition(".")[2])
+    prefix: str
+    type: Optional[str]
 
 
 class Classes:
     """The Update classes that a process has used, with the resource prefixes used by each.
 
-    :param execute: executes a record for which this process has no update object
+    :param load: returns the update to execute for a record for which this process has no update object
     """
 
-    def __init__(self, execute: Callable[[Type["Update"], Completion], object]) -> None:
-        self._execute = execute
-        self._used: Dict[Tuple[str, str], Type["Update"]] = {}  # by type and prefix
+    def __init__(self, load: Callable[[Kind, Completion], Any]) -> None:
+        self._load = load
+        self._used: Dict[Tuple[str, str], Kind] = {}  # by type and prefix
 
-    def add(self, kind: Type["Update"], prefix: str) -> None:
-        self._used[type_of(kind), prefix] = kind
+    def add(self, kind: Kind, prefix: str) -> None:
+        self._used[kind.type, prefix] = kind
 
     def may_have(self, resource: str) -> bool:
-        return any(resource.startswith(PREFIX if prefix.startswith(PREFIX) else prefix)
-                   for _, prefix in list(self._used))
+        return any(resource.startswith(_root(prefix)) for _, prefix in list(self._used))
 
-    def select(self, resource: str, theirs: str) -> Optional[Complete]:
+    def queries(self) -> Tuple[List[Query], List[Query]]:
+        """Returns the queries for records of these types, and those for untyped and ambiguous records."""
+        used = list(self._used)
+
+        def narrow(prefix: str) -> str:
+            return _root(prefix) if len(used) > MAX_PREFIXES else prefix
+        exact = {Query(narrow(prefix) if ours.startswith(MAIN) else _root(prefix), ours) for ours, prefix in used}
+        return list(exact), list({Query(narrow(prefix), None) for _, prefix in used})
+
+    def select(self, resource: str, theirs: str) -> Optional[Handler]:
         """Returns the handler for a record of the given type, or None if it belongs to another application."""
         used = list(self._used.items())
-        local = [(ours, kind) for (ours, prefix), kind in used if resource.startswith(prefix)]
+        local = [kind for (_, prefix), kind in used if resource.startswith(prefix)]
         if not theirs:
-            return partial(self._untyped, [kind for _, kind in local]) if local else None
-        matches = [kind for ours, kind in local if ours == theirs or _ambiguous(ours, theirs)]
-        if not theirs.startswith(_MAIN):
-            matches += [kind for (ours, _), kind in used if ours == theirs]
-        return partial(self._execute, matches[0]) if matches else None
+            return self._untyped(local) if local else None
+        matches = [kind for kind in local if kind.type == theirs or ambiguous(kind.type, theirs)]
+        if not theirs.startswith(MAIN):
+            matches += [kind for _, kind in used if kind.type == theirs]
+        return Handler(matches[0].policy, partial(self._load, matches[0])) if matches else None
 
-    def _untyped(self, kinds: List[Type["Update"]], done: Completion) -> object:
-        """Executes an untyped record from an older client or server, using the class name in its payload."""
-        payload = replies.payload(done.payload)
-        if payload is None:
-            return None
-        for kind in kinds:
-            try:
-                name, _ = kind.decode(payload)
-            except Exception:  # another class, with another encoding
-                continue
-            if name == kind.__name__:
-                return self._execute(kind, done)
-        raise NotMineError("this process does not use the record's class")
+    def _untyped(self, kinds: List[Kind]) -> Handler:
+        """Returns the handler for a record from an older client or server, which uses the class name in its payload."""
+        def load(done: Completion) -> Any:
+            payload, readable = replies.payload(done.payload), False
+            if payload is None:
+                return None
+            for kind in kinds:
+                try:
+                    name, _ = kind.cls.decode(payload)
+                except Exception:  # another class, with another encoding
+                    continue
+                if kind.is_named(name):
+                    return self._load(kind, done)
+                readable = True
+            if not readable and payload.startswith(b'{"class":"%s",' % kinds[0].cls.__name__.encode()):
+                return self._load(kinds[0], done)  # it is ours but corrupt, and becomes a dead letter
+            raise NotMineError("this process does not use the record's class")
+        if len(kinds) == 1:
+            return Handler(kinds[0].policy, load)
+        return Handler(Policy(lambda updates: updates[0]._kind().policy.store(updates)), load)
 
 
-def accepts(kind: Type["Update"], theirs: str) -> bool:
-    """Whether a class may execute an older record of a resource that it uses itself."""
-    return theirs in ("", type_of(kind)) or _ambiguous(type_of(kind), theirs)
+def _root(prefix: str) -> str:
+    return PREFIX if prefix.startswith(PREFIX) else prefix
 
 
 def is_record(done: Completion) -> bool:

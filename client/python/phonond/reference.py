@@ -1,17 +1,16 @@
 """Distributed reference counting. A Reference declares that a process is using a resource."""
 
 import logging
-import uuid
 from typing import TYPE_CHECKING, Any, Callable, List, Mapping, Optional, Sequence, Union
 
 from . import records, replies
-from .clock import Backoff
-from .completion import Complete, Completion, Job, NotMineError, Select, advance
-from .exceptions import LostError, NotAppliedError, PhononError
+from .completion import Complete, Completion, Handler, Job, NotMineError, Select, callback_handler
+from .exceptions import LostError, NotAppliedError, PendingError, PhononError, UnknownOutcomeError
 from .grant import name_of
 from .lease import Held
 from .link import checked, unsupported
 from .lock import Lock
+from .owners import new_owner
 from .session import Session
 
 if TYPE_CHECKING:
@@ -62,7 +61,7 @@ class Reference:
         self.resource = resource
         self.session = session
         self._process: Any = session.owner()
-        self.owner = f"{session.name}/{uuid.uuid4().hex}"
+        self.owner = new_owner(session.name)
         self.block = True  # the default for lock()
         self.force_expiry = False  # whether release completes the generation even if other references remain
         self.missing = False  # whether the cluster has reported that the reference does not exist
@@ -100,7 +99,7 @@ class Reference:
     @property
     def lost(self) -> bool:
         """Whether the reference was released or its session was lost."""
-        return self.error() is not None
+        return self.released or self.held is None or self.held.error() is not None
 
     def error(self) -> Optional[PhononError]:
         """Returns why the reference is not held, or None if it is held."""
@@ -138,10 +137,11 @@ class Reference:
         held, and release can be retried.
         """
         if complete is not None:
-            return self._release(lambda kind: complete, complete, wait=True)
-        return self._release(None, _discard_if_empty)
+            handler = callback_handler(complete)
+            return self._release(lambda kind: handler, handler, wait=True)
+        return self._release(None, _DISCARD_IF_EMPTY)
 
-    def _release(self, select: Optional[Select], own: Optional[Complete], wait: bool = False) -> bool:
+    def _release(self, select: Optional[Select], own: Optional[Handler], wait: bool = False) -> bool:
         """Releases the reference. own handles its completion; select handles older ones, or None skips them."""
         if self.released:
             return False
@@ -156,8 +156,8 @@ class Reference:
                 raise
             self.over()
             job = Job.after_release(self.resource, self.owner, reply, self.held.lease if self.held else None,
-                                    select or (lambda kind: _discard_if_empty), own)
-            if job is not None and (select is not None or job.election is not None or self._backlogged()):
+                                    select or (lambda kind: _DISCARD_IF_EMPTY), own)
+            if job is not None and (select is not None or job.task is not None or self._backlogged()):
                 self._finish(job, wait)
             clean = True
             return job is not None
@@ -186,15 +186,18 @@ class Reference:
         return len(info["completions"]) >= MAX_PENDING
 
     def _finish(self, job: Job, wait: bool) -> None:
-        backoff = Backoff(self.session.wait_limit, 0.001, 0.1)
-        advance(self.session, [job])
-        while wait and job.runnable():
-            if not backoff.sleep():
-                logger.warning("leaving the completion of %s to others: an older one is pending", self.resource)
-                break
-            advance(self.session, [job])
-        if job.error is not None:
-            raise job.error
+        """Runs the handlers in this thread, which may hold the resource's lock."""
+        job.private = True
+        error = self._process._scheduler.finish([job], self.session.wait_limit if wait else 0, inline=True).get(job)
+        if job.task is not None or job.claiming:
+            self.session.forget(self.owner)
+            self.session.check_orphans()
+        if error is None:
+            return
+        if error is job.error or not isinstance(error, PendingError) or isinstance(error, UnknownOutcomeError):
+            raise error
+        if wait:
+            logger.warning("leaving the completion of %s to others: %s", self.resource, job.obstacle)
 
     # Compatibility with phonon
 
@@ -215,13 +218,13 @@ class Reference:
         if callback is not None:
             function = callback
             return self.release(lambda done: function(*(args or ()), **(kwargs or {})))
-        handler = self._process._takeover.handler(self.resource)
+        registered = self._process._takeover.callback(self.resource)
 
         def discard(done: Completion) -> object:
             if records.is_record(done):
                 raise NotMineError("the payload is an LruCache record")
-            return handler(done) if handler is not None and done.payload is not None else None
-        return self._release(lambda kind: _leave if kind else discard, None)
+            return registered.complete(done) if registered is not None and done.payload is not None else None
+        return self._release(lambda kind: None if kind else callback_handler(discard), None)
 
     def refresh_session(self) -> None:
         """Marks the reference as still in use."""
@@ -231,13 +234,12 @@ class Reference:
     get_times_modified = times_modified
 
 
-def _leave(done: Completion) -> None:
-    raise NotMineError("the payload is an LruCache record")
-
-
 def _discard_if_empty(done: Completion) -> None:
     if done.payload is not None:
         raise NotMineError("another process may need the payload")
+
+
+_DISCARD_IF_EMPTY = callback_handler(_discard_if_empty)
 
 
 def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optional[Exception]]:

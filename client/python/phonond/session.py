@@ -96,6 +96,11 @@ class Session:
         return self._closed
 
     @property
+    def used(self) -> bool:
+        """Whether a lease was ever opened."""
+        return self._lease is not None
+
+    @property
     def wait_limit(self) -> float:
         """How long a call waits for other holders, in seconds: long enough for a dead process's session to expire."""
         return self.ttl + self.client.timeout

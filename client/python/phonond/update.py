@@ -1,22 +1,34 @@
 """Update is one process's change to a shared record, which the last process to finish stores."""
 
 import copy
-import json
 import os
+from contextlib import suppress
+from functools import partial
 from numbers import Real
 from pickle import PickleError
-from typing import Any, Dict, List, Optional, Protocol, Tuple, Type, TypeVar, Union
+from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
-from . import commands, documents, merging, outbox, pickles, records, replies
-from .clock import now
-from .completion import Complete, Completion
+from . import commands, differences, documents, merging, outbox, payloads, pickles, records
+from .clock import milliseconds, now
+from .completion import EXECUTE_TIMEOUT, Completion, Handler
 from .delivery import Delivery, Outcome
 from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
+from .kinds import BATCH_SIZE, Kind
+from .outbox import Goal
 from .process import Process, default_process as default_process
 from .reference import Reference
 
 # The defaults of hard_session and soft_session, in seconds.
 TTL = 1800.0
+
+# The highest MAXAGE that is sent, in seconds, because hard_session may be infinite.
+LONGEST_AGE = 1e9
+
+# The attributes that this package sets on an update, and also has after a takeover.
+_INTERNAL = payloads.IDENTITY | {
+    "doc", "init_cache", "hard_session", "soft_session", "_given_process", "_process", "_block", "_pid", "_delivery",
+    "_forced", "_began", "_touched", "_last_written", "_fixed_resource_id", "_carrier", "_sent_by_force",
+    "_state_when_empty", "_remainder", "_diff_totals", "_on_complete_args"}
 
 T = TypeVar("T", bound="Update")
 
@@ -53,11 +65,30 @@ class Update:
     # The record type; not inherited. Default: "module.Class". After renaming a class, set it to the old name.
     phonond_type: Optional[str] = None
 
+    # The options below are read once per class. Their type is Any because a model may have fields with these names.
+
+    # Whether LruCache.set leaves acquiring references and evicting to background threads, and so does no I/O.
+    background_references: Any = False
+
+    batch_size: Any = BATCH_SIZE  # the maximum number of updates per call of execute_batch
+
+    # Seconds after which a call of execute or execute_batch counts as failed, or None for no limit.
+    execute_timeout: Any = EXECUTE_TIMEOUT
+
+    # Failed attempts after which a record becomes a dead letter. Default: 10 while other records are being stored,
+    # otherwise as many as fit into a day.
+    max_attempts: Any = None
+
+    retired_fields: Any = ()  # the names of former fields, which are dropped from records
+
     generation = 0  # during execute, the record's generation, which increases with each completion
 
     _fixed_resource_id: Optional[str] = None
     _carrier: Optional[Delivery] = None  # the cache entry into which this update was merged
     _sent_by_force = False  # whether force_expiry sent the change before the update was put into a cache
+    _state_when_empty: Optional[Dict[str, Any]] = None  # the state after the change was merged early and cleared
+    _remainder: Optional[Tuple["Update", Dict[str, Any]]] = None  # the change since force_expiry, and the state with it
+    _cached_kind: Optional[Kind] = None
 
     def __init__(
         self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
@@ -83,8 +114,9 @@ class Update:
         self, process: Union[Process, AsyncProcess, None], block: bool, hard_session: float, soft_session: float,
     ) -> None:
         for name, seconds in ("hard_session", hard_session), ("soft_session", soft_session):
-            if not isinstance(seconds, Real):  # it would keep all updates of a cache from expiring in time
+            if not isinstance(seconds, (float, int, Real)):  # it would keep a cache from expiring updates in time
                 raise ConfigError(f"invalid {name} {seconds!r}: must be a number of seconds")
+        self._kind()  # reports invalid options
         self.hard_session = hard_session
         self.soft_session = soft_session
         self._given_process = given = process or default_process()
@@ -104,16 +136,27 @@ class Update:
 
     def execute(self) -> Any:
         """Stores the completed record. If it raises, it is retried later."""
-        raise NotImplementedError(f"{type(self).__name__} must define execute")
+        raise NotImplementedError(f"{type(self).__name__} must define execute, or the class method execute_batch")
 
     # Methods that subclasses may override
+
+    @classmethod
+    def execute_batch(cls, updates: Sequence[Any]) -> Any:
+        """Stores records of distinct resources in one transaction, instead of execute.
+
+        If it raises, it must have stored none of them. It is then called with parts of the batch.
+        """
+        raise NotImplementedError(f"{cls.__name__} does not define execute_batch")
 
     def state(self) -> Dict[str, Any]:
         """Returns additional attributes to store in the record."""
         return {}
 
     def clear(self) -> Optional[Dict[str, Any]]:
-        """Resets the attributes in state, or returns their empty values. Only init_cache needs it."""
+        """Resets the attributes in state, or returns their empty values.
+
+        It is used after init_cache, and for attributes that a record of an earlier version lacks.
+        """
         return None
 
     def encode(self) -> bytes:
@@ -156,6 +199,7 @@ class Update:
         """The reference to the record. The first use acquires it."""
         delivery = self._current_delivery()
         if delivery.outcome is None and not delivery.frozen and delivery.prepare().held is None:
+            delivery.await_acquisition()
             merging.acquire(self._process._session, [delivery])
         assert delivery.reference is not None
         return delivery.reference
@@ -181,10 +225,17 @@ class Update:
         if self._delivery is not None:
             if self._delivery.frozen:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
-            if self._delivery.outcome is not None:
+            if self._delivery.outcome is not None and not self._merged_by_force():
                 self._delivery = None
         self._touched, self._carrier, self._sent_by_force = now(), None, False
-        self._process._session.call(self.merge, update)
+        # merge need not accept an update whose change was cleared.
+        if isinstance(update, Update) and update._is_empty():
+            return
+        if isinstance(update, Update) and self._is_empty():
+            self.__setstate__({name: copy.deepcopy(value) for name, value in update.__getstate__().items()
+                               if name not in payloads.IDENTITY})
+        else:
+            self._process._session.call(self.merge, update)
 
     def end_session(self, block: bool = True) -> None:
         """Merges the update into the record. If it held the last reference, executes the record.
@@ -194,7 +245,12 @@ class Update:
         self._block = block
         delivery = self._delivery_of_change()
         delivery.check_process()
-        outbox.raise_first(delivery.outbox.flush([delivery], wait=True))
+        if not delivery.merge_only:
+            delivery.outbox.scheduler.executor.note_caller()
+        failures = delivery.outbox.flush([delivery], Goal.MERGE if delivery.merge_only else Goal.STORE)
+        for each in self._late_changes():
+            failures.update(each.outbox.flush([each], Goal.STORE))
+        outbox.raise_first(failures)
         if delivery.outcome is Outcome.UNKNOWN:
             raise merging.expired(delivery)
         if delivery.outcome is Outcome.WITHDRAWN:
@@ -208,6 +264,20 @@ class Update:
         return self.__getstate__().get(name, default)
 
     # Encoding and merging
+
+    @classmethod
+    def _kind(cls) -> Kind:
+        kind = cls._cached_kind
+        if kind is None or kind.cls is not cls:
+            kind = cls._cached_kind = Kind(cls, Update)
+        return kind
+
+    def _register(self, classes: Optional[records.Classes]) -> None:
+        kind = self._kind()
+        if kind.fields is None:
+            kind.fields = payloads.field_names(self) or None
+        if classes is not None:
+            classes.add(kind, self._prefix())
 
     def _prefix(self) -> str:
         """Returns the key prefix of the collection's records."""
@@ -235,7 +305,41 @@ class Update:
         return type(self).end_session is not Update.end_session
 
     def _writes_itself(self) -> bool:
-        return type(self).cache is not Update.cache and callable(type(self).cache)
+        return self._kind().has_cache_hook
+
+    def _state_names(self) -> Iterable[str]:
+        return self.__getstate__()
+
+    def _has_local_attributes(self) -> bool:
+        """Whether execute may need attributes that are not in the record."""
+        return bool(vars(self).keys() - _INTERNAL - (self._kind().fields or frozenset()))
+
+    def _is_empty(self) -> bool:
+        """Whether nothing has changed since the update was merged early."""
+        return self._state_when_empty is not None and differences.equal(self.__getstate__(), self._state_when_empty)
+
+    def _merged_by_force(self) -> bool:
+        delivery = self._delivery
+        return delivery is not None and delivery.outcome is Outcome.MERGED and delivery.snapshot is not None
+
+    def _late_changes(self) -> List[Delivery]:
+        """Returns the deliveries for what was changed after force_expiry had merged the update."""
+        if not self._merged_by_force():
+            return []
+        assert self._delivery is not None and self._delivery.snapshot is not None
+        rest, merged = self._remainder or (None, self._delivery.snapshot)
+        found = [] if rest is None else [rest._current_delivery()]
+        current = self.__getstate__()
+        if not differences.equal(current, merged):
+            if found and found[0].outcome is None:  # it must not be forgotten before it is merged
+                outbox.raise_first(found[0].outbox.flush(found, Goal.MERGE))
+            rest = differences.remainder(self, merged, current)
+            self._remainder = rest, copy.deepcopy(current)
+            found.append(rest._current_delivery())
+        return found
+
+    def _max_age_ms(self) -> int:
+        return max(milliseconds(max(min(LONGEST_AGE, self.hard_session - (now() - self._began)), 0)), 1)
 
     def _complete_option(self) -> List[str]:
         reference = self._delivery.reference if self._delivery is not None else None
@@ -244,12 +348,17 @@ class Update:
 
     def _check_mergeable(self) -> None:
         """Raises an error if the update cannot be merged as it is."""
+        self._process.client.check_size(self.resource_id, self._checked_size())
+
+    def _checked_size(self) -> int:
+        """Like _check_mergeable, without I/O. Returns the size of the update's encoding."""
         if self._pid != os.getpid():
             raise LostError(f"{self.resource_id} belongs to the parent process and cannot be used after fork")
         if self._process._session.closed:
             raise ClosedError("the process is closed")
-        if not self._writes_itself():
-            self._process.client.check_size(self.resource_id, len(self.encode()))
+        if self._writes_itself() or self._is_empty():
+            return 0
+        return len(self.encode())
 
     def _to_payload(self) -> bytes:
         if self._writes_itself():
@@ -257,28 +366,11 @@ class Update:
             if payload is not None:
                 self._last_written = payload, self
                 return payload
+        return self._encoded()
+
+    def _encoded(self) -> bytes:
         encoded: Union[bytes, str] = self.encode()
         return encoded.encode() if isinstance(encoded, str) else encoded
-
-    def _is_own_json(self, data: bytes) -> bool:
-        """Whether a payload is JSON written by the subclass's cache method."""
-        return self._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
-
-    def _merged(self, own: bytes, stored: bytes) -> bytes:
-        """Returns the stored record merged with own, this update's encoding. It does not modify the update."""
-        call = self._process._session.call
-        if self._is_own_json(own):
-            whole = self._make_clone(deep=True)
-            call(whole.merge, json.loads(stored))
-            payload = whole._to_payload()
-            self._last_written = payload, whole
-            return payload
-        ours, theirs = self.decode(own)[1], self.decode(stored)[1]
-        plain = documents.is_record(own) and not documents.is_plain(own) and documents.is_plain(stored)
-        if plain:
-            ours, theirs = (self.decode(each)[1] for each in documents.align(own, stored))
-        payload = self._clone_with(ours)._join_stored(self._clone_with(theirs))._to_payload()
-        return documents.mark_plain(payload) if plain else payload
 
     def _join_stored(self: T, stored: T) -> T:
         self._process._session.call(self.merge, stored)
@@ -287,25 +379,50 @@ class Update:
     def _make_clone(self: T, deep: bool = False) -> T:
         clone = type(self).__new__(type(self))
         clone.__dict__.update(self.__dict__)
-        clone._delivery = clone._last_written = None
+        clone._delivery = clone._last_written = clone._state_when_empty = clone._remainder = None
         if deep:
             clone.__dict__.update({name: copy.deepcopy(value) for name, value in vars(clone).items()
                                   if isinstance(value, (dict, list, set))})
         return clone
 
-    def _clone_with(self: T, state: Dict[str, Any]) -> T:
-        """Returns a copy of this object with the attributes of a record."""
-        clone = self._make_clone()
+    def _clone_with(self: T, state: Dict[str, Any], missing: Collection[str] = ()) -> T:
+        """Returns a copy of this object with the attributes of a record.
+
+        :param missing: this update's fields that the record lacks
+        """
+        clone = self._make_clone(deep=bool(missing))
+        if missing:
+            clone._drop_fields(missing)
         clone.__setstate__(state)
         return clone
 
-    def _reset_change(self) -> None:
-        """Clears the change. doc keeps its class, on which merge may rely."""
+    def _drop_fields(self, names: Collection[str]) -> None:
+        """Gives fields the values from clear. Without one, a field has its class's default, or does not exist."""
+        # A property or a custom __setstate__ keeps a field's value under another name, from which it would leak.
+        hidden = {name for name in names if name not in vars(self) and (
+            isinstance(getattr(type(self), name, None), property) or not hasattr(type(self), name))}
+        for name in vars(self).keys() & names:
+            self._clear_doc() if name == "doc" else delattr(self, name)
+        empty: Dict[str, Any] = {}
+        with suppress(AttributeError):  # clear may modify an attribute in place
+            empty = {name: value for name, value in (self.clear() or {}).items() if name in names}
+        if hidden - empty.keys() and self._has_local_attributes():
+            raise payloads.UnmergeableError(
+                f"{self.resource_id} lacks the field {min(hidden - empty.keys())!r}: return its empty value from clear")
+        for name, value in empty.items():
+            setattr(self, name, value)
+
+    def _clear_doc(self) -> None:
+        """doc keeps its class, on which merge may rely."""
         if isinstance(self.doc, (dict, list, set)):
             self.doc = copy.copy(self.doc)
             self.doc.clear()
         else:
             self.doc = {}
+
+    def _reset_change(self) -> None:
+        """Clears the change."""
+        self._clear_doc()
         cleared = self.clear()
         if cleared:
             self.__setstate__(cleared)
@@ -316,52 +433,39 @@ class Update:
         own = self._current_delivery()  # its reference keeps the record from completing
         if own.frozen or own.outcome is not None:
             return self.end_session()
-        early = self._make_clone()._new_delivery()
+        if self._is_empty():
+            return
+        early = self._make_clone(deep=True)._new_delivery()
         try:
+            own.await_acquisition()
             merging.acquire(own.outbox.session, [own, early])
-            failures = early.outbox.flush([early], wait=False, execute=False)
+            failures = early.outbox.flush([early], Goal.TRY)
         finally:
             early.withdraw()
             if early.outcome is not Outcome.WITHDRAWN:
                 self._reset_change()
+                self._state_when_empty = copy.deepcopy(self.__getstate__())
         if early.outcome is not Outcome.MERGED:
             outbox.raise_first(failures)
-        elif early.job is None:  # otherwise execute must wait until the constructor has returned
-            outbox.report(early.outbox.flush([early], wait=False))
 
     # Execution
 
-    def _select_older(self, kind: str) -> Optional[Complete]:
-        """Returns the handler for an older generation of the same resource."""
-        if records.accepts(type(self), kind):
-            return self._execute
+    def _handler(self) -> Handler:
+        return Handler(self._kind().policy, partial(payloads.load, self))
+
+    def _select_older(self, kind: str) -> Optional[Handler]:
+        """Returns the handler for another generation of the same resource."""
+        if self._kind().accepts(kind):
+            return self._handler()
         return self._process._outbox.classes.select(self.resource_id, kind)
 
-    def _execute(self, done: Completion) -> Any:
-        payload = replies.payload(done.payload)
-        if payload is None:
-            return None
-        if not self._is_own_json(payload):
-            whole = self._clone_with(self.decode(payload)[1])
-        elif self._last_written is not None and self._last_written[0] == payload:
-            whole = self._last_written[1]._make_clone(deep=True)
-        else:
-            whole, stored = self._make_clone(deep=True), json.loads(payload)
-            whole._reset_change()
-            if isinstance(stored, dict):
-                whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database")
-                                    if name in stored})
-            self._process._session.call(whole.merge, stored)
-        whole.generation = done.generation
-        return whole.execute()
-
     @classmethod
-    def _execute_orphaned(cls: Type[T], process: Process, done: Completion) -> Any:
-        """Executes a record left behind by another process. It skips __init__, whose arguments are unknown."""
+    def _load_orphaned(cls: Type[T], process: Process, done: Completion) -> Optional["Update"]:
+        """Loads a record left behind by another process. It skips __init__, whose arguments are unknown."""
         update = cls.__new__(cls)
         update._adopt_resource(done.resource)
         update._begin(process._facade() or process, True, TTL, TTL)
-        return update._execute(done)
+        return payloads.load(update, done)
 
     def _adopt_resource(self, resource: str) -> None:
         """Sets the attributes that a record may lack: phonon's clients do not store _id."""
@@ -392,6 +496,11 @@ class ConflictFreeUpdate(Update):
                     ours[key] = ours.get(key, 0) + amount
             elif theirs:
                 setattr(self, name, ours + theirs if ours else theirs)
+
+    def _drop_fields(self, names: Collection[str]) -> None:
+        for name in names:
+            ours = getattr(self, name, 0)
+            setattr(self, name, {} if isinstance(ours, dict) else 0)
 
     def _writes_itself(self) -> bool:
         return False  # phonon's cache increments hash fields, which cannot be part of an atomic merge

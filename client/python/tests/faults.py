@@ -4,6 +4,7 @@ import os
 import socket
 import sys
 import threading
+from collections import Counter
 from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any, BinaryIO, Callable, Dict, Iterator, List, Optional, Set, Tuple
@@ -15,6 +16,8 @@ import phonond
 
 Command = List[bytes]
 
+JOB_COMMANDS = {b"REF.CLAIM", b"REF.FAIL", b"REF.INSPECT", b"REF.RECORDS"}
+
 
 class CommandProxy:
     """A proxy to a node that can drop a request or its reply, and emulate a release without REF.MERGE."""
@@ -25,6 +28,8 @@ class CommandProxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
         self.released = released
+        self.without_jobs = released  # emulates a release whose completions are not jobs
+        self.seen: "Counter[bytes]" = Counter()  # counts the commands by name
         self.down = False  # closes each connection at its next command
         self.denied: Set[bytes] = set()  # commands to reject as unknown
         self.replace: Dict[bytes, bytes] = {}  # substitutions applied to replies
@@ -50,8 +55,12 @@ class CommandProxy:
                 each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._reply, args=(node, client, muted), daemon=True).start()
             while (command := _read(reader)) and not self.down:
-                if command[0] in self.denied or self.released and command[0] == b"REF.MERGE":
+                self.seen[command[0]] += 1
+                if command[0] in self.denied or self.released and command[0] == b"REF.MERGE" or (
+                        self.without_jobs and command[0] in JOB_COMMANDS):
                     command = [b"UNKNOWN." + command[0]]
+                elif self.without_jobs and command[0] == b"REF.MERGE" and b"MAXAGE" in command[5:]:
+                    command.append(b"UNKNOWN")
                 elif self.released and command[-1] == b"DEFER":
                     command[-1] = b"UNKNOWN"
                 if self._fault and (command[0] == b"EXEC" or command[0] == b"REF.MERGE" and command[4]):

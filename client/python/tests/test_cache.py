@@ -115,7 +115,8 @@ class CacheTest(EventsCase):
         owner, session = uuid.uuid4().hex, self.client.execute("SESSION.OPEN", 60000)
         self.client.execute("REF.ACQUIRE", self.resource(), owner, "SESSION", session)
         self.client.execute("REF.RELEASE", self.resource(), owner)
-        self.event(self.proxied(timeout=0.5, ttl=1.5)[1]).end_session()
+        with self.assertRaisesRegex(phonond.PendingError, "another executor"):
+            self.event(self.proxied(timeout=0.5, ttl=1.5)[1]).end_session()
         self.assertEqual(self.stored(), {})
         self.client.execute("SESSION.CLOSE", session)
         until(lambda: self.stored() == {"n": 1}, "the record")
@@ -216,8 +217,8 @@ class CacheTest(EventsCase):
         self.event(self.process(), 7, Numbers).end_session()
         self.assertEqual(self.docs(), [{7: 3}])
 
-    def test_corrupt_record_raises_and_keeps_the_update_cached(self) -> None:
-        cache, update = phonond.LruCache(), self.event(self.process())
+    def test_corrupt_record_keeps_the_update_cached_on_an_older_server(self) -> None:
+        cache, update = phonond.LruCache(), self.event(self.proxied(released=True)[1])
         cache.set("x", update)
         for garbage in "{not json", "no pickle":
             self.client.execute("SET", self.resource(), garbage)

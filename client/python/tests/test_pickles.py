@@ -31,6 +31,10 @@ def python2(**attributes: Any) -> bytes:
     return data.getvalue()
 
 
+class SameName(PickledEvents):
+    phonond_type = "tests.Record"  # a pickle of another class is not merged
+
+
 class Visits(phonond.Update):
     def merge(self, other: Any) -> None:
         self.total += other.total
@@ -42,7 +46,7 @@ class Visits(phonond.Update):
 
 class PicklesTest(EventsCase):
     def test_both_forms_of_a_key_are_stored_as_one(self) -> None:
-        update = self.event(self.process(), kind=PickledEvents, doc={"/café": 1, "/home": 1})
+        update = self.event(self.process(), kind=SameName, doc={"/café": 1, "/home": 1})
         update.ref
         self.client.set(self.resource(), python2(doc={"/café": 1, UTF8: 100, "/home": 101}))
         update.end_session()

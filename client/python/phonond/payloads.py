@@ -1,0 +1,151 @@
+"""Merges an update into a stored payload, and turns a payload into the update that execute sees.
+
+Other versions of the program may have written the payload. A field that this version does not know is never dropped,
+and one that the payload lacks is never taken from the update.
+"""
+
+import json
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Dict, FrozenSet, List, Optional
+
+from . import documents, replies
+from .claiming import UnknownFieldError, describe
+from .completion import Completion
+from .exceptions import EncodingError, PermanentError, ReentrantCallError
+from .kinds import PYTHON
+
+if TYPE_CHECKING:
+    from .update import Update
+
+State = Dict[str, Any]
+
+# Fields that describe a record rather than its change. phonon's versions store different ones.
+IDENTITY = frozenset(("resource_id", "_id", "spec", "collection", "database", "hard_expiration"))
+
+
+class UnmergeableError(EncodingError):
+    """The stored record cannot be merged without loss, so the update must start the next generation."""
+
+
+def merged(update: "Update", own: bytes, stored: bytes, stored_type: str) -> bytes:
+    """Returns the stored record merged with own, the update's encoding. It does not modify the update."""
+    kind = update._kind()
+    foreign = not kind.accepts(stored_type)
+    if foreign and stored_type.startswith(PYTHON):
+        raise _mismatch(update, stored_type)
+    if _is_own_json(update, own):
+        return _merged_json(update, stored, stored_type if foreign else "")
+    own_name, ours = update.decode(own)
+    try:
+        name, theirs = update.decode(stored)
+        plain = documents.is_record(own) and not documents.is_plain(own) and documents.is_plain(stored)
+        unknown = [] if theirs.keys() == ours.keys() else _unknown(update, theirs, frozenset(ours))
+    except ReentrantCallError:
+        raise
+    except Exception as error:
+        if foreign:
+            raise _mismatch(update, stored_type) from error
+        raise UnmergeableError(f"{update.resource_id} holds a value that cannot be decoded: {error}") from error
+    # The other language may share a record, but only one with the same fields.
+    if foreign and unknown or not stored_type and name != own_name and not kind.is_named(name):
+        raise _mismatch(update, stored_type or name)
+    if plain:
+        ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))
+    missing = ours.keys() - theirs.keys() - IDENTITY
+    try:
+        payload = update._clone_with(ours)._join_stored(update._clone_with(theirs, missing))._to_payload()
+    except (AttributeError, LookupError) as error:
+        if not missing:
+            raise
+        raise UnmergeableError(f"{update.resource_id} lacks the field {min(missing)}: {error}") from error
+    if unknown:
+        carried = documents.carry(payload, stored, unknown)
+        if carried is None:
+            raise UnmergeableError(_unknown_field(update, unknown))
+        payload = carried
+    return documents.mark_plain(payload) if plain else payload
+
+
+def _merged_json(update: "Update", stored: bytes, foreign_type: str) -> bytes:
+    try:
+        theirs = json.loads(stored)
+    except ValueError as error:
+        if foreign_type:
+            raise _mismatch(update, foreign_type) from error
+        raise UnmergeableError(f"{update.resource_id} holds a value that is not JSON: {error}") from error
+    whole = update._make_clone(deep=True)
+    update._process._session.call(whole.merge, theirs)
+    payload = whole._to_payload()
+    update._last_written = payload, whole
+    return payload
+
+
+def load(update: "Update", done: Completion) -> Optional["Update"]:
+    """Returns a copy of the update with the completion's record, or None if there is no record."""
+    payload = replies.payload(done.payload)
+    if payload is None:
+        return None
+    if _is_own_json(update, payload):
+        whole = _load_json(update, payload)
+    else:
+        try:
+            state = update.decode(payload)[1]
+            kind, known = update._kind(), frozenset(state)
+            if not kind.has_codec or known != kind.fields:  # a custom encoding may be slow
+                known = field_names(update)
+            same = state.keys() == known
+            unknown = [] if same else _unknown(update, state, known)
+            whole = update._clone_with(state, () if same else known - state.keys() - IDENTITY)
+        except (ReentrantCallError, UnmergeableError):
+            raise
+        except Exception as error:
+            raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
+        if unknown:
+            raise UnknownFieldError(_unknown_field(update, unknown))
+    whole.generation = done.generation
+    return whole
+
+
+def _load_json(update: "Update", payload: bytes) -> "Update":
+    if update._last_written is not None and update._last_written[0] == payload:
+        return update._last_written[1]._make_clone(deep=True)
+    try:
+        stored = json.loads(payload)
+    except ValueError as error:
+        raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
+    whole = update._make_clone(deep=True)
+    whole._reset_change()
+    if isinstance(stored, dict):
+        whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database") if name in stored})
+    update._process._session.call(whole.merge, stored)
+    return whole
+
+
+def field_names(update: "Update") -> FrozenSet[str]:
+    """Returns the fields that the update would store. Without its attributes, it returns those of its class."""
+    with suppress(AttributeError, LookupError, TypeError, ValueError, RuntimeError):
+        return frozenset(update.decode(update._encoded())[1] if update._kind().has_codec else update._state_names())
+    return update._kind().fields or frozenset()
+
+
+def _unknown(update: "Update", state: State, known: FrozenSet[str]) -> List[str]:
+    """Returns the fields of a record that the update's class would not store again."""
+    extra = state.keys() - known - IDENTITY - update._kind().retired
+    if extra:  # the class may store some fields only if they are set
+        extra -= field_names(update._clone_with(state))
+    return sorted(extra)
+
+
+def _is_own_json(update: "Update", data: bytes) -> bool:
+    """Whether a payload is JSON written by the subclass's cache method."""
+    return update._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
+
+
+def _mismatch(update: "Update", theirs: str) -> EncodingError:
+    return EncodingError(f"{update.resource_id} holds a record of type {theirs!r}, not {update._kind().type!r}: use "
+                         "another collection, or the same phonond_type")
+
+
+def _unknown_field(update: "Update", names: List[str]) -> str:
+    return (f"{update.resource_id} has the field {names[0]!r}, which {type(update).__name__} does not know: it needs "
+            "a newer worker, or that name in retired_fields")

@@ -1,0 +1,34 @@
+"""Detects whether the cluster treats completions as jobs (feature level 6), and lets this user do so."""
+
+from .client import Client
+from .clock import now
+from .link import unsupported
+
+# After the cluster has rejected a command, the older protocol is used for this many seconds.
+PROBE_INTERVAL = 3.0
+
+
+class JobSupport:
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._confirmed = False
+        self._probe_at = 0.0
+
+    def likely(self) -> bool:
+        """Whether no command was rejected recently."""
+        return now() >= self._probe_at
+
+    def available(self, resource: str) -> bool:
+        """Like likely, but asks the cluster if in doubt."""
+        if not self._confirmed and self.likely():
+            reply, = self._client.persist_all([("REF.INSPECT", resource, "COUNT", 0)])
+            self._confirmed = not isinstance(reply, Exception)
+            self.rejects(reply)
+        return self._confirmed
+
+    def rejects(self, reply: object) -> bool:
+        """Returns whether the reply to a command of that level calls for the older protocol, and remembers it."""
+        if not unsupported(reply):
+            return False
+        self._confirmed, self._probe_at = False, now() + PROBE_INTERVAL
+        return True
