@@ -12,48 +12,151 @@ import (
 // flushBatch is the number of updates per pipeline. Set blocks on a name only while its batch is being merged.
 const flushBatch = 1000
 
-// flushDepth is the number of concurrent batches, so that the cluster merges one while the client encodes
-// another or stores its records.
-const flushDepth = 2
+// flushDepth is the number of concurrent batches, so that the cluster merges some while others are encoded or in
+// transit.
+const flushDepth = 4
 
-// takeoverBatch is how many unstored records of dead processes a cache claims at a time. It is small so that
-// the surviving processes share the work.
-const takeoverBatch = 100
-
-// failure is the error for one update.
+// failure is the error for one resource.
 type failure struct {
-	name string
-	err  error
+	resource string
+	err      error
 }
 
-// failures is the error of a flush. It wraps the errors of all updates, and prints the first few.
+func (f failure) isBlocked() bool { return errors.Is(f.err, ErrBackpressure) }
+func (f failure) isPending() bool { return errors.Is(f.err, ErrPending) }
+
 type failures []failure
 
-func (all failures) Error() string {
+func (all failures) first() error {
+	if len(all) == 0 {
+		return nil
+	}
+	return all[0].err
+}
+
+// flushError is the error of a flush. It wraps the errors of all updates, and prints the first few.
+type flushError struct {
+	failed failures
+	prefix string
+}
+
+func (e *flushError) Error() string {
 	const shown = 5
 	var lines []string
-	for _, f := range all[:min(len(all), shown)] {
-		lines = append(lines, f.name+": "+f.err.Error())
+	for _, f := range e.failed[:min(len(e.failed), shown)] {
+		lines = append(lines, strings.TrimPrefix(f.resource, e.prefix)+": "+f.err.Error())
 	}
-	if len(all) > shown {
-		lines = append(lines, fmt.Sprintf("and %d more", len(all)-shown))
+	if len(e.failed) > shown {
+		lines = append(lines, fmt.Sprintf("and %d more", len(e.failed)-shown))
 	}
 	return strings.Join(lines, "\n")
 }
 
-func (all failures) Unwrap() []error {
-	errs := make([]error, len(all))
-	for i, f := range all {
+func (e *flushError) Unwrap() []error {
+	errs := make([]error, len(e.failed))
+	for i, f := range e.failed {
 		errs[i] = f.err
 	}
 	return errs
 }
 
-func (all failures) orNil() error {
-	if len(all) == 0 {
+func (c *Cache[T]) errorOf(failed failures) error {
+	if len(failed) == 0 {
 		return nil
 	}
-	return all
+	return &flushError{failed, c.o.Prefix}
+}
+
+// MergeAll merges all cached updates into the cluster, using pipelines, and does not wait for [Update.Execute]. If it
+// returns nil, the updates are durable, and the program may acknowledge its input. It continues past errors and
+// returns all of them. Each wraps [ErrNotApplied] or [ErrUnknownOutcome].
+func (c *Cache[T]) MergeAll(ctx context.Context) error {
+	_, failed := c.flush(ctx, c.allEntries())
+	return c.errorOf(failed)
+}
+
+// Expire is like [Cache.ExpireAll] for one name. An update that fails to merge stays cached, and is retried by the
+// next flush or in the background.
+func (c *Cache[T]) Expire(ctx context.Context, name string) error {
+	var entries []*cached[T]
+	c.mu.Lock()
+	if e := c.entries[name]; e != nil {
+		entries = append(entries, e)
+	}
+	c.mu.Unlock()
+	w := c.x.watch(ctx)
+	defer w.close()
+	return c.errorOf(c.expire(ctx, w, entries, func() []generationID { return c.x.trackedOf(c.o.Prefix + name) }))
+}
+
+// ExpireAll is like [Cache.MergeAll], but also waits for the database. If it returns nil, all updates are merged, and
+// every record whose generation this cache has ended is stored, by whichever process. Besides those of MergeAll, the
+// errors are [ErrPending] and [ErrDeadLetter], together with the error of [Update.Execute] if this cache has made the
+// attempt. A dead letter is reported once.
+//
+// ExpireAll waits for a record's current backoff and one more attempt. If the cluster or another executor stalls, it
+// gives up after the longer of [Config.Timeout] and the session TTL.
+func (c *Cache[T]) ExpireAll(ctx context.Context) error { return c.expireAll(ctx, false) }
+
+// Close stops background expiry, and expires all updates as [Cache.ExpireAll] does. It also stores the records that
+// other processes have abandoned; their errors go only to [CacheOptions.OnError]. If it fails, [Cache.All] and
+// [Cache.Unknown] yield the remaining updates, and Close may be called again. The process stays open and keeps storing
+// abandoned records.
+func (c *Cache[T]) Close(ctx context.Context) error {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.stop()
+	defer context.AfterFunc(ctx, c.abort)()
+	defer c.abort()
+	defer c.x.retire()
+	return c.expireAll(ctx, true)
+}
+
+func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
+	w := c.x.watch(ctx)
+	defer w.close()
+	failed := c.expire(ctx, w, c.allEntries(), c.x.allTracked)
+	unavailable := func(f failure) bool { return isUnavailable(f.err) && !errors.Is(f.err, ErrRecord) && !f.isBlocked() }
+	if w.caller != nil || w.stopped || slices.ContainsFunc(failed, unavailable) { // more waiting would be in vain
+		return c.errorOf(failed)
+	}
+	if !slices.ContainsFunc(failed, failure.isPending) {
+		failed = append(failed, w.awaitUntracked(ctx, c.created.Add(-c.o.Hard))...)
+	}
+	if takeOver && c.p.Err() == nil {
+		w.add(c.x.leftovers(ctx), true)
+		w.wait(ctx)
+	}
+	return c.errorOf(failed)
+}
+
+// expire merges entries, and waits for the generations that this ends and for those that earlier returns.
+func (c *Cache[T]) expire(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) failures {
+	attempt := func() (unmerged, unstored failures) {
+		ended, unmerged := c.flush(ctx, entries)
+		if w.caller == nil { // otherwise they include the caller's own
+			ended = append(ended, earlier()...)
+		}
+		w.add(ended, false)
+		return unmerged, w.wait(ctx)
+	}
+	unmerged, unstored := attempt()
+	if len(unstored) == 0 && slices.ContainsFunc(unmerged, failure.isBlocked) { // the queues may have become shorter
+		unmerged, unstored = attempt()
+	}
+	return append(unmerged, unstored...)
+}
+
+// allEntries returns the entries for which a full flush answers: the cached ones, and those that were given up as
+// unknown since the last such flush began.
+func (c *Cache[T]) allEntries() []*cached[T] {
+	entries := c.selectEntries(func(*cached[T]) bool { return true })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entries = append(entries, c.unknown[c.answered:]...)
+	c.answered = len(c.unknown)
+	return entries
 }
 
 // selectEntries returns the entries for which f is true, the least recently used first.
@@ -68,131 +171,29 @@ func (c *Cache[T]) selectEntries(f func(*cached[T]) bool) (entries []*cached[T])
 	return entries
 }
 
-// flush merges cached updates into the cluster, and calls Update.Execute for each record whose last reference
-// it releases. A record that fails to be stored, or must wait for an older one, stays in c.pending.
-func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed failures) {
+// flush merges cached updates into the cluster, and returns the generations that this has ended. Their records go to
+// the executor, or wait in the cluster.
+func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) ([]generationID, failures) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	batches := slices.Collect(slices.Chunk(entries, flushBatch))
-	results := make([]failures, len(batches))
+	ended, failed := make([][]generationID, len(batches)), make([]failures, len(batches))
 	forEach(len(batches), flushDepth, func(i int) {
+		batch, skipped := c.freeze(ctx, batches[i])
 		var stalled error
-		if results[i], stalled = c.flushBatch(ctx, batches[i]); stalled != nil {
+		if ended[i], failed[i], stalled = c.mergeFrozen(ctx, batch); stalled != nil {
 			stop(stalled) // fail the remaining batches immediately
 		}
+		failed[i] = append(skipped, failed[i]...)
 	})
-	return slices.Concat(results...)
+	return slices.Concat(ended...), slices.Concat(failed...)
 }
 
-// flushBatch flushes the entries of batch that are still cached. stalled is the error from [Process.mergeAll].
-func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed failures, stalled error) {
-	batch, failed = c.claim(ctx, batch)
-	merges := make([]*merge, len(batch))
-	for i, e := range batch {
-		merges[i] = &merge{ref: e.ref, doubt: e.doubt, options: []any{"TYPE", c.recordType}}
-		merges[i].encode = func(stored []byte, storedType string) ([]byte, error) { return c.encode(e, stored, storedType) }
-		if time.Since(e.began) >= c.o.Hard {
-			merges[i].options = append(merges[i].options, "COMPLETE")
-		}
-	}
-	panicked := true // stays true if an Update callback panics; the caller may recover
-	defer func() {
-		for _, m := range merges {
-			if m.merged || m.expired {
-				m.ref.unregister()
-			}
-		}
-		if panicked {
-			c.p.scheduleOrphanScan() // the scan gives up the claimed records, so that another process can store them
-		}
-	}()
-	func() {
-		defer c.unclaim(batch, merges)
-		stalled = c.p.mergeAll(ctx, merges)
-	}()
-	var own []Completion
-	for _, m := range merges {
-		switch {
-		case !m.merged:
-			failed = append(failed, failure{c.name(m.ref.resource), m.err})
-		case m.last != nil && m.last.Token != 0:
-			own = append(own, *m.last)
-		}
-	}
-	failed = append(failed, c.noteExecutions(own, c.p.executeAll(ctx, own, c.execute))...)
-	panicked = false
-	return failed, stalled
-}
-
-// noteDone removes a stored record from c.pending, unless a later record of the same resource is pending.
-func (c *Cache[T]) noteDone(done Completion) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if done.Generation >= c.pending[done.Resource] {
-		delete(c.pending, done.Resource)
-	}
-}
-
-// noteExecutions updates c.pending with the results of Update.Execute calls, and returns the failures.
-func (c *Cache[T]) noteExecutions(executed []Completion, errs []error) (failed failures) {
-	for i, err := range errs {
-		if err != nil {
-			failed = append(failed, failure{c.name(executed[i].Resource), err})
-		} else {
-			c.noteDone(executed[i])
-		}
-	}
-	return failed
-}
-
-// selectPending returns the final records that still wait to be stored, for the names for which f is true.
-func (c *Cache[T]) selectPending(f func(name string) bool) (all []Completion) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for resource, generation := range c.pending {
-		if f(c.name(resource)) {
-			all = append(all, Completion{Resource: resource, Generation: generation})
-		}
-	}
-	return all
-}
-
-// finishPending stores the pending records whose names satisfy f, or waits for other goroutines or processes to
-// store them. It gives up if none is stored for [Process.stallTimeout].
-func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) (failed failures) {
-	pending := c.selectPending(f)
-	if len(pending) == 0 {
-		return nil
-	}
-	waiting, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		for seen := c.executions.Load(); pause(waiting, c.p.stallTimeout()); {
-			before := seen
-			if seen = c.executions.Load(); seen == before {
-				cancel(fmt.Errorf("no completion has finished for %v", c.p.stallTimeout()))
-			}
-		}
-	}()
-	return c.noteExecutions(pending, c.p.awaitTurn(ctx, waiting, pending, c.handler()))
-}
-
-// prunePending removes from c.pending the records that have been stored meanwhile.
-func (c *Cache[T]) prunePending(ctx context.Context) {
-	for batch := range slices.Chunk(c.selectPending(func(string) bool { return true }), flushBatch) {
-		for i, t := range c.p.inspect(ctx, resourcesOf(batch)) {
-			if t.done(batch[i].Generation) {
-				c.noteDone(batch[i])
-			}
-		}
-	}
-}
-
-// claim reserves the entries of batch that are still cached, and returns them. It first waits until no other
+// freeze reserves the entries of batch that are still cached, and returns them. It first waits until no other
 // flush holds any of them, so that flushes cannot deadlock.
 //
 // After the process has ended, it reserves only possibly merged entries; [Cache.All] hands out the others.
-func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*cached[T], failed failures) {
+func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*cached[T], failed failures) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ctx.Err() == nil {
@@ -212,94 +213,104 @@ func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*ca
 	stopped := errors.Join(c.p.Err(), cancelled)
 	for _, e := range batch {
 		switch {
+		case e.lost != nil: // another merge has given the update up
+			failed = append(failed, failure{e.ref.resource, e.lost})
 		case c.entries[e.name] != e:
 		case stopped != nil && !e.frozen():
-			failed = append(failed, failure{e.name, withOutcome(ErrNotApplied, stopped)})
+			failed = append(failed, failure{e.ref.resource, withOutcome(ErrNotApplied, stopped)})
 		case cancelled != nil:
-			failed = append(failed, failure{e.name, withOutcome(ErrUnknownOutcome, stopped)})
+			failed = append(failed, failure{e.ref.resource, withOutcome(ErrUnknownOutcome, stopped)})
 		default:
-			e.flushing = make(chan struct{})
-			claimed = append(claimed, e)
+			frozen = append(frozen, e)
 		}
 	}
-	return claimed, failed
+	c.markFrozen(frozen)
+	return frozen, failed
 }
 
-// unclaim releases the entries that a flush reserved, and records the outcome of each merge.
-func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
+// markFrozen reserves entries for [Cache.mergeFrozen]. c.mu must be held.
+func (c *Cache[T]) markFrozen(batch []*cached[T]) {
+	flushing := make(chan struct{})
+	for _, e := range batch {
+		e.flushing = flushing
+	}
+	c.merging += len(batch)
+}
+
+// mergeFrozen merges reserved entries, and releases them. stalled is the error from [Process.mergeAll].
+func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended []generationID, failed failures, stalled error) {
+	if len(batch) == 0 {
+		return nil, nil, nil
+	}
+	for _, e := range batch {
+		if e.acquiring != nil { // a REF.ACQUIRE that arrives after an emulated merge would leave a reference behind
+			select {
+			case <-e.acquiring:
+			case <-ctx.Done():
+			}
+		}
+	}
+	reserved := c.x.reserve(len(batch))
+	merges := make([]*merge, len(batch))
+	for i, e := range batch {
+		merges[i] = &merge{ref: e.ref, recordType: c.recordType, due: e.began.Add(c.o.Hard), noClaim: i >= reserved, doubt: e.doubt, split: e.split}
+		merges[i].encode = func(stored []byte, storedType string, canSplit bool) ([]byte, bool, error) {
+			return c.encode(e, stored, storedType, canSplit)
+		}
+	}
+	stalled = c.p.mergeAll(ctx, merges)
+
+	ended = c.p.splitGenerations(ctx, merges)
+	var claims []*job
+	spilled := false
+	for _, m := range merges {
+		if !m.merged {
+			failed = append(failed, failure{m.ref.resource, m.err})
+		} else if m.last {
+			ended, spilled = append(ended, generationID{m.ref.resource, m.released.Generation}), spilled || m.noClaim
+		}
+		if won := m.ref.claimOf(m.released, c.recordType); won != nil {
+			claims = append(claims, won)
+		} else if m.merged || m.expired {
+			m.ref.unregister()
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.x.merged(reserved, ended, claims, spilled) // under c.mu, so that a concurrent flush finds either the entry or its generation
+	c.unfreeze(batch, merges)
+	return ended, failed, stalled
+}
+
+// unfreeze releases reserved entries, and records the outcome of each merge. c.mu must be held.
+func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
+	close(batch[0].flushing)
+	close(c.merged)
+	c.merged = make(chan struct{})
+	c.merging -= len(batch)
 	for i, e := range batch {
 		m := merges[i]
-		close(e.flushing)
-		e.flushing, e.doubt = nil, m.doubt
+		e.flushing, e.doubt, e.split, c.lastErr = nil, m.doubt, m.split, m.err
 		if !m.merged && !m.expired {
+			e.noteFailure(m.err)
 			c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
 			continue
 		}
 		delete(c.entries, e.name)
 		c.order.Remove(e.place)
-		switch {
-		case m.expired:
-			c.unknown = append(c.unknown, e)
-		case m.last != nil: // still under c.mu, so that a concurrent flush finds the name in c.entries or c.pending
-			c.pending[m.last.Resource] = max(c.pending[m.last.Resource], m.last.Generation)
+		if m.expired {
+			e.lost, c.unknown = m.err, append(c.unknown, e)
 		}
 	}
 }
 
-// handler returns the handler with which this cache stores records that other processes have left.
-func (c *Cache[T]) handler() completionHandler {
-	wants := func(resource string) bool { return strings.HasPrefix(resource, c.o.Prefix) }
-	return completionHandler{wants: wants, accepts: c.accepts, f: c.execute, batch: takeoverBatch}
-}
-
-// execute decodes a resource's final payload and passes it to Update.Execute. A nil payload means that there is
-// no record: the last reference belonged to a session that ended without merging.
-func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
-	if done.Payload == nil {
-		return nil
+// noteFailure schedules the next background merge. Only an invalid record backs off: it seldom mends by itself.
+func (e *cached[T]) noteFailure(err error) {
+	e.blocked = errors.Is(err, ErrBackpressure)
+	if errors.Is(err, ErrRecord) {
+		e.failures++
+	} else {
+		e.failures = 0
 	}
-	if err := errors.Join(c.p.Err(), ctx.Err()); err != nil {
-		return fmt.Errorf("%w: %w", ErrPending, err)
-	}
-	record, err := c.u.Decode(done.Payload)
-	if err != nil {
-		return recordError(done.Resource, err)
-	}
-	defer c.executions.Add(1)
-	return c.u.Execute(ctx, c.name(done.Resource), done, record)
-}
-
-// expireLoop expires updates after Soft or Hard, and retries merges of unknown outcome, until ctx is done.
-func (c *Cache[T]) expireLoop(ctx context.Context) {
-	for pruned := time.Now(); pause(ctx, max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond)); {
-		c.report(c.expireDue())
-		if time.Since(pruned) >= c.p.o.TTL {
-			c.prunePending(ctx)
-			pruned = time.Now()
-		}
-	}
-	c.mu.Lock()
-	left, closed := c.order.Len(), c.closed
-	c.mu.Unlock()
-	if left > 0 && !closed {
-		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, c.p.Err()))
-	}
-}
-
-func (c *Cache[T]) expireDue() failures {
-	now := time.Now()
-	return c.flush(c.work, c.selectEntries(func(e *cached[T]) bool {
-		return e.flushing == nil && (now.Sub(e.began) >= c.o.Hard || now.Sub(e.touched) >= c.o.Soft || e.doubt.exists())
-	}))
-}
-
-// report passes background failures to OnError, unless the process has ended or the cache was aborted.
-func (c *Cache[T]) report(failed failures) {
-	for _, f := range failed {
-		if c.work.Err() == nil {
-			c.o.OnError(f.name, f.err)
-		}
-	}
+	e.retryAt = time.Now().Add(backoffAfter(e.failures))
 }

@@ -104,6 +104,7 @@ type Client struct {
 	hasMerge atomic.Bool  // the cluster is known to support REF.MERGE
 	maxBulk  atomic.Int64 // the nodes' maximum argument size (resp.max_bulk); 0 if unknown
 	window   window
+	jobs     jobFeatures
 }
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].

@@ -2,7 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"runtime/debug"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,88 +29,140 @@ type Completion struct {
 	Payload []byte
 }
 
-// Complete processes a resource's final payload, for example by storing it. If it fails, this or another
-// process retries later. ctx is cancelled if the session is lost, since another process may then take over.
+// Complete processes a resource's final payload, for example by storing it. If it fails or panics, this or another
+// process retries after a backoff, until the payload becomes a dead letter as [CacheOptions.MaxAttempts] describes
+// by default. ctx is cancelled if the session is lost, since another process may then take over.
 type Complete func(ctx context.Context, c Completion) error
 
-// Permanent marks an error that no retry can cure, such as a violated constraint. Permanent(nil) is nil.
+// Permanent marks an error of [Update.Execute], [Update.ExecuteBatch] or a [Complete] that no retry can cure, such
+// as a violated constraint. The record becomes a dead letter at once. Permanent(nil) is nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
 	}
-	return permanentError{err}
+	return markedError{err, errPermanent}
 }
 
-type permanentError struct{ error }
+// Marks that decide what follows a failed attempt.
+var (
+	errPermanent = errors.New("permanent")
+	// errUnsuitable marks a record that this program cannot execute, although another may.
+	errUnsuitable = errors.New("unsuitable")
+)
 
-func (e permanentError) Unwrap() error { return e.error }
-
-// executeAll calls f for completions (final payloads) that this process has claimed, and returns an error for
-// each. It reports the results in one pipeline: REF.DONE on success, REF.YIELD on failure.
-func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) []error {
-	inner, cancel := p.withProcess(ctx)
-	defer cancel()
-	errs, reports := make([]error, len(all)), make([][]any, len(all))
-	forEach(len(all), concurrency, func(i int) {
-		report := "REF.DONE"
-		if errs[i] = f(inner, all[i]); errs[i] != nil {
-			report = "REF.YIELD"
-		}
-		reports[i] = []any{report, all[i].Resource, decimal(all[i].Token)}
-	})
-	later, cancel := withGracePeriod(ctx)
-	defer cancel()
-	for i, r := range p.c.pipelineRetrying(later, reports) {
-		if isUnavailable(r.err) {
-			p.scheduleOrphanScan() // the scan gives up the claim, so that a process handles the payload again
-		}
-		if errs[i] == nil && r.err != nil {
-			errs[i] = fmt.Errorf("executed, but it may be executed again: %w", r.err)
-		}
-	}
-	return errs
+// markedError is an error that also matches mark, without showing it.
+type markedError struct {
+	error
+	mark error
 }
 
-// awaitTurn waits for completions (final payloads) that are queued behind older ones, and runs h under ctx for
-// any that no process has claimed. It returns an error for each, once all are done, by any process, or when
-// waitCtx is cancelled.
-func (p *Process) awaitTurn(ctx, waitCtx context.Context, all []Completion, h completionHandler) []error {
-	waitCtx, cancel := p.withProcess(waitCtx)
-	defer cancel()
-	errs, index := make([]error, len(all)), map[string]int{}
-	for i, c := range all {
-		index[c.Resource] = i
+func (e markedError) Unwrap() []error { return []error{e.error, e.mark} }
+
+// recovering calls one of the program's callbacks, and returns a panic as an error.
+func recovering(f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+		}
+	}()
+	return f()
+}
+
+// The default limits on a record's attempts. The higher one lasts about a day, so that an outage of the database
+// does not turn every record into a dead letter.
+const (
+	attemptsWhileWorking = 10
+	attemptsDuringOutage = 2880
+	// workingWindow is how long a stored record counts as proof that the database works.
+	workingWindow = time.Minute
+)
+
+// retryPolicy decides when a failing record becomes a dead letter.
+type retryPolicy struct {
+	maxAttempts int // 0 for the default
+	lastStored  atomic.Pointer[time.Time]
+}
+
+func (r *retryPolicy) noteStored() {
+	now := time.Now()
+	r.lastStored.Store(&now)
+}
+
+// limit returns the MAXATTEMPTS for a record that has failed with err.
+func (r *retryPolicy) limit(err error) int {
+	switch at := r.lastStored.Load(); {
+	case errors.Is(err, errUnsuitable):
+		return max(r.maxAttempts, attemptsDuringOutage)
+	case errors.Is(err, errPermanent):
+		return 1
+	case r.maxAttempts > 0:
+		return r.maxAttempts
+	case at != nil && time.Since(*at) < workingWindow:
+		return attemptsWhileWorking
 	}
-	for open, wait := all, time.Millisecond; len(open) > 0; wait = min(2*wait, retryMax/4) {
-		var still []Completion
-		for rest := open; len(rest) > 0; {
-			batch := rest[:min(len(rest), p.c.window.size())]
-			rest = rest[len(batch):]
-			for i, t := range p.takeOver(ctx, resourcesOf(batch), h) {
-				switch c := batch[i]; {
-				case t.err != nil && (t.executed != 0 || !isUnavailable(t.err)):
-					errs[index[c.Resource]] = t.err
-				case !t.done(c.Generation):
-					if still = append(still, c); t.executed != 0 {
-						wait = time.Millisecond
-					}
-				}
+	return attemptsDuringOutage
+}
+
+// The initial and maximum interval at which a completion that another process holds is polled.
+const (
+	minPoll = 2 * time.Millisecond
+	maxPoll = 250 * time.Millisecond
+)
+
+// completeUntil executes a resource's completions up to a generation in the caller's goroutine, or waits for other
+// processes to do so. next is the claim that the caller already holds, or nil.
+func (p *Process) completeUntil(ctx context.Context, q claimRequest, next *job, f Complete) error {
+	ctx, cancel := p.withProcess(ctx)
+	defer cancel()
+	for wait := minPoll; ; wait = min(2*wait, maxPoll) {
+		for next != nil {
+			o := p.complete(ctx, next, f, q.until)
+			switch {
+			case o.dead && o.Generation >= q.until:
+				return fmt.Errorf("%w: %w", ErrDeadLetter, o.err)
+			case o.err != nil && !o.dead:
+				return o.err
+			case o.reportErr != nil && o.next == nil:
+				return o.unreported()
+			case o.Generation >= q.until:
+				return nil
 			}
+			next, wait = o.next, minPoll
 		}
-		if open = still; len(open) > 0 && !pause(waitCtx, jitter(wait)) {
-			for _, c := range open {
-				errs[index[c.Resource]] = fmt.Errorf("%w: %w", ErrPending, context.Cause(waitCtx))
-			}
-			break
+		switch r := p.claimAll(ctx, []claimRequest{q}, selector{})[0]; {
+		case r.claim != nil:
+			next = r.claim
+		case r.err != nil && !isTransient(r.err):
+			return r.err
+		case r.err == nil && r.state == stateNone:
+			return nil
+		case r.state == RecordDead:
+			return r.deadLetter()
+		case !pause(ctx, jitter(wait)):
+			return fmt.Errorf("%w: %w", ErrPending, context.Cause(ctx))
 		}
 	}
-	return errs
 }
 
-func resourcesOf(all []Completion) []string {
-	resources := make([]string, len(all))
-	for i, c := range all {
-		resources[i] = c.Resource
-	}
-	return resources
+// complete calls f for a claim and reports the outcome. It also claims the next completion up to generation until.
+func (p *Process) complete(ctx context.Context, c *job, f Complete, until uint64) *outcome {
+	inner, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.lease, cancel)()
+	o := &outcome{job: c, err: errGoexit, until: until}
+	defer func() {
+		if o.err == nil {
+			p.callbacks.noteStored()
+		}
+		o.chain = o.err == nil && c.Generation < until
+		o.yield, o.maxAttempts = o.err != nil && (inner.Err() != nil || c.lease.Err() != nil), p.callbacks.limit(o.err)
+		p.report(ctx, []*outcome{o}, selector{})
+	}()
+	o.err = recovering(func() error { return f(inner, c.Completion) })
+	return o
 }
+
+var errGoexit = errors.New("the callback has called runtime.Goexit")
+
+// isTransient reports whether a claim may succeed later, possibly in the process's next session.
+func isTransient(err error) bool { return isUnavailable(err) || errors.Is(err, ErrSessionLost) }

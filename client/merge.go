@@ -28,10 +28,13 @@ func (d doubt) exists() bool { return !d.since.IsZero() }
 
 // merge is a cached update that is being merged into a resource's shared value with REF.MERGE.
 type merge struct {
-	ref     *Reference
-	options []any // optional arguments of REF.MERGE
-	// encode returns the record with the update merged into it. stored is nil if there is no record.
-	encode func(stored []byte, storedType string) ([]byte, error)
+	ref        *Reference
+	recordType string
+	due        time.Time // when the record's generation must end
+	noClaim    bool      // the executor has no room for the record
+	// encode returns the record with the update merged into it. stored is nil if there is no record. If stored
+	// cannot be decoded without loss and canSplit is set, encode returns the update alone, and sets split.
+	encode func(stored []byte, storedType string, canSplit bool) (payload []byte, split bool, err error)
 	doubt  doubt
 
 	stored     []byte // the record as last reported by the cluster
@@ -44,14 +47,16 @@ type merge struct {
 	merged   bool
 	expired  bool // the cluster may have forgotten the merge, so its outcome will never be known
 	err      error
-	last     *Completion // the final payload to store, if the merge released the last reference
+	released Completion // the reply of a successful merge; it has a token if it has won the claim
+	last     bool       // the merge has ended the generation
+	split    bool       // an attempt has asked to end the stored record's generation
 
 	hasReceiptKey bool // [Client.emulateMerge] has created a key that marks this merge as applied
 }
 
 // fail records an attempt's error, and finishes the merge unless the error is retryable.
 func (m *merge) fail(err error) {
-	m.err, m.finished = err, !isUnavailable(err) || errors.Is(err, redis.ErrClosed)
+	m.err, m.finished = wrapBackpressure(err), !isUnavailable(err) || errors.Is(err, redis.ErrClosed)
 }
 
 // mergeAll merges updates in pipelines until all have finished. It returns an error if ctx is done or no merge
@@ -67,6 +72,7 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	open := slices.Clone(merges)
 	for wait := retryEvery; len(open) > 0; {
 		active := open[:min(len(open), p.c.window.size())]
+		p.acquireMissing(ctx, active)
 		p.reacquire(ctx, active)
 		p.sendMerges(ctx, active)
 		failing := slices.ContainsFunc(active, func(m *merge) bool { return !m.finished && m.err != nil })
@@ -107,6 +113,23 @@ func (m *merge) failure(stopped, processErr error) error {
 	return withOutcome(ErrNotApplied, err)
 }
 
+// acquireMissing acquires the references that were never held. They do not share a pipeline with their merges: once
+// the receipt has been evicted, a delayed pair could be applied a second time.
+func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
+	var missing []*merge
+	var refs []*Reference
+	for _, m := range merges {
+		if !m.ref.held.Load() && p.Err() == nil {
+			missing, refs = append(missing, m), append(refs, m.ref)
+		}
+	}
+	for i, err := range p.acquireAll(ctx, refs) {
+		if err != nil {
+			missing[i].fail(err)
+		}
+	}
+}
+
 // reacquire repeats REF.ACQUIRE for the references that the cluster has removed. It reuses the owner name, so
 // that a delayed REF.MERGE and its retry cannot both be applied.
 func (p *Process) reacquire(ctx context.Context, merges []*merge) {
@@ -114,7 +137,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	session := p.ID()
 	for _, m := range merges {
-		if m.noRef && (p.Err() == nil || m.doubt.exists()) {
+		if m.noRef && !m.finished && (p.Err() == nil || m.doubt.exists()) {
 			lost, commands = append(lost, m), append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
 		}
 	}
@@ -139,7 +162,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 		case m.finished:
 		case ended != nil && !m.doubt.exists():
 			m.fail(ended)
-		case !m.noRef:
+		case !m.noRef && m.ref.held.Load():
 			ready = append(ready, m)
 		}
 	}
@@ -147,6 +170,10 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 		return
 	}
 	native, err := p.c.supportsMerge(ctx, ready[0].ref.resource)
+	hasOptions := false
+	if native {
+		hasOptions, err = p.c.supportsMergeOptions(ctx, ready[0].ref.resource)
+	}
 	if err != nil {
 		for _, m := range ready {
 			m.fail(err)
@@ -157,8 +184,9 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var batch []attempt
 	size := 0
 	for _, m := range ready {
-		a := attempt{merge: m, emulated: !native || m.doubt.emulated}
-		if a.payload, err = m.encode(slices.Clone(m.stored), m.storedType); err == nil {
+		a := attempt{merge: m, emulated: !native || m.doubt.emulated, complete: !time.Now().Before(m.due)}
+		a.hasOptions = hasOptions && !a.emulated
+		if a.payload, a.splits, err = m.encode(m.stored, m.storedType, a.hasOptions); err == nil {
 			a.risky, err = p.c.checkSize(ctx, len(a.payload))
 		}
 		if err != nil {
@@ -180,6 +208,30 @@ type attempt struct {
 	payload  []byte
 	emulated bool
 	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
+
+	hasOptions       bool // the cluster takes MAXAGE, NOCLAIM and SPLIT
+	complete, splits bool
+}
+
+// longestMaxAge is the highest MAXAGE of REF.MERGE, in ms.
+const longestMaxAge = 1 << 40
+
+func (a attempt) command() []any {
+	args := append(make([]any, 0, 12), "REF.MERGE", a.ref.resource, a.ref.owner, digest(a.stored), a.payload, "TYPE", a.recordType)
+	if a.complete {
+		args = append(args, "COMPLETE")
+	}
+	if !a.hasOptions {
+		return args
+	}
+	args = append(args, "MAXAGE", min(max(time.Until(a.due).Milliseconds(), 1), longestMaxAge))
+	if a.noClaim {
+		args = append(args, "NOCLAIM")
+	}
+	if a.splits {
+		args = append(args, "SPLIT")
+	}
+	return args
 }
 
 // sendAttempts sends a batch of merges, either all as REF.MERGE or all emulated, and records their outcomes.
@@ -191,7 +243,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 	} else {
 		commands := make([][]any, len(batch))
 		for i, a := range batch {
-			commands[i] = append([]any{"REF.MERGE", a.ref.resource, a.ref.owner, digest(a.stored), a.payload}, a.options...)
+			commands[i], a.split = a.command(), a.split || a.splits
 		}
 		results = p.c.pipeline(ctx, commands)
 		p.c.window.observe(results)
@@ -205,7 +257,8 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 		case err == nil:
 			a.err = nil
 			continue
-		case !a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
+		case a.hasOptions && !redis.HasErrorPrefix(err, "NOPERM") && p.c.jobs.mergeOptions.refusedBy(err),
+			!a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
 		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
 			a.doubt = doubt{sent, a.emulated}
@@ -220,10 +273,8 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	list, _ := reply.([]any)
 	switch {
 	case len(list) > 0 && list[0] == "merged":
-		done, last, err := parseRelease(m.ref.resource, list[1:])
-		if last {
-			m.last = &done
-		}
+		var err error
+		m.released, m.last, err = parseRelease(m.ref.resource, list[1:])
 		m.merged, m.finished, m.hasReceiptKey = err == nil, err == nil, err == nil && a.emulated
 		return err
 	case len(list) == 3 && list[0] == "changed":
@@ -248,6 +299,31 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 		m.doubt.since = sent
 	}
 	return nil
+}
+
+// splitGenerations returns the generations that successful merges with SPLIT have ended, and that are not stored yet.
+// The reply names only the update's own generation, so this takes those since the reference was acquired.
+func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended []generationID) {
+	var splits []*merge
+	var commands [][]any
+	for _, m := range merges {
+		if m.merged && m.split {
+			splits, commands = append(splits, m), append(commands, []any{"REF.INSPECT", m.ref.resource})
+		}
+	}
+	for i, r := range p.c.pipeline(ctx, commands) {
+		m := splits[i]
+		var rows []RecordInfo
+		if r.err != nil || decode(reflect.ValueOf(&rows).Elem(), r.value) != nil {
+			rows = []RecordInfo{{Generation: m.ref.generation}, {Generation: m.released.Generation - 1}}
+		}
+		for _, row := range rows {
+			if row.Generation >= m.ref.generation && row.Generation < m.released.Generation {
+				ended = append(ended, generationID{m.ref.resource, row.Generation})
+			}
+		}
+	}
+	return ended
 }
 
 // digest returns the digest of a payload for REF.MERGE.

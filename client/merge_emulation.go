@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -11,11 +10,6 @@ import (
 )
 
 // This file emulates REF.MERGE for clusters that do not have it yet.
-
-// needsUpgrade reports whether a call was rejected because some node's release does not support it.
-func needsUpgrade(err error) bool {
-	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
-}
 
 // supportsMerge reports whether the cluster supports REF.MERGE. It probes on each call until it does, and never
 // reverts, so no update has both an emulated and a real attempt of unknown outcome.
@@ -61,7 +55,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
 	nodelist := "phonon_" + resource + ".nodelist"
 	release := []any{"REF.RELEASE", resource, owner}
-	if slices.Contains(a.options, "COMPLETE") {
+	if a.complete {
 		release = append(release, "COMPLETE")
 	}
 	merged := func(release any) any {

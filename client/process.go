@@ -69,6 +69,8 @@ type Process struct {
 	renewNow, confirmed chan struct{}
 	listening           sync.Once
 	warned              sync.Once // limits [Process.warnRefused] to one warning
+	delays              delayTable
+	callbacks           retryPolicy // for each [Complete]
 
 	mu         sync.Mutex
 	session    session
@@ -81,7 +83,7 @@ type Process struct {
 	busy          map[string]bool
 	orphansUntil  time.Time // until when heartbeats look for grants that the process holds unknowingly
 	scanScheduled bool      // a scan for grants that the process holds unknowingly is scheduled
-	handlers      []completionHandler
+	executors     []*executor
 }
 
 // OpenProcess opens a session and renews it until [Process.Close]. ctx applies only to opening, which takes at

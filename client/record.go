@@ -2,6 +2,9 @@ package client
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -32,6 +35,9 @@ func recordTypeOf[T any](o CacheOptions) string {
 // owns reports whether a stored value (record) has this cache's type. Those of earlier releases have no type
 // and are matched by key prefix, except that the default prefix excludes the Python client's keys.
 func (c *Cache[T]) owns(resource, recordType string) bool {
+	if !strings.HasPrefix(resource, c.o.Prefix) {
+		return false
+	}
 	if recordType != "" {
 		return recordType == c.recordType
 	}
@@ -40,7 +46,8 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 
 // shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
-	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
+	foreign := !strings.HasPrefix(recordType, goTypePrefix)
+	return recordType == "" || recordType == c.recordType || foreign && c.o.Prefix != DefaultPrefix && c.o.Type == ""
 }
 
 // accepts reports whether this cache may store the oldest of a resource's pending payloads. That payload, or
@@ -51,29 +58,143 @@ func (c *Cache[T]) accepts(resource string, pending []pendingCompletion) bool {
 	return own(pending[0]) || c.shares(pending[0].Type) && slices.ContainsFunc(pending, typed)
 }
 
-// encode merges an entry's update into the stored value, which may be nil, and returns the encoded result.
-func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encoded []byte, err error) {
+// codec converts between records and payloads. Its methods return a callback's panic as an error.
+type codec[T any] struct {
+	encode  func(T) ([]byte, error)
+	decode  func([]byte) (T, error)
+	isJSON  bool // the callbacks are the default ones
+	retired fieldPatterns
+}
+
+func newCodec[T any](u Update[T], o CacheOptions) codec[T] {
+	c := codec[T]{retired: parseFieldPatterns(o.RetiredFields), isJSON: u.Encode == nil}
+	if c.isJSON {
+		c.encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // pass a pointer, so that marshalers with pointer receivers are used
+		c.decode = func(b []byte) (v T, err error) { err = json.Unmarshal(b, &v); return v, err }
+	} else {
+		c.encode = u.Encode
+		c.decode = func(b []byte) (T, error) { return u.Decode(slices.Clone(b)) } // Decode may keep or modify its argument
+	}
+	return c
+}
+
+// check rejects a record that encoding would not preserve.
+func (c *codec[T]) check(record T) error {
+	if c.isJSON {
+		return checkJSON(record)
+	}
+	return nil
+}
+
+// marshal encodes a record. It verifies that the result decodes; otherwise no process could merge into it or store it.
+func (c *codec[T]) marshal(record T) (payload []byte, decoded T, err error) {
+	err = recovering(func() (err error) {
+		if payload, err = c.encode(record); err == nil {
+			decoded, err = c.decode(payload)
+		}
+		return err
+	})
+	return payload, decoded, err
+}
+
+// unmarshal decodes a stored record. The error wraps [ErrUnknownField] if that would lose a field.
+func (c *codec[T]) unmarshal(payload []byte) (record T, err error) {
+	err = recovering(func() (err error) { record, err = c.decode(payload); return err })
+	if err != nil {
+		if strings.Contains(fmt.Sprint(err), "json: unknown field") { // the error of DisallowUnknownFields has no type
+			err = markedError{err, ErrUnknownField}
+		}
+		return record, err
+	}
+	var lost string
+	_ = recovering(func() error { // a record that cannot be encoded can still be stored, and its next merge reports the error
+		kept, err := c.encode(record)
+		if err == nil {
+			lost = lostField(payload, kept, c.retired, c.recode)
+		}
+		return err
+	})
+	if lost != "" {
+		return record, fmt.Errorf("%w %q: leave the record to a program that knows it, or list it in CacheOptions.RetiredFields", ErrUnknownField, lost)
+	}
+	return record, nil
+}
+
+func (c *codec[T]) recode(payload []byte) ([]byte, error) {
+	record, err := c.decode(payload)
+	if err != nil {
+		return nil, err
+	}
+	return c.encode(record)
+}
+
+// adopt checks an update, and returns a copy that the caller of [Cache.Set] cannot modify.
+func (c *codec[T]) adopt(update T) (T, error) {
+	if err := c.check(update); err != nil {
+		return update, err
+	}
+	if own, ok := copyRecord(update, c.isJSON); ok {
+		return own, nil
+	}
+	_, own, err := c.marshal(update)
+	return own, err
+}
+
+// encode implements merge.encode for an entry.
+func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string, canSplit bool) (payload []byte, split bool, err error) {
 	record := e.record
-	if stored != nil {
-		if !c.shares(storedType) {
-			return nil, recordError(e.ref.resource, fmt.Errorf("its type is %q, not %q: use another Prefix, or the same Type", storedType, c.recordType))
+	switch {
+	case stored == nil:
+	case !c.shares(storedType):
+		err = fmt.Errorf("its type is %q, not %q: use another Prefix, or the same Type", storedType, c.recordType)
+	default:
+		var before T
+		if before, err = c.codec.unmarshal(stored); err == nil {
+			err = recovering(func() error { record = c.u.Merge(before, record); return nil })
+		} else if split = canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)); split {
+			err = nil
 		}
-		before, err := c.u.Decode(stored)
-		if err != nil {
-			return nil, recordError(e.ref.resource, err)
-		}
-		record = c.u.Merge(before, record)
 	}
-	if err = c.check(record); err == nil {
-		encoded, err = c.u.Encode(record)
+	if err == nil {
+		err = c.codec.check(record)
 	}
-	if err == nil { // verify that the result decodes; otherwise no process could ever merge into it or store it
-		_, err = c.u.Decode(slices.Clone(encoded))
+	if err == nil {
+		payload, _, err = c.codec.marshal(record)
 	}
 	if err != nil {
-		return nil, recordError(e.ref.resource, err)
+		return nil, false, recordError(e.ref.resource, err)
 	}
-	return encoded, nil
+	return payload, split, nil
+}
+
+// isForeign reports whether a record was last merged by a program of another type or language.
+func (c *Cache[T]) isForeign(recordType string) bool {
+	return recordType != "" && recordType != c.recordType
+}
+
+// decode implements handler.decode.
+func (c *Cache[T]) decode(done *job) (any, error) {
+	value, err := c.codec.unmarshal(done.Payload)
+	switch {
+	case err == nil:
+		return Record[T]{c.name(done.Resource), done.Completion, value}, nil
+	case errors.Is(err, ErrUnknownField) || c.isForeign(done.recordType):
+		return nil, markedError{recordError(done.Resource, err), errUnsuitable}
+	}
+	return nil, Permanent(recordError(done.Resource, err))
+}
+
+// execute implements handler.execute.
+func (c *Cache[T]) execute(ctx context.Context, _ []*job, values []any) error {
+	if c.u.ExecuteBatch == nil {
+		r := values[0].(Record[T])
+		return c.u.Execute(ctx, r.Name, r.Completion, r.Value)
+	}
+	records := make([]Record[T], len(values))
+	for i, v := range values {
+		records[i] = v.(Record[T])
+	}
+	return c.u.ExecuteBatch(ctx, records)
 }
 
 func recordError(resource string, err error) error {

@@ -1,8 +1,12 @@
 package client
 
 import (
+	"encoding/json"
+	"errors"
 	"math"
 	"math/big"
+	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -101,6 +105,81 @@ func TestMergeDeduplicationKeyHasHashTagOfMergedKey(t *testing.T) {
 	for resource, want := range map[string]string{"a.b": "phonon_{a.b}.receipt.o", "a{b}c": "phonon_a{b}c.receipt.o", "a{b": "phonon_{a{b}.receipt.o", "a}b": "", "a{}b": ""} {
 		if got := (&Reference{resource: resource, owner: "o"}).receiptKey(); got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestCopyOfRecordSharesNoMemory(t *testing.T) {
+	type part struct{ List []int }
+	type count *int
+	type record struct {
+		part
+		Map     map[string][]int
+		Pointer *part
+		Named   count
+		Any     any
+		Array   [1]part
+		At      time.Time
+		Logger  *strings.Builder `json:"-"`
+	}
+	build := func() record {
+		return record{part{[]int{1}}, map[string][]int{"a": {1}}, &part{[]int{1}}, new(1), map[string]any{"n": 1, "list": []int{1}}, [1]part{{[]int{1}}}, time.Unix(1, 0), nil}
+	}
+	codec, original := newCodec(Update[record]{}, CacheOptions{}), build()
+	original.Logger = &strings.Builder{}
+	own, err := codec.adopt(original)
+	if err != nil || own.Logger != original.Logger {
+		t.Fatalf("error %v; the omitted field is shared: %t", err, own.Logger == original.Logger)
+	}
+	original.List[0], original.Map["a"][0], original.Pointer.List[0], *original.Named, original.Array[0].List[0] = 2, 2, 2, 2, 2
+	original.Any.(map[string]any)["list"].([]int)[0] = 2
+	if own.Logger = nil; !reflect.DeepEqual(own, build()) {
+		t.Errorf("the copy has changed to %+v", own)
+	}
+
+	sum, sums := big.NewInt(1), newCodec(Update[*big.Int]{}, CacheOptions{}) // its digits are unexported
+	ownSum, err := sums.adopt(sum)
+	if sum.SetInt64(2); err != nil || ownSum.Int64() != 1 {
+		t.Errorf("the copy of a big.Int is %v, %v", ownSum, err)
+	}
+}
+
+// lenient drops unknown fields in a way that DisallowUnknownFields cannot see.
+type lenient struct{ A int }
+
+func (l *lenient) UnmarshalJSON(b []byte) error {
+	type plain lenient
+	return json.Unmarshal(b, (*plain)(l))
+}
+
+func TestDecodingNoticesUnknownFields(t *testing.T) {
+	type item struct{ N int }
+	type record struct {
+		Count  int    `json:"count,omitempty"`
+		Text   string `json:",omitempty"`
+		Inner  item   `json:",omitzero"`
+		List   []item
+		Map    map[string]item
+		Custom lenient
+		Any    any
+	}
+	codec := newCodec(Update[record]{}, CacheOptions{RetiredFields: []string{"old", "map.*.Old", "List.old"}})
+	for payload, want := range map[string]string{
+		`{}`: "",
+		`{"COUNT": 1, "Any": {"free": [{"form": 1}]}}`:                          "",
+		`{"count": 0, "Text": "", "Inner": {"N": 0}, "new": null, "more": []}`:  "",
+		`{"old": {"a": 1}, "Map": {"k": {"old": 1}}, "List": [{}, {"Old": 1}]}`: "",
+		`{"new": 1}`:                    "new",
+		`{"count": 0, "new": false}`:    "new",
+		`{"set": {"a": {}}}`:            "set",
+		`{"Inner": {"N": 0, "new": 0}}`: "Inner.new",
+		`{"List": [{}, {"new": "x"}]}`:  "List.new",
+		`{"Map": {"k": {"new": [0]}}}`:  "Map.k.new",
+		`{"Custom": {"A": 1, "B": 2}}`:  "Custom.B",
+	} {
+		_, err := codec.unmarshal([]byte(payload))
+		if want == "" && err != nil || want != "" && (!errors.Is(err, ErrUnknownField) || !strings.Contains(err.Error(), strconv.Quote(want))) {
+			t.Errorf("%s: got %v, want the unknown field %q", payload, err, want)
 		}
 	}
 }

@@ -19,21 +19,28 @@ type Reference struct {
 	resource   string
 	owner      string
 	generation uint64
-	unregister func() // releases the owner name; see [Process.registerOwner]
+	unregister func()      // releases the owner name; see [Process.registerOwner]
+	held       atomic.Bool // the reference has been acquired, and generation is set
 	released   atomic.Bool
 }
 
 // Reference acquires a reference to a resource. The key named resource may hold its payload, the data that the
 // processes share. A process may hold several references to a resource; each counts and must be released. The
-// errors are those of [Process.Lock].
+// errors are those of [Process.Lock], and [ErrBackpressure].
 func (p *Process) Reference(ctx context.Context, resource string) (*Reference, error) {
-	r := &Reference{p: p, resource: resource, owner: p.o.Name + "/" + randomID()}
-	r.unregister = p.registerOwner(r.owner)
+	r := p.newReference(resource)
 	if err := r.take(ctx); err != nil {
 		r.unregister()
 		return nil, err
 	}
 	return r, nil
+}
+
+// newReference returns a reference that is not acquired yet.
+func (p *Process) newReference(resource string) *Reference {
+	r := &Reference{p: p, resource: resource, owner: p.newOwner()}
+	r.unregister = p.registerOwner(r.owner)
+	return r
 }
 
 // take acquires the reference. It is idempotent per owner.
@@ -43,14 +50,49 @@ func (r *Reference) take(ctx context.Context) error {
 			return numbers(r.p.noteUnknownOutcome(r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)))
 		})
 	})
-	switch {
-	case err != nil:
-		return err
-	case len(reply) != 2:
+	if err != nil {
+		return wrapBackpressure(err)
+	}
+	return r.acquired(reply)
+}
+
+// acquired records the reply to a REF.ACQUIRE that [Process.keep] has accepted.
+func (r *Reference) acquired(reply []int64) error {
+	if len(reply) != 2 {
 		return errBadReply
 	}
 	r.generation = uint64(reply[1])
+	r.held.Store(true)
 	return nil
+}
+
+// acquireAll makes one attempt to acquire each reference, in one pipeline.
+func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
+	session, commands, errs := p.ID(), make([][]any, len(refs)), make([]error, len(refs))
+	for i, r := range refs {
+		commands[i] = []any{"REF.ACQUIRE", r.resource, r.owner, "SESSION", session}
+	}
+	for i, answer := range p.c.pipeline(ctx, commands) {
+		reply, err := numbers(p.noteUnknownOutcome(answer.value, answer.err))
+		switch err = p.wrapSessionLost(session, err); {
+		case err == nil && p.keep(refs[i].owner, session):
+			errs[i] = refs[i].acquired(reply)
+		case err == nil, errors.Is(err, ErrSessionLost):
+			signal(p.renewNow)
+			errs[i] = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
+		default:
+			errs[i] = err
+		}
+	}
+	return errs
+}
+
+// wrapBackpressure wraps an error in ErrBackpressure if it means that the resource's queue of completions is full.
+func wrapBackpressure(err error) error {
+	if redis.HasErrorPrefix(err, "too many generations") {
+		return fmt.Errorf("%w: %w: %w", ErrNotApplied, ErrBackpressure, err)
+	}
+	return err
 }
 
 // Resource returns the name of the resource.
@@ -98,7 +140,8 @@ func (r *Reference) touch(v any, err error) (int64, error) {
 
 // Release releases the reference, even if ctx is done. If it was the last one, Release calls complete and
 // returns true with its error. It first waits for the resource's older completions, executing those that have
-// no executor; meanwhile another process may execute this one.
+// no executor and waiting out their backoff; meanwhile another process may execute this one. The error wraps
+// [ErrDeadLetter] if the completion has become a dead letter.
 //
 // If complete is nil, the completion is deferred to a process that uses [Process.OnCompletion]. If the resource
 // gets a new reference first, the payload carries over to the new generation instead. A second Release does
@@ -111,21 +154,28 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	later, cancel := withGracePeriod(ctx)
 	defer cancel()
 	if complete == nil {
-		return r.p.abandon(later, r.resource, r.owner)
+		_, last, err = r.p.abandon(later, r.resource, r.owner)
+		return last, err
 	}
 	c, last, err := r.p.dereference(later, r.resource, r.owner)
-	switch {
-	case err != nil || !last:
+	if err != nil || !last {
 		return false, err
-	case c.Token == 0:
-		return true, r.p.awaitTurn(ctx, ctx, []Completion{c}, completionHandler{f: complete})[0]
 	}
-	return true, r.p.executeAll(ctx, []Completion{c}, complete)[0]
+	return true, r.p.completeUntil(ctx, claimRequest{resource: r.resource, until: c.Generation}, r.claimOf(c, ""), complete)
+}
+
+// claimOf returns the claim that the release of the reference has won, or nil if c has no token. The reference's
+// owner name stays in use, so the process ends with the session.
+func (r *Reference) claimOf(c Completion, recordType string) *job {
+	if c.Token == 0 {
+		return nil
+	}
+	return &job{Completion: c, recordType: recordType, lease: r.p.ctx, unregister: r.unregister, fresh: true}
 }
 
 // abandon releases a reference. If it was the last, another process must store the resource's payload.
-func (p *Process) abandon(ctx context.Context, resource, owner string) (last bool, err error) {
-	c, last, err := p.dereference(ctx, resource, owner, "DEFER")
+func (p *Process) abandon(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
+	c, last, err = p.dereference(ctx, resource, owner, "DEFER")
 	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
 		c, last, err = p.dereference(ctx, resource, owner)
 	}
@@ -134,7 +184,7 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (last boo
 			p.scheduleOrphanScan()
 		}
 	}
-	return last, err
+	return c, last, err
 }
 
 // dereference sends REF.RELEASE. If the reference was the last, it returns the resource's final payload.

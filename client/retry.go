@@ -28,13 +28,13 @@ func notSent(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", ErrNotApplied, context.Cause(ctx))
 }
 
-// causeError wraps an error but hides its ErrNotApplied or ErrUnknownOutcome.
+// causeError wraps an error but hides its ErrNotApplied or ErrUnknownOutcome, and the marks of a failed attempt.
 type causeError struct{ err error }
 
 func (e causeError) Error() string      { return e.err.Error() }
 func (e causeError) As(target any) bool { return errors.As(e.err, target) }
 func (e causeError) Is(target error) bool {
-	return target != ErrNotApplied && target != ErrUnknownOutcome && errors.Is(e.err, target)
+	return target != ErrNotApplied && target != ErrUnknownOutcome && target != errPermanent && target != errUnsuitable && errors.Is(e.err, target)
 }
 
 // withOutcome wraps err so that it matches outcome (ErrNotApplied or ErrUnknownOutcome) and not the other. The

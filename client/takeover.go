@@ -2,191 +2,208 @@ package client
 
 import (
 	"context"
-	"errors"
 	"log/slog"
+	"math"
 	"reflect"
 	"slices"
-
-	"github.com/redis/go-redis/v9"
+	"time"
 )
 
-// completionHandler processes the final payloads of resources (completions) that no process has claimed.
-type completionHandler struct {
-	wants func(resource string) bool
-	// accepts reports whether the handler may process a resource's oldest pending payload. Nil accepts all.
-	accepts func(resource string, pending []pendingCompletion) bool
-	f       Complete
-	batch   int // maximum number of pending payloads to claim at a time
-}
-
-// pendingCompletion is a resource's final payload that waits to be stored, as REF.INFO describes it.
-type pendingCompletion struct {
-	Generation uint64 `json:"generation"`
-	Executor   string `json:"executor"`
-	Type       string `json:"type"`
-}
+const (
+	// takeoverEvery is the interval between polls for completions that no process has claimed.
+	takeoverEvery = time.Second
+	// takeoverBatch is how many completions an executor claims at a time, unless its batches are larger. It is small
+	// so that the processes share the work.
+	takeoverBatch = 250
+	// A poll lists up to shortListing records per group. Those may all be of no use to this process, so twice per
+	// session TTL it lists up to fullListing.
+	shortListing = 1000
+	fullListing  = 100_000
+	// anyGeneration stands for the generations of a resource that REF.PENDING has listed.
+	anyGeneration = math.MaxInt64
+)
 
 // OnCompletion calls f for each [Completion] that no process is handling, for example after a crash, if wants
-// returns true for its resource. It polls about twice per session TTL until the process ends, and handles one
-// at a time. If the process holds nothing else, it continues in a new session after losing one.
+// returns true for its resource. It polls at once and then about every second until the process ends, and handles
+// one at a time. It leaves alone what an earlier [Cache] or callback of the process handles. Failures are logged with
+// [slog]. If the process holds nothing else, it continues in a new session after losing one.
 func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
-	p.addHandler(completionHandler{wants: wants, f: f, batch: 1})
+	p.newExecutor(handler{
+		wants:   func(resource, _ string) bool { return wants(resource) },
+		execute: func(ctx context.Context, batch []*job, _ []any) error { return f(ctx, batch[0].Completion) },
+		onError: func(resource string, err error) {
+			slog.Warn("phonond: completion failed", "resource", resource, "error", err)
+		},
+		batchSize: 1, concurrency: 1, capacity: 1,
+	}, &p.callbacks)
 }
 
-func (p *Process) addHandler(h completionHandler) {
-	p.mu.Lock()
-	first := p.handlers == nil
-	p.handlers = append(p.handlers, h)
-	p.mu.Unlock()
-	if first {
-		p.start(func() {
-			for pause(p.ctx, jitter(p.o.TTL/2)) {
-				for p.takeOverPending() { // repeat, because a resource may have several pending payloads
-				}
+// takeOverLoop claims unclaimed completions until the process ends. earlier are the process's older executors.
+func (x *executor) takeOverLoop(earlier []*executor) {
+	twin := x.types != nil && slices.ContainsFunc(earlier, func(e *executor) bool { return slices.Equal(e.types, x.types) })
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for listedFully, requested := time.Now(), true; ; {
+		x.mu.Lock()
+		x.dispatch() // gives up the queue of a stalled executor
+		waiting, redundant := x.tracked.size > 0, twin && x.retired
+		x.mu.Unlock()
+		count := shortListing
+		if time.Since(listedFully) >= x.p.o.TTL/2 {
+			count, listedFully = fullListing, time.Now()
+		}
+		// REF.PENDING is costly, so without REF.RECORDS there are fewer polls.
+		if !redundant && (requested || waiting || count == fullListing || x.p.c.jobs.records.usable()) {
+			rows, err := x.list(x.p.ctx, count, RecordReady)
+			x.p.warnRefused(err)
+			if x.types == nil {
+				rows = slices.DeleteFunc(rows, func(row RecordInfo) bool {
+					return slices.ContainsFunc(earlier, func(e *executor) bool {
+						// The types of the rows from REF.PENDING are unknown, so leaveTo decides about those.
+						return e.handles(row) && (e.types == nil || row.Generation != anyGeneration)
+					})
+				})
 			}
-		})
+			if x.takeOver(rows) {
+				signal(x.rescan)
+			}
+		}
+		timer.Reset(jitter(min(takeoverEvery, x.p.o.TTL/2)))
+		select {
+		case <-x.rescan:
+			requested = true
+		case <-timer.C:
+			requested = false
+		case <-x.p.ctx.Done():
+		}
+		if x.p.Err() != nil {
+			return
+		}
 	}
 }
 
-// takeOverPending offers the unclaimed payloads that REF.PENDING lists to each handler in turn, and reports
-// whether any was processed successfully.
-func (p *Process) takeOverPending() (progress bool) {
-	reply, err := p.c.doCancelable(p.ctx, "REF.PENDING")
-	p.warnRefused(err)
-	list, _ := reply.([]any)
-	p.mu.Lock()
-	handlers := slices.Clone(p.handlers)
-	p.mu.Unlock()
-	taken := map[string]bool{}
-	for _, h := range handlers {
-		var wanted []string
-		for _, e := range list {
-			if resource, _ := e.(string); !taken[resource] && h.wants(resource) {
-				wanted = append(wanted, resource)
-			}
-		}
-		for resources := range slices.Chunk(wanted, min(h.batch, p.c.window.size())) {
-			for i, t := range p.takeOver(p.ctx, resources, h) {
-				if taken[resources[i]] = t.accepted; t.executed == 0 {
-					p.warnRefused(t.err)
-				}
-				progress = progress || t.executed != 0 && t.err == nil
-			}
+// leaveTo returns a selector.accepts that refuses the completions of the caches among the executors.
+func leaveTo(executors []*executor) func(string, []pendingCompletion) bool {
+	return func(resource string, pending []pendingCompletion) bool {
+		return !slices.ContainsFunc(executors, func(e *executor) bool { return e.types != nil && e.accepts(resource, pending) })
+	}
+}
+
+// handles reports whether the executor takes over a listed record.
+func (x *executor) handles(row RecordInfo) bool {
+	return (x.types == nil || slices.Contains(x.types, row.Type)) && x.wants(row.Resource, row.Type)
+}
+
+// list returns the executor's records in the given states; "" stands for all. Without REF.RECORDS, it returns the
+// resources with unclaimed completions instead, as untyped records of anyGeneration.
+func (x *executor) list(ctx context.Context, count int, states ...string) (rows []RecordInfo, err error) {
+	c := x.p.c
+	if c.jobs.records.usable() {
+		if rows, err = x.listRecords(ctx, count, states); !c.jobs.records.refusedBy(err) {
+			return slices.DeleteFunc(rows, func(row RecordInfo) bool { return !x.handles(row) }), err
 		}
 	}
-	return progress
+	reply, err := c.doCancelable(ctx, "REF.PENDING")
+	resources, _ := reply.([]any)
+	for _, e := range resources {
+		if resource, _ := e.(string); x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
+			rows = append(rows, RecordInfo{Resource: resource, Generation: anyGeneration, State: RecordReady, AgeMs: -1})
+		}
+	}
+	return rows, err
+}
+
+func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []RecordInfo, err error) {
+	var commands [][]any
+	for _, state := range states {
+		args := []any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}
+		if state != "" {
+			args = append(args, "STATE", state)
+		}
+		if x.types == nil {
+			commands = append(commands, args)
+		}
+		for _, t := range x.types {
+			commands = append(commands, append(slices.Clip(args), "TYPE", t))
+		}
+	}
+	for _, r := range x.p.c.pipeline(ctx, commands) {
+		var part []RecordInfo
+		if r.err == nil {
+			r.err = decode(reflect.ValueOf(&part).Elem(), r.value)
+		}
+		if r.err != nil {
+			return nil, r.err
+		}
+		rows = append(rows, part...)
+	}
+	return rows, nil
+}
+
+// takeOver claims listed records as room allows, for up to takeoverEvery. It reports whether it has won any.
+func (x *executor) takeOver(rows []RecordInfo) (won bool) {
+	var ordinary, suspects []claimRequest
+	for _, row := range rows {
+		if q := (claimRequest{resource: row.Resource}); row.Crashes >= suspectCrashes {
+			suspects = append(suspects, q)
+		} else {
+			ordinary = append(ordinary, q)
+		}
+	}
+	stale := time.NewTimer(takeoverEvery)
+	defer stale.Stop()
+	for len(ordinary)+len(suspects) > 0 {
+		x.mu.Lock()
+		room, suspected := min(x.room(x.capacity), max(takeoverBatch, x.batchSize*x.concurrency), x.p.c.window.size()), x.suspects > 0
+		x.mu.Unlock()
+		var requests []claimRequest
+		if room > 0 && !suspected { // first, so that a steady supply of ordinary records cannot starve the suspects
+			requests = takeFirst(&suspects, 1)
+		}
+		requests = append(requests, takeFirst(&ordinary, room-len(requests))...)
+		for _, r := range x.claim(x.p.ctx, requests, false) {
+			x.p.warnRefused(r.err)
+			won = won || r.claim != nil
+		}
+		if len(requests) > 0 {
+			continue
+		}
+		select {
+		case <-x.freed:
+		case <-stale.C:
+			return won
+		case <-x.p.ctx.Done():
+			return false
+		}
+	}
+	return won
+}
+
+// leftovers returns what a closing flush takes over: the unclaimed records, and those that the executor is working on.
+func (x *executor) leftovers(ctx context.Context) (all []generationID) {
+	rows, err := x.list(ctx, fullListing, RecordReady, RecordQueued)
+	x.p.warnRefused(err)
+	for _, row := range rows {
+		all = append(all, generationID{row.Resource, row.Generation})
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for resource := range x.active {
+		all = append(all, generationID{resource, 1}) // counts as stored once the current claim has ended
+	}
+	return all
+}
+
+// retire notes that the executor's cache is closed.
+func (x *executor) retire() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.retired = true
 }
 
 // warnRefused logs the first permanent error, such as a missing permission.
 func (p *Process) warnRefused(err error) {
-	if err != nil && !isUnavailable(err) && !errors.Is(err, ErrSessionLost) {
+	if err != nil && !isTransient(err) {
 		p.warned.Do(func() { slog.Warn("phonond: cannot take over the completions of other processes", "error", err) })
 	}
-}
-
-// takeover is the result of an attempt to claim and process a resource's oldest pending payload.
-type takeover struct {
-	pending  []pendingCompletion // the resource's pending payloads before the attempt
-	accepted bool                // the handler is willing to process the oldest pending payload
-	executed uint64              // generation of the payload that the handler was called for; 0 for none
-	err      error
-}
-
-// done reports whether the payloads of this generation and all earlier ones are known to be processed.
-func (t *takeover) done(generation uint64) bool {
-	return t.err == nil && (t.executed >= generation || len(t.pending) == 0 || t.pending[0].Generation > generation)
-}
-
-// errGenerationChanged gives up a claim if REF.WAITLAST returned another payload than REF.INFO had shown.
-var errGenerationChanged = errors.New("client: the oldest completion has changed")
-
-// takeOver claims each resource's oldest pending payload, if it is unclaimed and h accepts it, and calls h.
-//
-// Unlike a lock, such a claim does not tie the process to its session: losing the session cancels only the
-// handler, and the process continues in a new session.
-func (p *Process) takeOver(ctx context.Context, resources []string, h completionHandler) []takeover {
-	s, executor := p.current(), p.o.Name+"/"+randomID()
-	defer p.registerOwner(executor)()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.lease, cancel)()
-
-	all := p.inspect(ctx, resources)
-	var asked []*takeover
-	var commands [][]any
-	for i, resource := range resources {
-		t := &all[i]
-		t.accepted = len(t.pending) > 0 && (h.accepts == nil || h.accepts(resource, t.pending))
-		if t.accepted && t.pending[0].Executor == "" && s.lease.Err() == nil {
-			asked, commands = append(asked, t), append(commands, []any{"REF.WAITLAST", resource, executor, "SESSION", s.id})
-		}
-	}
-
-	var won []Completion
-	byResource := map[string]*takeover{}
-	results := p.c.pipeline(ctx, commands)
-	p.c.window.observe(results)
-	for i, r := range results {
-		reply, err := p.noteUnknownOutcome(r.value, r.err)
-		if err == nil {
-			var c Completion
-			if c, err = parseWaitLast(commands[i][1].(string), reply); err == nil {
-				won, byResource[c.Resource] = append(won, c), asked[i]
-			}
-		}
-		if !errors.Is(err, redis.Nil) { // redis.Nil means that another process claimed the payload first
-			asked[i].err = p.wrapSessionLost(s.id, err)
-		}
-	}
-	errs := p.executeAll(ctx, won, func(ctx context.Context, c Completion) error {
-		t := byResource[c.Resource]
-		if inspected := t.pending[0].Generation; inspected != 0 && inspected != c.Generation {
-			return errGenerationChanged
-		}
-		t.executed = c.Generation
-		return h.f(ctx, c)
-	})
-	for i, c := range won {
-		if t := byResource[c.Resource]; t.executed != 0 {
-			t.err = errs[i]
-		}
-	}
-	return all
-}
-
-// inspect sends REF.INFO for each resource, to list its payloads that wait to be stored.
-func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
-	commands := make([][]any, len(resources))
-	for i, resource := range resources {
-		commands[i] = []any{"REF.INFO", resource}
-	}
-	all := make([]takeover, len(resources))
-	for i, r := range p.c.pipeline(ctx, commands) {
-		var info struct {
-			Completions []pendingCompletion `json:"completions"`
-		}
-		switch {
-		case redis.HasErrorPrefix(r.err, "NOPERM"): // users created for earlier releases may not run REF.INFO: assume one payload without a type
-			all[i].pending = make([]pendingCompletion, 1)
-		case r.err != nil:
-			all[i].err = r.err
-		default:
-			all[i].err = decode(reflect.ValueOf(&info).Elem(), r.value)
-			all[i].pending = info.Completions
-		}
-	}
-	return all
-}
-
-// parseWaitLast parses the reply to REF.WAITLAST: the final payload that this process must now handle.
-func parseWaitLast(resource string, reply any) (c Completion, err error) {
-	list, ok := reply.([]any)
-	if !ok || len(list) != 4 {
-		return c, errBadReply
-	}
-	ns, err := numbers(list[:3], nil)
-	if err != nil {
-		return c, err
-	}
-	return Completion{Resource: resource, TimesModified: ns[0], Generation: uint64(ns[1]), Token: uint64(ns[2]), Payload: payloadOf(list[3])}, nil
 }

@@ -86,6 +86,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		if err := cache.Set(ctx, "d", record{"4"}); err != nil {
 			t.Fatal(err)
 		}
+		c.Wait("the evicted record to be stored", func() bool { return cl.Redis().Exists(ctx, "phonon_phonon_a.completions").Val() == 0 })
 		expect("above capacity", "a:0+2")
 		if _, ok := cache.Get("a"); ok || cache.Len() != 3 {
 			t.Errorf("after eviction: a cached = %t, Len = %d; want false, 3", ok, cache.Len())
@@ -125,7 +126,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 }
 
 // TestCacheReportsStoreAndDecodeErrors checks that a record whose Execute fails is retried and reported by
-// name. If a record cannot be decoded, the local copy is kept and the error is returned immediately.
+// name. A record that cannot be decoded becomes a dead letter at once, and the update is stored without it.
 func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -146,7 +147,7 @@ func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		w.set(nil)
-		time.Sleep(4 * time.Second)
+		c.Wait("the record to be stored", func() bool { return cl.Redis().DBSize(ctx).Val() == 0 })
 		if got := w.got(); got != "a:1" {
 			t.Errorf("executed records = %q", got)
 		}
@@ -161,10 +162,9 @@ func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := cache.Expire(ctx, "b"); err == nil || !strings.Contains(err.Error(), "the record of phonon_b") || time.Since(began) > time.Second {
+		if err := cache.Expire(ctx, "b"); !errors.Is(err, client.ErrDeadLetter) || !strings.Contains(err.Error(), "the record of phonon_b") || time.Since(began) > time.Second {
 			t.Errorf("Expire of an undecodable record returned after %v with %v, want an immediate error", time.Since(began), err)
 		}
-		cl.Redis().Del(ctx, client.DefaultPrefix+"b")
 		if err := cache.Close(ctx); err != nil {
 			t.Error(err)
 		}

@@ -45,7 +45,7 @@ func (c tapConn) Write(b []byte) (int, error) {
 	if c.t.released {
 		b = bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("REF.MERGE"), []byte("REF.OTHER")), []byte("DEFER"), []byte("OTHER"))
 	}
-	if bytes.Contains(b, []byte("\r\nTYPE\r\n")) || bytes.Contains(b, []byte("\r\nexec\r\n")) {
+	if bytes.Contains(b, []byte("REF.MERGE")) && bytes.Contains(b, []byte("\r\nTYPE\r\n")) || bytes.Contains(b, []byte("\r\nexec\r\n")) {
 		if f := c.t.next.Swap(nil); f != nil {
 			if (*f)(func() { c.Conn.Write(b); time.Sleep(500 * time.Millisecond) }) {
 				return len(b), nil
@@ -356,6 +356,7 @@ func TestCacheIgnoresRecordsOfOtherTypes(t *testing.T) {
 		w.do("REF.ACQUIRE", "phonon_released", "go", "SESSION", session)
 		w.do("SET", "phonon_released", `["of a released Go client"]`)
 		w.do("SESSION.CLOSE", session)
+		c.Wait("the untyped record to be stored", func() bool { return w.do("EXISTS", "phonon_phonon_released.completions") == int64(0) })
 
 		type clicks []string
 		cl, p := c.openProcess(client.ProcessOptions{})
@@ -532,14 +533,9 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 		for i := range 10 {
 			w.set(fmt.Sprint(i), fmt.Sprint(i))
 		}
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Error("the panic has not reached the caller")
-				}
-			}()
-			w.flush()
-		}()
+		if err := w.ExpireAll(context.Background()); !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), "panic: in the program's merge") {
+			t.Errorf("flush = %v, want the panic as an error", err)
+		}
 		if w.flush(); len(s.ids) != 11 {
 			t.Errorf("stored updates = %v, want 11", s.ids)
 		}

@@ -1,0 +1,159 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// job is a completion that this process has claimed, and alone may execute. [Process.report] ends the claim.
+type job struct {
+	Completion
+	recordType        string
+	attempts, crashes int64
+	lease             context.Context // cancelled once another process may have taken over
+	unregister        func()          // releases the owner name; see [Process.registerOwner]
+	// fresh is set if the claim came with the end of its generation, when no other completion was waiting.
+	fresh   bool
+	started time.Time // when its latest call started; guarded by executor.mu
+}
+
+// selector says which types of completions a process may claim. The zero value selects all.
+type selector struct {
+	types []string
+	// shares reports whether a completion of a type not in types may be executed to reach one behind it.
+	shares func(recordType string) bool
+	// accepts replaces types and shares where REF.CLAIM is unavailable. It sees all of a resource's completions.
+	accepts func(resource string, pending []pendingCompletion) bool
+}
+
+// claimRequest asks for the oldest completion of a resource.
+type claimRequest struct {
+	resource string
+	until    uint64 // the latest generation to claim; 0 for any
+	// verify is set if generation until has left the queue, and the question is only whether it is a dead letter.
+	verify bool
+}
+
+// The states of a claimResult, besides [RecordReady], [RecordExecuting], [RecordBackoff] and [RecordDead].
+const (
+	stateClaimed = "claimed"
+	stateNone    = "none" // no completion up to the requested generation waits
+)
+
+// claimResult is the answer to a claimRequest.
+type claimResult struct {
+	state string
+	claim *job // in stateClaimed
+	// If another completion is in the way, these describe it. generation is 0 if unknown.
+	generation uint64
+	recordType string
+	retry      time.Duration // the rest of its backoff
+	lastError  string        // also that of a dead letter
+	err        error
+}
+
+// deadLetter returns the error for a result in state [RecordDead].
+func (r *claimResult) deadLetter() error { return fmt.Errorf("%w: %s", ErrDeadLetter, r.lastError) }
+
+// claimant is the identity under which one completion is claimed.
+//
+// Unlike a lock, such a claim does not tie the process to its session: losing the session cancels only the
+// execution, and the process continues in a new session.
+type claimant struct {
+	session    session
+	owner      string
+	unregister func()
+}
+
+func (p *Process) newClaimant(s session) claimant {
+	owner := p.newOwner()
+	return claimant{s, owner, p.registerOwner(owner)}
+}
+
+// newOwner returns a single-use owner name.
+func (p *Process) newOwner() string { return p.o.Name + "/" + randomID() }
+
+// command returns the REF.CLAIM for a request.
+func (who claimant) command(q claimRequest, types []string) []any {
+	args := append(make([]any, 0, 7+2*len(types)), "REF.CLAIM", q.resource, who.owner, "SESSION", who.session.id)
+	if q.until != 0 {
+		args = append(args, "UNTIL", decimal(q.until))
+	}
+	for _, t := range types {
+		args = append(args, "TYPE", t)
+	}
+	return args
+}
+
+// claimAll makes one attempt for each request, without waiting for other executors.
+func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel selector) []claimResult {
+	s, results := p.current(), make([]claimResult, len(requests))
+	var open []int
+	for i, q := range requests {
+		if s.lease.Err() != nil {
+			results[i].err = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
+		} else if d := p.delays.get(q.resource); d.left() > 0 && !q.verify {
+			results[i] = claimResult{state: RecordBackoff, retry: d.left(), lastError: d.lastError}
+		} else {
+			open = append(open, i)
+		}
+	}
+	if p.c.jobs.claim.usable() {
+		send := func(indexes []int, types func(i int) []string) {
+			who, commands := make([]claimant, len(indexes)), make([][]any, len(indexes))
+			for n, i := range indexes {
+				who[n] = p.newClaimant(s)
+				commands[n] = who[n].command(requests[i], types(i))
+			}
+			replies := p.c.pipeline(ctx, commands)
+			p.c.window.observe(replies)
+			for n, i := range indexes {
+				results[i] = p.claimReply(who[n], requests[i].resource, replies[n])
+			}
+		}
+		send(open, func(int) []string { return sel.types })
+		shared := slices.DeleteFunc(slices.Clone(open), func(i int) bool {
+			r := &results[i]
+			return r.state != RecordReady || requests[i].until == 0 || sel.shares == nil || slices.Contains(sel.types, r.recordType) || !sel.shares(r.recordType)
+		})
+		send(shared, func(i int) []string { return []string{results[i].recordType} })
+		open = slices.DeleteFunc(open, func(i int) bool { return !p.c.jobs.claim.refusedBy(results[i].err) })
+	}
+	p.emulateClaims(ctx, s, requests, results, open, sel)
+	return results
+}
+
+// claimReply interprets the reply to REF.CLAIM. It unregisters the claimant unless that has won the claim.
+func (p *Process) claimReply(who claimant, resource string, reply result) claimResult {
+	value, err := p.noteUnknownOutcome(reply.value, reply.err)
+	r := claimResult{err: p.wrapSessionLost(who.session.id, err)}
+	if err == nil {
+		r = parseClaim(resource, value)
+	}
+	if r.claim == nil {
+		who.unregister()
+	} else {
+		r.claim.lease, r.claim.unregister = who.session.lease, who.unregister
+	}
+	return r
+}
+
+func parseClaim(resource string, reply any) claimResult {
+	list, _ := reply.([]any)
+	num := func(i int) int64 { n, _ := list[i].(int64); return n }
+	str := func(i int) string { s, _ := list[i].(string); return s }
+	switch {
+	case len(list) >= 8 && list[0] == stateClaimed:
+		done := Completion{Resource: resource, Generation: uint64(num(1)), Token: uint64(num(2)), TimesModified: num(3), Payload: payloadOf(list[4])}
+		return claimResult{state: stateClaimed, claim: &job{Completion: done, recordType: str(5), attempts: num(6), crashes: num(7)}}
+	case len(list) >= 6 && list[0] == "busy":
+		return claimResult{state: str(2), generation: uint64(num(1)), recordType: str(3), retry: time.Duration(num(4)) * time.Millisecond, lastError: str(5)}
+	case len(list) >= 3 && list[0] == RecordDead:
+		return claimResult{state: RecordDead, lastError: str(2)}
+	case len(list) >= 1 && list[0] == stateNone:
+		return claimResult{state: stateNone}
+	}
+	return claimResult{err: errBadReply}
+}

@@ -1,0 +1,180 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// This file emulates REF.CLAIM, and the backoff of REF.FAIL, for clusters and users that do not have them.
+
+// pendingCompletion is a resource's final payload that waits to be stored, as REF.INFO describes it.
+type pendingCompletion struct {
+	Generation uint64 `json:"generation"`
+	Executor   string `json:"executor"`
+	Type       string `json:"type"`
+}
+
+// emulateClaims answers the requests with the given indexes by means of REF.INFO and REF.WAITLAST.
+func (p *Process) emulateClaims(ctx context.Context, s session, requests []claimRequest, results []claimResult, indexes []int, sel selector) {
+	var inspected []int
+	var commands [][]any
+	for _, i := range indexes {
+		if results[i] = (claimResult{state: stateNone}); !requests[i].verify { // these commands know no dead letters
+			inspected, commands = append(inspected, i), append(commands, []any{"REF.INFO", requests[i].resource})
+		}
+	}
+	infos := p.c.pipeline(ctx, commands)
+
+	var asked []int
+	var who []claimant
+	commands = nil
+	for n, i := range inspected {
+		q := requests[i]
+		pending, err := parsePending(infos[n])
+		if results[i].err = err; len(pending) == 0 || q.until != 0 && pending[0].Generation > q.until {
+			continue
+		}
+		results[i] = claimResult{state: RecordReady, generation: pending[0].Generation, recordType: pending[0].Type}
+		if pending[0].Executor != "" {
+			results[i].state = RecordExecuting
+		} else if sel.accepts == nil || sel.accepts(q.resource, pending) {
+			w := p.newClaimant(s)
+			asked, who, commands = append(asked, i), append(who, w), append(commands, []any{"REF.WAITLAST", q.resource, w.owner, "SESSION", s.id})
+		}
+	}
+
+	replies := p.c.pipeline(ctx, commands)
+	p.c.window.observe(replies)
+	var unwanted []*outcome
+	for n, i := range asked {
+		r := &results[i]
+		r.state = RecordExecuting
+		done, err := parseWaitLast(requests[i].resource, replies[n])
+		if _, err = p.noteUnknownOutcome(nil, err); err != nil {
+			if who[n].unregister(); !errors.Is(err, redis.Nil) { // nil means that another process was faster
+				r.err = p.wrapSessionLost(s.id, err)
+			}
+			continue
+		}
+		c := &job{Completion: done, recordType: r.recordType, lease: s.lease, unregister: who[n].unregister}
+		if r.generation != 0 && r.generation != c.Generation { // the type of this one was not checked
+			unwanted = append(unwanted, &outcome{job: c, yield: true})
+		} else {
+			r.state, r.claim = stateClaimed, c
+		}
+	}
+	p.report(ctx, unwanted, sel)
+}
+
+// parsePending returns the completions in a reply to REF.INFO.
+func parsePending(r result) ([]pendingCompletion, error) {
+	if redis.HasErrorPrefix(r.err, "NOPERM") { // users created for earlier releases may not run REF.INFO: assume one without a type
+		return make([]pendingCompletion, 1), nil
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	var info struct {
+		Completions []pendingCompletion `json:"completions"`
+	}
+	if err := decode(reflect.ValueOf(&info).Elem(), r.value); err != nil {
+		return nil, err
+	}
+	return info.Completions, nil
+}
+
+// parseWaitLast parses the reply to REF.WAITLAST: the final payload that this process must now handle.
+func parseWaitLast(resource string, r result) (c Completion, err error) {
+	if r.err != nil {
+		return c, r.err
+	}
+	list, ok := r.value.([]any)
+	if !ok || len(list) != 4 {
+		return c, errBadReply
+	}
+	ns, err := numbers(list[:3], nil)
+	if err != nil {
+		return c, err
+	}
+	return Completion{Resource: resource, TimesModified: ns[0], Generation: uint64(ns[1]), Token: uint64(ns[2]), Payload: payloadOf(list[3])}, nil
+}
+
+// The backoff after a failure triples from minBackoff to maxBackoff, as that of REF.FAIL does.
+const (
+	minBackoff = time.Second
+	maxBackoff = 30 * time.Second
+)
+
+// backoffAfter returns the delay after this many consecutive failures.
+func backoffAfter(failures int) time.Duration {
+	d := minBackoff
+	for ; failures > 1 && d < maxBackoff; failures-- {
+		d *= 3
+	}
+	return min(d, maxBackoff)
+}
+
+// maxDelays bounds the resources in a delayTable.
+const maxDelays = 50_000
+
+// delayTable holds the resources whose completions this process does not claim for a while. Once it is full, all
+// other resources share one delay.
+type delayTable struct {
+	mu     sync.Mutex
+	delays map[string]delay
+	shared delay
+	swept  time.Time
+}
+
+type delay struct {
+	until     time.Time
+	failures  int
+	lastError string
+}
+
+func (d delay) left() time.Duration { return time.Until(d.until) }
+
+func (t *delayTable) get(resource string) delay {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if d, ok := t.delays[resource]; ok {
+		return d
+	}
+	return t.shared
+}
+
+// backOff counts a failure, and delays the resource accordingly.
+func (t *delayTable) backOff(resource string, err error) {
+	d := delay{failures: t.get(resource).failures + 1, lastError: errorText(err)}
+	d.until = time.Now().Add(backoffAfter(d.failures))
+	t.set(resource, d)
+}
+
+func (t *delayTable) set(resource string, d delay) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.swept) > maxBackoff { // forget the resources that other processes have stored
+		maps.DeleteFunc(t.delays, func(_ string, d delay) bool { return d.left() < -maxBackoff })
+		t.swept = time.Now()
+	}
+	if t.delays == nil {
+		t.delays = map[string]delay{}
+	}
+	if _, known := t.delays[resource]; known || len(t.delays) < maxDelays {
+		t.delays[resource] = d
+	} else if t.shared.left() <= 0 {
+		t.shared = delay{until: time.Now().Add(maxBackoff), lastError: d.lastError}
+	}
+}
+
+func (t *delayTable) clear(resource string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.delays, resource)
+}

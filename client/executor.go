@@ -1,0 +1,352 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// handler describes the completions of an executor, and how to execute them.
+type handler struct {
+	selector
+	prefix string
+	// wants reports whether the executor takes over a completion that no process has claimed.
+	wants func(resource, recordType string) bool
+	// decode prepares a claim for execute. If it is set, completions without a payload are not executed.
+	decode  func(c *job) (any, error)
+	execute func(ctx context.Context, batch []*job, values []any) error
+	onError func(resource string, err error)
+
+	batchSize   int
+	concurrency int           // calls of execute at a time
+	capacity    int           // claims at a time
+	timeout     time.Duration // for a call of execute; 0 for none
+	maxTracked  int           // see [executor.tracked]
+}
+
+const (
+	// maxHeldBytes bounds the payloads of an executor's claims, apart from those of pipelines in flight.
+	maxHeldBytes = 64 << 20
+	// reportDepth is the number of concurrent pipelines that report outcomes.
+	reportDepth = 3
+	// gatherDelay is how long a pipeline that is not full waits for more commands, if more are expected.
+	gatherDelay = 2 * time.Millisecond
+	// stalledAfter is how long an executor may be unable to start a call before it leaves its queue to others.
+	stalledAfter = 10 * time.Second
+	// suspectCrashes is the number of crashes from which a process holds only one such record at a time. A crash
+	// counts against every claim of the session, so records could otherwise reach the cluster's limit together. A
+	// single crash is usually a killed worker's, and its thousands of claims must not be taken over one by one.
+	suspectCrashes = 2
+)
+
+// executor is the stage that executes completions. Merges, flushes and takeover hand it claims and never wait for a
+// callback. A claim passes from the queue to a worker, and then to a reporter; both kinds of goroutine exist only
+// while they have work. Records that fail, or find no room, wait in the cluster.
+//
+// Lock order: Cache.mu, executor.mu, then the locks of the Process.
+type executor struct {
+	handler
+	p      *Process
+	policy *retryPolicy
+	rescan chan struct{} // requests an immediate poll for takeover
+	freed  chan struct{} // signalled when there may be room again
+
+	mu      sync.Mutex
+	queue   []*job
+	parts   [][]*job // batches that are executed as they are, before the queue
+	reports []*outcome
+	// active counts, by resource, the claims and the requests for one that are in flight. Each ends with an event.
+	active    map[string]int
+	held      int // claims, and room reserved for more
+	heldBytes int
+	suspects  int // claims with at least suspectCrashes
+
+	workers, reporters int
+	gathering          bool // a reporter is about to take the reports
+	lastStart          time.Time
+	executing          map[*job]struct{} // the claims that have had a call
+	abandoned          int               // calls that are still running after their deadline
+	hung               map[string]int    // the resources of abandoned calls for a single record
+	flushing           map[*call]int     // calls that wait for a flush of their own cache
+
+	tracked  tracker
+	watchers map[*watcher]struct{}
+	retired  bool // the cache is closed
+}
+
+// newExecutor returns an executor that takes over completions until the process ends.
+func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
+	x := &executor{
+		handler: h, p: p, policy: policy, rescan: make(chan struct{}, 1), freed: make(chan struct{}, 1),
+		active: map[string]int{}, executing: map[*job]struct{}{}, hung: map[string]int{}, flushing: map[*call]int{},
+		tracked: tracker{limit: h.maxTracked, generations: map[string][]uint64{}}, watchers: map[*watcher]struct{}{},
+	}
+	p.mu.Lock()
+	earlier := slices.Clone(p.executors)
+	if x.accepts == nil {
+		x.accepts = leaveTo(earlier)
+	}
+	p.executors = append(p.executors, x)
+	p.mu.Unlock()
+	p.start(func() {
+		x.takeOverLoop(earlier)
+		x.drain()
+	})
+	return x
+}
+
+// drain gives up the queued claims of an ended process, and waits until all outcomes are reported.
+func (x *executor) drain() {
+	for {
+		x.mu.Lock()
+		x.dispatch()
+		idle := x.workers == 0 && x.reporters == 0
+		x.mu.Unlock()
+		if idle {
+			return
+		}
+		<-x.freed
+	}
+}
+
+// room returns how many more claims fit under limit. x.mu must be held.
+func (x *executor) room(limit int) int {
+	if x.heldBytes >= maxHeldBytes || x.stalled() {
+		return 0
+	}
+	return max(limit-x.held, 0)
+}
+
+// canStart reports whether another worker may start. x.mu must be held.
+func (x *executor) canStart() bool {
+	return x.workers < x.concurrency+len(x.flushing) && x.abandoned < maxAbandoned
+}
+
+// stalled reports whether all workers have been busy for a long time. x.mu must be held.
+func (x *executor) stalled() bool { return !x.canStart() && time.Since(x.lastStart) >= stalledAfter }
+
+// reserve reserves room for up to n claims that merges may win, and returns the number. Merges leave a quarter of
+// the capacity to older records, which would otherwise starve under overload.
+func (x *executor) reserve(n int) int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	n = min(n, x.room(x.capacity-x.capacity/4))
+	x.held += n
+	return n
+}
+
+// merged ends a reservation. It tracks the generations that the merges have ended, and queues their claims.
+func (x *executor) merged(reserved int, ended []generationID, claims []*job, spilled bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.held -= reserved
+	for _, id := range ended {
+		x.tracked.add(id)
+	}
+	for i, c := range claims {
+		x.admit(c, i < reserved) // without NOCLAIM, there can be more claims than room
+	}
+	if spilled {
+		signal(x.rescan)
+	}
+	x.dispatch()
+	x.notify()
+}
+
+// stateDeferred is the state of a claimResult for which there was no room, and stateActive that of one whose
+// resource the executor is working on.
+const (
+	stateDeferred = "deferred"
+	stateActive   = "active"
+)
+
+// claim claims completions as far as there is room, or regardless of that if force is set, and queues them.
+func (x *executor) claim(ctx context.Context, requests []claimRequest, force bool) []claimResult {
+	results := make([]claimResult, len(requests))
+	var indexes []int
+	var send []claimRequest
+	x.mu.Lock()
+	room := x.room(x.capacity)
+	for i, q := range requests {
+		switch {
+		case q.verify:
+		case x.active[q.resource] > 0:
+			results[i].state = stateActive
+			continue
+		case room <= 0 && !force:
+			results[i].state = stateDeferred
+			continue
+		default:
+			room--
+			x.held++
+			x.active[q.resource]++
+		}
+		indexes, send = append(indexes, i), append(send, q)
+	}
+	x.mu.Unlock()
+	if len(send) == 0 {
+		return results
+	}
+
+	answers := x.p.claimAll(ctx, send, x.selector)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for n, r := range answers {
+		results[indexes[n]] = r
+		if !send[n].verify {
+			x.held--
+			decrement(x.active, send[n].resource)
+		}
+		if r.claim != nil {
+			x.admit(r.claim, true)
+		} else if !send[n].verify {
+			x.publish(event{generationID: generationID{resource: send[n].resource}})
+		}
+	}
+	x.dispatch()
+	x.notify()
+	return results
+}
+
+// admit takes responsibility for a claim. Unless it fits, the claim is given up. x.mu must be held.
+func (x *executor) admit(c *job, fits bool) {
+	x.held++
+	x.heldBytes += len(c.Payload)
+	x.active[c.Resource]++
+	if c.crashes >= suspectCrashes {
+		if x.suspects++; x.suspects > 1 {
+			x.p.delays.set(c.Resource, delay{until: time.Now().Add(takeoverEvery)})
+			fits = false
+		}
+	}
+	switch {
+	case !fits:
+		x.reports = append(x.reports, &outcome{job: c, yield: true})
+	case c.crashes > 0 || x.active[c.Resource] > 1: // an earlier claim may be queued if the cluster has revoked it
+		x.parts = append(x.parts, []*job{c})
+	default:
+		x.queue = append(x.queue, c)
+	}
+}
+
+// dispatch starts the workers and reporters that have something to do. x.mu must be held.
+func (x *executor) dispatch() {
+	if x.p.Err() != nil || x.stalled() {
+		for _, c := range append(x.queue, slices.Concat(x.parts...)...) {
+			x.reports = append(x.reports, &outcome{job: c, yield: true})
+		}
+		x.queue, x.parts = nil, nil
+	}
+	for x.canStart() && len(x.parts)+len(x.queue) > 0 {
+		var batch []*job
+		isPart := len(x.parts) > 0
+		if isPart {
+			batch = takeFirst(&x.parts, 1)[0]
+		} else {
+			batch = takeFirst(&x.queue, x.batchSize)
+		}
+		x.workers++
+		x.lastStart = time.Now()
+		go x.work(batch, isPart)
+	}
+	if len(x.reports) > 0 && x.reporters < reportDepth && !x.gathering {
+		x.reporters++
+		x.gathering = true
+		go x.sendReports(x.workers > 0 && len(x.reports) < flushBatch)
+	}
+}
+
+// finish queues outcomes for a reporter.
+func (x *executor) finish(all []*outcome) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, o := range all {
+		waiting := x.tracked.generations[o.Resource]
+		o.chain = o.err == nil && !o.yield && (!o.fresh || len(waiting) > 0 && waiting[len(waiting)-1] > o.Generation)
+	}
+	x.reports = append(x.reports, all...)
+	x.dispatch()
+}
+
+// sendReports reports one pipeline of outcomes, and releases their claims.
+func (x *executor) sendReports(gather bool) {
+	if gather {
+		pause(x.p.ctx, gatherDelay)
+	}
+	x.mu.Lock()
+	all := takeFirst(&x.reports, x.p.c.window.size())
+	x.gathering = false
+	x.dispatch()
+	x.mu.Unlock()
+
+	x.p.report(x.p.ctx, all, x.selector)
+
+	var failed []event
+	x.mu.Lock()
+	for _, o := range all {
+		e := x.release(o)
+		if x.publish(e); e.err != nil {
+			failed = append(failed, e)
+		}
+	}
+	x.reporters--
+	x.dispatch()
+	x.notify()
+	x.mu.Unlock()
+	for _, e := range failed { // onError may call the cache, so this goroutine must hold nothing by now
+		if x.p.Err() == nil {
+			x.onError(e.resource, e.callbackError())
+		}
+	}
+}
+
+// release forgets a reported claim, admits the one that was chained to it, and returns the event. x.mu must be held.
+func (x *executor) release(o *outcome) event {
+	x.held--
+	x.heldBytes -= len(o.Payload)
+	decrement(x.active, o.Resource)
+	delete(x.executing, o.job)
+	if o.crashes >= suspectCrashes {
+		x.suspects--
+	}
+	if o.next != nil {
+		x.admit(o.next, true)
+	} else if o.dead || o.chain && !x.p.c.jobs.claim.usable() {
+		signal(x.rescan) // another completion may have become ready
+	}
+	e := event{generationID: generationID{o.Resource, o.Generation}, stored: o.stored(), dead: o.dead}
+	switch {
+	case e.stored:
+		x.tracked.remove(e.generationID)
+	case o.yield:
+	case o.err != nil:
+		e.err = o.err
+	default:
+		e.err = o.unreported()
+	}
+	return e
+}
+
+// notify wakes all that wait for room or for events. x.mu must be held.
+func (x *executor) notify() {
+	signal(x.freed)
+	for w := range x.watchers {
+		signal(w.wake)
+	}
+}
+
+// takeFirst removes and returns up to n elements from the front of a queue.
+func takeFirst[E any](queue *[]E, n int) []E {
+	n = min(n, len(*queue))
+	first := slices.Clone((*queue)[:n])
+	clear((*queue)[:n])
+	*queue = (*queue)[n:]
+	return first
+}
+
+func decrement[K comparable](counts map[K]int, key K) {
+	if counts[key]--; counts[key] <= 0 {
+		delete(counts, key)
+	}
+}

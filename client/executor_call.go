@@ -1,0 +1,208 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+const (
+	// maxAbandoned bounds the calls that ignore their deadline. At the limit, no call starts until one returns.
+	maxAbandoned = 256
+	// outageProbes is how many records of a failed batch must fail singly before the failure counts as an outage.
+	outageProbes = 3
+)
+
+var errStillRunning = errors.New("an earlier call for this record has not returned, although its context is done")
+
+// call is a running call of handler.execute. Its context holds it under the executor as the key.
+type call struct {
+	batch               []*job
+	returned, abandoned bool // guarded by executor.mu
+}
+
+// work executes a batch. If that fails, it finds out which records are at fault. isPart is set for a part of a batch
+// that has failed.
+func (x *executor) work(batch []*job, isPart bool) {
+	defer func() {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.workers--
+		x.lastStart = time.Now()
+		x.dispatch()
+		signal(x.freed)
+	}()
+	switch failed, err := x.try(batch); {
+	case len(failed) <= 1:
+		x.fail(failed, err, x.policy.limit(err))
+	case isPart || errors.Is(err, errPermanent):
+		x.split(failed, err)
+	default:
+		x.probe(failed, err)
+	}
+}
+
+// probe tries a few records of a failed batch singly, to tell an outage from a bad record.
+func (x *executor) probe(batch []*job, batchErr error) {
+	rand.Shuffle(len(batch), func(i, j int) { batch[i], batch[j] = batch[j], batch[i] })
+	for range min(outageProbes, len(batch)) {
+		failed, err := x.try(batch[:1])
+		x.fail(failed, err, x.policy.limit(err))
+		if batch = batch[1:]; err == nil || errors.Is(err, errPermanent) {
+			x.split(batch, batchErr)
+			return
+		}
+	}
+	// A record gets its last attempt alone, so that it never becomes a dead letter because of others.
+	limit := x.policy.limit(batchErr)
+	isLast := func(c *job) bool { return c.attempts+1 >= int64(limit) }
+	x.requeue(slices.DeleteFunc(slices.Clone(batch), func(c *job) bool { return !isLast(c) }), 1)
+	x.fail(slices.DeleteFunc(batch, isLast), batchErr, limit)
+}
+
+// split queues the halves of a failed batch. After a timeout it queues single records, because each level of a
+// bisection would take another timeout.
+func (x *executor) split(batch []*job, err error) {
+	size := (len(batch) + 1) / 2
+	if errors.Is(err, context.DeadlineExceeded) {
+		size = 1
+	}
+	x.requeue(batch, max(size, 1))
+}
+
+// requeue queues claims in parts of the given size.
+func (x *executor) requeue(batch []*job, size int) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.parts = slices.AppendSeq(x.parts, slices.Chunk(batch, size))
+}
+
+func (x *executor) fail(batch []*job, err error, maxAttempts int) {
+	x.finish(outcomesOf(batch, outcome{err: err, maxAttempts: maxAttempts}))
+}
+
+func outcomesOf(batch []*job, model outcome) []*outcome {
+	all := make([]*outcome, len(batch))
+	for i, c := range batch {
+		o := model
+		o.job, all[i] = c, &o
+	}
+	return all
+}
+
+// try makes at most one call for a batch. If that fails, it returns the call's claims and error. It finishes all
+// other claims. The records are decoded for each call, since a failed call may have modified them.
+func (x *executor) try(batch []*job) (failed []*job, err error) {
+	var finished []*outcome
+	defer func() { x.finish(finished) }()
+	ready, values := make([]*job, 0, len(batch)), make([]any, 0, len(batch))
+	for _, c := range batch {
+		var value any
+		var err error
+		switch {
+		case c.lease.Err() != nil:
+			finished = append(finished, &outcome{job: c, yield: true})
+			continue
+		case x.decode == nil:
+		case c.Payload == nil: // the last reference belonged to a session that ended without merging
+			finished = append(finished, &outcome{job: c})
+			continue
+		case x.isHung(c.Resource):
+			err = errStillRunning
+		default:
+			value, err = x.decode(c)
+		}
+		if err != nil {
+			finished = append(finished, &outcome{job: c, err: err, maxAttempts: x.policy.limit(err)})
+		} else {
+			ready, values = append(ready, c), append(values, value)
+		}
+	}
+	if len(ready) == 0 {
+		return nil, nil
+	}
+	if err = x.call(ready, values); err == nil {
+		x.policy.noteStored()
+	} else if ready[0].lease.Err() == nil {
+		return ready, err
+	}
+	finished = append(finished, outcomesOf(ready, outcome{yield: err != nil})...)
+	return nil, nil
+}
+
+// isHung reports whether a resource has an abandoned call. Another would probably leak another goroutine.
+func (x *executor) isHung(resource string) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.hung[resource] > 0
+}
+
+// call calls handler.execute in a goroutine of its own, which it abandons at the deadline. The claims' leases are
+// valid, so they end together.
+func (x *executor) call(batch []*job, values []any) error {
+	running := &call{batch: slices.Clone(batch)}
+	ctx := context.WithValue(batch[0].lease, x, running)
+	var deadline <-chan time.Time
+	if x.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, x.timeout)
+		defer cancel()
+		deadline = time.After(x.timeout)
+	}
+	x.mu.Lock()
+	x.lastStart = time.Now()
+	for _, c := range batch {
+		x.executing[c], c.started = struct{}{}, x.lastStart
+	}
+	x.mu.Unlock()
+
+	returned := make(chan error, 1)
+	go func() {
+		err := errGoexit
+		defer func() {
+			x.endCall(running)
+			returned <- err
+		}()
+		err = recovering(func() error { return x.execute(ctx, running.batch, values) })
+	}()
+	select {
+	case err := <-returned:
+		return err
+	case <-deadline:
+	}
+	if !x.abandon(running) {
+		return <-returned
+	}
+	<-ctx.Done() // let the call see its deadline, not a cancellation
+	return fmt.Errorf("the call has not returned within %v (CacheOptions.ExecuteTimeout): %w", x.timeout, context.DeadlineExceeded)
+}
+
+// abandon marks a call as abandoned. It returns false if the call has returned.
+func (x *executor) abandon(c *call) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if c.returned {
+		return false
+	}
+	c.abandoned = true
+	if x.abandoned++; len(c.batch) == 1 {
+		x.hung[c.batch[0].Resource]++
+	}
+	return true
+}
+
+func (x *executor) endCall(c *call) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if c.returned = true; !c.abandoned {
+		return
+	}
+	if x.abandoned--; len(c.batch) == 1 {
+		decrement(x.hung, c.batch[0].Resource)
+	}
+	x.dispatch()
+	x.notify()
+}

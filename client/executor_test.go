@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"testing"
+)
+
+// The bookkeeping of an outage is bounded, and a flush still answers for the records that it omits.
+func TestFlushWaitsForUntrackedRecords(t *testing.T) {
+	const limit, n = 2, 20
+	ctx := context.Background()
+	cl, err := New(Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	p, err := cl.OpenProcess(ctx, ProcessOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close(ctx)
+	var repaired atomic.Bool
+	var stored atomic.Int32
+	c, err := NewCache(p, Update[int]{
+		Merge: func(a, b int) int { return a + b },
+		Execute: func(_ context.Context, _ string, _ Completion, v int) error {
+			if v >= limit && !repaired.Load() {
+				return errors.New("rejected")
+			}
+			stored.Add(1)
+			return nil
+		},
+	}, CacheOptions{Prefix: randomID() + ".", OnError: func(string, error) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.x.mu.Lock()
+	c.x.tracked.limit = limit
+	c.x.mu.Unlock()
+	for i := range n {
+		if err := c.Set(ctx, fmt.Sprint(i), i); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := c.MergeAll(ctx); err != nil || len(c.x.allTracked()) > limit {
+		t.Fatalf("MergeAll = %v, with %d generations tracked", err, len(c.x.allTracked()))
+	}
+	if err := c.ExpireAll(ctx); !errors.Is(err, ErrPending) {
+		t.Errorf("flush while only untracked records fail = %v, want ErrPending", err)
+	}
+	repaired.Store(true)
+	if err := c.ExpireAll(ctx); err != nil || stored.Load() != n {
+		t.Errorf("flush = %v, with %d of %d records stored", err, stored.Load(), n)
+	}
+}
+
+func TestFullDelayTableDelaysAllOtherResources(t *testing.T) {
+	var table delayTable
+	for i := range maxDelays + 10 {
+		table.backOff(fmt.Sprint(i), errors.New("down"))
+	}
+	if len(table.delays) != maxDelays || table.get(fmt.Sprint(maxDelays+5)).left() <= 0 {
+		t.Errorf("%d entries; the delay of an omitted resource is %v", len(table.delays), table.get(fmt.Sprint(maxDelays+5)).left())
+	}
+}

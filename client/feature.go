@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// featureRetry is how long the client uses its fallback before it tries a refused command again.
+const featureRetry = 5 * time.Second
+
+// feature tracks whether the client may use a command that older nodes lack, and that users created for older
+// releases may not run.
+type feature struct {
+	confirmed atomic.Bool
+	refused   atomic.Pointer[time.Time]
+}
+
+// jobFeatures are the parts of feature level 6. ACL rules can forbid each command separately.
+type jobFeatures struct{ mergeOptions, claim, fail, records feature }
+
+// usable reports whether the command is worth trying.
+func (f *feature) usable() bool {
+	at := f.refused.Load()
+	return at == nil || time.Since(*at) >= featureRetry
+}
+
+// refusedBy reports whether err means that the command is unavailable, and remembers that.
+func (f *feature) refusedBy(err error) bool {
+	if err == nil {
+		return false
+	}
+	forbidden := redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run")
+	if !forbidden && !needsUpgrade(err) && !redis.HasErrorPrefix(err, "syntax error") {
+		return false
+	}
+	now := time.Now()
+	f.confirmed.Store(false)
+	f.refused.Store(&now)
+	return true
+}
+
+// needsUpgrade reports whether a call was rejected because some node's release does not support it.
+func needsUpgrade(err error) bool {
+	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
+}
+
+// supportsMergeOptions reports whether REF.MERGE takes MAXAGE, NOCLAIM and SPLIT.
+func (c *Client) supportsMergeOptions(ctx context.Context, resource string) (bool, error) {
+	f := &c.jobs.mergeOptions
+	if confirmed := f.confirmed.Load(); confirmed || !f.usable() {
+		return confirmed, nil
+	}
+	_, err := c.doCancelable(ctx, "REF.INSPECT", resource, "COUNT", 0)
+	if isUnavailable(err) {
+		return false, withOutcome(ErrNotApplied, err)
+	}
+	if f.refusedBy(err) {
+		return false, nil
+	}
+	f.confirmed.Store(err == nil) // any other error concerns this resource, and its merge will report it
+	return true, nil
+}
