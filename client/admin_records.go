@@ -82,8 +82,8 @@ func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error
 
 // FailingRecords is like [Admin.Records], but lists only the records that have failed and will be tried again.
 func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
-	count, all := recordCount(f.Count), []RecordInfo{}
-	// The states are read in the order in which an attempt passes them, so a record that moves on is seen again.
+	count, existing, all := recordCount(f.Count), a.countFailing(ctx), []RecordInfo{}
+	// The states are read in the order in which a record passes them, so one that moves on is seen again.
 	for _, state := range []string{RecordBackoff, RecordReady, RecordExecuting} {
 		if f.State != "" && f.State != state {
 			continue
@@ -95,13 +95,25 @@ func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo
 				return nil, err
 			}
 			complete := len(list) < page.Count
-			if list = slices.DeleteFunc(list, func(r RecordInfo) bool { return r.Attempts == 0 }); complete || len(list) >= count {
+			list = slices.DeleteFunc(list, func(r RecordInfo) bool { return r.Attempts == 0 })
+			if complete || len(list) >= min(count, existing-len(all)) {
 				all = append(all, list...)
 				break
 			}
 		}
 	}
 	return oldestRecords(all, count), nil
+}
+
+// countFailing returns the number of failing records in a's database, or [AllRecords] if that is unknown, as it is to
+// a user with restricted keys.
+func (a Admin) countFailing(ctx context.Context) int {
+	stats, err := a.Stats(ctx)
+	i := slices.IndexFunc(stats.Databases, func(d DatabaseStats) bool { return d.DB == a.DB() })
+	if err != nil || i < 0 || stats.Databases[i].Failing < 0 {
+		return AllRecords
+	}
+	return int(stats.Databases[i].Failing)
 }
 
 // ResourceRecords lists up to count records of one resource: its completions in order, its open record, and then

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -38,19 +39,26 @@ func TestAdminDecodesRecords(t *testing.T) {
 	}
 }
 
-func TestFailingRecordsAreFoundBehindOlderOnes(t *testing.T) {
-	var ready l
-	for i := range 100 {
-		ready = append(ready, m{"resource", "r", "generation", i, "attempts", i / 99})
+// The search goes past older records that have not failed, but ends once it has as many as LOCK.STATS counts.
+func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
+	ready := make(l, 100)
+	for i := range ready {
+		ready[i] = m{"resource", "r", "generation", i}
 	}
-	node := clienttest.Start(t, map[string]any{"REF.RECORDS": func(args []string) any {
-		if count, _ := strconv.Atoi(args[2]); args[4] == RecordReady {
-			return ready[:min(count, len(ready))]
+	ready[9] = m{"resource", "r", "generation", 9, "attempts", 1}
+	for wholeList, stats := range map[bool]any{true: clienttest.Error("NOPERM"), false: m{"databases", l{m{"dead-letters", 0, "failing", 1}}}} {
+		node := clienttest.Start(t, map[string]any{"LOCK.STATS": stats, "REF.RECORDS": func(args []string) any {
+			if count, _ := strconv.Atoi(args[2]); args[4] == RecordReady {
+				return ready[:min(count, len(ready))]
+			}
+			return l{}
+		}})
+		list, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().FailingRecords(t.Context(), RecordFilter{Count: 2})
+		check(t, err, list, []RecordInfo{{Resource: "r", Generation: 9, Attempts: 1}})
+		if got := node.Received(); slices.Contains(got, "REF.RECORDS COUNT 128 STATE ready") != wholeList {
+			t.Errorf("with LOCK.STATS %v, the node received %q", stats, got)
 		}
-		return l{}
-	}})
-	list, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().FailingRecords(t.Context(), RecordFilter{Count: 2})
-	check(t, err, list, []RecordInfo{{Resource: "r", Generation: 99, Attempts: 1}})
+	}
 }
 
 func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
