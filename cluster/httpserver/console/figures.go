@@ -67,6 +67,8 @@ func (o overview) Figures() []figure {
 			f.Note = unknownNote(o.Stats.Err)
 		case ms < 0:
 			f.Note = needsUpgrade
+		case ms == 0 && o.total(completions, sum) > 0: // their clients do not have the cluster track ages
+			f.Note = "Age not tracked"
 		default:
 			f.Value = millis(ms)
 		}
@@ -81,7 +83,7 @@ func (o overview) Figures() []figure {
 		counted("Waiters", "/locks?by=wanted", "lock-waiters", func(d client.DatabaseStats) int64 { return d.Waiters }),
 		counted("Sessions", "/sessions", "sessions", nil),
 		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
-		counted("Pending completions", "/references", "completions", func(d client.DatabaseStats) int64 { return d.Completions }),
+		counted("Pending completions", "/references", "completions", completions),
 		mirror,
 		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 { return d.OldestRecordMs }),
 		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 { return d.OldestCompletionMs }),
@@ -93,6 +95,7 @@ func (o overview) Figures() []figure {
 // needsUpgrade replaces a figure that the cluster does not track yet.
 const needsUpgrade = "Needs upgrade"
 
+func completions(d client.DatabaseStats) int64 { return d.Completions }
 func deadLetters(d client.DatabaseStats) int64 { return d.DeadLetters }
 
 // total combines a value of all databases. It returns -1 if one is unknown.

@@ -67,7 +67,7 @@ func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
 		expectText(t, "the records", c.read("us-1", "/records"), "does not track records", "!No records")
 
 		admin.must(t, "PHONON.UPGRADE FINISH")
-		expectText(t, "the overview", c.read("us-1", "/"), "Dead letters 0")
+		expectText(t, "the overview", c.read("us-1", "/"), "Dead letters 0", "Oldest completion Age not tracked")
 		expectText(t, "the records", c.read("us-1", "/records"), "views", "Ready unknown")
 	}, Region{"us", 1})
 }
