@@ -23,7 +23,14 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
             "asserts that each release without a callback queues a completion, which piled up until 0.3.0",
             r"Lists differ: \[b'payload'\] != \[b'payload', None\]"),
     },
-    "8da3d6e7": {},
+    "8da3d6e7": {
+        "tests.test_cache.CacheTest.test_corrupt_record_raises_and_keeps_the_update_cached": Failure(
+            "asserts that a corrupt record blocks its key, rather than becoming a dead letter",
+            r"DeadLetterError: .* the record cannot be decoded"),
+        "tests.test_cache.CacheTest.test_flush_stops_waiting_for_a_stuck_executor": Failure(
+            "asserts that a flush succeeds although its record is not stored",
+            r"PendingError: .* not stored yet"),
+    },
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.
