@@ -118,4 +118,3 @@ func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
 	}
 	return total
 }
-
