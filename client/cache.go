@@ -108,8 +108,8 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 }
 
 const (
-	// claimCapacity is how many records a cache claims at a time, or twice that with [Update.ExecuteBatch]. It covers
-	// the pipelines in flight at tens of thousands of records per second.
+	// claimCapacity is how many records a cache claims at a time, or four times that with [Update.ExecuteBatch].
+	// That covers all pipelines in flight, so a record needs a REF.CLAIM of its own only if the database lags.
 	claimCapacity = 4096
 	// minTracked is the least number of unstored generations that a cache remembers; see [tracker].
 	minTracked = 50_000
@@ -125,7 +125,7 @@ func (c *Cache[T]) handler() handler {
 		maxTracked: max(minTracked, c.o.Size),
 	}
 	if c.u.ExecuteBatch != nil {
-		h.capacity = 2 * claimCapacity
+		h.capacity = 4 * claimCapacity
 		h.batchSize = min(c.o.BatchSize, h.capacity)
 	}
 	return h
