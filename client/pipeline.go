@@ -58,9 +58,12 @@ func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []resul
 			}
 		}
 		for i, r := range c.pipeline(ctx, resend) {
-			if results[open[i]] = r; isUnavailable(r.err) {
-				again = r.err
+			if isUnavailable(r.err) {
+				if again = r.err; errors.Is(results[open[i]].err, ErrUnknownOutcome) {
+					r.err = withOutcome(ErrUnknownOutcome, r.err) // an earlier attempt may have been applied
+				}
 			}
+			results[open[i]] = r
 		}
 		return nil, again
 	})
