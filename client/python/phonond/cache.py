@@ -3,15 +3,12 @@
 import logging
 import threading
 import weakref
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from contextlib import suppress
 from itertools import islice
-from typing import Any, Callable, Deque, Dict, List, Optional, Sequence, Tuple
+from typing import Any, Callable, Collection, List, Optional, Sequence, Tuple
 
-import redis
-
-from . import forks, merging, outbox, runs
-from .background import Background, Signal
+from . import differences, forks, merging, outbox, runs
 from .claims import Claim
 from .client import SMALLEST_ARGUMENT_LIMIT
 from .clock import Backoff, now
@@ -20,6 +17,7 @@ from .exceptions import (
     BackPressureError, CacheError, EncodingError, PhononError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
 from .outbox import Goal
 from .update import Update
+from .upkeep import Upkeep
 
 __all__ = ["CacheError", "LruCache"]
 
@@ -30,12 +28,6 @@ EVICTION_FRACTION = 0.01
 
 # While evictions lag or fail, a cache grows to twice its max_entries, or to this size if that is more.
 SMALLEST_LIMIT = 100
-
-# How long the thread that acquires references waits for more new keys before it exits, in seconds.
-ACQUIRER_IDLE_TIME = 1.0
-
-# Bounds of the interval between scans for expired updates, in seconds.
-SHORTEST_INTERVAL, LONGEST_INTERVAL = 0.01, 5.0
 
 
 class LruCache:
@@ -62,12 +54,7 @@ class LruCache:
         # Updates removed by force_expiry. Code written for phonon or earlier releases still changes and expires them.
         self._forced: "OrderedDict[Any, Optional[Update]]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
-        self._flusher = Background("cache", self._flush_in_background)
-        self._interval, self._scanned = LONGEST_INTERVAL, now()
-        self._evicted = Signal()
-        self._unreferenced: Deque[Delivery] = deque()
-        self._acquirer = Background("references", self._acquire_in_background)
-        self._acquired_at = 0.0
+        self._upkeep = Upkeep(self)
 
     _forked = _reset  # the parent process owns the updates and merges them
 
@@ -92,10 +79,10 @@ class LruCache:
         if own is not None and own.frozen:  # merging it into another update could count it twice
             outbox.raise_first(self._flush([own], Goal.MERGE))
             return None
-        if val._merged_by_force() and (val._sent_by_force or self._forced.get(key) is val):
+        if val._merged_by_force() and val._sent_by_force:
             val._sent_by_force = False
             self._note_forced(key, val)
-            outbox.raise_first(self._flush(val._late_changes(), Goal.MERGE))
+            outbox.raise_first(self._flush(differences.late_changes(val), Goal.MERGE))
             return None
         val._carrier = None
         backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
@@ -157,8 +144,7 @@ class LruCache:
             if now() >= end:
                 raise BackPressureError(f"update rejected: {obstacle}")
             val._checked_size()  # the process may have been closed
-            self._flusher.wake()
-            self._evicted.wait(SHORTEST_INTERVAL)
+            self._upkeep.await_eviction()
 
     def _obstacle(self, val: Update) -> Optional[str]:
         """Returns why the cache cannot take a new key, if so."""
@@ -201,12 +187,12 @@ class LruCache:
                     self._remove(delivery)
                     delivery.cache = None
                     raise
+        delivery.mutex.drop(claim)
         if val._kind().background:
-            self._unreferenced.append(delivery)
-            self._acquirer.wake()
-        self._schedule_expiry(val)
+            self._upkeep.acquire(delivery)
+        self._upkeep.schedule(val)
         if len(self._entries) > self.max_entries:
-            self._flusher.nudge()
+            self._upkeep.evict()
         return True
 
     def _combine(self, entry: Delivery, val: Update) -> bool:
@@ -230,7 +216,7 @@ class LruCache:
             if entry.update is not val:
                 entry.outbox.session.call(entry.update.refresh, val)
                 val._carrier = entry
-        self._schedule_expiry(entry.update)
+        self._upkeep.schedule(entry.update)
         return True
 
     def _touch(self, entry: Delivery) -> None:
@@ -245,19 +231,20 @@ class LruCache:
 
     def _evict(self) -> None:
         # An overridden end_session may call execute, which must not run in the caller's transaction.
-        for entry, error in self._flush([each for each in self._victims() if not each.update._ends_itself()],
-                                        Goal.TRY).items():
+        victims = [each for each in self._victims(len(self) - self.max_entries) if not each.update._ends_itself()]
+        for entry, error in self._flush(victims, Goal.TRY).items():
             if entry.outcome is None:
                 if isinstance(error, PhononError) and not isinstance(
                         error, (BackPressureError, EncodingError, TooLargeError)):
                     raise error  # the cache is full and the cluster is not accepting updates
                 self._mark_recent(entry)
 
-    def _victims(self) -> List[Delivery]:
+    def _victims(self, surplus: int, skip: Collection[Delivery] = ()) -> List[Delivery]:
         """Returns the entries to evict next."""
-        count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTION_FRACTION))
+        count = min(max(surplus + max(1, int(self.max_entries * EVICTION_FRACTION)), 1), merging.BATCH)
         with self._mu:
-            oldest = list(islice(self._entries.values(), min(max(count, 1), merging.BATCH)))
+            oldest = list(islice(self._entries.values(), count + len(skip)))
+        oldest = [each for each in oldest if each not in skip][:count]
         if len(self._entries) <= self.max_entries:
             return oldest
         at = now()
@@ -267,6 +254,8 @@ class LruCache:
         return [each for each in oldest if each.retry_at <= at]
 
     def _remove(self, delivery: Delivery) -> None:
+        if self._entries.get(delivery.key) is not delivery:
+            return
         with self._mu:
             if self._entries.get(delivery.key) is delivery:
                 if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
@@ -326,7 +315,7 @@ class LruCache:
         if key in self._entries or key not in self._forced:
             self._expire([self._entries[key]])
         else:
-            self._expire(self._late_changes([key]))
+            self._expire(*self._late_changes([key]))
 
     def expire_oldest(self) -> None:
         """Expires the least recently used update."""
@@ -339,7 +328,8 @@ class LruCache:
 
         Continues after an exception, and raises the most serious one at the end.
         """
-        self._expire(self._everything())
+        late, lost = self._late_changes(list(self._forced))
+        self._expire(self._everything(late), lost)
         if runs.current() is None:
             for box in list(self._outboxes):
                 if not box.session.closed and (error := box.takeover.collect()) is not None:
@@ -347,36 +337,43 @@ class LruCache:
 
     def merge_all(self) -> None:
         """Merges all updates without waiting for execute. They are then safe in the cluster."""
-        outbox.raise_first(self._flush(self._everything(), Goal.MERGE))
+        late, lost = self._late_changes(list(self._forced))
+        self._expire(self._everything(late), lost, Goal.MERGE)
 
-    def _everything(self) -> List[Delivery]:
+    def _everything(self, late: List[Delivery]) -> List[Delivery]:
         entries = self._snapshot()
         # Include interrupted updates that belong to no cache: they may hold references to the same records.
         leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.unstored()
                    if each.cache is self or each.cache is None and not each.raised and not each.mutex.taken()]
-        return list(dict.fromkeys(leaving + entries + self._late_changes(list(self._forced))))
+        return list(dict.fromkeys(leaving + entries + late))
 
-    def _late_changes(self, keys: List[Any]) -> List[Delivery]:
-        """Returns the deliveries for changes to the updates that force_expiry has removed."""
+    def _late_changes(self, keys: List[Any]) -> Tuple[List[Delivery], Optional[Exception]]:
+        """Returns the deliveries for changes to the updates that force_expiry has removed, and any error."""
         found: List[Delivery] = []
+        lost = None
         for key in keys:
             update = self._forced.get(key)
-            if update is not None:
-                try:
-                    found += update._late_changes()
-                except EncodingError:  # raise it once, so that it does not stop every flush
-                    self._forced[key] = None
-                    raise
-        return found
+            try:
+                found += [] if update is None else differences.late_changes(update)
+            except EncodingError as error:  # it is raised once, so that later flushes can succeed
+                self._forced[key], lost = None, error
+        return found, lost
 
     def purge(self) -> None:
         """Expires the updates whose soft_session or hard_session has elapsed."""
         self._expire([each for each in self._snapshot() if each.update.is_expired()])
 
-    def _expire(self, deliveries: Sequence[Delivery]) -> None:
+    def _expire(
+        self, deliveries: Sequence[Delivery], error: Optional[Exception] = None, goal: Goal = Goal.STORE,
+    ) -> None:
+        """Flushes deliveries. error concerns a change that is not merged, and so takes precedence."""
         for box in list(self._outboxes):
             box.scheduler.executor.note_caller()
-        outbox.raise_first(self._flush(deliveries, Goal.STORE))
+        self._upkeep.share(deliveries)
+        failures = self._flush(deliveries, goal)
+        if error is not None:
+            raise error
+        outbox.raise_first(failures)
 
     def _flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
         for each in deliveries:
@@ -402,62 +399,6 @@ class LruCache:
     def get_last_failed(self) -> Optional[Update]:
         """Returns the last update whose flush raised an exception."""
         return self._failed
-
-    # Background threads
-
-    def _schedule_expiry(self, update: Update) -> None:
-        """Starts the flushing thread if needed. It runs until the cache has nothing left to flush."""
-        interval = max(min(update.soft_session, update.hard_session) / 4, SHORTEST_INTERVAL)
-        if interval < self._interval:
-            self._interval = interval
-            self._flusher.nudge()
-        self._flusher.start()
-
-    def _flush_in_background(self) -> Optional[float]:
-        if now() - self._scanned >= self._interval or not self._entries:
-            interval, self._interval = self._interval, LONGEST_INTERVAL  # before the snapshot, so no set is missed
-            entries = [each for each in self._snapshot() if not each.outbox.session.closed]
-            if not entries:
-                return None
-            self._interval = min(self._interval, interval)
-            self._flush([each for each in entries if each.retry_at <= now() and each.update.is_expired()], Goal.TRY)
-            self._scanned = now()
-        size = len(self._entries)
-        if size <= self.max_entries:
-            return self._scanned + self._interval - now()
-        victims = [each for each in self._victims() if not each.outbox.session.closed]
-        self._flush(victims, Goal.TRY)
-        self._evicted.set()
-        return 0 if any(each.outcome is not None for each in victims) else SHORTEST_INTERVAL
-
-    def _acquire_in_background(self) -> Optional[float]:
-        """Acquires the references of new keys. After an error, their merges acquire them, and report it."""
-        if not self._unreferenced:
-            return ACQUIRER_IDLE_TIME if now() - self._acquired_at < ACQUIRER_IDLE_TIME else None
-        groups: Dict[outbox.Outbox, List[Delivery]] = {}
-        claim = Claim()
-        with claim.running:
-            for _ in range(min(len(self._unreferenced), merging.BATCH)):
-                each = self._unreferenced.popleft()
-                if each.outcome is not None:
-                    continue
-                if not each.mutex.take(claim):
-                    self._unreferenced.append(each)
-                elif each.outcome is None and not each.frozen:
-                    each.acquiring = True
-                    groups.setdefault(each.outbox, []).append(each)
-        try:
-            for box, group in groups.items():
-                try:
-                    merging.acquire(box.session, group)
-                except (PhononError, redis.RedisError) as error:
-                    logger.info("failed to acquire references: %s", error)
-        finally:
-            for group in groups.values():
-                for each in group:
-                    each.acquiring = False
-        self._acquired_at = now()
-        return 0 if groups else SHORTEST_INTERVAL
 
 
 def _flushed_in_background(update: Update) -> bool:

@@ -60,21 +60,30 @@ class Claim:
         return False
 
 
-class Mutex:
-    """A non-blocking mutex, owned by the earliest active Claim that requested it."""
+class Mutex(List[Claim]):
+    """A non-blocking mutex, owned by the earliest active Claim that requested it.
 
-    def __init__(self) -> None:
-        self._claims: List[Claim] = []
+    It is the list of those claims itself, because each further object per update adds to the garbage collector's work.
+    """
+
+    __slots__ = ()
 
     def take(self, claim: Claim) -> bool:
-        self._claims.append(claim)
+        self.append(claim)
+        if self[0] is claim:
+            return True
         if self._holder(claim) is claim:
             return True
-        self._claims.remove(claim)
+        self.remove(claim)
         return False
 
+    def drop(self, claim: Claim) -> None:
+        """Forgets a claim that has lapsed. This only saves memory."""
+        if self and self[0] is claim:
+            self._holder()
+
     def taken(self) -> bool:
-        return self._holder() is not None
+        return bool(self) and self._holder() is not None
 
     def taken_by_caller(self) -> bool:
         """Whether a call further up this thread's stack holds the mutex, so that waiting would deadlock."""
@@ -82,11 +91,13 @@ class Mutex:
         return holder is not None and holder.thread == threading.get_ident()
 
     def _holder(self, own: Optional[Claim] = None) -> Optional[Claim]:
-        for each in list(self._claims):
+        for each in list(self):
             if each is own or each.active():
                 return each
-            with suppress(ValueError):
-                self._claims.remove(each)
+            try:
+                self.remove(each)
+            except ValueError:  # another thread has removed it
+                pass
         return None
 
 

@@ -65,8 +65,8 @@ class Delivery:
 
     def prepare(self) -> Reference:
         """Returns the reference, creating it if needed, without acquiring it."""
-        self.check_process()
         if self.reference is None or self.reference.released and not self.frozen:
+            self.check_process()
             self.resource = self.update.resource_id
             self.outbox.session.client.check_key(self.resource)
             self.outbox.add(self)

@@ -8,9 +8,11 @@ import copy
 import math
 from contextlib import suppress
 from numbers import Number
-from typing import TYPE_CHECKING, Any, Dict
+from typing import TYPE_CHECKING, Any, Dict, List
 
+from .delivery import Delivery
 from .exceptions import EncodingError
+from .outbox import Goal, raise_first
 from .payloads import IDENTITY
 
 if TYPE_CHECKING:
@@ -19,7 +21,24 @@ if TYPE_CHECKING:
 State = Dict[str, Any]
 
 
-def remainder(update: "Update", merged: State, current: State) -> "Update":
+def late_changes(update: "Update") -> List[Delivery]:
+    """Returns the deliveries for what was changed after force_expiry had merged the update."""
+    if not update._merged_by_force():
+        return []
+    assert update._delivery is not None and update._delivery.snapshot is not None
+    rest, merged = update._remainder or (None, update._delivery.snapshot)
+    found = [] if rest is None else [rest._current_delivery()]
+    current = update.__getstate__()
+    if not equal(current, merged):
+        if found and found[0].outcome is None:  # it must not be forgotten before it is merged
+            raise_first(found[0].outbox.flush(found, Goal.MERGE))
+        rest = _remainder(update, merged, current)
+        update._remainder = rest, copy.deepcopy(current)
+        found.append(rest._current_delivery())
+    return found
+
+
+def _remainder(update: "Update", merged: State, current: State) -> "Update":
     """Returns an update that turns the state that was merged into the current one."""
     subtracted = {name: value if name in IDENTITY or name == "id" else _minus(value, merged.get(name))
                   for name, value in current.items()}

@@ -52,16 +52,18 @@ _READERS = {kind.__name__: read for kind, (_, read) in _TEXTS.items()}
 
 
 def dumps(name: str, state: State) -> bytes:
-    record, types = {"class": name, **state}, {}
+    record: State = {"class": name, **state}
+    types = {}
     for attribute, value in state.items():
         try:
-            if not _exact(value):
+            if type(value) not in _SCALARS and not _exact(value):
                 types[attribute], record[attribute] = _tagged(value), _plain(value)
         except (EncodingError, RecursionError) as error:
             reason = error if isinstance(error, EncodingError) else "it contains itself"
             raise EncodingError(f"{name}.{attribute} cannot be stored unchanged: {reason}. "
                                 "Convert the value, or define encode and decode") from None
-    return _to_json({**record, _TYPES: types}).encode()
+    record[_TYPES] = types
+    return _to_json(record).encode()
 
 
 def loads(data: bytes, default_name: str) -> Tuple[str, State]:
@@ -139,7 +141,10 @@ def _exact(value: Any) -> bool:
     """Whether the value survives a plain JSON round trip."""
     kind = type(value)
     if kind is dict:
-        return all(type(key) is str and _exact(each) for key, each in value.items())
+        for key, each in value.items():
+            if type(key) is not str or type(each) not in _SCALARS and not _exact(each):
+                return False
+        return True
     return all(map(_exact, value)) if kind is list else kind in _SCALARS
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Container, Iterator, List, Optional, Sequ
 import redis
 from redis.connection import Connection
 
-from . import blocking
+from . import blocking, packing
 from .clock import now
 from .exceptions import NotAppliedError, UnknownOutcomeError
 from .nodes import Address
@@ -73,7 +73,7 @@ class Link:
         :param binary: the indexes of the replies that decode_responses does not apply to
         """
         timeout = timeout or self._timeout
-        packed = self._connection.pack_commands(commands)
+        packed = packing.pack(self._connection, commands)
         found: List[Any] = []
         try:
             self._check()

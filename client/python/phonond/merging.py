@@ -30,6 +30,8 @@ PIPELINE_BYTES = 2 << 20
 
 def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
     """Acquires the deliveries' missing references, or raises the first error."""
+    for each in deliveries:
+        each.check_process()
     backoff = Backoff(session.wait_limit, 0.001, 0.05)
     while todo := [each for each in deliveries if each.prepare().lost]:
         failures: Failures = {}
@@ -65,6 +67,7 @@ class Batch:
         outage, conflicts = Backoff(self._client.timeout), Backoff(self._session.wait_limit, 0.001, 0.05)
         for each in deliveries:
             try:
+                each.check_process()
                 if not each.frozen:
                     each.encode()
                 self._session.remember(each.prepare().owner)  # the delivery may come from a closed Process

@@ -272,6 +272,8 @@ class Outbox:
         return self._drain(deliveries)
 
     def _drain(self, deliveries: List[Delivery]) -> Failures:
+        for cache in {each.cache for each in deliveries if each.cache is not None}:
+            cache._upkeep.share([each for each in deliveries if each.cache is cache])
         failed = {each for each in deliveries if each.raised and each.job is not None and each.job.error is not None}
         if failed:
             logger.warning("records left to other processes because execute has failed: %d", len(failed))

@@ -6,11 +6,11 @@ and one that the payload lacks is never taken from the update.
 
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Dict, FrozenSet, List, Optional
+from typing import TYPE_CHECKING, Any, Collection, Dict, FrozenSet, List, Optional
 
 from . import documents, replies
 from .claiming import UnknownFieldError, describe
-from .completion import Completion
+from .completion import Completion, NotMineError
 from .exceptions import EncodingError, PermanentError, ReentrantCallError
 from .kinds import PYTHON
 
@@ -80,8 +80,11 @@ def _merged_json(update: "Update", stored: bytes, foreign_type: str) -> bytes:
     return payload
 
 
-def load(update: "Update", done: Completion) -> Optional["Update"]:
-    """Returns a copy of the update with the completion's record, or None if there is no record."""
+def load(update: "Update", done: Completion, untyped: bool = False) -> Optional["Update"]:
+    """Returns a copy of the update with the completion's record, or None if there is no record.
+
+    :param untyped: whether only the name in the payload says which class the record belongs to
+    """
     payload = replies.payload(done.payload)
     if payload is None:
         return None
@@ -89,14 +92,16 @@ def load(update: "Update", done: Completion) -> Optional["Update"]:
         whole = _load_json(update, payload)
     else:
         try:
-            state = update.decode(payload)[1]
+            name, state = update.decode(payload)
             kind, known = update._kind(), frozenset(state)
+            if untyped and not kind.has_codec and not kind.is_named(name):
+                raise NotMineError(f"it is a record of the class {name}")
             if not kind.has_codec or known != kind.fields:  # a custom encoding may be slow
                 known = field_names(update)
             same = state.keys() == known
             unknown = [] if same else _unknown(update, state, known)
             whole = update._clone_with(state, () if same else known - state.keys() - IDENTITY)
-        except (ReentrantCallError, UnmergeableError):
+        except (NotMineError, ReentrantCallError, UnmergeableError):
             raise
         except Exception as error:
             raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
@@ -126,6 +131,27 @@ def field_names(update: "Update") -> FrozenSet[str]:
     with suppress(AttributeError, LookupError, TypeError, ValueError, RuntimeError):
         return frozenset(update.decode(update._encoded())[1] if update._kind().has_codec else update._state_names())
     return update._kind().fields or frozenset()
+
+
+def drop_fields(update: "Update", names: Collection[str]) -> None:
+    """Implements Update._drop_fields."""
+    cls = type(update)
+    # A property or a custom __setstate__ keeps a field's value under another name, from which it would leak.
+    hidden = {name for name in names
+              if name not in vars(update) and isinstance(getattr(cls, name, property()), property)}
+    for name in vars(update).keys() & names:
+        if name == "doc":
+            update._clear_doc()
+        else:
+            delattr(update, name)
+    empty: State = {}
+    with suppress(AttributeError):  # clear may modify an attribute in place
+        empty = {name: value for name, value in (update.clear() or {}).items() if name in names}
+    if hidden - empty.keys() and update._has_local_attributes():
+        raise UnmergeableError(f"{update.resource_id} lacks the field {min(hidden - empty.keys())!r}: return its empty "
+                               "value from clear")
+    for name, value in empty.items():
+        setattr(update, name, value)
 
 
 def _unknown(update: "Update", state: State, known: FrozenSet[str]) -> List[str]:

@@ -68,6 +68,7 @@ class Run:
                 contextvars.copy_context().run(self._execute)
             finally:
                 _flushing.pop(self, None)
+                self.tasks = []  # they refer to this run
 
     def _execute(self) -> None:
         _current.set(self)

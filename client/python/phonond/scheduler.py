@@ -79,7 +79,9 @@ class Scheduler:
         """Has the background thread finish jobs. It is idempotent."""
         self._jobs.update(dict.fromkeys(jobs))
         at = now()
-        if any(not job.reserved(at) for job in jobs):
+        free = [job.task for job in jobs if not job.reserved(at)]
+        if free:
+            self.executor.submit([task for task in free if task is not None and task.queued_at is None])
             self._thread.wake()
         elif jobs:
             self._thread.start()

@@ -2,10 +2,10 @@
 
 import copy
 import os
-from contextlib import suppress
 from functools import partial
 from numbers import Real
 from pickle import PickleError
+from types import MethodType
 from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
 from . import commands, differences, documents, merging, outbox, payloads, pickles, records
@@ -198,6 +198,7 @@ class Update:
     def ref(self) -> Reference:
         """The reference to the record. The first use acquires it."""
         delivery = self._current_delivery()
+        delivery.check_process()
         if delivery.outcome is None and not delivery.frozen and delivery.prepare().held is None:
             delivery.await_acquisition()
             merging.acquire(self._process._session, [delivery])
@@ -225,9 +226,10 @@ class Update:
         if self._delivery is not None:
             if self._delivery.frozen:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
-            if self._delivery.outcome is not None and not self._merged_by_force():
-                self._delivery = None
-        self._touched, self._carrier, self._sent_by_force = now(), None, False
+            # What force_expiry has merged must not count again, unless the application has cleared it.
+            if self._delivery.outcome is not None and not (self._merged_by_force() and getattr(self, "doc", True)):
+                self._delivery, self._remainder, self._sent_by_force = None, None, False
+        self._touched, self._carrier = now(), None
         # merge need not accept an update whose change was cleared.
         if isinstance(update, Update) and update._is_empty():
             return
@@ -248,7 +250,7 @@ class Update:
         if not delivery.merge_only:
             delivery.outbox.scheduler.executor.note_caller()
         failures = delivery.outbox.flush([delivery], Goal.MERGE if delivery.merge_only else Goal.STORE)
-        for each in self._late_changes():
+        for each in differences.late_changes(self):
             failures.update(each.outbox.flush([each], Goal.STORE))
         outbox.raise_first(failures)
         if delivery.outcome is Outcome.UNKNOWN:
@@ -298,6 +300,8 @@ class Update:
         return self._current_delivery() if carrier is None or carrier.outcome is Outcome.WITHDRAWN else carrier
 
     def _new_delivery(self) -> Delivery:
+        if self._remainder is not None:
+            self._remainder = None
         self._delivery = Delivery(self, self._process._outbox)
         return self._delivery
 
@@ -321,22 +325,6 @@ class Update:
     def _merged_by_force(self) -> bool:
         delivery = self._delivery
         return delivery is not None and delivery.outcome is Outcome.MERGED and delivery.snapshot is not None
-
-    def _late_changes(self) -> List[Delivery]:
-        """Returns the deliveries for what was changed after force_expiry had merged the update."""
-        if not self._merged_by_force():
-            return []
-        assert self._delivery is not None and self._delivery.snapshot is not None
-        rest, merged = self._remainder or (None, self._delivery.snapshot)
-        found = [] if rest is None else [rest._current_delivery()]
-        current = self.__getstate__()
-        if not differences.equal(current, merged):
-            if found and found[0].outcome is None:  # it must not be forgotten before it is merged
-                outbox.raise_first(found[0].outbox.flush(found, Goal.MERGE))
-            rest = differences.remainder(self, merged, current)
-            self._remainder = rest, copy.deepcopy(current)
-            found.append(rest._current_delivery())
-        return found
 
     def _max_age_ms(self) -> int:
         return max(milliseconds(max(min(LONGEST_AGE, self.hard_session - (now() - self._began)), 0)), 1)
@@ -398,19 +386,7 @@ class Update:
 
     def _drop_fields(self, names: Collection[str]) -> None:
         """Gives fields the values from clear. Without one, a field has its class's default, or does not exist."""
-        # A property or a custom __setstate__ keeps a field's value under another name, from which it would leak.
-        hidden = {name for name in names if name not in vars(self) and (
-            isinstance(getattr(type(self), name, None), property) or not hasattr(type(self), name))}
-        for name in vars(self).keys() & names:
-            self._clear_doc() if name == "doc" else delattr(self, name)
-        empty: Dict[str, Any] = {}
-        with suppress(AttributeError):  # clear may modify an attribute in place
-            empty = {name: value for name, value in (self.clear() or {}).items() if name in names}
-        if hidden - empty.keys() and self._has_local_attributes():
-            raise payloads.UnmergeableError(
-                f"{self.resource_id} lacks the field {min(hidden - empty.keys())!r}: return its empty value from clear")
-        for name, value in empty.items():
-            setattr(self, name, value)
+        payloads.drop_fields(self, names)
 
     def _clear_doc(self) -> None:
         """doc keeps its class, on which merge may rely."""
@@ -451,12 +427,12 @@ class Update:
     # Execution
 
     def _handler(self) -> Handler:
-        return Handler(self._kind().policy, partial(payloads.load, self))
+        return Handler(self._kind().policy, MethodType(payloads.load, self))
 
     def _select_older(self, kind: str) -> Optional[Handler]:
         """Returns the handler for another generation of the same resource."""
         if self._kind().accepts(kind):
-            return self._handler()
+            return Handler(self._kind().policy, partial(payloads.load, self, untyped=not kind))
         return self._process._outbox.classes.select(self.resource_id, kind)
 
     @classmethod

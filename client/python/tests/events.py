@@ -1,9 +1,11 @@
 """Test fixtures: updates that count events, and a fake store."""
 
+import uuid
 from collections import Counter
 from typing import Any, Dict, List, Tuple
 
 import phonond
+from phonond.replies import mapping
 
 from .faults import CommandProxy
 from .harness import Case, nodes
@@ -28,6 +30,20 @@ class PickledEvents(Events):
 class EventsCase(Case):
     def event(self, process: Any, name: Any = "n", kind: Any = Events, _id: Any = "x", **options: Any) -> Any:
         return kind(process, _id, collection=self.name, doc=options.pop("doc", {name: 1}), **options)
+
+    def kind(self, **attributes: Any) -> Any:
+        """Returns a subclass of Events with a record type of its own, so that no other test takes its records over."""
+        return type("Events", (Events,), {"phonond_type": f"{uuid.uuid4().hex}.Events", **attributes})
+
+    def orphan(self, kind: Any, _id: Any) -> None:
+        """Leaves a record that is ready and has no executor."""
+        update, session = self.event(self.process(), kind=kind, _id=_id), self.client.execute("SESSION.OPEN", 60000)
+        self.client.execute("REF.ACQUIRE", update.resource_id, session, "SESSION", session)
+        self.client.execute("REF.MERGE", update.resource_id, session, "", update.encode(),
+                            "TYPE", "py:" + kind.phonond_type, "NOCLAIM")
+
+    def records(self, _id: Any = "x") -> List[Dict[str, Any]]:
+        return [mapping(row) for row in self.client.execute("REF.INSPECT", self.resource(_id))]
 
     def docs(self) -> List[Any]:
         return [doc for collection, _, _, doc in executed if collection == self.name]

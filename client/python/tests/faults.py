@@ -4,7 +4,6 @@ import os
 import socket
 import sys
 import threading
-from collections import Counter
 from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any, BinaryIO, Callable, Dict, Iterator, List, Optional, Set, Tuple
@@ -29,7 +28,8 @@ class CommandProxy:
         self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
         self.released = released
         self.without_jobs = released  # emulates a release whose completions are not jobs
-        self.seen: "Counter[bytes]" = Counter()  # counts the commands by name
+        self.seen: List[Command] = []
+        self.errors: Dict[Tuple[bytes, bytes], str] = {}  # error replies, by command and first argument
         self.down = False  # closes each connection at its next command
         self.denied: Set[bytes] = set()  # commands to reject as unknown
         self.replace: Dict[bytes, bytes] = {}  # substitutions applied to replies
@@ -39,6 +39,9 @@ class CommandProxy:
     def lose_merge(self, forward: bool, then: Callable[[], object] = lambda: None) -> None:
         """Drops the connection at the next merge, after forwarding it if forward is set, and after calling then."""
         self._fault = forward, then
+
+    def commands(self, name: bytes) -> List[Command]:
+        return [each for each in self.seen if each[0] == name]
 
     def close(self) -> None:
         self._listener.close()
@@ -55,8 +58,10 @@ class CommandProxy:
                 each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._reply, args=(node, client, muted), daemon=True).start()
             while (command := _read(reader)) and not self.down:
-                self.seen[command[0]] += 1
-                if command[0] in self.denied or self.released and command[0] == b"REF.MERGE" or (
+                self.seen.append(command)
+                if error := self.errors.get(tuple(command[:2])):
+                    command = [b"EVAL", b"return {err = ARGV[1]}", b"0", error.encode()]
+                elif command[0] in self.denied or self.released and command[0] == b"REF.MERGE" or (
                         self.without_jobs and command[0] in JOB_COMMANDS):
                     command = [b"UNKNOWN." + command[0]]
                 elif self.without_jobs and command[0] == b"REF.MERGE" and b"MAXAGE" in command[5:]:

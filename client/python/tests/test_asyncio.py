@@ -1,14 +1,17 @@
 """Tests of the asyncio API."""
 
 import asyncio
+import threading
 import time
 import unittest
 from typing import Any, List
+from unittest import mock
 
 import phonond
 from phonond.asyncio import LruCache, Process
 
 from .events import Events, EventsCase
+from .harness import TIMEOUT
 
 
 class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
@@ -118,6 +121,59 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.stored(), dict.fromkeys(range(30), 1))
         for _id in range(3):
             self.assert_nothing_left(_id)
+
+    async def test_set_does_not_start_a_thread_per_call(self) -> None:
+        start, started = threading.Thread.start, []
+        with mock.patch.object(threading.Thread, "start", lambda thread: (started.append(thread.name), start(thread))):
+            cache = LruCache()
+            for _ in range(100):
+                await cache.set("x", self.event(self.p))
+            self.assertLessEqual(started.count("phonond call"), 1)
+            await asyncio.gather(*(cache.set(i, self.event(self.p, _id=i)) for i in range(100)))
+            self.assertLessEqual(started.count("phonond call"), phonond.threads.MAX_BOUNDED)
+        await cache.expire_all()
+        self.assertEqual(self.stored(), {"n": 200})
+
+    async def test_batches_run_in_the_loop_while_set_keeps_it_busy(self) -> None:
+        async def execute_batch(cls: Any, updates: List[Any]) -> None:
+            for each in updates:
+                Events.execute(each)
+        kind = self.kind(background_references=True, execute_batch=classmethod(execute_batch))
+        cache, count = LruCache(max_entries=20), 0
+        await cache.set("x", self.event(self.p, kind=kind))
+        with mock.patch("phonond.asyncio.call", side_effect=AssertionError("set used a thread")):
+            await cache.set("y", self.event(self.p, kind=kind, _id="y"))
+        while not self.docs():
+            count += 1
+            await cache.set(count % 50, self.event(self.p, kind=kind, _id=count % 50))
+        await cache.merge_all()
+        self.assertEqual(len(cache), 0)
+        await cache.expire_all()
+        self.assertEqual(self.stored(), {"n": count + 2})
+
+    async def test_coroutine_is_cancelled_at_its_deadline(self) -> None:
+        cancelled = asyncio.Event()
+
+        async def execute(update: Any) -> None:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                cancelled.set()
+        update = self.event(self.p, kind=self.kind(execute=execute, execute_timeout=0.1, max_attempts=1))
+        with self.assertRaisesRegex(phonond.DeadLetterError, "has not returned"):
+            await phonond.asyncio.end_session(update)
+        await asyncio.wait_for(cancelled.wait(), TIMEOUT)
+
+    async def test_coroutine_execute_may_flush_its_own_cache(self) -> None:
+        async def execute(update: Any) -> None:
+            if update._id == "x":
+                await cache.set("y", self.event(self.p, "next", kind, "y"))
+                await cache.expire_all()
+            Events.execute(update)
+        kind, cache = self.kind(execute=execute), LruCache()
+        await cache.set("x", self.event(self.p, kind=kind))
+        await cache.expire_all()
+        self.assertEqual(self.docs(), [{"next": 1}, {"n": 1}])
 
     async def test_asyncio_classes_match_the_blocking_api(self) -> None:
         internal = {"get", "refused", "take", "over", "prepared"}

@@ -1,0 +1,36 @@
+"""Encodes pipelines in RESP. Without hiredis, redis-py's own encoder takes a quarter of a busy worker's CPU time."""
+
+from typing import Any, List, Sequence
+
+from redis.connection import Connection
+
+# Shorter pipelines are left to redis-py, which avoids copying large values.
+SHORTEST_PIPELINE = 16
+
+# A socket's timeout applies to each chunk, so a chunk ends after this many bytes.
+CHUNK_BYTES = 64 << 10
+
+
+def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[bytes]:
+    """Returns the same bytes as connection.pack_commands, in chunks."""
+    if len(commands) < SHORTEST_PIPELINE:
+        return list(connection.pack_commands(commands))
+    encoder = connection.encoder
+    encoding, errors = encoder.encoding, encoder.encoding_errors
+    chunks: List[bytes] = []
+    parts: List[bytes] = []
+    size = 0
+    for command in commands:
+        name = command[0].encode() if isinstance(command[0], str) else command[0]
+        words = name.split() if b" " in name else [name]  # redis-py writes "CONFIG GET" as one argument
+        for each in command[1:]:
+            kind = type(each)
+            words.append(each if kind is bytes else each.encode(encoding, errors) if kind is str
+                         else b"%d" % each if kind is int else bytes(encoder.encode(each)))
+        packed = b"*%d\r\n%b" % (len(words), b"".join([b"$%d\r\n%b\r\n" % (len(each), each) for each in words]))
+        parts.append(packed)
+        size += len(packed)
+        if size >= CHUNK_BYTES:
+            chunks.append(b"".join(parts))
+            parts, size = [], 0
+    return chunks + [b"".join(parts)] if parts else chunks
