@@ -22,8 +22,8 @@ override GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
 # and fewer garbage collections in the compiler a sixth.
 override GOFLAGS += $(if $(DEBUGGING),,-trimpath -gcflags=all=-dwarf=false) '-toolexec=env GOGC=600 GOMEMLIMIT=2GiB'
 export GOFLAGS
-# The go command for the main module, scripts/lab and scripts/publishmodule together. The pattern "work"
-# matches the packages of all three.
+# The go command for the main module, docs/examples, scripts/lab and scripts/publishmodule together. The pattern "work"
+# matches the packages of all four.
 GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
 
 # The full recordings of phonon clients, if they are next to the checkout. Without them, the tests
@@ -96,7 +96,7 @@ quick: tools ## Runs the short tests of the packages that you changed, or of PAC
 	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/harness/clustertest $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
-test-processes: tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
+test-processes: tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
 	$(GO_ALL) test $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint

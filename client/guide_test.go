@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"strings"
 	"sync"
@@ -100,26 +99,6 @@ func setBalance(ctx context.Context, p *client.Process, db database, account, ba
 	})
 }
 
-// views counts page views by page.
-type views map[string]int
-
-// countViews merges the page views of a user from all processes, and stores them once. store can be
-// called twice after a crash, so it must save the generation number with the result and skip duplicates.
-func countViews(p *client.Process, store func(ctx context.Context, user string, generation uint64, v views) error) (*client.Cache[views], error) {
-	return client.NewCache(p, client.Update[views]{
-		Merge: func(before, from views) views { // must not modify its arguments
-			all := maps.Clone(before)
-			for page, n := range from {
-				all[page] += n
-			}
-			return all
-		},
-		Execute: func(ctx context.Context, user string, done client.Completion, v views) error {
-			return store(ctx, user, done.Generation, v)
-		},
-	}, client.CacheOptions{Prefix: "views.", Soft: time.Minute})
-}
-
 // accounts is a fake database with one account, which supports only the query of setBalance.
 type accounts struct{ balance, fence int64 }
 
@@ -180,21 +159,11 @@ func TestGoClientGuideExamplesRun(t *testing.T) {
 	fmt.Fprintln(out, "balance:", db.balance)
 	db.fence = 1 << 62 // simulate a write by a later lock holder, with a higher fencing token
 	fmt.Fprintln(out, errors.Is(setBalance(ctx, p, db, 7, 200), client.ErrLost), db.balance)
-
-	cache, err := countViews(p, func(_ context.Context, user string, _ uint64, v views) error {
-		fmt.Fprintln(out, "stored:", user, v)
-		return nil
-	})
-	check(err)
-	check(cache.Set(ctx, "User.7", views{"home": 1}))
-	check(cache.Set(ctx, "User.7", views{"home": 1, "about": 1}))
-	check(cache.Close(ctx))
 	const want = `the leader is ""
 the leader is "10.0.0.7:8080"
 sent: a.txt
 balance: 100
 true 100
-stored: User.7 map[about:1 home:2]
 `
 	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", out, want)

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestGoGuideMatchesTestedCode checks that the Go code in go-client.md appears in client/guide_test.go, which runs it.
+// TestGoGuideMatchesTestedCode checks that the Go code in go-client.md appears in a file that tests run.
 func TestGoGuideMatchesTestedCode(t *testing.T) {
-	code := read(t, "../client/guide_test.go")
+	code := read(t, "../client/guide_test.go") + read(t, "examples/aggregator/store.go")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "go-client.md"), -1)
 	if len(blocks) == 0 {
 		t.Error("go-client.md has no Go code blocks")
@@ -16,7 +16,7 @@ func TestGoGuideMatchesTestedCode(t *testing.T) {
 	for _, block := range blocks {
 		for part := range strings.SplitSeq(block[1], "\n\n") {
 			if !strings.Contains(code, part) {
-				t.Errorf("code in go-client.md is missing from client/guide_test.go:\n%s", part)
+				t.Errorf("code in go-client.md is neither in client/guide_test.go nor in the example:\n%s", part)
 			}
 		}
 	}

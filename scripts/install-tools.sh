@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
 # its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
-# deploy, packages, python or try-packages) adds the packages for the make target of that name.
+# deploy, packages, python, try-packages or updates) adds the packages for the make target of that name.
 # It does nothing if all tools are already installed.
 set -eu
 
@@ -50,7 +50,19 @@ if [ "${1-}" = try-packages ]; then
 	need debootstrap debootstrap
 	module setuptools wheel pip venv redis
 fi
-if [ "${1-}" = python ]; then
+if [ "${1-}" = updates ]; then
+	if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
+		need postgresql initdb
+	fi
+	need util-linux setpriv
+	need sqlite3 sqlite3
+	need gcc cc
+	if ! echo '#include <sqlite3.h>' | cc -xc -E - >/dev/null 2>&1; then
+		packages="$packages libsqlite3-dev libc6-dev"
+	fi
+	module psycopg aiosqlite
+fi
+if [ "${1-}" = python ] || [ "${1-}" = updates ]; then
 	need mypy mypy
 	module flake8 redis gevent
 fi
@@ -102,7 +114,7 @@ if [ "$(id -u)" != 0 ]; then
 	root="sudo"
 fi
 
-# Keep the redis-server package from starting its service, which would take port 6379.
+# Keep the packages of Redis and PostgreSQL from starting their services, which would take ports 6379 and 5432.
 policy=/usr/sbin/policy-rc.d
 if [ ! -e $policy ]; then
 	printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null

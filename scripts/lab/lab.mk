@@ -57,14 +57,17 @@ fuzz: ## Runs each fuzz target for FUZZTIME.
 upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
-UPDATES_WORKER = $(CURDIR)/scripts/lab/e2e/exactlyonce/worker/worker.py
+UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker/worker.py e2e/storing/worker/worker.py bench/newkeys/worker.py)
 
-# Example: UPDATES="-servers b77a793"
+# Examples: UPDATES="-servers b77a793", UPDATES="-only storing", UPDATES="-only go/storing/outage"
 .PHONY: updates
-updates: lab ## Injects faults at every step of a merge, and checks that each update is stored once.
-	@scripts/install-tools.sh python
-	cd client/python && /usr/bin/mypy $(UPDATES_WORKER) && /usr/bin/python3 -m flake8 $(UPDATES_WORKER)
+updates: updates-tools lab ## Injects faults into merges, PostgreSQL and the cluster, and checks that each update is stored once.
+	cd client/python && for worker in $(UPDATES_WORKERS); do /usr/bin/mypy $$worker || exit; done && /usr/bin/python3 -m flake8 $(UPDATES_WORKERS)
 	exec bin/lab updates $(UPDATES)
+
+.PHONY: updates-tools
+updates-tools:
+	@scripts/install-tools.sh updates
 
 .PHONY: life
 life: lab ## Grows, shrinks, moves and recovers a cluster, and restores a backup after each step.
@@ -172,6 +175,7 @@ python-released: build ## Runs the tests of each released Python package against
 # Example: BENCHFLAGS="-work pair -beside /path/to/another/phonond"
 .PHONY: bench
 bench: tools build ## Compares throughput and latency with redis-server and etcd.
+	@scripts/install-tools.sh python
 	cd $(COMPARE) && export GOWORK=off && $(GO) test . && $(GO) build -o ../../../../bin/bench .
 	exec bin/bench $(BENCHFLAGS)
 

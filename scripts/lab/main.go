@@ -20,7 +20,6 @@ import (
 	"phonond/scripts/lab/e2e/alerts"
 	"phonond/scripts/lab/e2e/console"
 	"phonond/scripts/lab/e2e/deployguide"
-	"phonond/scripts/lab/e2e/exactlyonce"
 	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
 	"phonond/scripts/lab/e2e/lifecycle"
@@ -39,7 +38,7 @@ var subcommands = []struct {
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
 	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
-	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", exactlyonce.Run},
+	{"updates", "injects faults into merges, the database and the cluster, and checks that each update is stored once", updates},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
 	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},

@@ -76,6 +76,7 @@ class Client:
         if min(connect_timeout, reply_timeout, timeout) <= 0:
             raise ConfigError("timeouts must be positive")
         self.timeout = timeout
+        self.db = db
         self.patience = reply_timeout
         if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
             options.pop("socket_timeout", None)

@@ -4,8 +4,6 @@ import ast
 import asyncio
 import inspect
 import re
-import sqlite3
-from types import SimpleNamespace
 
 import phonond
 
@@ -23,14 +21,15 @@ class DocsTest(Case):
         page = (CHECKOUT / "docs" / "python.md").read_text()
         blocks = re.findall("```python\n(.*?)```", page, re.DOTALL)
         self.assertGreater(len(blocks), 4)
-        db = sqlite3.connect(":memory:", check_same_thread=False)
-        db.execute("CREATE TABLE users (id, views, generation)")
-        db.execute("INSERT INTO users VALUES ('ann', 0, 0)")
+        example = (CHECKOUT / "docs" / "examples" / "python" / "aggregator.py").read_text()
+        [quoted] = [block for block in blocks if "phonond.Update" in block]
+        blocks.remove(quoted)  # the tests in docs/examples run it
+        for part in quoted.split("\n\n\n"):
+            self.assertIn(part, example)
         finished = []
         names = {
-            "phonond": phonond, "db": db, "orders": ["order"], "store": lambda order, fence: None,
+            "phonond": phonond, "orders": ["order"], "store": lambda order, fence: None,
             "finish": finished.append, "work": lambda: asyncio.sleep(0),
-            "events": [SimpleNamespace(user="ann", page="home")] * 3,
         }
         for block in blocks:
             block = block.replace("localhost:6379", nodes()[0])
@@ -41,5 +40,3 @@ class DocsTest(Case):
                 exec(code, names)
         names["process"].close()
         self.assertEqual([done.resource for done in finished], ["User.7"])
-        self.assertEqual(db.execute("SELECT views FROM users").fetchall(), [(3,)])
-        db.close()

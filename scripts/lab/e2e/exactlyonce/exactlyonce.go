@@ -23,71 +23,50 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"time"
 
 	"phonond/scripts/harness/proctest"
 )
 
-// options holds the command-line flags.
-type options struct {
-	clients, servers     string
-	only                 *regexp.Regexp
-	short                bool
-	parallel             int
-	random, ttl, timeout time.Duration
+// Options select the experiments, and what they run on.
+type Options struct {
+	Clients *Version
+	Server  string         // path of phonond
+	Only    *regexp.Regexp // matches names such as go/kill/after-merge-alone
+	Short   bool           // a sample of the matrix, and short random experiments
+	Timeout time.Duration  // after this time a call counts as hung, and a key as stranded
+
+	parallel    int
+	random, ttl time.Duration
 }
 
 const shortRandom = 8 * time.Second
 
-func parse(args []string) (o options, err error) {
-	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
-	fs.StringVar(&o.clients, "clients", "", "the `commit or directory` of the clients; default: this checkout")
-	fs.StringVar(&o.servers, "servers", "", "the `commit or directory` of the servers; default: this checkout")
-	only := fs.String("only", "", "run the experiments whose name, such as go/kill/after-merge-alone or python/random, matches this `regexp`")
-	fs.BoolVar(&o.short, "short", false, fmt.Sprintf("run one in %d experiments of the matrix, and random experiments for %v", shortStride, shortRandom))
+// Register adds the flags that only this package needs.
+func (o *Options) Register(fs *flag.FlagSet) {
 	fs.IntVar(&o.parallel, "parallel", 20, "number of concurrent experiments")
 	fs.DurationVar(&o.random, "random", 30*time.Second, "how long the random experiments run")
-	fs.DurationVar(&o.ttl, "ttl", 3*time.Second, "the TTL of the workers' sessions")
-	fs.DurationVar(&o.timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
-	if err := fs.Parse(args); err != nil {
-		return o, err
-	}
-	if o.only, err = regexp.Compile(*only); err != nil {
-		return o, fmt.Errorf("%w: -only: %w", proctest.ErrUsage, err)
-	}
-	if fs.NArg() > 0 || o.parallel < 1 || o.random < 0 || o.ttl < time.Second || o.timeout <= o.ttl {
-		return o, proctest.ErrUsage
-	}
-	if o.short {
-		o.random = min(o.random, shortRandom)
-	}
-	return o, nil
+	fs.DurationVar(&o.ttl, "ttl", 3*time.Second, "the TTL of the workers' sessions in experiments")
 }
 
-// Run runs the subcommand "updates" with the given command-line arguments.
-func Run(ctx context.Context, args []string) error {
-	o, err := parse(args)
-	if err != nil {
-		return err
+// Valid reports whether the flags are in range.
+func (o *Options) Valid() bool {
+	return o.parallel >= 1 && o.random >= 0 && o.ttl >= time.Second && o.Timeout > o.ttl
+}
+
+// Run runs the selected experiments, and returns the number of those with faults.
+func Run(ctx context.Context, o Options) (selected int, err error) {
+	if o.Short {
+		o.random = min(o.random, shortRandom)
 	}
-	dir, err := os.MkdirTemp("", "phonond-updates-")
-	if err != nil {
-		return err
+	if err := o.Clients.BuildWorkers(ctx); err != nil {
+		return 0, err
 	}
-	defer os.RemoveAll(dir)
-	clients, server, err := build(ctx, o, dir)
-	if err != nil {
-		return err
-	}
-	l := &runner{options: o}
-	began := time.Now()
-	err = proctest.With(ctx, proctest.Options{Program: server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}, func(c *proctest.Cluster) error {
+	l := &runner{Options: o}
+	err = proctest.With(ctx, proctest.Options{Program: o.Server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}, func(c *proctest.Cluster) error {
 		l.cluster = &cluster{Cluster: c}
-		l.settings = settings{nodes: proctest.Addrs(c.Nodes()), version: clients, ttl: o.ttl, timeout: o.timeout}
+		l.settings = settings{nodes: proctest.Addrs(c.Nodes()), version: o.Clients, ttl: o.ttl, timeout: o.Timeout}
 		if err := AwaitFeatures(ctx, l.settings.nodes[0]); err != nil {
 			return err
 		}
@@ -96,28 +75,5 @@ func Run(ctx context.Context, args []string) error {
 		}
 		return l.runRandom(ctx)
 	})
-	if err == nil && l.selected == 0 {
-		err = fmt.Errorf("%w: -only matches no experiment", proctest.ErrUsage)
-	}
-	err = errors.Join(err, l.report.print())
-	fmt.Printf("%.0f s\n", time.Since(began).Seconds())
-	return err
-}
-
-// build prepares the workers, and returns their version and the path of the server.
-func build(ctx context.Context, o options, dir string) (clients *Version, server string, err error) {
-	if clients, err = OpenVersion(ctx, o.clients, filepath.Join(dir, "clients")); err != nil {
-		return nil, "", err
-	}
-	if err := clients.BuildWorkers(ctx); err != nil {
-		return nil, "", err
-	}
-	servers := clients
-	if o.servers != o.clients {
-		if servers, err = OpenVersion(ctx, o.servers, filepath.Join(dir, "servers")); err != nil {
-			return nil, "", err
-		}
-	}
-	server, err = servers.BuildServer(ctx)
-	return clients, server, err
+	return l.selected, errors.Join(err, l.report.print())
 }

@@ -28,7 +28,7 @@ const shortStride = 5
 
 // runner runs experiments and reports their results.
 type runner struct {
-	options
+	Options
 	settings settings
 	cluster  *cluster
 	report   report
@@ -60,7 +60,7 @@ func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error
 	for i := range faults {
 		for k, p := range points {
 			j := job{client, &faults[i], p}
-			if j.fault.applies(client, p) && l.only.MatchString(j.String()) && (!l.short || (i+k)%shortStride == 0) {
+			if j.fault.applies(client, p) && l.Only.MatchString(j.String()) && (!l.Short || (i+k)%shortStride == 0) {
 				jobs = append(jobs, j)
 			}
 		}
@@ -167,7 +167,7 @@ func (l *runner) runRandom(ctx context.Context) error {
 	var running sync.WaitGroup
 	for _, client := range all {
 		for name, nodelists := range map[string]bool{"random": false, "random+" + faultNodelist: true} {
-			if l.random == 0 || !l.only.MatchString(client+"/"+name) {
+			if l.random == 0 || !l.Only.MatchString(client+"/"+name) {
 				continue
 			}
 			l.selected++

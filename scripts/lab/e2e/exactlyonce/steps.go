@@ -20,7 +20,7 @@ const (
 	stepExec    = "exec"    // fallback without REF.MERGE: commit the update with EXEC
 	stepReceipt = "receipt" // fallback without REF.MERGE: delete the key that proves that EXEC ran
 	stepInspect = "inspect" // REF.INFO, to look for a result that still has to be stored
-	stepWait    = "wait"    // REF.WAITLAST, to claim a result that still has to be stored
+	stepWait    = "wait"    // REF.CLAIM, or REF.WAITLAST without it, to claim a result that still has to be stored
 	stepStore   = "store"   // the worker's write of the final record to the test's fake database
 	stepDone    = "done"
 )
@@ -73,7 +73,7 @@ func (m message) point(prefix string) (p point, ok bool) {
 		p.name = stepReceipt
 	case "REF.INFO":
 		p.name = stepInspect
-	case "REF.WAITLAST":
+	case "REF.CLAIM", "REF.WAITLAST":
 		p.name = stepWait
 	case "REF.DONE":
 		p.name = stepDone

@@ -47,6 +47,9 @@ func OpenVersion(ctx context.Context, name, dir string) (*Version, error) {
 	return v, proctest.Export(ctx, name, v.source)
 }
 
+// Source returns the root directory of the source tree.
+func (v *Version) Source() string { return v.source }
+
 // BuildServer builds phonond, and returns its path.
 func (v *Version) BuildServer(ctx context.Context) (string, error) {
 	program := filepath.Join(v.dir, "phonond")

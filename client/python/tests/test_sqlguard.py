@@ -1,0 +1,76 @@
+"""Tests the guard with SQLite. docs/examples and "make updates" run it with PostgreSQL."""
+
+import sqlite3
+import tempfile
+from contextlib import closing
+
+import phonond
+from phonond import sqlguard
+
+from .harness import CHECKOUT, Case, nodes
+
+
+def add(cursor, update):
+    cursor.execute("INSERT INTO views VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET n = n + excluded.n",
+                   (update._id, update.doc["n"]))
+
+
+class GuardTest(Case):
+    def setUp(self):
+        super().setUp()
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.path = directory.name + "/db"
+        with self.connect() as db:
+            db.executescript(sqlguard.SCHEMA + "; CREATE TABLE views (id PRIMARY KEY, n CHECK (n > 0))")
+        connect = self.connect
+
+        class Views(phonond.ConflictFreeUpdate):
+            def execute(self):
+                for _ in range(2):  # as if a worker had died after its commit
+                    with connect() as db:
+                        sqlguard.store(db, [self], add)
+
+        self.Views = Views
+
+    def connect(self, **options):
+        return closing(sqlite3.connect(self.path, **options))
+
+    def views(self):
+        with self.connect() as db:
+            return dict(db.execute("SELECT * FROM views"))
+
+    def record(self, name, n, generation=1_800_000_000_000_000):
+        update = self.Views(self.process(), _id=name, collection=self.name, doc={"n": n})
+        update.generation = generation
+        return update
+
+    def test_collections_and_databases_that_write_one_row_are_each_stored_once(self):
+        processes = []
+        for number, collection in (1, "web"), (1, "app"), (0, "web"):
+            client = phonond.Client(nodes(), db=number)
+            self.addCleanup(client.close)
+            processes.append(self.process(client=client))
+            phonond.LruCache().set("ann", self.Views(processes[-1], collection=self.name + collection, doc={"n": 1}))
+        for process in reversed(processes):  # the highest generation is stored first
+            process.close()
+        self.assertEqual(self.views(), {"ann": 3})
+
+    def test_failed_batch_leaves_neither_rows_nor_generations(self):
+        with self.connect() as db:
+            with self.assertRaises(sqlite3.IntegrityError):
+                sqlguard.store(db, [self.record("ann", 1), self.record("bob", -1)], add)
+            sqlguard.store(db, [self.record("bob", 2)], add)
+        self.assertEqual(self.views(), {"bob": 2})
+
+    def test_misuse_is_refused(self):
+        with self.connect(isolation_level=None) as db, self.assertRaisesRegex(phonond.ConfigError, "autocommit"):
+            sqlguard.store(db, [self.record("ann", 1)], add)
+        with self.connect() as db, self.assertRaisesRegex(phonond.ConfigError, "no generation"):
+            sqlguard.store(db, [self.record("ann", 1, generation=0)], add)
+        with self.assertRaisesRegex(phonond.ConfigError, "not a DB-API connection"):
+            sqlguard.store(self.path, [self.record("ann", 1)], add)
+        self.assertEqual(self.views(), {})
+
+    def test_examples_have_the_same_table(self):
+        self.assertIn(sqlguard.SCHEMA, (CHECKOUT / "docs" / "examples" / "schema.sql").read_text())

@@ -1,0 +1,59 @@
+// Package sqlguard stores each record of a [client.Cache] once in PostgreSQL or SQLite, although the cache may
+// execute it more than once. It works with any database/sql driver for them, and imports none.
+//
+// The guard is a table with the last stored generation of each resource. It is apart from the application's
+// tables, because generations are ordered only within one resource of one Redis database, and several resources
+// may write one row. The Python package uses the same table.
+package sqlguard
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+
+	"phonond/client"
+)
+
+// Schema creates the guard's table. Clusters that use the same keys must not share it.
+const Schema = `CREATE TABLE IF NOT EXISTS phonond_generations (
+    db         INTEGER NOT NULL,
+    resource   TEXT    NOT NULL,
+    generation BIGINT  NOT NULL,
+    PRIMARY KEY (db, resource)
+)`
+
+// advance changes no row if the generation is stored already. It locks the row until the transaction ends, so a
+// second executor of the record waits for the outcome of the first.
+const advance = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
+ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
+WHERE phonond_generations.generation < excluded.generation`
+
+// Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
+// error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch].
+func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []client.Record[T],
+	write func(context.Context, *sql.Tx, client.Record[T]) error,
+) error {
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	// Concurrent batches lock rows in the same order, and so do not deadlock.
+	byResource := func(a, b client.Record[T]) int { return cmp.Compare(a.Resource, b.Resource) }
+	for _, r := range slices.SortedFunc(slices.Values(records), byResource) {
+		result, err := tx.ExecContext(ctx, advance, c.Redis().Options().DB, r.Resource, int64(r.Generation))
+		if err != nil {
+			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
+		}
+		changed, err := result.RowsAffected()
+		if err == nil && changed > 0 {
+			err = write(ctx, tx, r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return tx.Commit()
+}

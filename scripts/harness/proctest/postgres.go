@@ -1,0 +1,116 @@
+//go:build unix
+
+package proctest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Postgres is a PostgreSQL server on loopback, which trusts its user "postgres". It does not sync its files.
+type Postgres struct {
+	*Process // the server's most recent main process
+	Addr     string
+	bin, dir string
+}
+
+// StartPostgres creates a server in a temporary directory, and waits until it accepts connections.
+func StartPostgres(ctx context.Context) (*Postgres, error) {
+	initdb, err := exec.LookPath("initdb")
+	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(debian) > 0 {
+		initdb, err = debian[len(debian)-1], nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("PostgreSQL is needed: %w", err)
+	}
+	p := &Postgres{bin: filepath.Dir(initdb)}
+	if p.Addr, err = FreeAddr(); err != nil {
+		return nil, err
+	}
+	if p.dir, err = os.MkdirTemp("", "phonond-postgres-"); err != nil {
+		return nil, err
+	}
+	if os.Geteuid() == 0 {
+		err = Run(exec.CommandContext(ctx, "chown", "postgres", p.dir))
+	}
+	if err == nil {
+		err = Run(p.command("initdb", "--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"))
+	}
+	if err == nil {
+		err = p.Start(ctx)
+	}
+	if err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// command prepares a program of the server, which refuses to run as root.
+func (p *Postgres) command(program string, args ...string) *exec.Cmd {
+	args = append([]string{filepath.Join(p.bin, program)}, args...)
+	if os.Geteuid() == 0 {
+		args = append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=keep"}, args...)
+	}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = p.dir
+	return cmd
+}
+
+// URL returns the connection string of a database.
+func (p *Postgres) URL(database string) string {
+	return "postgresql://postgres@" + p.Addr + "/" + database + "?sslmode=disable"
+}
+
+// Start restarts a stopped server, and waits until it accepts connections.
+func (p *Postgres) Start(ctx context.Context) error {
+	host, port, err := net.SplitHostPort(p.Addr)
+	if err != nil {
+		return err
+	}
+	log, err := os.Create(filepath.Join(p.dir, "log"))
+	if err != nil {
+		return err
+	}
+	defer log.Close() // the child process has its own copy of the descriptor
+	cmd := p.command("postgres", "-D", "data", "-h", host, "-p", port, "-k", "", "-F", "-N", "300", "-B", "16MB", "--autovacuum=off")
+	cmd.Stderr = log
+	if p.Process, err = StartProcess(cmd); err != nil {
+		return err
+	}
+	var exited error
+	err = Until(ctx, func() error {
+		text, err := os.ReadFile(log.Name())
+		select {
+		case <-p.Done():
+			exited = fmt.Errorf("PostgreSQL has exited:\n%s", text)
+			return nil
+		default:
+		}
+		if err == nil && !strings.Contains(string(text), "ready to accept connections") {
+			err = fmt.Errorf("PostgreSQL is not ready:\n%s", text)
+		}
+		return err
+	})
+	return errors.Join(exited, err)
+}
+
+// Crash stops the server without a checkpoint, which breaks all connections.
+func (p *Postgres) Crash() {
+	if p.Process != nil && p.Signal(syscall.SIGQUIT) == nil {
+		<-p.Done()
+	}
+}
+
+// Close stops the server, and deletes its data.
+func (p *Postgres) Close() {
+	p.Crash()
+	os.RemoveAll(p.dir)
+}

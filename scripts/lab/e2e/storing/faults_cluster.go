@@ -1,0 +1,126 @@
+//go:build unix
+
+package storing
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// share leaves a generation of the key open: it has an acknowledged event of one worker, and the other worker has
+// a cached one.
+func (t *trial) share(ctx context.Context, key string) error {
+	return t.eachFleet(func(f *fleet) error {
+		if err := f.workers[0].hold(ctx, key); err != nil {
+			return err
+		}
+		return f.workers[1].send(ctx, key)
+	})
+}
+
+// recovery recovers the cluster from a node that has missed generations which the database has stored. The
+// workers keep running. Later events must not be taken for those generations.
+func (t *trial) recovery(ctx context.Context) error {
+	survivor := t.cluster.Nodes()[0]
+	if err := t.warmUp(ctx); err != nil {
+		return err
+	}
+	if err := t.share(ctx, "open"); err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, proctest.Timeout)
+	defer cancel()
+	if _, err := t.call("SET", "mark", "the loss window begins after the events so far"); err != nil {
+		return err
+	}
+	if _, err := t.cluster.AwaitConvergence(limited); err != nil {
+		return err
+	}
+	if err := survivor.Kill(); err != nil {
+		return err
+	}
+
+	if err := t.feed(ctx, time.Second, "open"); err != nil {
+		return err
+	}
+	if err := t.awaitStored(ctx); err != nil {
+		return err
+	}
+	if err := t.share(ctx, "lost"); err != nil {
+		return err
+	}
+	if err := t.cluster.Close(); err != nil {
+		return err
+	}
+	failed := time.Now()
+
+	if err := survivor.Start(); err != nil {
+		return err
+	}
+	since, err := t.recoverGroups(ctx, survivor)
+	if err != nil {
+		return err
+	}
+	t.ledger.lossFrom, t.ledger.lossUntil = since, failed
+	if err := t.feed(ctx, t.duration(5*time.Second), "open", "lost"); err != nil {
+		return err
+	}
+	if err := t.awaitStored(ctx); err != nil {
+		return err
+	}
+	rows, err := t.rows(ctx)
+	t.notef("%d lost in a window of %.1f s", len(t.ledger.events)-len(rows), failed.Sub(since).Seconds())
+	return err
+}
+
+// recoverGroups returns the time after which the records' group may have lost writes.
+func (t *trial) recoverGroups(ctx context.Context, survivor *proctest.Node) (since time.Time, _ error) {
+	for _, group := range []string{"system", region} {
+		if err := t.await(ctx, func() error {
+			if g, err := survivor.Group(group); err == nil && g.Leader != "" { // an attempt succeeded after it had timed out
+				return nil
+			}
+			remains, err := survivor.Call("PHONON.RECOVER", group)
+			if err != nil {
+				return err
+			}
+			since = time.UnixMilli(remains.Field("wall").Int)
+			_, err = survivor.Call("PHONON.RECOVER", group, "FROM", remains.Field("from").Str)
+			return err
+		}); err != nil {
+			return since, err
+		}
+	}
+	return since, nil
+}
+
+// rebuilt replaces the cluster with an empty one at the same addresses. The workers keep running, with events in
+// their caches, and the database keeps the old cluster's generations.
+func (t *trial) rebuilt(ctx context.Context) error {
+	if err := t.feed(ctx, t.duration(5*time.Second), "cached"); err != nil {
+		return err
+	}
+	if err := t.awaitStored(ctx); err != nil {
+		return err
+	}
+	if err := t.eachFleet(func(f *fleet) error { return f.workers[0].hold(ctx, "cached") }); err != nil {
+		return err
+	}
+	err := t.cluster.Close()
+	for _, n := range t.cluster.Nodes() {
+		err = errors.Join(err, os.RemoveAll(n.DataDir))
+	}
+	if err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, proctest.Timeout)
+	defer cancel()
+	if err := t.cluster.Start(limited); err != nil {
+		return err
+	}
+	return t.feed(ctx, t.duration(5*time.Second), "cached")
+}

@@ -1,0 +1,71 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/storing"
+)
+
+// updates runs the experiments of package exactlyonce, and then the trials of package storing. The experiments
+// would take the CPUs from the trials, which measure time.
+func updates(ctx context.Context, args []string) (err error) {
+	var o exactlyonce.Options
+	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
+	clients := fs.String("clients", "", "the `commit or directory` of the clients; default: this checkout, the only one for which storing runs")
+	servers := fs.String("servers", "", "the `commit or directory` of the servers; default: this checkout")
+	only := fs.String("only", "", "run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random and asyncio/storing/outage")
+	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
+	fs.DurationVar(&o.Timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
+	o.Register(fs)
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if o.Only, err = regexp.Compile(*only); err != nil {
+		return fmt.Errorf("%w: -only: %w", proctest.ErrUsage, err)
+	}
+	if fs.NArg() > 0 || !o.Valid() {
+		return proctest.ErrUsage
+	}
+	dir, err := os.MkdirTemp("", "phonond-updates-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if o.Clients, err = exactlyonce.OpenVersion(ctx, *clients, filepath.Join(dir, "clients")); err != nil {
+		return err
+	}
+	version, err := exactlyonce.OpenVersion(ctx, *servers, filepath.Join(dir, "servers"))
+	if err != nil {
+		return err
+	}
+	if o.Server, err = version.BuildServer(ctx); err != nil {
+		return err
+	}
+
+	began, experiments, trials := time.Now(), 0, 0
+	var failed error
+	// The names of experiments are known only after a run without faults, which a choice of trials need not wait for.
+	if !strings.Contains(*only, "storing") || strings.Contains(*only, "|") {
+		experiments, failed = exactlyonce.Run(ctx, o)
+	}
+	if *clients == "" && ctx.Err() == nil {
+		trials, err = storing.Run(ctx, storing.Options{Source: o.Clients.Source(), Server: o.Server, Dir: dir, Only: o.Only, Short: o.Short, Timeout: o.Timeout})
+	}
+	if err = errors.Join(failed, err, ctx.Err()); err == nil && experiments+trials == 0 {
+		err = fmt.Errorf("%w: -only matches nothing", proctest.ErrUsage)
+	}
+	fmt.Printf("%.0f s\n", time.Since(began).Seconds())
+	return err
+}
