@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -18,6 +19,7 @@ const flushedEntries = 10_000
 
 // compareFlushes prints the cost of flushing a client's cache, compared with an earlier release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
+	o.release = cmp.Or(o.release, "b77a793")
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
 		return err

@@ -59,16 +59,16 @@ func parse(args []string) (o options, err error) {
 		o.beside = append(o.beside, program)
 		return nil
 	})
-	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` with whose clients and server the workload flush is compared")
+	fs.StringVar(&o.release, "release", "", "the `commit or directory` with which the workloads flush (default b77a793) and keys (default 8da3d6e7) compare")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
-	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `comma-separated workloads: acquire and release private locks (pair),
+	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,keys,memory,snapshots", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
-flush a cache of updates (flush), store a million objects (memory),
+flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
 SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), HyperLogLogs (pfadd),
 and replication across regions (wan)`)
 	o.wan.register(fs)

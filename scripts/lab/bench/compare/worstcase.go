@@ -28,7 +28,7 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	contended:       (*servers).compareLocks,
 	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
 	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
-	wan: (*servers).compareWAN,
+	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys,
 }
 
 const (

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"context"
+
+	"phonond/client"
+)
+
+// configure sets the options of docs/examples.
+func configure(u *client.Update[int64], o *client.CacheOptions) {
+	o.BackgroundReferences, o.BatchSize = true, 100
+	u.ExecuteBatch = func(_ context.Context, records []client.Record[int64]) error {
+		for _, r := range records {
+			stored.Add(r.Value)
+		}
+		return nil
+	}
+}
