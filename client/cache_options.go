@@ -86,11 +86,12 @@ type CacheOptions struct {
 	BackgroundReferences bool
 	// BatchSize is the maximum number of records in a call of [Update.ExecuteBatch]. Default [DefaultBatchSize].
 	BatchSize int
-	// ExecuteTimeout is the deadline of a call of [Update.Execute] or [Update.ExecuteBatch]. The attempt then counts
-	// as failed, even if the call does not return. Default [DefaultExecuteTimeout].
+	// ExecuteTimeout is the deadline of a call of [Update.Execute] or [Update.ExecuteBatch]. A call that has not
+	// returned a second later counts as failed. Default [DefaultExecuteTimeout].
 	ExecuteTimeout time.Duration
 	// MaxAttempts is the number of failed attempts after which a record becomes a dead letter. Default: 10 if the
-	// cache has stored another record within the last minute, and otherwise 2,880, which takes about a day.
+	// cache has stored other records shortly before three of the failures, and otherwise 2,880, which takes about a
+	// day. A record with an unknown field, or whose call has not returned, gets at least 2,880.
 	MaxAttempts int
 	// RetiredFields lists the JSON fields that stored records may have, and that the cache may drop. A nested field is
 	// written as "address.zip". Arrays do not count as a level, and "*" matches any name, such as a map's key.

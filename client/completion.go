@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 )
 
@@ -46,7 +45,7 @@ func Permanent(err error) error {
 // Marks that decide what follows a failed attempt.
 var (
 	errPermanent = errors.New("permanent")
-	// errUnsuitable marks a record that this program cannot execute, although another may.
+	// errUnsuitable marks a record that this process cannot execute at present, although another may.
 	errUnsuitable = errors.New("unsuitable")
 )
 
@@ -65,42 +64,9 @@ func recovering(f func() error) (err error) {
 			err = fmt.Errorf("panic: %v\n%s", v, debug.Stack())
 		}
 	}()
-	return f()
-}
-
-// The default limits on a record's attempts. The higher one lasts about a day, so that an outage of the database
-// does not turn every record into a dead letter.
-const (
-	attemptsWhileWorking = 10
-	attemptsDuringOutage = 2880
-	// workingWindow is how long a stored record counts as proof that the database works.
-	workingWindow = time.Minute
-)
-
-// retryPolicy decides when a failing record becomes a dead letter.
-type retryPolicy struct {
-	maxAttempts int // 0 for the default
-	lastStored  atomic.Pointer[time.Time]
-}
-
-func (r *retryPolicy) noteStored() {
-	now := time.Now()
-	r.lastStored.Store(&now)
-}
-
-// limit returns the MAXATTEMPTS for a record that has failed with err.
-func (r *retryPolicy) limit(err error) int {
-	switch at := r.lastStored.Load(); {
-	case errors.Is(err, errUnsuitable):
-		return max(r.maxAttempts, attemptsDuringOutage)
-	case errors.Is(err, errPermanent):
-		return 1
-	case r.maxAttempts > 0:
-		return r.maxAttempts
-	case at != nil && time.Since(*at) < workingWindow:
-		return attemptsWhileWorking
-	}
-	return attemptsDuringOutage
+	err = f()
+	_ = errors.Is(err, errPermanent) // the methods of an error are the program's too, and panic if it is a nil pointer
+	return err
 }
 
 // The initial and maximum interval at which a completion that another process holds is polled.
@@ -151,11 +117,15 @@ func (p *Process) complete(ctx context.Context, c *job, f Complete, until uint64
 	defer context.AfterFunc(c.lease, cancel)()
 	o := &outcome{job: c, err: errGoexit, until: until}
 	defer func() {
-		if o.err == nil {
+		switch {
+		case o.err == nil:
 			p.callbacks.noteStored()
+			o.chain = c.Generation < until
+		case inner.Err() != nil || c.lease.Err() != nil:
+			o.yield = true
+		default:
+			o.maxAttempts = p.callbacks.noteFailed(c, o.err)
 		}
-		o.chain = o.err == nil && c.Generation < until
-		o.yield, o.maxAttempts = o.err != nil && (inner.Err() != nil || c.lease.Err() != nil), p.callbacks.limit(o.err)
 		p.report(ctx, []*outcome{o}, selector{})
 	}()
 	o.err = recovering(func() error { return f(inner, c.Completion) })

@@ -14,9 +14,13 @@ const (
 	maxAbandoned = 256
 	// outageProbes is how many records of a failed batch must fail singly before the failure counts as an outage.
 	outageProbes = 3
+	// returnGrace is how long a call may take to return after its deadline, unless its timeout is shorter.
+	returnGrace = time.Second
 )
 
-var errStillRunning = errors.New("an earlier call for this record has not returned, although its context is done")
+// errStillRunning counts as unsuitable, because the call may yet store the record. Had that become a dead letter, a
+// retry would store it again.
+var errStillRunning = markedError{errors.New("a call for this record has not returned, although its context is done"), errUnsuitable}
 
 // call is a running call of handler.execute. Its context holds it under the executor as the key.
 type call struct {
@@ -37,7 +41,7 @@ func (x *executor) work(batch []*job, isPart bool) {
 	}()
 	switch failed, err := x.try(batch); {
 	case len(failed) <= 1:
-		x.fail(failed, err, x.policy.limit(err))
+		x.failAlone(failed, err)
 	case isPart || errors.Is(err, errPermanent):
 		x.split(failed, err)
 	default:
@@ -50,17 +54,17 @@ func (x *executor) probe(batch []*job, batchErr error) {
 	rand.Shuffle(len(batch), func(i, j int) { batch[i], batch[j] = batch[j], batch[i] })
 	for range min(outageProbes, len(batch)) {
 		failed, err := x.try(batch[:1])
-		x.fail(failed, err, x.policy.limit(err))
+		x.failAlone(failed, err)
 		if batch = batch[1:]; err == nil || errors.Is(err, errPermanent) {
 			x.split(batch, batchErr)
 			return
 		}
 	}
 	// A record gets its last attempt alone, so that it never becomes a dead letter because of others.
-	limit := x.policy.limit(batchErr)
+	limit := x.policy.batchLimit()
 	isLast := func(c *job) bool { return c.attempts+1 >= int64(limit) }
 	x.requeue(slices.DeleteFunc(slices.Clone(batch), func(c *job) bool { return !isLast(c) }), 1)
-	x.fail(slices.DeleteFunc(batch, isLast), batchErr, limit)
+	x.finish(outcomesOf(slices.DeleteFunc(batch, isLast), outcome{err: batchErr, maxAttempts: limit}))
 }
 
 // split queues the halves of a failed batch. After a timeout it queues single records, because each level of a
@@ -80,8 +84,11 @@ func (x *executor) requeue(batch []*job, size int) {
 	x.parts = slices.AppendSeq(x.parts, slices.Chunk(batch, size))
 }
 
-func (x *executor) fail(batch []*job, err error, maxAttempts int) {
-	x.finish(outcomesOf(batch, outcome{err: err, maxAttempts: maxAttempts}))
+// failAlone finishes the claim of a failed call for one record, if there is one.
+func (x *executor) failAlone(failed []*job, err error) {
+	for _, c := range failed {
+		x.finish([]*outcome{{job: c, err: err, maxAttempts: x.policy.noteFailed(c, err)}})
+	}
 }
 
 func outcomesOf(batch []*job, model outcome) []*outcome {
@@ -116,7 +123,7 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 			value, err = x.decode(c)
 		}
 		if err != nil {
-			finished = append(finished, &outcome{job: c, err: err, maxAttempts: x.policy.limit(err)})
+			finished = append(finished, &outcome{job: c, err: err, maxAttempts: x.policy.noteFailed(c, err)})
 		} else {
 			ready, values = append(ready, c), append(values, value)
 		}
@@ -140,17 +147,17 @@ func (x *executor) isHung(resource string) bool {
 	return x.hung[resource] > 0
 }
 
-// call calls handler.execute in a goroutine of its own, which it abandons at the deadline. The claims' leases are
-// valid, so they end together.
+// call calls handler.execute in a goroutine of its own, which it abandons soon after the deadline. The claims' leases
+// are valid, so they end together.
 func (x *executor) call(batch []*job, values []any) error {
 	running := &call{batch: slices.Clone(batch)}
 	ctx := context.WithValue(batch[0].lease, x, running)
-	var deadline <-chan time.Time
+	var overdue <-chan time.Time
 	if x.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, x.timeout)
 		defer cancel()
-		deadline = time.After(x.timeout)
+		overdue = time.After(max(x.timeout+min(x.timeout, returnGrace), x.timeout)) // the sum may overflow
 	}
 	x.mu.Lock()
 	x.lastStart = time.Now()
@@ -168,16 +175,23 @@ func (x *executor) call(batch []*job, values []any) error {
 		}()
 		err = recovering(func() error { return x.execute(ctx, running.batch, values) })
 	}()
+	var err error
 	select {
-	case err := <-returned:
-		return err
-	case <-deadline:
+	case err = <-returned:
+	case <-overdue:
+		if x.abandon(running) {
+			return x.timedOut(errStillRunning)
+		}
+		err = <-returned
 	}
-	if !x.abandon(running) {
-		return <-returned
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return x.timedOut(causeError{err}) // whatever the error claims, the deadline may have caused it
 	}
-	<-ctx.Done() // let the call see its deadline, not a cancellation
-	return fmt.Errorf("the call has not returned within %v (CacheOptions.ExecuteTimeout): %w", x.timeout, context.DeadlineExceeded)
+	return err
+}
+
+func (x *executor) timedOut(cause error) error {
+	return fmt.Errorf("%w after %v (CacheOptions.ExecuteTimeout): %w", context.DeadlineExceeded, x.timeout, cause)
 }
 
 // abandon marks a call as abandoned. It returns false if the call has returned.

@@ -206,11 +206,13 @@ func TestDefaultAttemptLimitDependsOnOtherRecords(t *testing.T) {
 		if rows := w.records(""); len(rows) != 1 || rows[0].Attempts <= 10 || rows[0].State == client.RecordDead {
 			t.Fatalf("while nothing is stored: %+v, want more than ten attempts and no dead letter", rows)
 		}
-		w.set("good", "2")
-		w.mergeAll()
-		time.Sleep(time.Minute)
+		for i := range 12 {
+			w.set("good", fmt.Sprint("good", i))
+			w.mergeAll()
+			time.Sleep(10 * time.Second)
+		}
 		if len(w.records(client.RecordDead)) != 1 {
-			t.Errorf("after another record was stored: %+v, want a dead letter", w.records(""))
+			t.Errorf("after other records were stored: %+v, want a dead letter", w.records(""))
 		}
 	}, oneNode)
 }
