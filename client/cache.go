@@ -81,6 +81,9 @@ type cached[T any] struct {
 // frozen reports whether the update must not change, because a merge is in progress or has an unknown outcome.
 func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists() }
 
+// stuck reports whether the latest merge has failed for a reason that concerns only this name.
+func (e *cached[T]) stuck() bool { return e.blocked || e.failures > 0 }
+
 // NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
 	if u.Merge == nil || u.Execute == nil && u.ExecuteBatch == nil {
@@ -135,8 +138,8 @@ func (c *Cache[T]) handler() handler {
 // expires another update if the cache is full; see [CacheOptions.BackgroundReferences] for an alternative. It never
 // waits for [Update.Execute]. If Set fails, update was not cached.
 //
-// Set returns [ErrBackpressure] if no update can leave a full cache, or the update for name has been unable to leave
-// for [CacheOptions.Hard] because too many records of that name wait to be stored.
+// Set returns [ErrBackpressure] if no update can leave a full cache. If the update for name has been unable to leave
+// for [CacheOptions.Hard], Set returns why: ErrBackpressure if too many records of that name wait, or [ErrRecord].
 func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 	update, err := c.codec.adopt(update)
 	if err != nil {
@@ -149,11 +152,11 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 			return err
 		case next.obstacle != nil:
 			_, failed := c.flush(ctx, []*cached[T]{next.obstacle})
-			if len(failed) == 0 || next.hasAlternative && failed[0].isBlocked() {
+			if len(failed) == 0 || next.hasAlternative && failed[0].isStuck() {
 				continue
 			}
 			if err = failed[0].err; next.obstacle.name != name {
-				err = markedError{err, ErrBackpressure}
+				err = markedError{otherUpdateError{err}, ErrBackpressure}
 			}
 			return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", next.obstacle.name, err))
 		case c.o.BackgroundReferences:
@@ -168,12 +171,21 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 	}
 }
 
+// otherUpdateError is the error of an update that is in the way of another. It hides [ErrRecord], which would tell the
+// caller of [Cache.Set] to discard a valid update.
+type otherUpdateError struct{ error }
+
+func (e otherUpdateError) As(target any) bool { return errors.As(e.error, target) }
+func (e otherUpdateError) Is(target error) bool {
+	return target != ErrRecord && errors.Is(e.error, target)
+}
+
 // setStep is what [Cache.Set] must do next. The zero value means to add an entry, for which a slot is reserved, or
 // with BackgroundReferences to wait for room.
 type setStep[T any] struct {
 	done           bool
 	obstacle       *cached[T] // an entry that must expire first
-	hasAlternative bool       // if obstacle turns out to be blocked, another entry may expire instead
+	hasAlternative bool       // if obstacle turns out to be stuck, another entry may expire instead
 }
 
 // tryMerge caches update if that needs no I/O.
@@ -193,9 +205,9 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 		if next.obstacle = c.evictionCandidate(); next.obstacle == nil {
 			c.adding++
 		} else {
-			next.hasAlternative = !next.obstacle.blocked
+			next.hasAlternative = !next.obstacle.stuck()
 		}
-	case e.frozen() || e.blocked && time.Since(e.began) >= c.o.Hard:
+	case e.frozen() || e.stuck() && time.Since(e.began) >= c.o.Hard:
 		next.obstacle = e
 	default:
 		e.record, next.done = c.u.Merge(e.record, update), true
@@ -211,7 +223,7 @@ func (c *Cache[T]) evictionCandidate() *cached[T] {
 		return nil
 	}
 	for at := c.order.Back(); at != nil; at = at.Prev() {
-		if e := at.Value.(*cached[T]); e.flushing == nil && !e.blocked {
+		if e := at.Value.(*cached[T]); e.flushing == nil && !e.stuck() {
 			return e
 		}
 	}

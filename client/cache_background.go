@@ -152,7 +152,7 @@ func (c *Cache[T]) awaitRoom(ctx context.Context) error {
 		if ctx.Err() != nil {
 			err := fmt.Errorf("%w: the cache is full: %w", ErrBackpressure, context.Cause(ctx))
 			if c.lastErr != nil {
-				err = fmt.Errorf("%w; the last merge failed: %w", err, causeError{c.lastErr})
+				err = fmt.Errorf("%w; the last merge failed: %w", err, causeError{otherUpdateError{c.lastErr}})
 			}
 			return withOutcome(ErrNotApplied, err)
 		}

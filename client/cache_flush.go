@@ -23,6 +23,7 @@ type failure struct {
 }
 
 func (f failure) isBlocked() bool { return errors.Is(f.err, ErrBackpressure) }
+func (f failure) isStuck() bool   { return f.isBlocked() || errors.Is(f.err, ErrRecord) }
 func (f failure) isPending() bool { return errors.Is(f.err, ErrPending) }
 
 type failures []failure
@@ -117,7 +118,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	w := c.x.watch(ctx)
 	defer w.close()
 	failed := c.expire(ctx, w, c.allEntries(), c.x.allTracked)
-	unavailable := func(f failure) bool { return isUnavailable(f.err) && !errors.Is(f.err, ErrRecord) && !f.isBlocked() }
+	unavailable := func(f failure) bool { return isUnavailable(f.err) && !f.isStuck() }
 	if w.caller != nil || w.stopped || slices.ContainsFunc(failed, unavailable) { // more waiting would be in vain
 		return c.errorOf(failed)
 	}

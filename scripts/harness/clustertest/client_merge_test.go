@@ -403,10 +403,10 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 		}
 		w.set("b", "2")
 		w.set("c", "3")
-		if err := w.Set(ctx, "d", record{"4"}); !errors.Is(err, client.ErrRecord) {
-			t.Errorf("Set that evicts the oversized record = %v, want ErrRecord", err)
+		w.set("d", "4")
+		if _, ok := w.Get("large"); !ok {
+			t.Error("an eviction has dropped the oversized record")
 		}
-		w.set("d", "4") // this time Set succeeds, because it evicts a different record
 	}, twoByTwo...)
 }
 
@@ -592,4 +592,35 @@ func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
 			t.Error("want both records stored, left before own")
 		}
 	}, twoByTwo...)
+}
+
+func TestUnmergeableUpdateStopsOnlyItsOwnName(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		ctx, d := context.Background(), newDatabase(nil)
+		u := d.update(false)
+		u.Encode = func(r record) ([]byte, error) {
+			if strings.HasPrefix(r[0], "bad") {
+				return nil, errors.New("cannot encode")
+			}
+			return []byte(strings.Join(r, " ")), nil
+		}
+		u.Decode = func(b []byte) (record, error) { return strings.Fields(string(b)), nil }
+		w := c.worker(t, &commitTap{}, u, quiet(client.CacheOptions{Size: 2, Hard: 5 * time.Second}))
+		defer w.cl.Close()
+		w.set("bad0", "bad0")
+		w.fill("k", 10)
+
+		w.set("bad1", "bad1")
+		if err := w.Set(ctx, "good", record{"refused"}); !errors.Is(err, client.ErrBackpressure) || errors.Is(err, client.ErrRecord) {
+			t.Errorf("Set of a valid update in a full cache = %v, want ErrBackpressure without ErrRecord", err)
+		}
+		time.Sleep(5 * time.Second)
+		if err := w.Set(ctx, "bad0", record{"refused"}); !errors.Is(err, client.ErrRecord) || !errors.Is(err, client.ErrNotApplied) {
+			t.Errorf("Set after the hard timeout = %v, want ErrRecord", err)
+		}
+		if d.events(t) != 10 {
+			t.Errorf("%d of 10 events are stored", d.events(t))
+		}
+	}, oneNode)
 }
