@@ -102,7 +102,7 @@ func (c *Cache[T]) ExpireAll(ctx context.Context) error { return c.expireAll(ctx
 // Close stops background expiry, and expires all updates as [Cache.ExpireAll] does. It also stores the records that
 // other processes have abandoned; their errors go only to [CacheOptions.OnError]. If it fails, [Cache.All] and
 // [Cache.Unknown] yield the remaining updates, and Close may be called again. The process stays open and keeps storing
-// abandoned records.
+// abandoned records, with this cache's callbacks until it has another cache of the same type.
 func (c *Cache[T]) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -52,6 +52,10 @@ type executor struct {
 	rescan chan struct{} // requests an immediate poll for takeover
 	freed  chan struct{} // signalled when there may be room again
 
+	polling     context.Context // ends with the process, or when another executor replaces this one
+	stopPolling context.CancelFunc
+	retired     bool // the cache is closed; guarded by p.mu
+
 	mu      sync.Mutex
 	queue   []*job
 	parts   [][]*job // batches that are executed as they are, before the queue
@@ -72,22 +76,24 @@ type executor struct {
 
 	tracked  tracker
 	watchers map[*watcher]struct{}
-	retired  bool // the cache is closed
 }
 
-// newExecutor returns an executor that takes over completions until the process ends.
+// newExecutor returns an executor that takes over completions until the process ends, or it is replaced.
 func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	x := &executor{
 		handler: h, p: p, policy: policy, rescan: make(chan struct{}, 1), freed: make(chan struct{}, 1),
 		active: map[string]int{}, executing: map[*job]struct{}{}, hung: map[string]int{}, flushing: map[*call]int{},
 		tracked: tracker{limit: h.maxTracked, generations: map[string][]uint64{}}, watchers: map[*watcher]struct{}{},
 	}
+	x.polling, x.stopPolling = context.WithCancel(p.ctx)
+	var earlier []*executor
 	p.mu.Lock()
-	earlier := slices.Clone(p.executors)
-	if x.accepts == nil {
+	if x.types == nil {
+		earlier = slices.Clone(p.executors)
 		x.accepts = leaveTo(earlier)
 	}
 	p.executors = append(p.executors, x)
+	p.replaceRetired(x.types)
 	p.mu.Unlock()
 	p.start(func() {
 		x.takeOverLoop(earlier)
@@ -96,7 +102,7 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	return x
 }
 
-// drain gives up the queued claims of an ended process, and waits until all outcomes are reported.
+// drain waits until all outcomes are reported. It gives up the queued claims of an ended process or a stalled executor.
 func (x *executor) drain() {
 	for {
 		x.mu.Lock()
@@ -106,7 +112,10 @@ func (x *executor) drain() {
 		if idle {
 			return
 		}
-		<-x.freed
+		select {
+		case <-x.freed:
+		case <-time.After(takeoverEvery):
+		}
 	}
 }
 

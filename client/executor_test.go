@@ -5,24 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
-// The bookkeeping of an outage is bounded, and a flush still answers for the records that it omits.
-func TestFlushWaitsForUntrackedRecords(t *testing.T) {
-	const limit, n = 2, 20
-	ctx := context.Background()
+func openTestProcess(t *testing.T) *Process {
+	t.Helper()
 	cl, err := New(Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cl.Close()
-	p, err := cl.OpenProcess(ctx, ProcessOptions{})
+	t.Cleanup(func() { cl.Close() })
+	p, err := cl.OpenProcess(context.Background(), ProcessOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.Close(ctx)
+	t.Cleanup(func() { p.Close(context.Background()) })
+	return p
+}
+
+// The bookkeeping of an outage is bounded, and a flush still answers for the records that it omits.
+func TestFlushWaitsForUntrackedRecords(t *testing.T) {
+	const limit, n = 2, 20
+	ctx, p := context.Background(), openTestProcess(t)
 	var repaired atomic.Bool
 	var stored atomic.Int32
 	c, err := NewCache(p, Update[int]{
@@ -65,5 +72,31 @@ func TestFullDelayTableDelaysAllOtherResources(t *testing.T) {
 	}
 	if len(table.delays) != maxDelays || table.get(fmt.Sprint(maxDelays+5)).left() <= 0 {
 		t.Errorf("%d entries; the delay of an omitted resource is %v", len(table.delays), table.get(fmt.Sprint(maxDelays+5)).left())
+	}
+}
+
+func TestClosedCachesOfOneTypeLeaveOneExecutor(t *testing.T) {
+	ctx, p := context.Background(), openTestProcess(t)
+	u := Update[int]{Merge: func(a, b int) int { return a + b }, Execute: func(context.Context, string, Completion, int) error { return nil }}
+	o, before := CacheOptions{Prefix: randomID() + "."}, runtime.NumGoroutine()
+	for i := range 100 {
+		c, err := NewCache(p, u, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(c.Set(ctx, "a", i), c.Close(ctx)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		p.mu.Lock()
+		executors, more := len(p.executors), runtime.NumGoroutine()-before
+		p.mu.Unlock()
+		if executors == 1 && more < 50 {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%d executors and %d goroutines are left", executors, more)
+		}
 	}
 }

@@ -77,9 +77,13 @@ func (x *executor) untrack(id generationID) {
 }
 
 // checkTracked forgets the tracked generations that other processes have stored, and claims those that are ready,
-// until the process ends. A user who may not list completions has no other retries.
+// until the process ends, or the executor is replaced and none is left. A user who may not list completions has no
+// other retries.
 func (x *executor) checkTracked() {
-	for pause(x.p.ctx, jitter(x.p.o.TTL/2)) {
+	next := func() bool {
+		return pause(x.polling, jitter(x.p.o.TTL/2)) || len(x.allTracked()) > 0 && pause(x.p.ctx, jitter(x.p.o.TTL/2))
+	}
+	for next() {
 		w := x.watch(x.p.ctx)
 		w.add(x.allTracked(), true)
 		for w.ask(x.p.ctx) {

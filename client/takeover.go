@@ -38,22 +38,21 @@ func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
 	}, &p.callbacks)
 }
 
-// takeOverLoop claims unclaimed completions until the process ends. earlier are the process's older executors.
+// takeOverLoop claims unclaimed completions until x.polling ends. It leaves alone those of the earlier executors.
 func (x *executor) takeOverLoop(earlier []*executor) {
-	twin := x.types != nil && slices.ContainsFunc(earlier, func(e *executor) bool { return slices.Equal(e.types, x.types) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for listedFully, requested := time.Now(), true; ; {
 		x.mu.Lock()
 		x.dispatch() // gives up the queue of a stalled executor
-		waiting, redundant := x.tracked.size > 0, twin && x.retired
+		waiting := x.tracked.size > 0
 		x.mu.Unlock()
 		count := shortListing
 		if time.Since(listedFully) >= x.p.o.TTL/2 {
 			count, listedFully = fullListing, time.Now()
 		}
 		// REF.PENDING is costly, so without REF.RECORDS there are fewer polls.
-		if !redundant && (requested || waiting || count == fullListing || x.p.c.jobs.records.usable()) {
+		if requested || waiting || count == fullListing || x.p.c.jobs.records.usable() {
 			rows, err := x.list(x.p.ctx, count, RecordReady)
 			x.p.warnRefused(err)
 			if x.types == nil {
@@ -74,9 +73,9 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 			requested = true
 		case <-timer.C:
 			requested = false
-		case <-x.p.ctx.Done():
+		case <-x.polling.Done():
 		}
-		if x.p.Err() != nil {
+		if x.polling.Err() != nil {
 			return
 		}
 	}
@@ -152,7 +151,7 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 	}
 	stale := time.NewTimer(takeoverEvery)
 	defer stale.Stop()
-	for len(ordinary)+len(suspects) > 0 {
+	for len(ordinary)+len(suspects) > 0 && x.polling.Err() == nil {
 		x.mu.Lock()
 		room, suspected := min(x.room(x.capacity), max(takeoverBatch, x.batchSize*x.concurrency), x.p.c.window.size()), x.suspects > 0
 		x.mu.Unlock()
@@ -172,7 +171,7 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 		case <-x.freed:
 		case <-stale.C:
 			return won
-		case <-x.p.ctx.Done():
+		case <-x.polling.Done():
 			return false
 		}
 	}
@@ -196,9 +195,24 @@ func (x *executor) leftovers(ctx context.Context) (all []generationID) {
 
 // retire notes that the executor's cache is closed.
 func (x *executor) retire() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.p.mu.Lock()
+	defer x.p.mu.Unlock()
 	x.retired = true
+	x.p.replaceRetired(x.types)
+}
+
+// replaceRetired stops the executors of the closed caches of one type, oldest first, as long as another executor of
+// that type remains. Their callbacks may use a connection that is closed too. p.mu must be held.
+func (p *Process) replaceRetired(types []string) {
+	twins := slices.DeleteFunc(slices.Clone(p.executors), func(x *executor) bool { return !slices.Equal(x.types, types) })
+	left := len(twins)
+	for _, x := range twins {
+		if x.retired && left > 1 {
+			left--
+			x.stopPolling()
+			p.executors = slices.DeleteFunc(p.executors, func(e *executor) bool { return e == x })
+		}
+	}
 }
 
 // warnRefused logs the first permanent error, such as a missing permission.

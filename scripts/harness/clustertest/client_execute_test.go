@@ -594,3 +594,38 @@ func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 		w.flush()
 	}, oneNode)
 }
+
+// A program may open a cache and a database connection for each job.
+func TestClosedCacheLeavesRecordsToItsSuccessor(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		var stale atomic.Int32
+		closed := newDatabase(func(context.Context, string) error { stale.Add(1); return errDatabase })
+		w := c.worker(t, &commitTap{}, closed.update(false), quiet(client.CacheOptions{}))
+		defer w.cl.Close()
+		if err := w.Close(ctx); err != nil {
+			t.Fatal(err)
+		}
+		d := newDatabase(nil)
+		successor, err := client.NewCache(w.p, d.update(false), client.CacheOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range 20 {
+			if i == 10 { // the last cache of a type keeps taking over
+				if err := successor.Close(ctx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(300 * time.Millisecond)
+			session, resource := w.do("SESSION.OPEN", 3_600_000), fmt.Sprint("phonon_", i)
+			w.do("REF.ACQUIRE", resource, "dead", "SESSION", session)
+			w.do("SET", resource, fmt.Sprintf(`["%d"]`, i))
+			w.do("SESSION.CLOSE", session)
+		}
+		if c.Wait("the takeover", func() bool { return d.events(t) == 20 }); stale.Load() > 0 {
+			t.Errorf("the closed cache has made %d calls", stale.Load())
+		}
+	}, oneNode)
+}
