@@ -21,8 +21,12 @@ type view struct {
 func (v *view) now() int64 { return v.untracked.clock + v.elapsed }
 
 // current returns a view whose clock includes the time since the last entry, for reads that report ages without
-// the cost of a log entry. Their replies are not deterministic, so they must never be logged.
+// the cost of a log entry. A read that shares an entry with a write keeps the entry's clock, because its reply is
+// replicated.
 func (v *view) current() *view {
+	if v.tx != nil {
+		return v
+	}
 	m := v.machine()
 	return &view{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
 }

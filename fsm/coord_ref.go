@@ -132,7 +132,7 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 		return 0, 0, resp.ErrWrongType
 	}
 	l := t.lockOfMode(key, references)
-	old := l.holders.byName(process)
+	old := l.reference(process)
 	kept := old != nil && old.session == session
 	if session != "" && !kept && l.holders.len() >= maxHolders {
 		return 0, 0, errHolders
@@ -194,7 +194,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	timer := l.timer()
 	d.merged = t.firstMerge(timer)
 	gone := &holder{owner: process}
-	if known := l.holders.byName(process); known != nil {
+	if known := l.reference(process); known != nil {
 		gone = known
 		l.holders.remove(gone)
 	}

@@ -391,7 +391,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 	var processes, waiting []resp.Value
 	for process := range h.each {
 		x := &holder{owner: process}
-		if found := known.holders.byName(process); found != nil {
+		if found := known.reference(process); found != nil {
 			x = found
 		}
 		processes = append(processes, resp.Pairs(
@@ -474,13 +474,13 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 		if !v.isListed(string(key)) {
 			continue
 		}
-		inSessions := v.lockOfMode(key, references).holders
-		for h := range inSessions.all {
+		inSessions := v.lockOfMode(key, references)
+		for h := range inSessions.holders.all {
 			if h.until == 0 && client.Matches(h.owner, h.session, h.client) { // a holder that expires is the timer
 				add(r.name, h)
 			}
 		}
-		if _, _, has, _ := v.references(resource(r.name), args[1]); has && inSessions.byName(client.Text) == nil {
+		if _, _, has, _ := v.references(resource(r.name), args[1]); has && inSessions.reference(client.Text) == nil {
 			add(r.name, &holder{owner: client.Text})
 		}
 	}

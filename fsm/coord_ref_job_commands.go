@@ -14,8 +14,7 @@ const (
 	refRecords = "ref.records"
 )
 
-// The REF.* commands of feature level 6, which treat completions as jobs. The two reads report ages as of the call
-// (see [view.current]), so they must never be logged, and are not allowed in transactions.
+// The REF.* commands of feature level 6, which treat completions as jobs.
 var jobCommands = group("reference",
 	write(refClaim, -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").

@@ -33,6 +33,15 @@ func (l *lock) timer() *holder {
 	return nil
 }
 
+// reference returns the holder of a process's reference in a node list's lock record, or nil if the reference has no
+// session. The result is never the timer, whatever the process is called.
+func (l lock) reference(process string) *holder {
+	if process == timerOwner && l.timer() != nil {
+		l.holders.remove(l.timer())
+	}
+	return l.holders.byName(process)
+}
+
 // timerOf returns the timer of a resource, or nil.
 func (v *view) timerOf(r resource) *holder {
 	if e := v.find(r.nodelist()); e != nil {
@@ -57,12 +66,15 @@ func (t *txn) setTimer(r resource, since, until int64) {
 		return
 	}
 	l := t.lockOfMode(key, references)
-	if old := l.timer(); old != nil {
+	switch old := l.timer(); {
+	case old != nil && until == 0:
 		l.holders.remove(old)
-	} else if until == 0 {
+	case old != nil:
+		// The token stays: a timer is also postponed in a closed slot, whose tokens the destination has already passed.
+		l.holders.edit(old, func(h *holder) { h.since, h.until = since, until })
+	case until == 0 || l.holders.len() >= maxHolders:
 		return
-	}
-	if until != 0 && l.holders.len() < maxHolders {
+	default:
 		l.holders.add(&holder{owner: timerOwner, token: t.newToken(), holds: 1, since: since, until: until})
 	}
 	changed := *e
@@ -106,7 +118,7 @@ func (v *view) staleReferences(r resource) (stale []string, next int64) {
 	}
 	for process, text := range h.each {
 		refreshed, ok := parseCount([]byte(text))
-		if !ok || l.holders.byName(process) != nil {
+		if !ok || l.reference(process) != nil {
 			continue
 		}
 		left := staleReferenceAge - max(v.wallNow()-refreshed, 0)

@@ -151,6 +151,9 @@ func (r Recovery) firstToken(m *machine) uint64 {
 	if r.Known > now {
 		last = max(last, r.Known)
 	}
+	if m.wall == 0 && last <= now { // no entry has set the wall time yet, so the elapsed time is unknown
+		return now
+	}
 	return max(now, TokensSince(last, time.Duration(r.Wall-m.wall)*time.Millisecond))
 }
 

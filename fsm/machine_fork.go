@@ -80,6 +80,9 @@ func (m *machine) isLongRead(c *command.Call) bool {
 		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), longReadElements+1, nil) > longReadElements
 	case c.Spec.Name == sessionOldest:
 		return m.sessions.len() > longReadElements
+	case c.Spec.Name == refRecords:
+		r := &m.ks[c.DB].rankings.records
+		return r.completions+r.deadLetters+r.timers.Len() > longReadElements
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
 		return m.ks[c.DB].keys.len() > longReadElements
 	}

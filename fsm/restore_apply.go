@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"phonond/redisproto/resp"
 )
@@ -35,10 +36,10 @@ func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 	return keyCursor{at.db, next}
 }
 
-// restoreKeeps reports whether an in-place restore leaves a key untouched: it is a held lock or semaphore, or
+// restoreKeeps reports whether an in-place restore leaves a key untouched: it is held, has dead letters, or
 // belongs to a resource that a session has a reference to. e is the key's record, or nil.
 func (v *view) restoreKeeps(db int, key string, e *record) bool {
-	if e != nil && e.held() {
+	if e != nil && e.outlivesRestore(key) {
 		return true
 	}
 	if v.machine().ks[db].locks.len() == 0 {
@@ -49,6 +50,13 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	}
 	nodelist := v.findIn(db, resource(key).nodelist())
 	return nodelist != nil && nodelist.lock() != nil
+}
+
+// outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
+// backup's copy of its generation, which a guard skips once it has stored a later one.
+func (e *record) outlivesRestore(key string) bool {
+	h, isHash := e.obj().(hash)
+	return e.held() || isHash && strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) && deadLetters(h) > 0
 }
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
@@ -65,7 +73,7 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
-		case e.held() && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
+		case e.outlivesRestore(key) && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.bytes(key)
@@ -179,13 +187,26 @@ func (t *txn) restoreReferences(s *stagedRestore, r resource, nodelist *record) 
 	if !s.covers([]byte(r)) {
 		return
 	}
-	// Payloads are queued in generation order. If one of this or a later generation is already pending, the
+	// Payloads are queued in generation order. If one of this or a later generation is already pending or dead, the
 	// backed-up generation has ended, and must not be queued again.
-	if pending := t.completions(r); len(pending) == 0 || pending[len(pending)-1].generation < nodelist.token {
+	if !t.hasRecordFrom(r, nodelist.token) {
 		t.completeRestored(r, nodelist, modifications)
 	} else if e := t.find([]byte(r)); e != nil && e.isString() && !e.held() {
 		t.deleteIn(t.db, []byte(r))
 	}
+}
+
+// hasRecordFrom reports whether a resource has a completion or dead letter of this generation or a later one.
+func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
+	h, _ := get[hash](v, r.completions())
+	check := func(n uint64, _ string) bool {
+		found = found || n >= generation
+		return !found
+	}
+	if eachGeneration(h, check); deadLetters(h) > 0 {
+		eachWithSuffix(h, deadSuffix, check)
+	}
+	return found
 }
 
 func (t *txn) completeRestored(r resource, nodelist *record, modifications int64) {

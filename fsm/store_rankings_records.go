@@ -10,7 +10,7 @@ import (
 type recordRankings struct {
 	backlogs *dict[backlog]
 	timers   *btree.BTreeG[ranked] // resources with a timer, by the cluster clock time of the first merge
-	// The others rank a resource by a wall time in the job of its oldest completion.
+	// The others rank a resource by a wall time in its oldest pending job.
 	pending *btree.BTreeG[ranked] // by job.merged
 	queued  *btree.BTreeG[ranked] // by job.ended
 	ready   *btree.BTreeG[ranked] // like pending, but only if that completion can be claimed
@@ -86,10 +86,26 @@ func backlogOf(e *record) (b backlog) {
 		return true
 	})
 	b.merged, b.ended, b.ready = rankUntracked, rankUntracked, b.pending > 0 && e.lock().abandoned()
-	if j, tracked := jobOf(h, prefix); tracked && b.pending > 0 {
+	j, tracked := jobOf(h, prefix)
+	if !tracked && b.pending > 1 { // an untracked completion must not hide the age of the jobs that it holds up
+		j, tracked = oldestJob(h)
+	}
+	if tracked && b.pending > 0 {
 		b.merged, b.ended, b.failing = j.merged, j.ended, j.attempts > 0
 	}
 	return b
+}
+
+// oldestJob returns the job of the oldest pending completion that has one.
+func oldestJob(h hash) (j job, ok bool) {
+	oldest, prefix := uint64(math.MaxUint64), ""
+	eachGeneration(h, func(n uint64, p string) bool {
+		if n <= oldest && h.has([]byte(p+jobSuffix)) {
+			oldest, prefix = n, p
+		}
+		return true
+	})
+	return jobOf(h, prefix)
 }
 
 // replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was deleted.
