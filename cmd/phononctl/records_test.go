@@ -63,6 +63,7 @@ func TestRecordsRejectsAmbiguousCommandLines(t *testing.T) {
 		"tokens --above=":                        "decimal digits",
 		"tokens --above -1":                      "decimal digits",
 		"tokens --above 9223372036854775808":     "decimal digits",
+		"tokens --above 17984976000000070":       "add --force",
 		"tokens --above 7 --dry-run":             "nothing was done",
 	} {
 		expect(t, "yes\n", args, exitUsage, want)
@@ -221,4 +222,9 @@ func TestOperatorListsRetriesAndDropsRecords(t *testing.T) {
 	if generation, _ := strconv.ParseInt(kill("late", "Views"), 10, 64); generation <= floor {
 		t.Errorf("generation %d is not above %d", generation, floor)
 	}
+}
+
+func TestFailedRaiseOfTokensMustBeRepeated(t *testing.T) {
+	fakeRecords(t, map[string]any{"PHONON.TOKENS": clienttest.Error("CLUSTERDOWN group us has no leader")})
+	expect(t, "", "tokens --above 7 --timeout 200ms", exitFailed, "repeat the command")
 }
