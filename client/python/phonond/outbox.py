@@ -17,7 +17,7 @@ from .exceptions import (
 from .link import TRANSIENT
 from .merging import BATCH
 from .records import Classes
-from .scheduler import JobFailures, Scheduler, reentrant, unconfirmed
+from .scheduler import LONGEST_BACKOFF, JobFailures, Scheduler, reentrant, unconfirmed
 from .session import Session
 from .takeover import Takeover
 
@@ -108,10 +108,11 @@ class Outbox:
             run.note_flush()
             # Waiting for older jobs would nest the calls of all queued handlers that flush.
             jobs = {job: each for job, each in jobs.items() if job.created >= run.created}
+        older = self._older(jobs)
         unstored = self.scheduler.finish(
-            [*jobs, *self._older(jobs)], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch,
-            inline=inline, longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else float("inf"), known=known,
-            holds_lock=holds_lock)
+            [*jobs, *older], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch, inline=inline,
+            longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
+            known={**known, **{job: job.error for job in older}}, holds_lock=holds_lock)
         return {**failures, **{each: unstored[job] for job, each in jobs.items() if job in unstored}}
 
     def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:

@@ -41,6 +41,9 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.001, 0.05
 # The pause between two steps is at least this many seconds per job, which limits the CPU share of scanning them.
 PAUSE_PER_JOB = 5e-6
 
+# A flush waits for a backoff of up to this many seconds, which covers the cluster's longest.
+LONGEST_BACKOFF = 40.0
+
 JobFailures = Dict[Job, BaseException]
 
 
@@ -205,13 +208,14 @@ class Scheduler:
 
     def finish(
         self, jobs: Sequence[Job], patience: float, *, watch: Optional[Watch] = None, inline: bool = False,
-        longest_backoff: float = float("inf"), until: float = float("inf"),
+        longest_backoff: float = LONGEST_BACKOFF, until: float = float("inf"),
         known: Optional[Dict[Job, Optional[BaseException]]] = None, holds_lock: bool = False,
     ) -> JobFailures:
         """Advances jobs until each has finished or failed an attempt, and returns the errors.
 
-        :param patience: how many seconds without progress to wait for other processes and for backoffs. This process's
-            own handlers have until their deadlines.
+        :param patience: how many seconds without progress to wait for other processes. This process's own handlers
+            have until their deadlines.
+        :param longest_backoff: a backoff that is under way at the start may take this long, unless patience is 0
         :param until: the time at which to stop waiting in any case
         :param known: the errors of earlier attempts, which do not count
         :param holds_lock: whether the caller has interrupted a call that holds a lock that other threads need
@@ -222,6 +226,7 @@ class Scheduler:
         for job in left:
             job.watch, job.due, job.retry_at, job.pause = watch, 0.0, 0.0, 0.0
         steps, end, pause = 0, now() + patience, FIRST_PAUSE
+        unasked = len(left) if patience else 0
         try:
             self._waiters[signal] = None
             while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
@@ -237,7 +242,10 @@ class Scheduler:
                 before, steps = steps, sum(job.steps for job in jobs)
                 working = bool(busy) and not self._blocks_loop()
                 if working or steps != before:
-                    end = now() + patience
+                    end = max(end, now() + patience)
+                if unasked > 0:
+                    unasked, latest = unasked - PIPELINE, now() + longest_backoff
+                    end = max([end, *(job.retry_at + 1 for job in left if job.retry_at < latest)])
                 if now() >= until or not working and now() >= end and not (sent and _may_continue(left)):
                     for job in _unsettled(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)

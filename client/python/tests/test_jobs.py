@@ -64,6 +64,14 @@ class JobsTest(EventsCase):
         self.assertEqual((len(attempts), self.records()[0]["state"]), (2, b"dead"))
         self.assertGreater(attempts[1] - attempts[0], 0.9)
 
+    def test_flush_waits_out_a_backoff_even_beyond_its_wait_limit(self) -> None:
+        kind = self.kind(execute=mock.Mock(side_effect=[OSError("down"), None, None]))
+        process = self.process()
+        self.assertRaises(OSError, self.event(process, kind=kind).end_session)
+        with mock.patch.object(type(process._session), "wait_limit", 0.3):
+            self.event(process, kind=kind).end_session()
+        self.assert_nothing_left()
+
     def test_default_attempt_limit_depends_on_whether_other_records_are_stored(self) -> None:
         kind = self.kind(execute=lambda update: 1 / update.doc["n"])
         proxy, process = self.proxied()
