@@ -295,8 +295,11 @@ class Scheduler:
             logger.info("failed to claim or acknowledge records: %s", error)
             return LONGEST_POLL / 5
         self._retire(jobs)
-        self.report({job: job.error for job, before in zip(jobs, known)
-                     if job.error is not None and job.error is not before and not job.watched(now())})
+        failures = {job: job.error for job, before in zip(jobs, known)
+                    if job.error is not None and job.error is not before and not job.watched(now())}
+        self.report(failures)
+        for failure in failures.values():
+            _drop_tracebacks(failure)
         self._spill(jobs)
         time.sleep(len(jobs) * PAUSE_PER_JOB / 2)
         if sent:
@@ -319,6 +322,12 @@ class Scheduler:
                     self.spilled += 1
                     self._session.forget(job.owner)
                     self._jobs.pop(job, None)
+
+
+def _drop_tracebacks(error: Optional[BaseException]) -> None:
+    """A job keeps its error through the backoff, and the frames would keep the records of the whole batch."""
+    while error is not None and error.__traceback__ is not None:
+        error.__traceback__, error = None, error.__cause__ or error.__context__
 
 
 def _may_continue(jobs: List[Job]) -> bool:

@@ -1,9 +1,11 @@
 """Tests that failing, slow and hung calls of execute lose nothing and stop nothing else."""
 
+import gc
 import sys
 import threading
 import time
 import uuid
+import weakref
 from contextlib import suppress
 from typing import Any, List
 from unittest import mock
@@ -46,6 +48,19 @@ class JobsTest(EventsCase):
         self.client.execute("REF.RETRY", self.resource(), row["generation"])
         process.close()
         self.assertEqual(self.docs(), [{"good": 1}, {"bad": 1}])
+
+    def test_error_in_the_background_does_not_keep_the_record_in_memory(self) -> None:
+        copies, failing = [], [True]
+
+        def execute(update: Any) -> None:
+            if failing:
+                copies.append(weakref.ref(update))
+                raise ConnectionError("the database is down")
+        cache = phonond.LruCache()
+        cache.set("x", self.event(self.process(), kind=self.kind(execute=execute)))
+        self.addCleanup(failing.clear)
+        cache.merge_all()
+        until(lambda: copies and gc.collect() >= 0 and copies[-1]() is None, "the last attempt's record to be freed")
 
     def test_failures_back_off_across_workers_until_max_attempts(self) -> None:
         attempts, errors = [], []
