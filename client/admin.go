@@ -30,7 +30,7 @@ type Member struct {
 type Region struct {
 	Name   string `json:"name"`
 	Goal   string `json:"goal"`   // survival goal: node or region
-	Epoch  uint64 `json:"epoch"`  // incremented when the group is recovered
+	Epoch  uint64 `json:"epoch"`  // rises when the group is recovered
 	Slots  string `json:"slots"`  // the hash slots that the region owns, such as "0-8191"
 	Leader string `json:"leader"` // node id; empty if there is no leader
 	Nodes  int    `json:"nodes"`

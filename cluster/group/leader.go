@@ -49,10 +49,15 @@ func (g *Group) beginTerm() {
 	if g.beginningTerm.Swap(true) {
 		return // another beginTerm is in progress; the proposer retries if that one fails
 	}
-	term := g.raft.CurrentTerm()
-	f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term)}, 0)
 	g.proposals.Go(func() {
 		defer g.beginningTerm.Store(false)
+		// After the whole group has restarted, the log is not applied yet, and may raise the epoch. The first entry would
+		// then be void, and the term would lose its one chance to step the wall time over the downtime.
+		if !g.sawOtherLeader.Load() && g.raft.Barrier(0).Error() != nil {
+			return
+		}
+		term := g.raft.CurrentTerm()
+		f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term)}, 0)
 		if err := f.Error(); err != nil {
 			return // the leadership was lost again
 		}

@@ -124,7 +124,8 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 		t.Fatalf("docs/security.md has no rules for a viewer: %v", err)
 	}
 	harmless := strings.Fields(`auth hello quit reset ping phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list
-		phonon.mirror|status lock.top lock.list lock.info lock.audit lock.stats lock.deadlocks session.list ref.list ref.pending ref.info ref.held select`)
+		phonon.mirror|status lock.top lock.list lock.info lock.audit lock.stats lock.deadlocks session.list ref.list ref.pending ref.info ref.held
+		ref.records ref.inspect select`)
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()

@@ -46,7 +46,7 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 				t.Fatalf("regions: %+v, %v", regions, err)
 			}
 			for j, want := range []struct{ name, slots string }{{"east", "0-8191"}, {"west", "8192-16383"}} {
-				if r := regions[j]; r.Name != want.name || r.Slots != want.slots || r.Goal != "node" || r.Epoch != 1 || r.Nodes != 2 || r.Leader != c.Leader(want.name) {
+				if r := regions[j]; r.Name != want.name || r.Slots != want.slots || r.Goal != "node" || r.Epoch == 0 || r.Nodes != 2 || r.Leader != c.Leader(want.name) {
 					t.Errorf("at %s: region %+v", to, r)
 				}
 			}
@@ -68,7 +68,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 		t.Fatalf("groups: %+v, %v", groups, err)
 	}
 	for _, g := range groups {
-		if g.Leader != c.Leader(g.Group) || g.LeaderRegion != g.Leader[:4] || g.Term == 0 || g.Epoch != 1 || g.HomeRegion == "" || len(g.Replicas) < 3 {
+		if g.Leader != c.Leader(g.Group) || g.LeaderRegion != g.Leader[:4] || g.Term == 0 || g.Epoch == 0 || g.HomeRegion == "" || len(g.Replicas) < 3 {
 			t.Errorf("group %+v", g)
 		}
 		voters := 0

@@ -109,7 +109,8 @@ var typical = []Defect{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
 		File: "cluster/group/leader.go",
 		Edits: []Edit{
-			{"beginningTerm.Store(false)\n\t\tif err := f.Error(); err != nil {", "beginningTerm.Store(false)\n\t\tif false {"},
+			{"if !g.sawOtherLeader.Load() && g.raft.Barrier(0).Error() != nil {", "if false {"},
+			{"g.firstEntry(term)}, 0)\n\t\tif err := f.Error(); err != nil {", "g.firstEntry(term)}, 0)\n\t\tif false {"},
 			{"if done, ok := f.Response().(applied); !ok || done.void {", "if false {"},
 		},
 		Faults: "crash-all,disk-slow,crash",
