@@ -5,7 +5,10 @@ because generations are ordered only within one resource of one Redis database, 
 The Go client uses the same table.
 """
 
+import asyncio
+import inspect
 import sys
+from contextlib import suppress
 from typing import Any, Awaitable, Callable, Iterable, List, Tuple, TypeVar
 
 from .exceptions import ConfigError
@@ -29,6 +32,12 @@ WHERE phonond_generations.generation < excluded.generation"""
 
 _PLACEHOLDERS = {"qmark": "?", "format": "%s", "pyformat": "%s"}
 
+# Fails if write has caught an error of PostgreSQL, after which COMMIT would roll back and report success.
+_CHECK = "SELECT 1"
+
+# How long store_async waits for a rollback, in seconds. The call may have been cancelled because the database hangs.
+_ROLLBACK_TIME = 5.0
+
 U = TypeVar("U", bound=Update)
 
 
@@ -39,14 +48,20 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     :param connection: a DB-API connection, as of psycopg or sqlite3, that nothing else uses meanwhile
     """
-    advance, cursor = _statement(connection), connection.cursor()
+    advance = _statement(connection)
+    if inspect.iscoroutinefunction(connection.commit):
+        raise ConfigError("the connection is asynchronous: use store_async")
+    cursor = connection.cursor()
     try:
         for row, update in _rows(updates):
             cursor.execute(advance, row)
-            if cursor.rowcount:
-                write(cursor, update)
+            if cursor.rowcount and inspect.iscoroutine(result := write(cursor, update)):
+                result.close()
+                raise ConfigError("write is a coroutine function: use store_async")
+        cursor.execute(_CHECK)
+        cursor.close()
         connection.commit()
-    except Exception:
+    except BaseException:  # otherwise the next call would commit the guard without the write
         try:
             connection.rollback()
         except Exception:  # the connection is broken, and the first error says why
@@ -55,7 +70,7 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
 
 async def store_async(connection: Any, updates: Iterable[U], write: Callable[[Any, U], Awaitable[object]]) -> None:
-    """Like store, for psycopg's AsyncConnection or aiosqlite. If it is cancelled, close the connection."""
+    """Like store, for psycopg's AsyncConnection or aiosqlite. If a rollback fails, it closes the connection."""
     advance = _statement(connection)
     try:
         async with connection.cursor() as cursor:
@@ -63,12 +78,14 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
                 await cursor.execute(advance, row)
                 if cursor.rowcount:
                     await write(cursor, update)
+            await cursor.execute(_CHECK)
         await connection.commit()
-    except Exception:
+    except BaseException:  # also a cancellation, or the next call would commit the guard without the write
         try:
-            await connection.rollback()
-        except Exception:  # the connection is broken, and the first error says why
-            pass
+            await asyncio.wait_for(connection.rollback(), _ROLLBACK_TIME)
+        except BaseException:  # the first error says why
+            with suppress(Exception):
+                await connection.close()
         raise
 
 

@@ -1,9 +1,12 @@
 """Tests the guard with SQLite. docs/examples and "make updates" run it with PostgreSQL."""
 
+import asyncio
 import sqlite3
+import sys
 import tempfile
 from contextlib import closing
 
+import aiosqlite
 import phonond
 from phonond import sqlguard
 
@@ -11,8 +14,8 @@ from .harness import CHECKOUT, Case, nodes
 
 
 def add(cursor, update):
-    cursor.execute("INSERT INTO views VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET n = n + excluded.n",
-                   (update._id, update.doc["n"]))
+    return cursor.execute("INSERT INTO views VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET n = n + excluded.n",
+                          (update._id, update.doc["n"]))
 
 
 class GuardTest(Case):
@@ -62,6 +65,41 @@ class GuardTest(Case):
                 sqlguard.store(db, [self.record("ann", 1), self.record("bob", -1)], add)
             sqlguard.store(db, [self.record("bob", 2)], add)
         self.assertEqual(self.views(), {"bob": 2})
+
+    def test_exit_in_write_leaves_no_generation_for_the_next_commit(self):
+        with self.connect() as db:
+            with self.assertRaises(SystemExit):
+                sqlguard.store(db, [self.record("ann", 1)], lambda cursor, update: sys.exit())
+            sqlguard.store(db, [self.record("ann", 1)], add)
+        self.assertEqual(self.views(), {"ann": 1})
+
+    def test_cancelled_call_leaves_no_generation_for_the_next_commit(self):
+        async def cancel(cursor, update):
+            asyncio.current_task().cancel()
+            await asyncio.sleep(0)
+
+        async def main():
+            async with aiosqlite.connect(self.path) as db:
+                with self.assertRaises(asyncio.CancelledError):
+                    await asyncio.create_task(sqlguard.store_async(db, [self.record("ann", 1)], cancel))
+                await sqlguard.store_async(db, [self.record("ann", 1)], add)
+        asyncio.run(main())
+        self.assertEqual(self.views(), {"ann": 1})
+
+    def test_coroutines_that_nobody_would_await_are_refused(self):
+        async def write(cursor, update):
+            add(cursor, update)
+
+        async def main():
+            async with aiosqlite.connect(self.path) as db:
+                with self.assertRaisesRegex(phonond.ConfigError, "store_async"):
+                    sqlguard.store(db, [self.record("ann", 1)], add)
+        with self.connect() as db:
+            with self.assertRaisesRegex(phonond.ConfigError, "store_async"):
+                sqlguard.store(db, [self.record("ann", 1)], write)
+            sqlguard.store(db, [self.record("ann", 1)], add)
+        asyncio.run(main())
+        self.assertEqual(self.views(), {"ann": 1})
 
     def test_misuse_is_refused(self):
         with self.connect(isolation_level=None) as db, self.assertRaisesRegex(phonond.ConfigError, "autocommit"):
