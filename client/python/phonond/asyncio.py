@@ -279,3 +279,7 @@ class Process:
     def on_completion(self, wants: Any, complete: Complete) -> None:
         """Registers complete as the handler of orphaned completions: see phonond.Process.on_completion."""
         self._bound().on_completion(wants, complete)
+
+    async def take_over(self, sample: Update) -> None:
+        """Starts to execute the orphaned records of an update's class: see phonond.Process.take_over."""
+        await call(self._bound().take_over, sample)

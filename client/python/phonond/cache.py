@@ -329,7 +329,7 @@ class LruCache:
         Continues after an exception, and raises the most serious one at the end.
         """
         late, lost = self._late_changes(list(self._forced))
-        self._expire(self._everything(late), lost)
+        self._expire(self._everything(late), lost, whole=True)
         if runs.current() is None:
             for box in list(self._outboxes):
                 if not box.session.closed and (error := box.takeover.collect()) is not None:
@@ -338,7 +338,7 @@ class LruCache:
     def merge_all(self) -> None:
         """Merges all updates without waiting for execute. They are then safe in the cluster."""
         late, lost = self._late_changes(list(self._forced))
-        self._expire(self._everything(late), lost, Goal.MERGE)
+        self._expire(self._everything(late), lost, Goal.MERGE, whole=True)
 
     def _everything(self, late: List[Delivery]) -> List[Delivery]:
         entries = self._snapshot()
@@ -365,14 +365,21 @@ class LruCache:
 
     def _expire(
         self, deliveries: Sequence[Delivery], error: Optional[Exception] = None, goal: Goal = Goal.STORE,
+        whole: bool = False,
     ) -> None:
-        """Flushes deliveries. error concerns a change that is not merged, and so takes precedence."""
+        """Flushes deliveries. error concerns a change that is not merged, and so takes precedence.
+
+        :param whole: whether the flush answers for all updates, also those that another thread has given up
+        """
         for box in list(self._outboxes):
             box.scheduler.executor.note_caller()
         self._upkeep.share(deliveries)
         failures = self._flush(deliveries, goal)
         if error is not None:
             raise error
+        if whole:
+            given_up = {each: merging.expired(each) for each in self._given_up if not each.expiry_raised}
+            failures = {**given_up, **failures}
         outbox.raise_first(failures)
 
     def _flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:

@@ -8,17 +8,13 @@ from typing import Any, Dict, List, Optional, Tuple
 
 from . import replies
 from .clock import now
-from .completion import Completion, Job, Policy, Task, Verdict
-from .exceptions import DeadLetterError, PendingError, PermanentError
+from .completion import Completion, Job, Task, Verdict
+from .exceptions import DeadLetterError, PermanentError
 from .lease import Lease
 from .link import Command
+from .retries import Retries, UnknownFieldError
 from .session import Session
 from .support import JobSupport
-
-# The default of max_attempts. If another record was stored within WORKING_TIME seconds, the database works and the
-# record is at fault. Otherwise it is retried for about a day.
-ATTEMPTS_WHILE_WORKING, ATTEMPTS_IN_OUTAGE = 10, 2880
-WORKING_TIME = 60.0
 
 # The cluster's backoff schedule, in seconds. A process applies it by itself where the cluster does not.
 DELAYS = (1.0, 3.0, 9.0, 27.0, 30.0)
@@ -37,16 +33,13 @@ LONGEST_ERROR = 1024
 FIRST_POLL, LONGEST_POLL, LONGEST_FLUSH_POLL = 0.002, 5.0, 0.1
 
 
-class UnknownFieldError(PendingError):
-    """A record has a field that this version of the program would not store."""
-
-
 class Claimer:
     """Its methods take jobs whose mutexes the caller holds. They raise cluster-wide errors."""
 
-    def __init__(self, session: Session, support: JobSupport) -> None:
+    def __init__(self, session: Session, support: JobSupport, retries: Retries) -> None:
         self._session = session
         self._support = support
+        self._retries = retries
         self._delays: "OrderedDict[str, Tuple[int, float]]" = OrderedDict()  # the count and the end, by resource
 
     def delayed_until(self, resource: str) -> float:
@@ -67,7 +60,7 @@ class Claimer:
         tasks = [(job, job.task) for job in ended if job.task is not None]
         needs_jobs = wanting or [job for job, task in tasks if task.results[0].verdict is Verdict.FAILED]
         modern = bool(needs_jobs) and self._support.available(needs_jobs[0].resource)
-        reports = [_report(job, task, modern) for job, task in tasks]
+        reports = [_report(job, task, self._retries if modern else None) for job, task in tasks]
         if modern and wanting:
             self._announce(wanting)
             found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
@@ -90,7 +83,8 @@ class Claimer:
         verdict, error, _ = task.results[0]
         if isinstance(reply, Exception):
             if not (counted and self._support.rejects(reply)):  # otherwise the next step sends REF.YIELD
-                job.error, job.due = reply, now() + LONGEST_POLL
+                job.fail(reply)
+                job.due = now() + LONGEST_POLL
             return
         if verdict is Verdict.STORED:
             self._delays.pop(job.resource, None)
@@ -117,7 +111,8 @@ class Claimer:
             dead.__cause__ = error
             if job.split or task.done.generation == job.generation:
                 job.dead = dead
-            job.error, job.steps = dead, job.steps + 1
+            job.fail(dead)
+            job.steps += 1
             job.finished = task.done.generation == job.generation
             return
         if reply is None:
@@ -127,33 +122,42 @@ class Claimer:
         else:
             until = now() + reply[2] / 1000
         job.due = job.retry_at = until
-        job.error, job.obstacle = error, f"the last attempt failed with {describe(error)}"
+        job.fail(error)
+        job.obstacle = f"the last attempt failed with {describe(error)}"
         job.finished = job.generation is None
 
     def _claimed(self, job: Job, lease: Lease, reply: Any) -> None:
         if isinstance(reply, Exception):
             if not self._support.rejects(reply):
-                job.error, job.due = reply, now() + LONGEST_POLL
-                job.finished = job.generation is None
+                self._refused(job, reply)
         elif (status := replies.text(reply[0])) == "claimed":
-            _, generation, token, modified, payload, kind, _, crashes = reply
+            _, generation, token, modified, payload, kind, attempts, crashes = reply
             done = Completion(job.resource, generation, modified, payload, token)
-            _begin(job, Task(done, lease, job.choose(generation, replies.text(kind)), job.alone or crashes > 0))
+            handler = job.choose(generation, replies.text(kind))
+            _begin(job, Task(done, lease, handler, job.alone or crashes > 0, attempts))
         elif status == "busy":
             _, generation, state, kind, retry_ms, error = reply
             _wait(job, generation, replies.text(state), replies.text(kind), retry_ms / 1000, replies.text(error))
         else:
             if status == "dead":
-                job.error = job.dead = _dead_letter(job, reply[1], replies.text(reply[2]))
+                job.dead = _dead_letter(job, reply[1], replies.text(reply[2]))
+                job.fail(job.dead)
             job.finished = True
         job.claiming = False
+
+    def _refused(self, job: Job, reply: Exception) -> None:
+        job.fail(reply)
+        job.due = now() + LONGEST_POLL
+        if job.generation is None:
+            self._delay(job.resource)  # the takeover finds it again at each poll
+            job.finished = True
 
     def _elect(self, jobs: List[Job]) -> None:
         """Claims completions with the commands of earlier releases."""
         kinds: Dict[Job, Dict[int, str]] = {}
         for job, info in zip(jobs, self._session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
             if isinstance(info, Exception):
-                job.error, job.due, job.finished = info, now() + LONGEST_POLL, job.generation is None
+                self._refused(job, info)
             elif known := _electable(job, [replies.mapping(each) for each in replies.mapping(info)["completions"]]):
                 kinds[job] = known
                 continue
@@ -165,7 +169,7 @@ class Claimer:
             lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])
         for (job, known), reply in zip(kinds.items(), found):
             if isinstance(reply, Exception):
-                job.error, job.due, job.finished = reply, now() + LONGEST_POLL, job.generation is None
+                self._refused(job, reply)
             elif reply is None:
                 _wait(job, next(iter(known)), "executing", "", 0, "")
             else:
@@ -193,21 +197,16 @@ def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, st
     return None
 
 
-def _report(job: Job, task: Task, modern: bool) -> Command:
+def _report(job: Job, task: Task, retries: Optional[Retries]) -> Command:
+    """:param retries: None if the cluster does not count attempts"""
     verdict, error, _ = task.results[0]
     if verdict is Verdict.STORED:
         job.executed = task.done.generation
         return b"REF.DONE", job.resource, task.done.token
-    if verdict is not Verdict.FAILED or not modern:
+    if verdict is not Verdict.FAILED or retries is None:
         return "REF.YIELD", job.resource, task.done.token
-    assert error is not None and task.handler is not None
-    attempts = 1 if isinstance(error, PermanentError) else _max_attempts(task.handler.policy)
-    return "REF.FAIL", job.resource, task.done.token, describe(error).encode(), "MAXATTEMPTS", attempts
-
-
-def _max_attempts(policy: Policy) -> int:
-    working = now() - policy.stored_at < WORKING_TIME
-    return policy.max_attempts or (ATTEMPTS_WHILE_WORKING if working else ATTEMPTS_IN_OUTAGE)
+    assert error is not None
+    return "REF.FAIL", job.resource, task.done.token, describe(error).encode(), "MAXATTEMPTS", retries.limit(task)
 
 
 def describe(error: BaseException) -> str:

@@ -84,11 +84,16 @@ class Result(NamedTuple):
 class Task:
     """The exclusive right to execute a completion. It expires with the lease."""
 
-    def __init__(self, done: Completion, lease: Lease, handler: Optional[Handler], alone: bool = False) -> None:
+    blameless = False  # whether its failure proves nothing: other records may be the cause, or the call still runs
+
+    def __init__(
+        self, done: Completion, lease: Lease, handler: Optional[Handler], alone: bool = False, attempts: int = 0,
+    ) -> None:
         self.done = done
         self.lease = lease
         self.handler = handler
         self.alone = alone  # whether it must not be part of a batch
+        self.attempts = attempts  # the failed ones before this task
         self.mutex = Mutex()  # held while it runs
         self.queued_at: Optional[float] = None
         self.run: Optional["Run"] = None
@@ -126,7 +131,7 @@ class Job:
     types: Tuple[str, ...] = ()  # the record types to claim; empty for all
     task: Optional[Task] = None
     claiming = False  # whether the cluster may have granted a claim that task does not show
-    alone = False  # whether an attempt has timed out, so that the record must not be part of a batch
+    alone = False  # whether an executor has crashed on the record, so that it must not be part of a batch
     executed = 0  # the last generation that was stored
     head = 0  # the oldest pending generation, as last seen
     steps = 0  # counts signs of progress
@@ -135,6 +140,7 @@ class Job:
     pause = 0.0  # the last polling interval
     retry_at = 0.0  # when the backoff of the oldest completion ends
     error: Optional[BaseException] = None  # of the last failed attempt
+    failures = 0  # counts errors, because a handler may raise the same object again
     dead: Optional[BaseException] = None  # set if a generation that the origin ended is a dead letter
     finished = False
     watch: Optional[Watch] = None
@@ -164,6 +170,10 @@ class Job:
         else:
             job.claiming = True  # claiming it again reveals its type
         return job
+
+    def fail(self, error: BaseException) -> None:
+        self.error = error
+        self.failures += 1
 
     def choose(self, generation: int, kind: str) -> Optional[Handler]:
         return self.own if generation == self.generation and self.own is not None else self.select(kind)

@@ -8,6 +8,9 @@ from typing import Any, Awaitable, Callable, Optional
 
 Loop = Optional[asyncio.AbstractEventLoop]
 
+# How often a wait checks whether its coroutine is still needed, in seconds.
+POLL_INTERVAL = 0.1
+
 # Whether one of this package's threads is blocked on the current task.
 in_callback = ContextVar("in_callback", default=False)
 
@@ -26,7 +29,7 @@ class _StoppedError(concurrent.futures.CancelledError, RuntimeError):
 def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: False) -> None:
     """Runs an awaitable result to completion: in the application's event loop, or in a new one if none is running.
 
-    :param abandoned: whether nobody needs the result any more, so that it is cancelled in the application's loop
+    :param abandoned: whether nobody needs the result any more, so that it is cancelled
     """
     if result is None or not inspect.isawaitable(result):
         return
@@ -35,14 +38,31 @@ def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: Fal
             result.close()
         raise TypeError("a blocking call in an event loop cannot await a coroutine: use phonond.asyncio")
     if loop is None or not loop.is_running():
-        return asyncio.run(_await(result))
+        return asyncio.run(_await_unless(abandoned, result))
     future = asyncio.run_coroutine_threadsafe(_await(result), loop)
-    while not concurrent.futures.wait([future], 0.1).done:
+    while not concurrent.futures.wait([future], POLL_INTERVAL).done:
         if not loop.is_running() and future.cancel():
             raise _StoppedError("the event loop stopped before the coroutine finished")
         if abandoned() and future.cancel():
             break
     future.result()
+
+
+async def _await_unless(abandoned: Callable[[], bool], result: Awaitable[object]) -> None:
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+
+    def check() -> None:
+        if task is not None and abandoned():
+            task.cancel()
+        else:
+            loop.call_later(POLL_INTERVAL, check)
+    loop.call_later(POLL_INTERVAL, check)
+    try:
+        await _await(result)
+    except asyncio.CancelledError:
+        if not abandoned():
+            raise
+        raise concurrent.futures.CancelledError from None
 
 
 async def _await(result: Awaitable[object]) -> None:

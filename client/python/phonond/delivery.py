@@ -53,6 +53,7 @@ class Delivery:
         self.retry_at = 0.0  # no background retry before this time
         self.reported: Optional[BaseException] = None  # the last error given to the cache's on_error
         self.raised = False  # whether its error has been raised to a caller
+        self.expiry_raised = False  # whether a caller has been told that a receipt has expired, since its own did
 
     @property
     def frozen(self) -> bool:

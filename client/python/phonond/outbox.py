@@ -100,7 +100,7 @@ class Outbox:
         inline = self.scheduler.must_run_inline()
         # A large flush is faster if the background thread acknowledges records while this one merges.
         watch = Watch(exclusive=inline or len(deliveries) <= BATCH)
-        known = {each.job: each.job.error for each in deliveries if each.job is not None}
+        known = {each.job: each.job.failures for each in deliveries if each.job is not None}
         failures = self._merge_all(deliveries, True, watch)
         jobs = {each.job: each for each in deliveries if each.job is not None and each not in failures}
         run = runs.current()
@@ -112,7 +112,7 @@ class Outbox:
         unstored = self.scheduler.finish(
             [*jobs, *older], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch, inline=inline,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
-            known={**known, **{job: job.error for job in older}}, holds_lock=holds_lock)
+            known={**known, **{job: job.failures for job in older}}, holds_lock=holds_lock)
         return {**failures, **{each: unstored[job] for job, each in jobs.items() if job in unstored}}
 
     def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
@@ -369,6 +369,10 @@ def raise_first(failures: Failures) -> None:
         each.raised = not isinstance(error, ReentrantCallError)  # that one asks for another flush
     first = _first(failures)
     if first is not None:
+        given_up = [each for each in failures if each.outcome is Outcome.UNKNOWN]
+        if any(failures[each] is first for each in given_up):
+            for each in given_up:
+                each.expiry_raised = True
         raise first
 
 

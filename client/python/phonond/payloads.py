@@ -9,10 +9,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Collection, Dict, FrozenSet, List, Optional
 
 from . import documents, replies
-from .claiming import UnknownFieldError, describe
+from .claiming import describe
 from .completion import Completion, NotMineError
 from .exceptions import EncodingError, PermanentError, ReentrantCallError
 from .kinds import PYTHON
+from .retries import UnknownFieldError
 
 if TYPE_CHECKING:
     from .update import Update

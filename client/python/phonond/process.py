@@ -197,6 +197,15 @@ class Process:
         else:
             self._takeover.add("", wants, complete)
 
+    def take_over(self, sample: "Update") -> None:
+        """Starts to execute the orphaned records of an update's class and collection, as its first use would.
+
+        Call it when a worker starts, in case it gets no such update. The sample is not merged.
+        """
+        sample._register(self._outbox.classes)
+        self._takeover.start()
+        self._session.lease()
+
 
 _default: Optional[Process] = None
 _default_mu = threading.RLock()

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextvars
+import inspect
 import random
 from typing import Any, Dict, List, Optional, Set, Tuple
 
@@ -10,6 +11,7 @@ from .clock import now
 from .completion import NotMineError, Task, Verdict
 from .coroutines import resolve
 from .exceptions import PermanentError, ReentrantCallError
+from .retries import may_be_last
 from .session import Session
 
 # After a batch has failed, this many of its records are tried singly. If all fail, the database is down.
@@ -47,6 +49,7 @@ class Run:
         self.tasks = tasks
         self.policy = tasks[0].handler.policy
         self.created = self.began = now()  # began is the start of the current call of the handler
+        self.cancellable = False  # whether the handler is a coroutine, which ends at its deadline
         self._inline = inline
         self._claim = Claim()
 
@@ -81,7 +84,7 @@ class Run:
         if len(items) > 1 and not isinstance(error, PermanentError) and not _cancelled(error):
             random.shuffle(items)  # the same bad records must not pass for an outage every time
             if not any(self._probe(item) for item in items[:PROBES]):
-                return self._fail(items, error)
+                return self._fail_together(items, error)
         self._bisect(items, error)
 
     def _load(self, task: Task) -> Optional[_Item]:
@@ -107,7 +110,9 @@ class Run:
             return None
         self.began = now()
         try:
-            resolve(self.policy.store([loaded for _, loaded in items]), self.session.loop, lambda: not _open(items))
+            result = self.policy.store([loaded for _, loaded in items])
+            self.cancellable = inspect.isawaitable(result)
+            resolve(result, self.session.loop, lambda: not _open(items))
         except BaseException as error:
             self._check(error)
             return error
@@ -126,6 +131,18 @@ class Run:
         if error is not None:
             self._fail([item], error)
         return error is None or isinstance(error, PermanentError)
+
+    def _fail_together(self, items: List[_Item], error: BaseException) -> None:
+        """Fails a batch, except that a record gets its last attempts alone."""
+        last = []
+        for item in _open(items):
+            if may_be_last(item[0], self.policy):
+                last.append(item)
+            else:
+                item[0].blameless = True
+                self._fail([item], error)
+        for item in last:
+            self._probe(item)
 
     def _bisect(self, failed: List[_Item], error: BaseException) -> None:
         if len(failed) == 1 or _cancelled(error):

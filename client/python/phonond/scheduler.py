@@ -15,11 +15,12 @@ from .background import Background, Signal
 from .claiming import LONGEST_POLL, Claimer
 from .claims import Claim
 from .clock import now
-from .completion import Job, Verdict, Watch
+from .completion import Job, Task, Verdict, Watch
 from .coroutines import running_loop
 from .exceptions import DeadLetterError, PendingError, PhononError, ReentrantCallError, UnknownOutcomeError
 from .executor import CAPACITY, Executor
 from .link import TRANSIENT
+from .retries import MAX_OVERDUE, Retries
 from .session import Session
 from .support import JobSupport
 
@@ -66,7 +67,8 @@ class Scheduler:
         self._waiters: Dict[Signal, None] = {}
         self._thread = Background("jobs", self._work)
         self._closing = False
-        self.claimer = Claimer(self._session, self.support)
+        self._retries = Retries()
+        self.claimer = Claimer(self._session, self.support, self._retries)
         self.executor = Executor(self._session, self._on_idle)
         self.spilled = 0  # how many jobs were left to the takeover
 
@@ -84,7 +86,7 @@ class Scheduler:
         at = now()
         free = [job.task for job in jobs if not job.reserved(at)]
         if free:
-            self.executor.submit([task for task in free if task is not None and task.queued_at is None])
+            self.executor.submit(self._admit([task for task in free if task is not None and task.queued_at is None]))
             self._thread.wake()
         elif jobs:
             self._thread.start()
@@ -138,12 +140,22 @@ class Scheduler:
             elif not run.active():  # an interrupt has ended an inline run
                 task.queued_at = task.run = None
             elif run.overdue(at):
-                job.alone = True
+                self._retries.note_overdue(task, run)
                 task.finish(Verdict.FAILED, PendingError(f"execute has not returned within {run.policy.timeout:g} s"))
+        new = self._admit([task for task in waiting if task.queued_at is None])
         if not inline:
-            self.executor.submit([task for task in waiting if task.queued_at is None])
+            self.executor.submit(new)
         if inline or not self.executor.staff():
-            self.executor.run_inline(waiting)
+            self.executor.run_inline([task for task in waiting if not task.results])
+
+    def _admit(self, tasks: List[Task]) -> List[Task]:
+        """Returns the tasks that may run. It fails the others, so that one record cannot occupy all threads."""
+        for task in tasks:
+            task.alone = task.alone or self._retries.timed_out(task)
+            if self._retries.overdue(task.done.resource) >= MAX_OVERDUE:
+                task.blameless = True
+                task.finish(Verdict.FAILED, PendingError(f"{MAX_OVERDUE} calls of execute have not returned"))
+        return [task for task in tasks if not task.results]
 
     def _reportable(self, jobs: Sequence[Job]) -> List[Job]:
         """Returns the jobs whose results should be reported now."""
@@ -209,7 +221,7 @@ class Scheduler:
     def finish(
         self, jobs: Sequence[Job], patience: float, *, watch: Optional[Watch] = None, inline: bool = False,
         longest_backoff: float = LONGEST_BACKOFF, until: float = float("inf"),
-        known: Optional[Dict[Job, Optional[BaseException]]] = None, holds_lock: bool = False,
+        known: Optional[Dict[Job, int]] = None, holds_lock: bool = False,
     ) -> JobFailures:
         """Advances jobs until each has finished or failed an attempt, and returns the errors.
 
@@ -217,7 +229,7 @@ class Scheduler:
             have until their deadlines.
         :param longest_backoff: a backoff that is under way at the start may take this long, unless patience is 0
         :param until: the time at which to stop waiting in any case
-        :param known: the errors of earlier attempts, which do not count
+        :param known: how many earlier failures each job has had, which do not count
         :param holds_lock: whether the caller has interrupted a call that holds a lock that other threads need
         """
         watch, signal = watch or Watch(exclusive=True), Signal()
@@ -334,9 +346,7 @@ def _may_continue(jobs: List[Job]) -> bool:
     return any(not job.finished and job.due <= now() for job in jobs)
 
 
-def _unsettled(
-    jobs: List[Job], failures: JobFailures, known: Dict[Job, Optional[BaseException]], latest_retry: float,
-) -> List[Job]:
+def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
     """Returns the jobs that are worth waiting for, and adds the errors of the others to failures."""
     stopped: Dict[str, BaseException] = {}  # later generations wait behind a failed one
     left = []
@@ -347,7 +357,7 @@ def _unsettled(
                 failures[job] = job.dead or error
             continue
         left.append(job)
-        if error is not None and error is not known.get(job) and not isinstance(error, DeadLetterError):
+        if error is not None and job.failures > known.get(job, 0) and not isinstance(error, DeadLetterError):
             stopped[job.resource] = error
         elif job.task is None and job.retry_at > latest_retry:
             stopped.setdefault(job.resource, _pending(job))

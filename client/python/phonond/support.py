@@ -1,5 +1,7 @@
 """Detects whether the cluster treats completions as jobs (feature level 6), and lets this user do so."""
 
+import redis
+
 from .client import Client
 from .clock import now
 from .link import unsupported
@@ -28,7 +30,11 @@ class JobSupport:
 
     def rejects(self, reply: object) -> bool:
         """Returns whether the reply to a command of that level calls for the older protocol, and remembers it."""
-        if not unsupported(reply):
+        if not unsupported(reply) or _forbids_key(reply):
             return False
         self._confirmed, self._probe_at = False, now() + PROBE_INTERVAL
         return True
+
+
+def _forbids_key(reply: object) -> bool:
+    return isinstance(reply, redis.exceptions.NoPermissionError) and "to run" not in str(reply)

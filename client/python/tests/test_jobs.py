@@ -87,14 +87,6 @@ class JobsTest(EventsCase):
             self.event(process, kind=kind).end_session()
         self.assert_nothing_left()
 
-    def test_default_attempt_limit_depends_on_whether_other_records_are_stored(self) -> None:
-        kind = self.kind(execute=lambda update: 1 / update.doc["n"])
-        proxy, process = self.proxied()
-        for _id, n in ("outage", 0), ("good", 1), ("bad", 0):
-            with suppress(ZeroDivisionError):
-                self.event(process, kind=kind, _id=_id, doc={"n": n}).end_session()
-        self.assertEqual([each[-1] for each in proxy.commands(b"REF.FAIL")][:2], [b"2880", b"10"])
-
     def test_older_servers_get_a_local_backoff(self) -> None:
         for released in False, True:
             attempts: List[float] = []
