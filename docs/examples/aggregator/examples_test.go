@@ -5,6 +5,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -43,10 +44,11 @@ type fleet struct {
 	redisDB string
 	node    *proctest.Node
 	totals  func() (string, error)
+	log     io.Writer // for the workers
 }
 
 func newFleet(t *testing.T, language, database string) *fleet {
-	f := &fleet{t: t, dir: t.TempDir(), redisDB: "1"}
+	f := &fleet{t: t, dir: t.TempDir(), redisDB: "1", log: t.Output()}
 	c, err := proctest.Start(t.Context(), proctest.Options{Program: node.Program, Dir: f.dir, Regions: []proctest.Region{{Name: "east", Nodes: 1}}})
 	check(t, err)
 	t.Cleanup(func() { c.Close() })
@@ -103,7 +105,7 @@ func (f *fleet) writeInputs() map[string]int64 {
 func (f *fleet) start(worker int) *proctest.Process {
 	cmd := exec.Command(f.command[0], f.command[1:]...)
 	cmd.Args = append(cmd.Args, "--input", f.input(worker))
-	cmd.Env, cmd.Stderr = append(os.Environ(), "PYTHONPATH=../../../client/python"), f.t.Output()
+	cmd.Env, cmd.Stderr = append(os.Environ(), "PYTHONPATH=../../../client/python"), f.log
 	p, err := proctest.StartProcess(cmd)
 	check(f.t, err)
 	f.t.Cleanup(func() { p.Kill() })

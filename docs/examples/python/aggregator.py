@@ -8,6 +8,7 @@ import logging
 import signal
 import sqlite3
 import sys
+import time
 from collections import Counter
 from contextlib import closing
 from itertools import islice
@@ -93,12 +94,22 @@ def consume(process: phonond.Process, cache: phonond.LruCache) -> None:
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     phonond.configure(options.addrs.split(","))
+    process, cache = phonond.Process(ttl=options.ttl, meta=options.input), phonond.LruCache()
     try:
-        with phonond.Process(ttl=options.ttl, meta=options.input) as process:
-            consume(process, phonond.LruCache())
-            signal.pause()  # keep storing records, also those of dead workers
-    except (phonond.PendingError, phonond.DeadLetterError) as error:
-        logging.warning("%s", error)  # the records are safe in the cluster
+        while True:
+            try:
+                process.take_over(Amounts(process, collection="amounts"))  # even if there is no input left
+                consume(process, cache)
+                break
+            except (phonond.NotAppliedError, phonond.UnknownOutcomeError) as error:  # a failover, or back-pressure
+                logging.warning("resuming after the last acknowledged batch: %s", error)
+                time.sleep(1)
+        signal.pause()  # keep storing records, also those of dead workers
+    finally:
+        try:
+            process.close()
+        except Exception as error:  # also that of execute_batch
+            logging.warning("acknowledged events are safe in the cluster, but may not be stored yet: %s", error)
 
 
 main()

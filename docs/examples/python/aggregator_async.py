@@ -98,13 +98,23 @@ async def consume(process: Process, cache: LruCache) -> None:
 async def main() -> None:
     stop = asyncio.Event()
     phonond.configure(options.addrs.split(","))
+    process, cache = Process(ttl=options.ttl, meta=options.input), LruCache()
     try:
-        async with Process(ttl=options.ttl, meta=options.input) as process:
-            await consume(process, LruCache())
-            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-            await stop.wait()  # keep storing records, also those of dead workers
-    except (phonond.PendingError, phonond.DeadLetterError) as error:
-        logging.warning("%s", error)  # the records are safe in the cluster
+        while True:
+            try:
+                await process.take_over(Amounts(process, collection="amounts"))  # even if there is no input left
+                await consume(process, cache)
+                break
+            except (phonond.NotAppliedError, phonond.UnknownOutcomeError) as error:  # a failover, or back-pressure
+                logging.warning("resuming after the last acknowledged batch: %s", error)
+                await asyncio.sleep(1)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+        await stop.wait()  # keep storing records, also those of dead workers
+    finally:
+        try:
+            await process.close()
+        except Exception as error:  # also that of execute_batch
+            logging.warning("acknowledged events are safe in the cluster, but may not be stored yet: %s", error)
 
 
 asyncio.run(main())
