@@ -141,9 +141,9 @@ type Recovery struct {
 	Wall int64
 }
 
-// firstToken returns a token above all that the lost replicas may have issued after state m. Without a plausible wall
+// tokenAfter returns a token above all that the lost replicas may have issued after state m. Without a plausible wall
 // time, that is the first token of the next epoch.
-func (r Recovery) firstToken(m *machine) uint64 {
+func (m *machine) tokenAfter(r Recovery) uint64 {
 	last, now := m.LastToken(), tokenAt(r.Wall)
 	if r.Wall <= m.wall || r.Wall > latestWall {
 		return (max(r.Known, last)>>tokenBits + 1) << tokenBits
@@ -166,7 +166,7 @@ func (m *machine) BeginEpoch(r Recovery) {
 
 // invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
 func (m *machine) invalidateGrants(r Recovery) {
-	token := r.firstToken(m)
+	token := m.tokenAfter(r)
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
 	if r.Wall != 0 || !m.receipts.empty() { // otherwise the cluster may be below the feature level of receipts
