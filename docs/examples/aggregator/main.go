@@ -45,8 +45,9 @@ func main() {
 	defer c.Close()
 	for ctx.Err() == nil {
 		switch err := work(ctx, c, db, *input, *ttl); {
-		case errors.Is(err, client.ErrSessionLost):
-			log.Print(err) // start again after the last acknowledged batch
+		case errors.Is(err, client.ErrSessionLost), errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
+			log.Print(err) // a failover, or back-pressure: start again after the last acknowledged batch
+			time.Sleep(time.Second)
 		case errors.Is(err, client.ErrPending), errors.Is(err, client.ErrDeadLetter):
 			log.Print(err) // the records are safe in the cluster
 		case err != nil && !errors.Is(err, context.Canceled):
@@ -81,7 +82,7 @@ func work(ctx context.Context, c *client.Client, db *sql.DB, input string, ttl t
 func consume(ctx context.Context, c *client.Client, cache *client.Cache[amounts], input string) error {
 	acknowledged, err := c.Redis().Get(ctx, "position:"+input).Int()
 	if err != nil && !errors.Is(err, redis.Nil) {
-		return err
+		return client.Classify(err)
 	}
 	f, err := os.Open(input)
 	if err != nil {
@@ -107,7 +108,7 @@ func consume(ctx context.Context, c *client.Client, cache *client.Cache[amounts]
 		}
 		// The batch is durable in the cluster, so acknowledge it. With a broker, commit the offset here.
 		if err := c.Redis().Set(ctx, "position:"+input, number, 0).Err(); err != nil {
-			return err
+			return client.Classify(err)
 		}
 	}
 }

@@ -82,7 +82,8 @@ func (c *Client) expand(spec *command.Spec) []string {
 		if word = pick(c.rng, strings.Split(word, "|")); word == "numkeys" {
 			word = strconv.Itoa(strings.Count(syntax, " key"))
 		} else if word != strings.ToUpper(word) {
-			if word = c.argument(spec, word); word < "a" && c.sometimes("bad numbers", 0.02) {
+			script := word == "script" // a node rejects an invalid one itself, which the witness does not model
+			if word = c.argument(spec, word); word < "a" && c.sometimes("bad numbers", 0.02) && !script {
 				word = "bad"
 			}
 		}
