@@ -20,7 +20,7 @@ var jobCommands = group("reference",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
 		flags(command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
-		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token no longer holds it.").
+		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
 		flags(command.NoScript).moreKeys(refKeys).noOp(refFailNoOp).level(jobsLevel).complexity("O(C)"),
 	write("ref.retry", 3, 1, refRetryCmd, "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
