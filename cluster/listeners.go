@@ -20,23 +20,6 @@ import (
 	"phonond/redisproto"
 )
 
-// openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
-func (n *Node) openMux() (err error) {
-	conf := n.cfg.Config
-	n.mux, err = transport.New(transport.Config{
-		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
-		Self:    transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
-		Resolve: n.book.Addr, Trust: n.membership.ExchangePositions,
-	})
-	if err != nil {
-		return err
-	}
-	n.membership.Mux = n.mux
-	hellos := n.mux.Handle(transport.Hello, "")
-	n.tasks.Go(func() { n.membership.ServeHellos(hellos) })
-	return nil
-}
-
 // maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
 // entry. raft-wal can write larger entries but cannot read them back.
 const maxCommand = 63 << 20
@@ -113,24 +96,6 @@ func (n *Node) openResp() error {
 	}
 	n.openHTTP()
 	return n.openSentinel()
-}
-
-// openSentinel opens the Sentinel port, if one is configured.
-func (n *Node) openSentinel() error {
-	conf := n.cfg.Config.Sentinel
-	if conf.Listen == config.Off {
-		return nil
-	}
-	ln, err := n.cfg.Network.Listen(conf.Listen)
-	if err != nil {
-		return fmt.Errorf("sentinel.listen: %w", err)
-	}
-	server, tls := n.sentinel.Open(n.resp), n.clientTLS()
-	if conf.TLS == config.Off {
-		tls = nil
-	}
-	n.tasks.Go(func() { n.serveClients(server, ln, tls) })
-	return nil
 }
 
 func (n *Node) serveClients(server *redisproto.Server, ln net.Listener, config *tls.Config) {

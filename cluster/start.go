@@ -266,7 +266,7 @@ func (n *Node) run(r *route.Router) {
 	for _, task := range []func(){
 		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
 		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges,
-		n.leader.PreferHome, n.leader.TransferIfUnfit, n.leader.TransferIfDiskSlow, n.leader.ChangeMembers, n.sentinel.Run,
+		n.runLeader, n.runRepair, n.watchOutages, n.sentinel.Run,
 	} {
 		n.tasks.Go(task)
 	}

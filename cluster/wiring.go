@@ -22,7 +22,6 @@ import (
 	"phonond/cluster/rebalance"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
-	"phonond/cluster/sentinel"
 	"phonond/cluster/sessionlease"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
@@ -71,14 +70,8 @@ func (n *Node) wireServices() {
 		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.localGroups,
 		Complete: n.replicas.CheckComplete, Essential: n.essentialGroups, RejectsClients: n.rejectsClients,
 	}
-	n.leader = &rebalance.Leader{
-		Node: n.self.ID, Region: n.self.Region, HomeDelay: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
-		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.localGroups,
-	}
-	n.sentinel = sentinel.New(sentinel.Config{
-		Settings: n.cfg.Config, Log: n.log, Tasks: &n.tasks, Peers: n.peers, State: &n.state, Survey: &n.survey,
-		Groups: n.localGroups, Nodes: n.membership.Nodes, RunID: admin.RedisID,
-	})
+	n.wireLeader()
+	n.wireSentinel()
 	gossipMembers := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails

@@ -69,6 +69,9 @@ regions:
 # three times raft.election_timeout.
 #request_timeout: 10s
 
+# How long a node must be down before other nodes take over its votes and replicas, or off.
+#repair_after: 5m
+
 # The staleness bound for local reads, after READONLY or through resp.replica_listen.
 #max_staleness: 5s
 
@@ -173,6 +176,10 @@ resp:
   # clients that require it; every node accepts every command either way.
   #cluster_enabled: false
 
+  # Whether a lost quorum closes a client's connection instead of returning an error, as
+  # if Redis were down. Some job queues need that to survive the outage.
+  #close_on_outage: false
+
 sentinel:
   # The address for clients that are configured for Redis Sentinel. The default is off.
   listen: 0.0.0.0:26379
@@ -213,6 +220,9 @@ cluster:
 
   # The address that peers dial. It must be listed in regions.
   advertise: use1-a.example.com:7379
+
+  # Whether to reach a peer through a third node while the direct link is down.
+  #relay: true
 
   # Mutual TLS 1.3. The certificate must have the URI phonond://CLUSTER/REGION/NODE, here
   # phonond://phonond/us-east-1/use1-a. docs/security.md shows how to create one.

@@ -45,6 +45,8 @@ type Config struct {
 	MaxStaleness time.Duration
 	// RequestTimeout is how long a command may wait for a leader. Default 10s.
 	RequestTimeout time.Duration
+	// RepairAfter is how long a node must be down before its replicas are replaced. 0 turns repair off. Default 5m.
+	RepairAfter time.Duration
 	// MaxMemory is the heap limit in bytes. Above it, groups led by this node reject commands that need more
 	// memory. 0 means no limit. Default 0.
 	MaxMemory Size
@@ -106,6 +108,8 @@ type RESP struct {
 	Debug string
 	// ClusterEnabled makes the node present itself as a Redis Cluster. Default false.
 	ClusterEnabled bool
+	// CloseOnOutage closes a connection instead of replying that a group has no quorum. Default false.
+	CloseOnOutage bool
 }
 
 // Passwords returns the accepted client passwords. It is empty if no password is required.
@@ -176,7 +180,10 @@ type Cluster struct {
 	Listen string
 	// Advertise is the address that peers dial. If it is empty, Listen is used.
 	Advertise string
-	TLS       ClusterTLS
+	// Relay lets this node reach a peer through a third node when the direct link fails, and relay for others.
+	// Default true.
+	Relay bool
+	TLS   ClusterTLS
 }
 
 // ClusterTLS names the files for mutual TLS between nodes.

@@ -83,6 +83,7 @@ func (c *Config) settings() []Setting {
 			"it.", choice(&c.Reads, ReadsQuorum, ReadsLease)},
 		{"max_staleness", "5s", "Maximum staleness of reads served by the nearest replica, after READONLY or on resp.replica_listen.", duration(&c.MaxStaleness, 100*time.Millisecond, time.Hour)},
 		{"request_timeout", "10s", "How long a command may wait for a leader before the client gets an error.", duration(&c.RequestTimeout, 100*time.Millisecond, time.Minute)},
+		{"repair_after", "5m", "How long a node must be down before other nodes take over its votes and replicas, or off. Use the same on all nodes.", durationOrOff(&c.RepairAfter, 5*time.Second, 30*24*time.Hour)},
 		{"max_memory", "0", "Limit on used_memory, as shown by INFO. Above it, groups led by this node accept only commands that need no more memory (reads, deletes, releases, renewals, expiry) and " +
 			"reject others with OOM. Keys are never evicted. 0 means no limit.", size(&c.MaxMemory, 0, 1<<44)},
 		{"mirror", "", "Per region, a Redis that receives copies of cached payloads, for readers that can use only Redis. Its settings are listed under mirror. In a flag or variable, write the " +
@@ -110,6 +111,8 @@ func (c *Config) settings() []Setting {
 		{"resp.max_tracked", "1000000", "Maximum number of keys tracked for CLIENT TRACKING. A key counts once per client that read it, plus once per 256 bytes of its name. Above the limit, some keys are " +
 			"invalidated. 0 means no limit.", count(&c.RESP.MaxTracked, 0, 1_000_000_000)},
 		{"resp.debug", "no", "Which clients may use DEBUG: none, those on this machine, or all.", synonyms(choice(&c.RESP.Debug, "no", "local", "yes"), YesNo)},
+		{"resp.close_on_outage", "false", "Whether a client whose command finds no quorum is disconnected instead of getting an error reply, as if Redis were down. Job queues reconnect after that, but " +
+			"some exit after an error reply. phonond init turns it on.", boolean(&c.RESP.CloseOnOutage)},
 		{"resp.cluster_enabled", "false", "Whether the node presents itself as a Redis Cluster rather than a standalone Redis: INFO shows cluster_enabled:1, and CLUSTER NODES and CLUSTER INFO describe the cluster." +
 			" Some clients require this. Every node accepts every command either way.", boolean(&c.RESP.ClusterEnabled)},
 
@@ -131,6 +134,7 @@ func (c *Config) settings() []Setting {
 		{"cluster.name", "phonond", "The cluster's name. Nodes reject connections from other clusters.", name(&c.Cluster.Name)},
 		{"cluster.listen", "127.0.0.1:7379", "Listen address for peers. Unless it is a loopback address, cluster.tls is required.", address(&c.Cluster.Listen)},
 		{"cluster.advertise", "", "Address that peers dial. Default: cluster.listen.", target(&c.Cluster.Advertise)},
+		{"cluster.relay", "true", "Whether this node reaches a peer through a third node while the direct link is down, and relays for other nodes.", boolean(&c.Cluster.Relay)},
 		{"cluster.tls.cert", "", "PEM file with this node's certificate chain. The certificate needs the URI phonond://CLUSTER/REGION/NODE as a subject alternative name.", path(&c.Cluster.TLS.Cert)},
 		{"cluster.tls.key", "", "PEM file with the certificate's key. It must not be world-readable.", path(&c.Cluster.TLS.Key)},
 		{"cluster.tls.ca", "", "PEM file with the CAs that sign node certificates.", path(&c.Cluster.TLS.CA)},

@@ -209,6 +209,32 @@ func duration(p *time.Duration, lo, hi time.Duration) value {
 	return ranged(p, parse, shortDuration, lo, hi, "duration")
 }
 
+// durationOrOff is like duration, but also accepts off and 0, which it stores as 0.
+func durationOrOff(p *time.Duration, lo, hi time.Duration) value {
+	on := duration(p, lo, hi).(scalar[time.Duration])
+	v := on
+	v.what += ", or off"
+	v.parse = func(s string) (time.Duration, error) {
+		if offIfFalse(s) == Off {
+			return 0, nil
+		}
+		return on.parse(s)
+	}
+	v.format = func(d time.Duration) string {
+		if d == 0 {
+			return Off
+		}
+		return on.format(d)
+	}
+	v.valid = func(d time.Duration) error {
+		if d == 0 {
+			return nil
+		}
+		return on.valid(d)
+	}
+	return v
+}
+
 // shortDuration formats d without trailing zero units: 2m rather than 2m0s.
 func shortDuration(d time.Duration) string {
 	s := d.String()

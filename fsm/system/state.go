@@ -38,6 +38,8 @@ const (
 	// FeatureJobs enables attempts, backoff, dead letters and maximum ages for records, and the other log and
 	// state formats that release 0.3.0 does not support.
 	FeatureJobs = command.LevelJobs
+	// FeatureRepair enables dead nodes and pinned leaders. It is the same level as FeatureJobs.
+	FeatureRepair = FeatureJobs
 )
 
 // State is the state of the system group.
@@ -115,6 +117,9 @@ type Node struct {
 	Version     string `json:"version"`
 	// Leaving is set while the node's replicas are being moved to other nodes.
 	Leaving bool `json:"leaving,omitempty"`
+	// Dead is set while the node has been down for longer than repair_after. It stays a member, but the plan
+	// does without its votes. It requires [FeatureRepair].
+	Dead bool `json:"dead,omitempty"`
 }
 
 // Slots is a range of slots and the region that owns it.
@@ -138,6 +143,9 @@ type Group struct {
 	Voters   []string `json:"voters"`
 	Learners []string `json:"learners,omitempty"`
 	Leaders  []string `json:"leaders"` // the voters that should lead, in order of preference
+	// Pinned names the voter to which an operator has transferred leadership. While it leads, leadership does
+	// not return to the home region. It requires [FeatureRepair].
+	Pinned string `json:"pinned,omitempty"`
 	// Numbers maps node ids to replica numbers, which tell successive replicas on one node apart. Replicas
 	// created at cluster bootstrap have none.
 	Numbers map[string]uint64 `json:"numbers,omitempty"`
@@ -320,7 +328,7 @@ func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 	case n.Incarnation < old.Incarnation:
 		return resp.Err("ERR node " + n.ID + " has been started again since")
 	}
-	n.Leaving = old.Leaving // only the cluster sets Leaving, so keep the stored value
+	n.Leaving, n.Dead = old.Leaving, old.Dead // only the cluster sets these, so keep the stored values
 	if n == *old {
 		return resp.OK
 	}

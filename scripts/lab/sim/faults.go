@@ -24,11 +24,11 @@ import (
 // separately, so that unrelated kinds meet often.
 var faultClasses = [][]fault{
 	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
-	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}},
+	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}, {"one-link", cutOneLink}},
 	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
 	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},
-	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(removeNode(false))}, {"remove", straggling(removeNode(true))}},
+	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(removeNode(false))}, {"remove", straggling(removeNode(true))}, {"dead-node", killForLong}},
 	{{"region", straggling(changeRegions)}, {"place", migrateKeys}, {"may-restart", rollingRestart}, {"upgrade-hold", holdAgain}},
 	{{"recover", recoverRegion}, {"restore", restoreKeys}, {"wall", jumpWall}, {"clock-set", setTime}, {"memory", fillMemory}},
 }

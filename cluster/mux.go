@@ -1,0 +1,20 @@
+package cluster
+
+import "phonond/cluster/transport"
+
+// openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
+func (n *Node) openMux() (err error) {
+	conf := n.cfg.Config
+	n.mux, err = transport.New(transport.Config{
+		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
+		Self:    transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
+		Resolve: n.book.Addr, Trust: n.membership.ExchangePositions,
+	})
+	if err != nil {
+		return err
+	}
+	n.membership.Mux = n.mux
+	hellos := n.mux.Handle(transport.Hello, "")
+	n.tasks.Go(func() { n.membership.ServeHellos(hellos) })
+	return nil
+}

@@ -1,0 +1,5 @@
+package sim
+
+import "math/rand/v2"
+
+func cutOneLink(r *run, rng *rand.Rand) bool { return false }
