@@ -43,7 +43,7 @@ func ReplaceNode(s *system.State, n system.Node) error {
 		return reject("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
 	}
 	revoke(s, *old)
-	n.Incarnation, n.Leaving = firstIncarnation(s), old.Leaving
+	n.Incarnation, n.Leaving, n.Dead = firstIncarnation(s), old.Leaving, old.Dead
 	*old = n
 	for i := range s.Groups {
 		g := &s.Groups[i]
@@ -186,12 +186,7 @@ func plan(s *system.State, mirrors HasMirror, fromScratch ...string) error {
 // planGoal is like plan, but returns [placement.ErrImpossible] unchanged if the nodes cannot meet the survival
 // goal.
 func planGoal(s *system.State, mirrors HasMirror, fromScratch ...string) error {
-	var staying []system.Node
-	for _, n := range s.Nodes {
-		if !n.Leaving {
-			staying = append(staying, n)
-		}
-	}
+	staying := stayingNodes(s)
 	if len(staying) == 0 {
 		return reject("no other node would be left to keep the data: start a new one first")
 	}
@@ -211,6 +206,10 @@ func planGoal(s *system.State, mirrors HasMirror, fromScratch ...string) error {
 	return nil
 }
 
+func stayingNodes(s *system.State) []system.Node {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return n.Leaving })
+}
+
 // place sets the replicas of group g to those in placement p.
 func place(s *system.State, g *system.Group, p placement.Placement) error {
 	next, ok := p.Group(g.Name)
@@ -227,6 +226,12 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 			}
 		}
 	}
+	assign(s, g, next)
+	return nil
+}
+
+// assign sets the replicas of group g to those of next, and numbers the new ones.
+func assign(s *system.State, g *system.Group, next placement.Group) {
 	had := g.Replicas()
 	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
 	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
@@ -240,7 +245,6 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 			number(s, g, node)
 		}
 	}
-	return nil
 }
 
 // groups converts the groups for package placement. It omits the replicas of those listed in fromScratch.
@@ -258,12 +262,13 @@ func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 // PlacementNodes converts nodes for package placement.
 func PlacementNodes(nodes []system.Node, witnesses []string, mirrors HasMirror) (list []placement.Node) {
 	for _, n := range nodes {
-		list = append(list, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region)})
+		list = append(list, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region), Dead: n.Dead})
 	}
 	return list
 }
 
-// AddedWarnings returns the [ResilienceWarnings] that a change introduces.
+// AddedWarnings returns the [ResilienceWarnings] that a change introduces, and the tolerance that it costs while
+// nodes are dead.
 func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []string) {
 	old := ResilienceWarnings(before, mirrors)
 	for _, w := range ResilienceWarnings(after, mirrors) {
@@ -271,7 +276,7 @@ func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []strin
 			list = append(list, w)
 		}
 	}
-	return list
+	return append(list, lostWithDead(before, after)...)
 }
 
 // ResilienceWarnings describes the failures that the cluster would not survive.

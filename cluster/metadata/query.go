@@ -14,6 +14,18 @@ const (
 	MigrationPaused = "moves-paused"
 )
 
+// These settings, while not empty, record a restore into an empty cluster and an in-place restore. Package backup
+// defines their values.
+const (
+	RestoreSetting        = "restore"
+	InPlaceRestoreSetting = "restore-in-place"
+)
+
+// Restoring reports whether settings record a restore of either kind.
+func Restoring(settings map[string]string) bool {
+	return settings[RestoreSetting] != "" || settings[InPlaceRestoreSetting] != ""
+}
+
 // Reason returns the text of err for operators, without the prefix of [ErrRejected].
 func Reason(err error) string { return strings.TrimPrefix(err.Error(), ErrRejected.Error()+": ") }
 

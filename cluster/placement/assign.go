@@ -16,10 +16,13 @@ type topology struct {
 	mirror   map[string]bool     // by region: whether it has a mirror
 	at       map[string][]string // by region: the ids of its nodes, sorted
 	regionOf map[string]string   // each node's region, by node ID
+	dead     map[string]bool     // by node ID
 	distance Distance
 	replicas map[string]int // by node ID: number of replicas placed on the node
 	leads    map[string]int // by node ID: number of groups that prefer the node as leader
 	current  []Group        // the groups of an existing cluster, nil for a new one
+	health   Health
+	copies   map[string][]string // by node ID: the groups of which a repair gives the node a new replica
 }
 
 func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
@@ -47,7 +50,7 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 	t := &topology{
 		goal: goal, regions: regions, distance: ByOrder(regions),
 		nodes: byID(nodes), mirror: map[string]bool{}, at: map[string][]string{}, regionOf: map[string]string{},
-		replicas: map[string]int{}, leads: map[string]int{},
+		replicas: map[string]int{}, leads: map[string]int{}, dead: map[string]bool{}, copies: map[string][]string{},
 	}
 	for _, n := range t.nodes {
 		_, twice := t.regionOf[n.ID]
@@ -63,7 +66,7 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 		case n.Witness && !slices.Contains(t.witness, n.Region):
 			t.witness = append(t.witness, n.Region)
 		}
-		t.regionOf[n.ID] = n.Region
+		t.regionOf[n.ID], t.dead[n.ID] = n.Region, n.Dead
 		t.at[n.Region] = append(t.at[n.Region], n.ID)
 		t.mirror[n.Region] = t.mirror[n.Region] || n.Mirror
 	}
@@ -137,7 +140,8 @@ func (t *topology) system() Group {
 		d.fromHome(limit, want)
 		d.fromAway(limit, want)
 	}
-	g := d.group(System)
+	d.replaceDead()
+	g := d.group()
 	for _, n := range t.nodes {
 		if !slices.Contains(g.Voters, n.ID) {
 			g.Learners = append(g.Learners, n.ID)
@@ -158,8 +162,17 @@ func (t *topology) region(name string) Group {
 		}
 		d.fromAway(MaxNodes, 3)
 	}
-	g := d.group(name)
-	g.Learners = d.learners()
+	planned := d.voters
+	d.replaceDead()
+	// A node that loses its vote to a death keeps its replica, so that nothing is copied when the vote returns.
+	keep := slices.DeleteFunc(slices.Clone(planned), func(id string) bool { return t.dead[id] })
+	for _, id := range slices.Concat(d.current.Voters, d.current.Learners) {
+		if t.dead[id] {
+			keep = append(keep, id)
+		}
+	}
+	g := d.group()
+	g.Learners = d.learners(keep)
 	return g
 }
 
@@ -170,12 +183,13 @@ type assignment struct {
 	away    []string
 	voters  []string
 	taken   map[string]int // by region: number of replicas chosen there so far
-	current Group          // the group's current placement; empty for a new group
+	name    string
+	current Group // the group's current placement; empty for a new group
 }
 
 // newAssignment starts placing a group. home, the leader's region, is used only if the group is new.
 func (t *topology) newAssignment(name, home string) *assignment {
-	d := &assignment{topology: t, home: home, taken: map[string]int{}}
+	d := &assignment{topology: t, name: name, home: home, taken: map[string]int{}}
 	for _, g := range t.current {
 		if g.Name == name {
 			d.current, d.home = g, g.Home
@@ -196,30 +210,32 @@ func (d *assignment) currentRole(id string) int {
 	return 0
 }
 
-// take picks a node in region that is not in chosen. It prefers current voters, then current learners, then the
-// node with the fewest replicas so far, then the lowest ID. It returns false if no node is left.
-func (d *assignment) take(region string, chosen []string) (string, bool) {
-	best := ""
-	for _, id := range d.at[region] {
-		if slices.Contains(chosen, id) {
-			continue
-		}
-		if best == "" || cmp.Or(cmp.Compare(d.currentRole(best), d.currentRole(id)), cmp.Compare(d.replicas[id], d.replicas[best])) < 0 {
-			best = id
-		}
-	}
-	if best == "" {
+// pick returns the best node in region that skip does not exclude. It prefers nodes that are not dead, then
+// current voters, then current learners, then the node with the fewest replicas so far, then the lowest ID.
+func (d *assignment) pick(region string, skip func(id string) bool) (string, bool) {
+	left := slices.DeleteFunc(slices.Clone(d.at[region]), skip)
+	if len(left) == 0 {
 		return "", false
 	}
-	d.replicas[best]++
-	d.taken[region]++
-	return best, true
+	return slices.MinFunc(left, func(a, b string) int {
+		return cmp.Or(one(d.dead[a])-one(d.dead[b]), d.currentRole(b)-d.currentRole(a), d.replicas[a]-d.replicas[b])
+	}), true
+}
+
+// take picks another voter in region, and counts it. It returns false if no node is left.
+func (d *assignment) take(region string) (string, bool) {
+	id, ok := d.pick(region, func(id string) bool { return slices.Contains(d.voters, id) })
+	if ok {
+		d.replicas[id]++
+		d.taken[region]++
+	}
+	return id, ok
 }
 
 // fromHome adds voters from the leader's region, up to limit there and up to want in the whole group.
 func (d *assignment) fromHome(limit, want int) {
 	for d.taken[d.home] < limit && len(d.voters) < want {
-		id, ok := d.take(d.home, d.voters)
+		id, ok := d.take(d.home)
 		if !ok {
 			return
 		}
@@ -240,7 +256,7 @@ func (d *assignment) fromAway(limit, want int) {
 				found = true
 				continue
 			}
-			if id, ok := d.take(r, d.voters); ok {
+			if id, ok := d.take(r); ok {
 				d.voters = append(d.voters, id)
 				found = true
 			}
@@ -251,14 +267,26 @@ func (d *assignment) fromAway(limit, want int) {
 	}
 }
 
-// learners chooses the learners. The home region gets up to [MaxVoters] replicas, voters included.
-// Every other region gets at least one replica, or two if it has a mirror.
-func (d *assignment) learners() []string {
+// learners chooses the learners, starting with the nodes in keep that do not vote. The home region gets up to
+// [MaxVoters] replicas, voters included. Every other region gets at least one replica, or two if it has a mirror.
+// Replicas on dead nodes do not count.
+func (d *assignment) learners(keep []string) []string {
 	chosen := slices.Clone(d.voters)
+	for _, id := range keep {
+		if !slices.Contains(chosen, id) {
+			chosen = append(chosen, id)
+		}
+	}
+	clear(d.taken)
+	for _, id := range chosen {
+		d.taken[d.regionOf[id]] += one(!d.dead[id])
+	}
 	add := func(region string) bool {
-		id, ok := d.take(region, chosen)
+		id, ok := d.pick(region, func(id string) bool { return slices.Contains(chosen, id) || !d.canTake(id) })
 		if ok {
 			chosen = append(chosen, id)
+			d.taken[region]++
+			d.give(id)
 		}
 		return ok
 	}
@@ -279,7 +307,7 @@ func (d *assignment) learners() []string {
 
 // group returns the finished group. Preferred leaders are ordered by distance from home, then by how few other
 // groups prefer the node.
-func (d *assignment) group(name string) Group {
+func (d *assignment) group() Group {
 	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // the region's rank by distance; -1 for the leader's own region
 	leaders := slices.DeleteFunc(slices.Clone(d.voters), func(id string) bool {
 		return slices.Contains(d.witness, d.regionOf[id])
@@ -290,5 +318,5 @@ func (d *assignment) group(name string) Group {
 	if len(leaders) > 0 {
 		d.leads[leaders[0]]++
 	}
-	return Group{Name: name, Home: d.home, Voters: d.voters, Leaders: leaders}
+	return Group{Name: d.name, Home: d.home, Voters: d.voters, Leaders: leaders}
 }

@@ -99,11 +99,21 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 			return Step{Action: Add, Name: name}
 		}
 	}
+	// A fourth voter tolerates no more failed nodes than three, and in three regions it gives one of them a veto.
+	// So a group that only grows waits until the fifth can follow at once.
+	ready, kept := 0, 0
+	for _, name := range voters {
+		m := find(name)
+		ready += one(!m.Voter && m.Up)
+		kept += one(m.Voter)
+	}
+	unpaired := voting == 3 && kept == 3 && len(voters) == MaxVoters && ready < 2
 	for _, name := range voters {
 		switch m := find(name); {
 		case m.Voter:
 		case !m.Up:
 			wait("replica %s has not caught up yet", name)
+		case unpaired:
 		case voting > 1 && up < quorum(voting+1):
 			wait("promoting replica %s needs %d voters up (currently %d)", name, quorum(voting+1), up)
 		default:
@@ -137,3 +147,10 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 
 // quorum returns the size of a quorum of n voters.
 func quorum(n int) int { return n/2 + 1 }
+
+func one(yes bool) int {
+	if yes {
+		return 1
+	}
+	return 0
+}

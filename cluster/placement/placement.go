@@ -1,8 +1,7 @@
 // Package placement decides where replicas and keys belong: which node holds which replica ([Plan]), which
 // region owns which slots ([Slots]), how replicas are named ([ReplicaName]), and which membership change safely
-// brings a group closer to its plan ([NextStep]). Packages metadata and rebalance act on the results. All
-// functions are pure: the package does no I/O and keeps no state, and a plan never depends on which nodes are
-// up.
+// brings a group closer to its plan ([NextStep]). [Repair] moves the votes of dead nodes. Packages metadata and
+// rebalance act on the results. All functions are pure: the package does no I/O and keeps no state.
 package placement
 
 import (
@@ -66,6 +65,9 @@ type Node struct {
 	// Mirror is set on every node of a region with a mirror. Those nodes copy data from their replicas to the
 	// region's Redis, so a second node needs a replica to take over when one is down.
 	Mirror bool
+	// Dead is set on a node that has been down for so long that other nodes should take over its votes. It keeps
+	// its replicas as a learner, and gets no new ones.
+	Dead bool
 }
 
 // Group is the placement of one Raft group.
@@ -159,6 +161,8 @@ func Plan(nodes []Node, regions []string, goal Goal) (Placement, error) {
 // PlanFrom is like [Plan] for an existing cluster, whose groups keep their home regions. A group may be named
 // after a region that has since been removed. Each region gets as many replicas as with Plan, but nodes keep
 // their current replicas where possible, so adding a node moves at most one voter per group.
+//
+// Dead nodes count when the goal is checked. Their votes then move to other nodes, by the rules of [Repair].
 func PlanFrom(current []Group, nodes []Node, regions []string, goal Goal) (Placement, error) {
 	m, err := newTopology(nodes, regions, goal)
 	if err != nil {

@@ -52,6 +52,12 @@ func (s *State) validate() error {
 	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
 		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
 	}
+	if s.Features < FeatureRepair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
+		return fmt.Errorf("feature level %d does not support dead nodes", s.Features)
+	}
+	if s.Features < FeatureRepair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
+		return fmt.Errorf("feature level %d does not support pinned leaders", s.Features)
+	}
 	regions := names(s.Regions, func(r *Region) string { return r.Name })
 	places := s.KeyPlacement().validate(regions)
 	if places == nil && s.Migration != nil {

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"phonond/cluster/metadata"
 )
 
 // RestoreSetting names the cluster setting that records a restore which shuts clients out (a [gatedRestore]).
 // While it is not "", every node rejects data commands: see [Gate].
-const RestoreSetting = "restore"
+const RestoreSetting = metadata.RestoreSetting
 
 // phase is the progress of a restore that shuts clients out ([gatedRestore]).
 type restorePhase int
@@ -44,9 +46,7 @@ func parseGated(text string) gatedRestore {
 }
 
 // Restoring reports whether settings record a restore of either kind.
-func Restoring(settings map[string]string) bool {
-	return settings[RestoreSetting] != "" || settings[inPlaceSetting] != ""
-}
+func Restoring(settings map[string]string) bool { return metadata.Restoring(settings) }
 
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
 // are safe only when restoring into an empty cluster.

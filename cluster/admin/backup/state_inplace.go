@@ -6,11 +6,13 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"phonond/cluster/metadata"
 )
 
 const (
 	// inPlaceSetting holds an encoded [inPlaceRestore], or "" if there is none.
-	inPlaceSetting = "restore-in-place"
+	inPlaceSetting = metadata.InPlaceRestoreSetting
 	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
 	// finished.
 	committedSetting = "restore-committed"

@@ -1,0 +1,207 @@
+package placement
+
+import (
+	"slices"
+)
+
+// Health is what [Repair] knows about the running cluster, besides which nodes are dead. The zero value describes
+// a cluster in which all other nodes are up and have room.
+type Health struct {
+	// Down lists the nodes that do not answer. Those that are not dead keep their roles, and get no new ones.
+	Down []string
+	// Fits reports whether a node may get a vote, and new replicas of the given groups, which may be none.
+	Fits func(node string, copies []string) bool
+	// Voters maps a group to the nodes that vote in it, if a membership change may be under way.
+	Voters map[string][]string
+	// Leaders maps a group to a node that should keep its vote if there is a choice.
+	Leaders map[string]string
+}
+
+// Repair returns the current groups with the votes of dead nodes moved, where that helps. The other arguments are
+// as for [PlanFrom], but the goal need not be attainable. No replica is removed, and a region whose replicas are
+// dead gets another learner.
+//
+// A dead voter is either swapped for another node, or dropped together with a second voter, which turns five
+// voters into three. Both keep a quorum through every failure that the group survived before, also after the first
+// of their two membership changes: a dead voter contributes nothing, and going from four voters to three or five
+// cannot raise the number that must be up by more than it adds. Dropping two is what lets regions of 1+2+1 live
+// nodes survive the loss of any region.
+//
+// A swap within the dead node's region is preferred. A region gets a quorum of the votes only if the group would
+// otherwise stop with the next node. A group without a quorum is left alone, because it cannot change its members.
+func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health) ([]Group, error) {
+	t, err := newTopology(nodes, regions, goal)
+	if err != nil {
+		return nil, err
+	}
+	t.current, t.health = current, h
+	for _, g := range current {
+		for _, id := range slices.Concat(g.Voters, g.Learners) {
+			t.replicas[id]++
+		}
+	}
+	repaired := slices.Clone(current)
+	for i, g := range current {
+		replicas := slices.Concat(g.Voters, g.Learners)
+		d := t.newAssignment(g.Name, g.Home)
+		d.voters = g.Voters
+		if !slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] }) || d.tolerance(g.Voters).Nodes < 0 {
+			continue
+		}
+		if d.replaceDead(); !slices.Equal(d.voters, g.Voters) {
+			repaired[i] = d.group()
+		}
+		if learners := d.learners(replicas); len(learners)+len(d.voters) > len(replicas) || !slices.Equal(d.voters, g.Voters) {
+			repaired[i].Learners = learners
+		}
+	}
+	return repaired, nil
+}
+
+// replaceDead moves the vote of each dead node in d.voters, if that helps.
+func (d *assignment) replaceDead() {
+	for _, id := range d.voters {
+		if !d.dead[id] || !slices.Contains(d.voters, id) { // a dead voter may have been dropped along with another
+			continue
+		}
+		options := d.alternatives(id)
+		// A dead node cannot catch up, so it cannot gain a vote. Nor can a group grow while one of three is down.
+		if len(options) == 0 || slices.Contains(d.votingNow(), id) && len(d.voters) <= len(d.votingNow())+1 {
+			options = slices.Insert(options, 0, d.voters) // first, so that it wins a tie
+		}
+		best := slices.MaxFunc(options, func(a, b []string) int { return slices.Compare(d.merit(a), d.merit(b)) })
+		for _, added := range best {
+			if !slices.Contains(d.voters, added) {
+				d.give(added)
+			}
+		}
+		d.voters = best
+	}
+}
+
+// alternatives returns the sets of voters that can replace d.voters without the dead one, the preferred first.
+func (d *assignment) alternatives(dead string) (options [][]string) {
+	rest := without(d.voters, dead)
+	unfit := func(id string) bool { return slices.Contains(d.voters, id) || !d.canTake(id) }
+	if id, ok := d.pick(d.regionOf[dead], unfit); ok {
+		return [][]string{append(rest, id)}
+	}
+	for _, region := range slices.Concat([]string{d.home}, d.away) {
+		if id, ok := d.pick(region, unfit); ok {
+			options = append(options, append(slices.Clone(rest), id))
+		}
+	}
+	if len(d.voters) == MaxVoters {
+		for _, id := range slices.Backward(rest) {
+			if d.dead[id] || d.up(id) { // a node that is merely down keeps its vote until its own delay has passed
+				options = append(options, without(rest, id))
+			}
+		}
+	}
+	options = slices.DeleteFunc(options, func(voters []string) bool {
+		return !slices.ContainsFunc(voters, func(id string) bool { return d.up(id) && !slices.Contains(d.witness, d.regionOf[id]) })
+	})
+	slices.SortStableFunc(options, func(a, b []string) int { return slices.Compare(d.cost(a), d.cost(b)) })
+	return options
+}
+
+// merit ranks a set of voters that would replace d.voters. Higher is better, and earlier elements decide.
+func (d *assignment) merit(voters []string) []int {
+	t := d.tolerance(voters)
+	holder := d.quorumRegion(voters)
+	return []int{min(t.Nodes, 1), one(holder == "" || holder == d.quorumRegion(d.voters)), -len(t.Fatal), t.Nodes}
+}
+
+// cost ranks sets of voters of equal merit. Lower is better, and earlier elements decide.
+func (d *assignment) cost(voters []string) []int {
+	promoted, home, copied := 0, 0, 0
+	for _, id := range voters {
+		promoted += one(!slices.Contains(d.votingNow(), id))
+		home += one(d.regionOf[id] == d.home && d.up(id))
+		copied += one(d.currentRole(id) == 0)
+	}
+	leader := d.health.Leaders[d.name]
+	if leader == "" && len(d.current.Leaders) > 0 {
+		leader = d.current.Leaders[0]
+	}
+	return []int{promoted, -home, copied, one(!slices.Contains(voters, leader))}
+}
+
+// votingNow returns the nodes that vote in the running group.
+func (d *assignment) votingNow() []string {
+	if voters, known := d.health.Voters[d.name]; known {
+		return voters
+	}
+	return d.current.Voters
+}
+
+// canTake reports whether a node may get a vote or a replica of the group.
+func (d *assignment) canTake(id string) bool {
+	copies := d.copies[id]
+	if d.currentRole(id) == 0 {
+		copies = append(slices.Clone(copies), d.name)
+	}
+	return d.up(id) && (d.health.Fits == nil || d.health.Fits(id, copies))
+}
+
+// give counts a vote or a replica that a node gets.
+func (d *assignment) give(id string) {
+	d.replicas[id]++
+	if d.currentRole(id) == 0 {
+		d.copies[id] = append(d.copies[id], d.name)
+	}
+}
+
+func (t *topology) up(id string) bool { return !t.dead[id] && !slices.Contains(t.health.Down, id) }
+
+// quorumRegion returns the region that has a quorum of the voters, or "".
+func (t *topology) quorumRegion(voters []string) string {
+	votes := map[string]int{}
+	for _, id := range voters {
+		region := t.regionOf[id]
+		if votes[region]++; votes[region] >= quorum(len(voters)) {
+			return region
+		}
+	}
+	return ""
+}
+
+func (t *topology) tolerance(voters []string) Tolerance {
+	return ToleranceOf(voters, t.up, func(id string) string { return t.regionOf[id] })
+}
+
+// Tolerance describes the further failures that a group survives.
+type Tolerance struct {
+	// Nodes is how many more voters can fail. It is negative if the group has no quorum.
+	Nodes int
+	// Fatal lists the regions whose loss would leave less than a quorum, sorted.
+	Fatal []string
+}
+
+// ToleranceOf returns the tolerance of a group with the given voters.
+func ToleranceOf(voters []string, up func(node string) bool, regionOf func(node string) string) Tolerance {
+	t := Tolerance{Nodes: -quorum(len(voters))}
+	live := map[string]int{}
+	for _, id := range voters {
+		if up(id) {
+			t.Nodes++
+			live[regionOf(id)]++
+		}
+	}
+	for region, n := range live {
+		if n > t.Nodes {
+			t.Fatal = append(t.Fatal, region)
+		}
+	}
+	slices.Sort(t.Fatal)
+	return t
+}
+
+// Below reports whether t fails to survive something that other survives.
+func (t Tolerance) Below(other Tolerance) bool {
+	return other.Nodes >= 0 && (t.Nodes < other.Nodes || slices.ContainsFunc(t.Fatal, func(region string) bool { return !slices.Contains(other.Fatal, region) }))
+}
+
+func without(list []string, id string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == id })
+}
