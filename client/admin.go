@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"reflect"
-	"slices"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -24,6 +23,9 @@ type Member struct {
 	Version     string `json:"version"`
 	Incarnation int64  `json:"incarnation"` // number of times the node has started
 	Self        bool   `json:"self"`        // this is the reporting node
+	// Demoted is true if the node has been down for longer than repair_after, and has not been back for long. The
+	// cluster then does without its votes where it can.
+	Demoted bool `json:"demoted,omitempty"`
 }
 
 // Region describes a region and its Raft group.
@@ -71,6 +73,7 @@ type Group struct {
 	HomeRegion   string    `json:"home_region"` // the region where the leader should run
 	Term         uint64    `json:"term"`
 	Replicas     []Replica `json:"replicas"`
+	Pinned       string    `json:"pinned,omitempty"` // the node outside the home region to which an operator has pinned leadership
 }
 
 // Replica is one node's copy of a group.
@@ -83,73 +86,6 @@ type Replica struct {
 	Applied     uint64 `json:"applied"`
 	Lag         int64  `json:"lag"`             // entries behind the leader; -1 if unknown
 	LastContact int64  `json:"last_contact_ms"` // milliseconds since the leader's last message; -1 if unknown
-}
-
-// Status is one node's view of itself and the cluster.
-type Status struct {
-	Node      string `json:"node"`
-	Region    string `json:"region"`
-	Cluster   string `json:"cluster"`
-	ClusterID string `json:"cluster_id"`
-	Version   string `json:"version"`
-	Goal      string `json:"goal"`
-	// DefaultPlacement is the placement of keys that match no rule: "primary" (the first region) or "spread"
-	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Release 0.1.0 reports neither,
-	// and always spreads keys.
-	DefaultPlacement string   `json:"default_placement,omitempty"`
-	PlacementRules   string   `json:"placement_rules,omitempty"`
-	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated regions that only vote; not counted in Regions
-	UptimeSeconds    int64    `json:"uptime_seconds"`
-	Regions          int      `json:"regions"`
-	Nodes            int      `json:"nodes"`
-	Groups           int      `json:"groups"`
-	Healthy          bool     `json:"healthy"`                  // every group is readable and writable
-	LastBackup       int64    `json:"last_backup,omitempty"`    // Unix seconds of the last successful backup; 0 if none
-	BackTo           string   `json:"back_to,omitempty"`        // during an upgrade, the release to which rollback is still possible
-	MembersPaused    bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
-	Warnings         []string `json:"warnings"`
-	// Health has the health of each group. Release 0.2.0 and earlier do not report it.
-	Health []GroupHealth `json:"health,omitempty"`
-}
-
-// GroupHealth describes a group's availability and fault tolerance.
-type GroupHealth struct {
-	Group    string `json:"group"`
-	Readable bool   `json:"readable"`
-	Writable bool   `json:"writable"`
-	Why      string `json:"why,omitempty"` // why the group is not readable or writable
-	// Spare is how many more voters may fail before the group loses quorum. It is negative if quorum is already
-	// lost.
-	Spare    int             `json:"spare"`
-	Needed   []NeededNode    `json:"needed,omitempty"` // nodes that must not be stopped now
-	Replicas []ReplicaHealth `json:"replicas"`
-}
-
-// NeededNode is a node without which a group would become unavailable.
-type NeededNode struct {
-	Node string `json:"node"`
-	Why  string `json:"why"`
-}
-
-// ReplicaHealth describes whether a replica counts toward quorum.
-type ReplicaHealth struct {
-	Node    string `json:"node"`
-	Voter   bool   `json:"voter"`
-	Lacks   int64  `json:"lacks"`             // entries behind the leader
-	Trouble string `json:"trouble,omitempty"` // why the replica cannot acknowledge writes
-}
-
-// Needs returns the reasons why node should not be stopped now, one for each group that would become
-// unavailable.
-func (s Status) Needs(node string) (why []string) {
-	for _, g := range s.Health {
-		for _, n := range g.Needed {
-			if n.Node == node && !slices.Contains(why, n.Why) {
-				why = append(why, n.Why)
-			}
-		}
-	}
-	return why
 }
 
 // Upgrade is the state of a rolling upgrade.

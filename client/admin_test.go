@@ -47,7 +47,7 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 
 			members, err := admin.Members(ctx)
 			check(t, err, members, []Member{
-				{"a1", "a", "alive", "h1:7379", "h1:6379", "h1:7946", "1.0", 3, true},
+				{"a1", "a", "alive", "h1:7379", "h1:6379", "h1:7946", "1.0", 3, true, false},
 				{ID: "b1", Region: "b", Status: "dead"},
 			})
 			regions, err := admin.Regions(ctx)
@@ -56,13 +56,13 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 			check(t, err, groups, []Group{{"a", 1, "a1", "a", "a", 7, []Replica{
 				{"a1", "a", "voter", "leader", 90, 90, 0, 0},
 				{Node: "b1", Region: "b", Suffrage: "learner", State: "unreachable", Lag: -1, LastContact: -1},
-			}}})
+			}, ""}})
 			status, err := admin.Status(ctx)
 			check(t, err, status, Status{
 				Node: "a1", Region: "a", Cluster: "prod", ClusterID: "c-1", Version: "1.0", Goal: "node", UptimeSeconds: 61, Regions: 2, Nodes: 4, Groups: 3,
-				Healthy: true, Warnings: []string{"one", "two"},
+				Healthy: true, Warnings: []string{"one", "two"}, FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{},
 				Health: []GroupHealth{{Group: "a", Readable: true, Why: "a2 does not answer", Spare: -1, Needed: []NeededNode{{"a1", "it leads"}},
-					Replicas: []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}}}},
+					Replicas: []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}}, FatalNodes: []string{}, FatalRegions: []string{}}},
 			})
 			if why := status.Needs("a1"); len(why) != 1 || why[0] != "it leads" || status.Needs("a2") != nil {
 				t.Errorf("Needs(a1) = %q, want [\"it leads\"] and no reasons for a2", why)
@@ -96,7 +96,7 @@ func TestAdminStatusAcceptsReplyWrappedInArray(t *testing.T) {
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": l{m{"node", "a1", "healthy", true}}}, options...)
 		status, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())
-		check(t, err, status, Status{Node: "a1", Healthy: true, Warnings: []string{}, Health: []GroupHealth{}})
+		check(t, err, status, Status{Node: "a1", Healthy: true, Warnings: []string{}, Health: []GroupHealth{}, FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}})
 	}
 }
 

@@ -1,0 +1,138 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Status is one node's view of itself and the cluster.
+type Status struct {
+	Node      string `json:"node"`
+	Region    string `json:"region"`
+	Cluster   string `json:"cluster"`
+	ClusterID string `json:"cluster_id"`
+	Version   string `json:"version"`
+	Goal      string `json:"goal"`
+	// DefaultPlacement is the placement of keys that match no rule: "primary" (the first region) or "spread"
+	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Release 0.1.0 reports neither,
+	// and always spreads keys.
+	DefaultPlacement string   `json:"default_placement,omitempty"`
+	PlacementRules   string   `json:"placement_rules,omitempty"`
+	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated regions that only vote; not counted in Regions
+	UptimeSeconds    int64    `json:"uptime_seconds"`
+	Regions          int      `json:"regions"`
+	Nodes            int      `json:"nodes"`
+	Groups           int      `json:"groups"`
+	Healthy          bool     `json:"healthy"`                  // every group is readable and writable
+	LastBackup       int64    `json:"last_backup,omitempty"`    // Unix seconds of the last successful backup; 0 if none
+	BackTo           string   `json:"back_to,omitempty"`        // during an upgrade, the release to which rollback is still possible
+	MembersPaused    bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
+	Warnings         []string `json:"warnings"`
+	// Health has the health of each group. Release 0.2.0 and earlier do not report it.
+	Health []GroupHealth `json:"health,omitempty"`
+
+	// Release 0.3.0 and earlier do not report the fields below.
+
+	// GoalUnmet is true if a group has no write quorum, or would lose it in a failure that the survival goal covers.
+	GoalUnmet    bool          `json:"goal_unmet,omitempty"`
+	FailedLinks  []FailedLink  `json:"failed_links,omitempty"`
+	UnreadyNodes []UnreadyNode `json:"unready_nodes,omitempty"`
+}
+
+// FailedLink is a direct link between running nodes that has failed in one direction or both. If From or To is "", that
+// end is all running nodes of its region.
+type FailedLink struct {
+	From        string   `json:"from,omitempty"`
+	FromRegion  string   `json:"from_region"`
+	To          string   `json:"to,omitempty"`
+	ToRegion    string   `json:"to_region"`
+	Via         []string `json:"via,omitempty"` // the nodes that relay its traffic, if any
+	DownSeconds int64    `json:"down_seconds"`
+	DropsLarge  bool     `json:"drops_large,omitempty"` // only large packets are lost, as with a wrong MTU
+}
+
+// UnreadyNode is a node that is down or catching up.
+type UnreadyNode struct {
+	Node    string `json:"node"`
+	Why     string `json:"why"`               // such as "does not answer"
+	Down    bool   `json:"down,omitempty"`    // no reachable node hears from it
+	Demoted bool   `json:"demoted,omitempty"` // see [Member.Demoted]
+}
+
+// GroupHealth describes a group's availability and fault tolerance.
+type GroupHealth struct {
+	Group    string `json:"group"`
+	Readable bool   `json:"readable"`
+	Writable bool   `json:"writable"`
+	Why      string `json:"why,omitempty"` // why the group is not readable or writable
+	// Spare is how many more voters may fail before the group loses quorum. It is negative if quorum is already
+	// lost.
+	Spare    int             `json:"spare"`
+	Needed   []NeededNode    `json:"needed,omitempty"` // nodes that must not be stopped now
+	Replicas []ReplicaHealth `json:"replicas"`
+	// FatalNodes and FatalRegions are the failures that the survival goal covers, but that would stop the group.
+	FatalNodes   []string `json:"fatal_nodes,omitempty"`
+	FatalRegions []string `json:"fatal_regions,omitempty"`
+	Pinned       string   `json:"pinned,omitempty"` // the node outside the home region to which an operator has pinned leadership
+}
+
+// NeededNode is a node without which a group would become unavailable.
+type NeededNode struct {
+	Node string `json:"node"`
+	Why  string `json:"why"`
+}
+
+// ReplicaHealth describes whether a replica counts toward quorum.
+type ReplicaHealth struct {
+	Node    string `json:"node"`
+	Voter   bool   `json:"voter"`
+	Lacks   int64  `json:"lacks"`             // entries behind the leader
+	Trouble string `json:"trouble,omitempty"` // why the replica cannot acknowledge writes
+}
+
+// Needs returns the reasons why node should not be stopped now, one for each group that would become
+// unavailable.
+func (s Status) Needs(node string) (why []string) {
+	for _, g := range s.Health {
+		for _, n := range g.Needed {
+			if n.Node == node && !slices.Contains(why, n.Why) {
+				why = append(why, n.Why)
+			}
+		}
+	}
+	return why
+}
+
+// RestartObstacles returns the reasons against restarting node now: those of [Status.Needs], and that more than maxDown
+// nodes would be down or catching up at once. A rolling restart passes 1. Demoted nodes do not count, and restarting
+// a node that is down takes no further node down.
+func (s Status) RestartObstacles(node string, maxDown int) []string {
+	why := s.Needs(node)
+	var others []string
+	for _, n := range s.unready() {
+		switch {
+		case n.Node == node && n.Down:
+			return why
+		case n.Node != node && !n.Demoted:
+			others = append(others, n.Node+" "+n.Why)
+		}
+	}
+	if len(why) == 0 && len(others) >= maxDown {
+		why = append(why, fmt.Sprintf("%d nodes would be down at once: %s", len(others)+1, strings.Join(others, ", ")))
+	}
+	return why
+}
+
+// unready returns UnreadyNodes. Release 0.3.0 and earlier do not report them, so they are derived from the replicas.
+func (s Status) unready() []UnreadyNode {
+	list := slices.Clone(s.UnreadyNodes)
+	for _, g := range s.Health {
+		for _, r := range g.Replicas {
+			if r.Trouble != "" && !strings.HasSuffix(r.Trouble, " disk") && !slices.ContainsFunc(list, func(n UnreadyNode) bool { return n.Node == r.Node }) {
+				list = append(list, UnreadyNode{Node: r.Node, Why: r.Trouble, Down: r.Trouble == "does not answer"})
+			}
+		}
+	}
+	return list
+}
