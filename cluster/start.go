@@ -29,7 +29,7 @@ import (
 // Start starts a node and returns once its ports are open. The node then joins its cluster in the background,
 // and replies LOADING to clients until it has. [Node.Ready] waits for that.
 //
-// If the disk is full, only the client and HTTP ports are opened. Startup continues when space is freed.
+// If the disk is full, the ports only report that. Startup continues when space is freed.
 func Start(cfg Config) (_ *Node, err error) {
 	if cfg.Network == nil {
 		cfg.Network = transport.TCP()
@@ -85,7 +85,7 @@ func Start(cfg Config) (_ *Node, err error) {
 			return nil, err
 		}
 		n.starting.Go(func() {
-			err := n.disk.WaitForSpace(n.ctx)
+			err := n.awaitSpace()
 			if err == nil {
 				err = n.openPorts()
 			}
@@ -187,6 +187,7 @@ func (n *Node) openPorts() error {
 		}
 	}
 	n.portsOpen.Store(true)
+	n.serveStartup(n.mux)
 	n.tasks.Go(func() { n.disk.Run(n.ctx) })
 	n.tasks.Go(n.watchCertificates)
 	n.tasks.Go(func() { n.sampler.Run(n.ctx) })
@@ -266,7 +267,7 @@ func (n *Node) run(r *route.Router) {
 	for _, task := range []func(){
 		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
 		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges,
-		n.runLeader, n.runRepair, n.watchOutages, n.sentinel.Run,
+		n.runLeader, n.runRepair, n.sentinel.Run,
 	} {
 		n.tasks.Go(task)
 	}

@@ -56,7 +56,13 @@ func (n *Node) requireRunning(list []redisproto.Command) []redisproto.Command {
 
 // wireServices connects the node's services to each other.
 func (n *Node) wireServices() {
-	n.survey = health.Survey{Peers: n.peers, State: &n.state, Local: n.Statuses, Gated: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() }}
+	n.survey = health.Survey{
+		Peers: n.peers, State: &n.state, Local: n.Statuses, Gated: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() },
+		Report: func() health.NodeReport {
+			return health.NodeReport{Uptime: time.Since(n.started), Links: n.failedLinks(), Unready: n.probes.Unready()}
+		},
+		Starting: func(ctx context.Context, node string) string { return health.AskStartup(ctx, n.mux, node) },
+	}
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
 	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }
@@ -146,6 +152,8 @@ func (n *Node) metricsSource() metrics.Source {
 		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Restoring(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.localGroups,
+		State:     n.state.Load,
+		Links:     n.failedLinks,
 		Mirrors: func() []mirrortoredis.Status {
 			if n.isRunning() && n.replicas.Mirror != nil {
 				return n.replicas.Mirror.Status()
@@ -163,6 +171,14 @@ func (n *Node) metricsSource() metrics.Source {
 		LocalReads:    n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
+}
+
+// failedLinks returns this node's failed links, or nil until it is running.
+func (n *Node) failedLinks() []transport.FailedLink {
+	if !n.isRunning() {
+		return nil
+	}
+	return n.mux.FailedLinks()
 }
 
 // deadlockTimeout bounds how long a scrape waits for the groups' wait-for graphs.

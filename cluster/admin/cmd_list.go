@@ -38,6 +38,7 @@ func (c *Commands) members([][]byte) resp.Value {
 		list = append(list, resp.Fields(
 			"id", node.ID, "region", node.Region, "status", status, "cluster_addr", node.ClusterAddr, "resp_addr", node.RESPAddr,
 			"gossip_addr", node.GossipAddr, "version", node.Version, "incarnation", node.Incarnation, "self", node.ID == c.Peers.Self,
+			"demoted", node.Dead,
 		))
 	}
 	return resp.List(list...)
@@ -105,7 +106,7 @@ func (c *Commands) groups([][]byte) resp.Value {
 			leaderRegion = node.Region
 		}
 		list = append(list, resp.Fields("group", g.Name, "epoch", g.Epoch, "leader", g.Leader, "leader_region", leaderRegion,
-			"home_region", g.Home, "term", g.Term, "replicas", resp.List(replicas...)))
+			"home_region", g.Home, "term", g.Term, "replicas", resp.List(replicas...), "pinned", pinned(state, &g)))
 	}
 	return resp.List(list...)
 }

@@ -25,7 +25,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		files      []string
 		badConfigs []health.NeededNode
 		records    map[string]map[string]recordCounts
+		reports    health.NodeReports
 	)
+	wg.Go(func() { reports = c.Survey.Reports() })
 	wg.Go(func() { records = c.queryRecords() })
 	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
 	wg.Go(func() { files = c.certificateWarnings() })
@@ -37,7 +39,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
 	}
 	state := c.State.Load()
-	places := afterMigration(state)
+	places, links := afterMigration(state), health.FailedLinks(state, groups, reports)
 	return resp.Fields(
 		"node", c.Peers.Self,
 		"region", c.Region,
@@ -57,8 +59,11 @@ func (c *Commands) status([][]byte) resp.Value {
 		"last_backup", max(backup.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
-		"health", healthList(groups),
+		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, links), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
+		"health", healthList(state, groups),
+		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state).Met }),
+		"failed_links", linkList(links),
+		"unready_nodes", unreadyList(state, health.UnreadyNodes(state, groups, reports)),
 	)
 }
 
@@ -84,7 +89,7 @@ func rulesAtHome(state *system.State) string {
 }
 
 // healthList encodes the health of each group.
-func healthList(groups []health.GroupView) resp.Value {
+func healthList(state *system.State, groups []health.GroupView) resp.Value {
 	var list []resp.Value
 	for _, g := range groups {
 		var replicas, needed []resp.Value
@@ -94,8 +99,27 @@ func healthList(groups []health.GroupView) resp.Value {
 		for _, n := range g.Health.Needed {
 			needed = append(needed, resp.Fields("node", n.Node, "why", n.Why))
 		}
+		survival := g.Health.Survival(state)
 		list = append(list, resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
-			"spare", g.Health.Spare, "needed", resp.List(needed...), "replicas", resp.List(replicas...)))
+			"spare", g.Health.Spare, "needed", resp.List(needed...), "replicas", resp.List(replicas...),
+			"fatal_nodes", resp.Strs(survival.FatalNodes...), "fatal_regions", resp.Strs(survival.FatalRegions...), "pinned", pinned(state, &g)))
+	}
+	return resp.List(list...)
+}
+
+// pinned returns the node to which an operator has pinned a group's leadership, or "".
+func pinned(state *system.State, g *health.GroupView) string {
+	if spec := state.Group(g.Name); spec != nil {
+		return spec.Pinned
+	}
+	return ""
+}
+
+// unreadyList encodes the nodes that are down or catching up.
+func unreadyList(state *system.State, nodes []health.UnreadyNode) resp.Value {
+	var list []resp.Value
+	for _, n := range nodes {
+		list = append(list, resp.Fields("node", n.Node, "why", n.Why, "down", n.Down, "demoted", state.Node(n.Node).Dead))
 	}
 	return resp.List(list...)
 }

@@ -82,6 +82,9 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 
 // noLeaderAdvice explains what to do about a group without a leader.
 func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.GroupView) string {
+	if why := g.WhyHidden(); why != "" {
+		return why + "; use another node"
+	}
 	hasData := slices.ContainsFunc(g.Replicas, func(r health.Report) bool { return r.Reported && r.LastLog > 0 })
 	if from := state.Group(g.Name); from != nil && from.RecoveredFrom != "" && !hasData {
 		if node := placement.ReplicaNode(from.RecoveredFrom); slices.Contains(g.UnreachableNodes, node) {
@@ -93,6 +96,8 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 	switch {
 	case !hasData:
 		recovery = "restore a backup"
+	case g.Name != placement.System && slices.ContainsFunc(groups, func(o health.GroupView) bool { return o.Name == placement.System && o.WhyHidden() != "" }):
+		recovery = "recover it from a node that reaches group system"
 	case g.Name != placement.System && !systemHasLeader(groups):
 		recovery = "recover group system first"
 	}

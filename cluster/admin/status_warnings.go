@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,10 +16,11 @@ import (
 
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
-func (c *Commands) warnings(state *system.State, groups []health.GroupView) (list []string) {
+func (c *Commands) warnings(state *system.State, groups []health.GroupView, reports health.NodeReports, links []health.FailedLink) (list []string) {
 	if backup.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
+	list = append(list, linkWarnings(links)...)
 	list = append(list, c.importWarnings(state, groups)...)
 	unreachable := unreachableNodes(groups)
 	for _, node := range state.Nodes {
@@ -41,7 +41,8 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		}
 	}
 	list = append(list, c.migrationWarnings(state, groups)...)
-	return slices.Concat(list, healthWarnings(groups), c.unreachableWarnings(state, groups, unreachable), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
+	return slices.Concat(list, healthWarnings(state, groups), goalWarnings(state, groups), c.repairWarnings(state, groups, reports),
+		c.unreachableWarnings(state, groups, reports, links), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
 }
 
 // unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
@@ -82,26 +83,30 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 	return list
 }
 
-// leaderWarnings reports a group that has no leader, or whose leader is outside its home region.
+// leaderWarnings reports a group that has no reachable leader, or whose leader is pinned or outside its home region.
 func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
 	switch leader := state.Node(g.Leader); {
+	case g.WhyHidden() != "":
+		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network between them, and use another node meanwhile", g.Name, g.WhyHidden())}
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, noLeaderAdvice(state, groups, g))}
+	case pinned(state, g) != "":
+		return []string{fmt.Sprintf(`group %s is pinned to node %s, outside its home %s; "phononctl transfer-leader %[1]s" lets leadership return`, g.Name, pinned(state, g), g.Home)}
 	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
 		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s: leadership returns automatically once a voter there has been healthy for 30 seconds", g.Name, leader.Region, g.Home)}
 	}
 	return nil
 }
 
-// healthWarnings reports unwritable groups, lagging replicas, and groups that one more failure would make
-// unwritable.
-func healthWarnings(groups []health.GroupView) (list []string) {
+// healthWarnings reports unwritable groups, lagging replicas, and groups that one more failure would leave with a
+// slow disk in their quorum.
+func healthWarnings(state *system.State, groups []health.GroupView) (list []string) {
 	var degraded, causes []string
 	for _, g := range groups {
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
-		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
+		if g.Leader != "" && g.Health.Spare == 0 && len(g.Health.Survival(state).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {
 				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {
@@ -116,14 +121,15 @@ func healthWarnings(groups []health.GroupView) (list []string) {
 		}
 	}
 	if len(degraded) > 0 {
-		list = append(list, fmt.Sprintf("degraded: %s. One more failure loses quorum or stalls writes in %s; phononctl node may-restart shows which nodes are safe to restart",
-			cmp.Or(strings.Join(causes, ", "), "too few voters"), strings.Join(degraded, ", ")))
+		list = append(list, fmt.Sprintf("degraded: %s. One more failure stalls writes in %s; phononctl node may-restart shows which nodes are safe to restart",
+			strings.Join(causes, ", "), strings.Join(degraded, ", ")))
 	}
 	return list
 }
 
 // unreachableWarnings explains what to do about each unreachable node.
-func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, unreachable map[string][]string) (list []string) {
+func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports, links []health.FailedLink) (list []string) {
+	unreachable, self := unreachableNodes(groups), state.Node(c.Peers.Self)
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
@@ -134,9 +140,12 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 		}
 		switch node := state.Node(id); {
 		case node == nil: // the node was just removed, and is about to leave its groups
+		case reports[id].Starting != "":
+			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, reports[id].Starting))
+		case slices.ContainsFunc(links, func(l health.FailedLink) bool { return l.Joins(self, node) }): // the link has its own warning
 		case node.Leaving && allHaveLeaders(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
-		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.LeaderReaches(id) }):
+		case !health.Down(groups, id):
 			list = append(list, fmt.Sprintf("node %s does not answer node %s, but recently answered other nodes: if this persists, check the network between the two", id, c.Peers.Self))
 		case slices.ContainsFunc(unreachable[id], leaderless):
 			list = append(list, what+": restart it with its data directory; if it is running, check the network between it and node "+c.Peers.Self)

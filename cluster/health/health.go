@@ -7,7 +7,6 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +23,9 @@ const (
 	// release 0.2.0. Newer leaders report their index of a few seconds ago for that comparison.
 	legacyMaxLag = 1000
 )
+
+// noAnswer is the [Replica.Trouble] of a replica that is down. Clients compare with this text.
+const noAnswer = "does not answer"
 
 // Report is what a [Survey] has learned about one replica.
 type Report struct {
@@ -132,7 +134,7 @@ func evaluateReplica(r *Report, lead *group.Status) Replica {
 	case restarting != "":
 		s.Trouble = restarting
 	case s.down:
-		s.Trouble = "does not answer"
+		s.Trouble = noAnswer
 	case disk != storage.SpaceOK: // check the disk before the lag, which a low disk may be causing
 		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
 	case filling:
@@ -280,9 +282,15 @@ func (g *Group) RejectAll(why error) {
 	}
 }
 
-// LeaderReaches reports whether the leader can reach a node that the evaluating node cannot.
-func (g *Group) LeaderReaches(node string) bool {
-	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Node == node && r.unconfirmed && !r.down })
+// markHidden records that the group may be serving out of this node's sight. Any voter may then be needed, even one that
+// looks down.
+func (g *Group) markHidden(why string) {
+	g.Why, g.Needed = why, nil
+	for _, r := range g.Replicas {
+		if r.Voter {
+			g.Needed = append(g.Needed, NeededNode{r.Node, fmt.Sprintf("the health of group %s is unknown: %s; ask another node", g.Name, why)})
+		}
+	}
 }
 
 func one(yes bool) int {

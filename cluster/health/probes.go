@@ -56,6 +56,17 @@ func (p *Probes) Stop() { p.stopping.Store(true) }
 // Reset makes the node unready again, as at startup. It is called when a group's recovery discards a replica.
 func (p *Probes) Reset() { p.reset.Store(true) }
 
+// Unready says that the node is stopping, or that an assigned replica has not joined its group. Otherwise it returns "".
+func (p *Probes) Unready() string {
+	if p.stopping.Load() {
+		return ErrStopping.Error()
+	}
+	if err := p.Complete(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // up returns an error if the node serves no clients at all.
 func (p *Probes) up() error {
 	switch {
@@ -170,7 +181,7 @@ func (p *Probes) Serving(ctx context.Context, name string) error {
 		// Fail fast, because scrapes run this probe too and should not block during an outage. A replica that has not
 		// joined its group yet never knows the leader.
 		if g := p.Groups()[name]; g != nil && g.Leader() == "" && len(g.Servers()) > 0 {
-			return fmt.Errorf("group %s has no leader", name)
+			return fmt.Errorf("group %s has no leader that this node can reach", name)
 		}
 		if err := p.Survey.State.Ping(ctx, name); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
@@ -24,6 +25,9 @@ type Survey struct {
 	Gated func() error
 	// Paused returns why this node is holding back its own clients' writes, or nil.
 	Paused func() error
+	Report func() NodeReport // returns this node's report
+	// Starting returns what another node waits for before it opens its replicas, or "".
+	Starting func(ctx context.Context, node string) string
 }
 
 // GroupView is the status of a group, assembled from the reports of its replicas.
@@ -35,9 +39,16 @@ type GroupView struct {
 	Replicas           []Report
 	Voters, DownVoters []string // the current voters, and those of them that did not report
 	UnreachableNodes   []string // all unreachable nodes of the cluster, with or without a replica of this group
+	Running            []string // those of UnreachableNodes that are known to be running
 	Removed            []string // nodes that have a replica but were removed from the cluster
 	Planned            int      // the number of voters that the metadata assigns
 	Health             Group
+	// HiddenLeader is a leader that does not answer this node, and Followers are the nodes that hear from it. Leader is
+	// then "".
+	HiddenLeader string
+	Followers    []string
+
+	asker string // this node
 }
 
 // Handlers returns the RPC handlers of this package by method name.
@@ -45,6 +56,8 @@ func (s *Survey) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// returns the status of the local replicas
 		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Local(), nil }),
+		// returns this node's failed links, and whether it is ready
+		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Report(), nil }),
 		// fails if this node does not support the named command
 		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
 	}
@@ -68,13 +81,21 @@ func (s *Survey) Nodes() map[string][]group.Status { return rpc.CallAll(s.Peers,
 
 // Groups returns the status and health of all groups.
 func (s *Survey) Groups() []GroupView {
-	state := s.State.Load()
+	state, began := s.State.Load(), time.Now()
 	statuses := s.Nodes()
+	list := s.assess(state, statuses)
+	if slices.ContainsFunc(list, func(g GroupView) bool { return g.WhyHidden() != "" }) {
+		return s.assess(state, s.surveyAgain(statuses, began))
+	}
+	return list
+}
+
+func (s *Survey) assess(state *system.State, statuses map[string][]group.Status) (list []GroupView) {
 	gated := s.Gated()
 	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
-	var list []GroupView
+	running := s.running(unreachable, statuses)
 	for _, spec := range state.Groups {
-		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable}
+		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable, Running: running, asker: s.Peers.Self}
 		latest := g.findVoters(&spec, statuses)
 		ids := spec.Replicas()
 		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
@@ -86,6 +107,10 @@ func (s *Survey) Groups() []GroupView {
 			g.add(state, id, statuses)
 		}
 		g.Health = Evaluate(g.Name, g.Leader, g.Replicas)
+		g.findHiddenLeader()
+		if why := g.WhyHidden(); why != "" {
+			g.Health.markHidden(why)
+		}
 		g.Health.RejectAll(gated)
 		if err := s.Paused(); err != nil {
 			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
@@ -144,27 +169,6 @@ func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]group.S
 		}
 	}
 	return latest
-}
-
-// Spare returns how many more voters can fail before no leader can be elected. It is negative if quorum is
-// already lost.
-func (g *GroupView) Spare() int { return (len(g.Voters)-1)/2 - len(g.DownVoters) }
-
-// WhyNoLeader explains what to do about a group without a leader. recovery is the advice for the case that its
-// voters are lost.
-func (g *GroupView) WhyNoLeader(recovery string) string {
-	if g.Spare() >= 0 {
-		return "an election is in progress; if this persists, check the network between the nodes"
-	}
-	why := fmt.Sprintf("a quorum of its voters %s must be up; ", strings.Join(g.Voters, ", "))
-	if len(g.Voters) == 1 {
-		why = "its only voter " + g.Voters[0] + " must be up; "
-	}
-	start := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
-	if len(g.DownVoters)-len(start) > (len(g.Voters)-1)/2 {
-		return why + "too many of them were removed from the cluster: " + recovery
-	}
-	return why + fmt.Sprintf("restart %s with the old data directory, or check the network if already running; only if permanently lost, %s", strings.Join(start, ", "), recovery)
 }
 
 // WhyNoLease explains why a leader configured for lease reads holds no lease.

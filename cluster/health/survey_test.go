@@ -46,6 +46,18 @@ func TestQuorumLossAdviceNeverSuggestsRestartingRemovedNodes(t *testing.T) {
 	}
 }
 
+// Voters that are running may have elected a leader that no reachable node follows.
+func TestRunningVotersCountAlthoughTheyDoNotAnswer(t *testing.T) {
+	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, DownVoters: []string{"a1", "a2"}, asker: "b1"}
+	if g.Spare() != -1 || g.WhyHidden() != "" {
+		t.Errorf("with two voters down: spare %d, hidden %q", g.Spare(), g.WhyHidden())
+	}
+	g.Running = []string{"a2"}
+	if g.Spare() != 0 || !strings.HasSuffix(g.WhyHidden(), "node b1 gets no answer from a2") {
+		t.Errorf("with one of them running: spare %d, hidden %q", g.Spare(), g.WhyHidden())
+	}
+}
+
 func TestLeaseWarningNamesVotersThatGrantNoLease(t *testing.T) {
 	voter := func(node string, unreachable, leases bool) Report {
 		return Report{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: group.Status{Leases: leases}}

@@ -9,6 +9,8 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/mirrortoredis"
+	"phonond/cluster/transport"
+	"phonond/fsm/system"
 	"phonond/redisproto"
 )
 
@@ -37,10 +39,11 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	}
 	var tally group.LockStats
 	for name, g := range c.Groups() {
-		out.group(name, g, closed, c.TracksRecords())
+		out.group(name, g, c.State(), closed, c.TracksRecords())
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
+	out.links(c.Links())
 	if n, ok := c.Deadlocks(); ok {
 		out.set(deadlocks, float64(n))
 	}
@@ -143,7 +146,7 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(authFailures, float64(n.AuthFailures.Load()))
 }
 
-func (s sink) group(name string, g *group.Group, closed error, tracksRecords bool) {
+func (s sink) group(name string, g *group.Group, state *system.State, closed error, tracksRecords bool) {
 	v := g.Status()
 	s.set(leads, boolValue(v.Serving), name)
 	s.set(hasLeader, boolValue(v.Leader != ""), name)
@@ -174,7 +177,7 @@ func (s sink) group(name string, g *group.Group, closed error, tracksRecords boo
 	if v.Serving {
 		evaluated := health.EvaluateAtLeader(&v)
 		evaluated.RejectAll(closed)
-		s.health(evaluated)
+		s.health(evaluated, state)
 		s.set(lockWaiters, float64(v.Waiting), name)
 		s.set(sessions, float64(g.Sessions()), name)
 		c, _ := g.Counts()
@@ -191,10 +194,31 @@ func (s sink) group(name string, g *group.Group, closed error, tracksRecords boo
 	}
 }
 
-func (s sink) health(g health.Group) {
+func (s sink) health(g health.Group, state *system.State) {
 	s.set(writable, boolValue(g.Writable), g.Name)
 	if g.Voters > 2 {
 		s.set(spare, float64(g.Spare), g.Name)
+	}
+	if !health.CanMeetGoal(state) {
+		return
+	}
+	survival := g.Survival(state)
+	s.set(goalMet, boolValue(survival.Met), g.Name)
+	for _, node := range survival.FatalNodes {
+		s.set(fatalFailure, 1, g.Name, "node "+node)
+	}
+	for _, region := range survival.FatalRegions {
+		s.set(fatalFailure, 1, g.Name, "region "+region)
+	}
+}
+
+func (s sink) links(failed []transport.FailedLink) {
+	for _, l := range failed {
+		drops := "all"
+		if l.DropsLarge {
+			drops = "large"
+		}
+		s.set(linkDown, l.For.Seconds(), l.Peer, l.Via, drops)
 	}
 }
 

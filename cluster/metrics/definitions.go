@@ -77,6 +77,8 @@ var (
 	hasLeader     = gauge("group_has_leader", "1 if the local replica has a leader.", "group")
 	writable      = gauge("group_writable", "On the leader: 1 if the group accepts all writes, 0 if it rejects some, for example because memory is full, a quorum cannot store them, or a backup is being restored.", "group")
 	spare         = gauge("group_spare_voters", "On the leader of a group with at least three voters: how many more can fail before the group becomes unwritable or depends on a slow disk. Negative if there is no write quorum.", "group")
+	goalMet       = gauge("group_goal_met", "On the leader, in a cluster of at least three nodes: 1 if the group's healthy voters would survive any one failure that the survival goal covers.", "group")
+	fatalFailure  = gauge("group_fatal_failure", "On the leader: 1 for each failure that the survival goal covers but that would stop the group, such as node NAME or region NAME.", "group", "failure")
 	elected       = counter("group_elected_total", "Times this node has become leader.", "group")
 	term          = gauge("group_term", "The Raft term, which increases with each election.", "group")
 	lastIndex     = gauge("group_log_index", "Last log index of the local replica.", "group")
@@ -120,6 +122,8 @@ var (
 	mirrorLag     = gauge("mirror_lag_seconds", "The age of the oldest change not yet copied to the region's Redis, or the time since the replica heard from a leader if that is longer.", "group")
 	mirrorWaiting = gauge("mirror_waiting_keys", "Changed keys not yet copied to the region's Redis.", "group")
 	mirrorOK      = gauge("mirror_ok", "1 if the mirror of the group is in state ok.", "group")
+
+	linkDown = gauge("link_down_seconds", "For each peer that this node cannot reach directly: for how long. via is the relay, and is empty if there is none, as when the peer is down. drops is all or large (packets).", "peer", "via", "drops")
 
 	diskFree      = gauge("disk_free_bytes", "Free space on the disk of data_dir.")
 	diskLevel     = gauge("disk_level", "0 if the disk has enough free space, 1 if it is low, 2 if it is full.")

@@ -17,6 +17,8 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
+	"phonond/cluster/transport"
+	"phonond/fsm/system"
 	"phonond/redisproto"
 )
 
@@ -30,6 +32,8 @@ type Source struct {
 	Gated        func() error              // returns an error while all groups reject client commands, as during a restore
 	Server       func() *redisproto.Server // returns nil until the client port is open
 	Groups       func() map[string]*group.Group
+	State        func() *system.State // returns the cluster metadata, which is set if there are groups
+	Links        func() []transport.FailedLink
 	Restoring    func() bool
 	Mirrors      func() []mirrortoredis.Status
 	Disk         func() (space storage.Space, watched bool)

@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
+	"phonond/cluster/transport"
 	"phonond/redisproto"
 )
 
@@ -29,6 +30,9 @@ func source() Source {
 		Restoring: func() bool { return true },
 		Server:    func() *redisproto.Server { return nil },
 		Groups:    func() map[string]*group.Group { return nil },
+		Links: func() []transport.FailedLink {
+			return []transport.FailedLink{{Peer: "b-1", Via: "c-1", For: time.Minute, DropsLarge: true}, {Peer: "b-2", For: time.Second}}
+		},
 		Mirrors: func() []mirrortoredis.Status {
 			return []mirrortoredis.Status{{Group: "a", State: mirrortoredis.OK, LagMs: 1500, Waiting: 3}}
 		},
@@ -76,6 +80,7 @@ func TestPrometheusScrapeReportsNodeValues(t *testing.T) {
 		`phonond_mirror_lag_seconds{group="a"} 1.5`, `phonond_mirror_waiting_keys{group="a"} 3`, `phonond_mirror_ok{group="a"} 1`,
 		"phonond_disk_free_bytes 5", "phonond_disk_level 2", "phonond_disk_slow 1", "phonond_memory_used_bytes 7", "phonond_memory_limit_bytes 8",
 		`phonond_certificate_end_timestamp_seconds{use="clients"} 1.8000000005e+09`, "phonond_last_backup_timestamp_seconds 0",
+		`phonond_link_down_seconds{drops="large",peer="b-1",via="c-1"} 60`, `phonond_link_down_seconds{drops="all",peer="b-2",via=""} 1`,
 		"phonond_clock_ahead_seconds -1.5", `phonond_group_time_ahead_seconds{group="a"} 60`,
 	} {
 		if !strings.Contains(w.Body.String(), "\n"+want+"\n") {

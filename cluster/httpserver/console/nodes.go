@@ -78,7 +78,7 @@ func readNode(r *request) (any, error) {
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
 	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
-	switch needed, hint := t.Status.Needs(m.ID), restartHint(t.Slow, m.ID); {
+	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
 	case m.Status != "alive":
 		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
 	case n.Unavailable:

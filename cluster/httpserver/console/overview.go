@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -91,6 +92,10 @@ func (o overview) Verdict() verdict {
 		return verdict{"bad", "Unhealthy", nodes + "Not all groups accept writes."}
 	case len(degraded) > 0:
 		return verdict{"warn", "Degraded", nodes + "One more failure loses quorum in " + groups(degraded) + "."}
+	case o.Status.GoalUnmet && len(o.Members) > 2: // a smaller cluster can meet no goal, and a finding says so
+		return verdict{"warn", "Degraded", nodes + "The survival goal is not met."}
+	case len(o.Status.FailedLinks) > 0:
+		return verdict{"warn", "Degraded", nodes + failedLinks(o.Status.FailedLinks) + " All groups accept writes."}
 	case len(down) > 0:
 		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
 	}
@@ -106,6 +111,15 @@ func (o overview) Verdict() verdict {
 		return verdict{"warn", "Healthy, with " + andList(stuck), up}
 	}
 	return verdict{"good", "Healthy", up}
+}
+
+// failedLinks names a single failed link, or counts several.
+func failedLinks(links []client.FailedLink) string {
+	if len(links) > 1 {
+		return fmt.Sprintf("%d links have failed.", len(links))
+	}
+	l := links[0]
+	return fmt.Sprintf("The link between %s and %s has failed.", cmp.Or(l.From, "region "+l.FromRegion), cmp.Or(l.To, "region "+l.ToRegion))
 }
 
 // pick returns one for a list of one element, and otherwise many.
@@ -140,7 +154,7 @@ func (o overview) Findings() (list []finding) {
 			f.Link, f.LinkText = link("/node", name), "View node"
 		case kind == "group" && o.group(name) != nil:
 			f.Link, f.LinkText = link("/group", name), "View group"
-			if strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be written") {
+			if strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be ") {
 				f.Class, explained[name] = "bad", true
 			}
 		}
@@ -172,7 +186,7 @@ func (o overview) Restarts() string {
 		if m.Status != "alive" {
 			continue
 		}
-		if up++; len(o.Status.Needs(m.ID)) == 0 {
+		if up++; len(o.Status.RestartObstacles(m.ID, 1)) == 0 {
 			free = append(free, m.ID)
 		}
 	}

@@ -92,6 +92,8 @@ func (t topology) nodeView(m client.Member) nodeView {
 		n.State = badge{"bad", "Unreachable"}
 	case m.Status != "alive":
 		n.State = badge{"bad", "Down"}
+	case m.Demoted:
+		n.State = badge{"warn", "Rejoining"}
 	case len(slowOn(t.Slow, m.ID)) > 0:
 		n.State = badge{"warn", "Slow"}
 	}

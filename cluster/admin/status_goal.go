@@ -1,0 +1,110 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/health"
+	"phonond/cluster/metadata"
+	"phonond/fsm/system"
+)
+
+// goalWarnings says which failure would stop which group although the survival goal covers it. Groups at the same risk
+// share a warning. A group that has stopped already has a warning of its own.
+func goalWarnings(state *system.State, groups []health.GroupView) (list []string) {
+	type risk struct{ causes, failures string }
+	var risks []risk
+	names := map[risk][]string{}
+	for _, g := range groups {
+		s := g.Health.Survival(state)
+		if g.Leader == "" || g.Planned < 3 || len(s.FatalNodes)+len(s.FatalRegions) == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
+			continue
+		}
+		var causes, failures []string
+		for _, r := range g.Health.Replicas {
+			if r.Voter && r.Trouble != "" {
+				causes = append(causes, r.Node+" "+r.Trouble)
+			}
+		}
+		if len(s.FatalRegions) > 0 {
+			failures = append(failures, "region "+orList(s.FatalRegions))
+		}
+		if len(s.FatalNodes) > 0 {
+			failures = append(failures, "node "+orList(s.FatalNodes))
+		}
+		slices.Sort(causes)
+		r := risk{cmp.Or(strings.Join(causes, ", "), "voters are missing"), strings.Join(failures, ", or ")}
+		if names[r] == nil {
+			risks = append(risks, r)
+		}
+		names[r] = append(names[r], g.Name)
+	}
+	for _, r := range risks {
+		noun := "group"
+		if len(names[r]) > 1 {
+			noun = "groups"
+		}
+		list = append(list, fmt.Sprintf("the survival goal is not met, because %s: losing %s would stop %s %s", r.causes, r.failures, noun, strings.Join(names[r], ", ")))
+	}
+	return list
+}
+
+// orList joins alternatives: "a, b or c".
+func orList(names []string) string {
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " or " + names[last]
+}
+
+// repairWarnings says what repair has done about nodes that are down, and what it will do and when.
+func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports) (list []string) {
+	var down, voters []string
+	for _, node := range state.Nodes {
+		isDown := health.Down(groups, node.ID)
+		votes := slices.ContainsFunc(groups, func(g health.GroupView) bool { return slices.Contains(g.Voters, node.ID) })
+		planned := slices.ContainsFunc(state.Groups, func(g system.Group) bool { return slices.Contains(g.Voters, node.ID) })
+		if isDown {
+			down = append(down, node.ID)
+		}
+		switch {
+		case node.Leaving:
+		case node.Dead && !isDown:
+			list = append(list, fmt.Sprintf("node %s is back, and stays demoted until it has been up for a while", node.ID))
+		case node.Dead && !planned && votes:
+			list = append(list, fmt.Sprintf("node %s is demoted, because it was down for longer than repair_after: repair is moving its votes to other nodes", node.ID))
+		case node.Dead && !planned:
+			list = append(list, fmt.Sprintf("node %s is demoted, because it was down for longer than repair_after: it has no votes until it is back", node.ID))
+		case isDown && planned: // also a demoted node, if nothing could be moved
+			voters = append(voters, node.ID)
+		}
+	}
+	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
+		list = append(list, c.repairOutlook(state, down, voters, reports))
+	}
+	return list
+}
+
+// repairOutlook says whether and when repair will replace voters that are down.
+func (c *Commands) repairOutlook(state *system.State, down, voters []string, reports health.NodeReports) string {
+	whom := strings.Join(voters, ", ")
+	helps, why := metadata.RepairOutlook(state, down, c.HasMirror)
+	switch {
+	case c.Config.RepairAfter == 0:
+		why = "repair_after is off"
+	case helps:
+		longest := time.Duration(0)
+		for _, id := range voters {
+			longest = max(longest, reports.DownFor(id))
+		}
+		if left := (c.Config.RepairAfter - longest).Round(time.Second); left > 0 {
+			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)", whom, left, c.Config.RepairAfter)
+		}
+		return fmt.Sprintf("repair is due to replace the votes of %s (repair_after is %v); if it does not, the log of the leader of group system says why", whom, c.Config.RepairAfter)
+	}
+	return fmt.Sprintf("the votes of %s stay where they are: %s", whom, why)
+}

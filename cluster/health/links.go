@@ -1,0 +1,115 @@
+package health
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"phonond/fsm/system"
+)
+
+// linkGrace is how long a node's peers may take to notice that it has started. Until then, they may still report the
+// links that failed when it went down.
+const linkGrace = 15 * time.Second
+
+// LinkEnd is one end of a [FailedLink]: a node, or all running nodes of a region if Node is "".
+type LinkEnd struct{ Node, Region string }
+
+func (e LinkEnd) String() string {
+	if e.Node == "" {
+		return "region " + e.Region
+	}
+	return "node " + e.Node
+}
+
+// FailedLink is a direct link between running nodes that has failed in one direction or both.
+type FailedLink struct {
+	A, B       LinkEnd
+	Via        []string // the nodes that relay its traffic, if any
+	For        time.Duration
+	DropsLarge bool // only large packets are lost
+}
+
+// nodePair holds two node ids in ascending order.
+type nodePair [2]string
+
+func pairOf(a, b string) nodePair { return nodePair{min(a, b), max(a, b)} }
+
+// FailedLinks returns the failed links that the nodes report, except those to nodes that are down. Links that have
+// failed alike between a region and another region, or a node, are returned as one.
+func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (list []FailedLink) {
+	links := map[nodePair]FailedLink{}
+	for from, report := range reports {
+		for _, l := range report.Links {
+			peer, reported := reports[l.Peer]
+			switch {
+			case state.Node(from) == nil || state.Node(l.Peer) == nil:
+			case Down(groups, l.Peer) && !l.DropsLarge:
+			case reported && peer.Uptime < linkGrace:
+			default:
+				pair, link := pairOf(from, l.Peer), FailedLink{For: l.For, DropsLarge: l.DropsLarge}
+				if l.Via != "" {
+					link.Via = []string{l.Via}
+				}
+				links[pair] = link.merge(links[pair])
+			}
+		}
+	}
+	// Regions come before nodes, so that each link is covered by the widest ends possible.
+	members := map[LinkEnd][]string{}
+	var regions, nodes []LinkEnd
+	for _, n := range state.Nodes {
+		if Down(groups, n.ID) && !slices.ContainsFunc(slices.Collect(maps.Keys(links)), func(p nodePair) bool { return slices.Contains(p[:], n.ID) }) {
+			continue
+		}
+		region, node := LinkEnd{Region: n.Region}, LinkEnd{n.ID, n.Region}
+		members[region], members[node] = append(members[region], n.ID), []string{n.ID}
+		if nodes = append(nodes, node); len(members[region]) == 2 {
+			regions = append(regions, region)
+		}
+	}
+	for _, ends := range [][2][]LinkEnd{{regions, regions}, {nodes, regions}, {nodes, nodes}} {
+		for _, a := range ends[0] {
+			for _, b := range ends[1] {
+				if link, ok := takeAll(links, members[a], members[b]); ok {
+					link.A, link.B = a, b
+					list = append(list, link)
+				}
+			}
+		}
+	}
+	return list
+}
+
+// takeAll removes the links between two sets of nodes and merges them, if all have failed in the same way.
+func takeAll(links map[nodePair]FailedLink, as, bs []string) (all FailedLink, ok bool) {
+	first := links[pairOf(as[0], bs[0])]
+	var pairs []nodePair
+	for _, a := range as {
+		for _, b := range bs {
+			l, failed := links[pairOf(a, b)]
+			if !failed || l.DropsLarge != first.DropsLarge || (l.Via == nil) != (first.Via == nil) {
+				return all, false
+			}
+			all, pairs = all.merge(l), append(pairs, pairOf(a, b))
+		}
+	}
+	for _, p := range pairs {
+		delete(links, p)
+	}
+	return all, true
+}
+
+func (l FailedLink) merge(other FailedLink) FailedLink {
+	via := slices.Concat(l.Via, other.Via)
+	slices.Sort(via)
+	return FailedLink{Via: slices.Compact(via), For: max(l.For, other.For), DropsLarge: l.DropsLarge || other.DropsLarge}
+}
+
+// Joins reports whether the link includes the one between two nodes.
+func (l FailedLink) Joins(a, b *system.Node) bool {
+	has := func(e LinkEnd, n *system.Node) bool {
+		return n != nil && (e.Node == n.ID || e.Node == "" && e.Region == n.Region)
+	}
+	return has(l.A, a) && has(l.B, b) || has(l.A, b) && has(l.B, a)
+}

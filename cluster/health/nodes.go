@@ -1,0 +1,92 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"phonond/cluster/rpc"
+	"phonond/cluster/transport"
+	"phonond/fsm/system"
+)
+
+// NodeReport is what a node reports about itself, apart from its replicas.
+type NodeReport struct {
+	Uptime time.Duration          `json:"uptime"`
+	Links  []transport.FailedLink `json:"links,omitempty"`
+	// Unready says that the node is stopping, or that an assigned replica has not joined its group.
+	Unready string `json:"unready,omitempty"`
+	// Starting is what the node waits for before it opens its replicas. If it is set, the other fields are not.
+	Starting string `json:"-"`
+}
+
+// NodeReports holds the reports by node. Nodes that are down or run release 0.3.0 or older have none.
+type NodeReports map[string]NodeReport
+
+// Reports collects the reports of all nodes.
+func (s *Survey) Reports() NodeReports {
+	return rpc.CallAll(s.Peers, func(ctx context.Context, node string) (NodeReport, error) {
+		r, err := rpc.CallJSON[NodeReport](ctx, s.Peers, node, "node", nil)
+		if err != nil && ctx.Err() == nil {
+			if why := s.Starting(ctx, node); why != "" {
+				return NodeReport{Starting: why}, nil
+			}
+		}
+		return r, err
+	})
+}
+
+// DownFor returns how long no node has reached the given one, or 0 if that is unknown.
+func (reports NodeReports) DownFor(node string) (shortest time.Duration) {
+	for _, r := range reports {
+		for _, l := range r.Links {
+			if l.Peer == node && l.Via == "" {
+				shortest = min(cmp.Or(shortest, l.For), l.For)
+			}
+		}
+	}
+	return shortest
+}
+
+// Down reports whether a node does not answer, and there is no sign that it is running.
+func Down(groups []GroupView, node string) bool {
+	return len(groups) > 0 && slices.Contains(groups[0].UnreachableNodes, node) && !slices.Contains(groups[0].Running, node)
+}
+
+// UnreadyNode is a node that is down or catching up.
+type UnreadyNode struct {
+	Node string
+	Why  string // a predicate, such as "does not answer"
+	Down bool   // see [Down]
+}
+
+// UnreadyNodes returns the nodes that a rolling restart waits for. A bad disk is no reason to wait, since waiting does
+// not cure it: [Group.Needed] covers what it means for a quorum.
+func UnreadyNodes(state *system.State, groups []GroupView, reports NodeReports) (list []UnreadyNode) {
+	for _, node := range state.Nodes {
+		if why := whyUnready(node.ID, groups, reports[node.ID]); why != "" {
+			list = append(list, UnreadyNode{node.ID, why, Down(groups, node.ID)})
+		}
+	}
+	return list
+}
+
+func whyUnready(node string, groups []GroupView, report NodeReport) string {
+	switch {
+	case report.Starting != "":
+		return "is starting"
+	case Down(groups, node):
+		return noAnswer
+	case report.Unready != "":
+		return "is not ready: " + report.Unready
+	}
+	for _, g := range groups {
+		for _, r := range g.Health.Replicas {
+			if r.Node == node && r.Risk != "" && !r.disk {
+				return r.Risk + " (group " + g.Name + ")"
+			}
+		}
+	}
+	return ""
+}

@@ -1,4 +1,0 @@
-package cluster
-
-// watchOutages implements resp.close_on_outage, until the node stops.
-func (n *Node) watchOutages() {}
