@@ -203,9 +203,12 @@ var topics = map[string]topic{
 	},
 	"node may-restart": {
 		summary: "Check whether a node can be restarted safely",
-		about: "Check whether a node can be stopped or restarted safely, and if not, which group would become unavailable and why.\n" +
+		about: "Check whether a node can be stopped or restarted safely: no group would become unavailable, and no other node is down or catching up.\n" +
 			"The exit code is 0 for yes, 1 for no, and 3 if the cluster gave no verdict.",
-		examples: []string{"Wait up to ten minutes until a restart is safe", "phononctl node may-restart us-east-1-1 --wait --timeout 10m"},
+		examples: []string{
+			"Wait up to ten minutes until a restart is safe", "phononctl node may-restart us-east-1-1 --wait --timeout 10m",
+			"Restart a node although another one is down", "phononctl node may-restart us-east-1-1 --max-down 2",
+		},
 	},
 	"node pause": {
 		summary:  "Pause all Raft membership changes",
@@ -256,9 +259,10 @@ var topics = map[string]topic{
 	},
 	"transfer-leader": {
 		summary: "Transfer a group's leadership to another voter",
+		about:   "Transfer a group's leadership to another voter. A NODE outside the group's home region is pinned: it keeps the leadership until the next transfer, or until it has been unable to lead for 30 seconds.",
 		examples: []string{
 			"Make a given node the leader", "phononctl transfer-leader us-east-1 us-east-1-2",
-			"Let the cluster choose the node", "phononctl transfer-leader system",
+			"Let the cluster choose the node, and end a pin", "phononctl transfer-leader system",
 		},
 	},
 	"upgrade": {

@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+
+	"phonond/client"
 )
 
 func (a *app) node() *cobra.Command {
@@ -57,6 +59,7 @@ func (a *app) transferLeader() *cobra.Command {
 			Node   string `json:"node"`
 			Result string `json:"result"`
 			Leader string `json:"leader"`
+			Pinned bool   `json:"pinned,omitempty"`
 		}{Group: args[0], Result: "accepted"}
 		if len(args) > 1 {
 			result.Node, result.Leader = args[1], args[1]
@@ -64,21 +67,28 @@ func (a *app) transferLeader() *cobra.Command {
 		if err := a.client.Admin().TransferLeader(ctx, result.Group, result.Node); err != nil {
 			return err
 		}
-		if result.Node == "" {
-			result.Leader = a.leader(ctx, result.Group)
+		g := a.group(ctx, result.Group)
+		result.Leader = cmp.Or(result.Leader, g.Leader)
+		result.Pinned = g.Pinned != "" && g.Pinned == result.Leader
+		lines := []string{"Node " + cmp.Or(result.Leader, "(see \"phononctl groups\")") + " leads group " + result.Group + "."}
+		switch {
+		case result.Pinned:
+			lines = append(lines, "It is pinned until you run \"phononctl transfer-leader "+result.Group+"\".")
+		case result.Node != "" && g.Leader == result.Node && g.LeaderRegion != g.HomeRegion:
+			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". A pin needs a finished upgrade, and a quorum in group system.")
 		}
-		return a.out.message(result, "Node "+cmp.Or(result.Leader, "(see \"phononctl groups\")")+" leads group "+result.Group+".")
+		return a.out.message(result, lines...)
 	})
 	return c
 }
 
-// leader returns the leader of a group, or "" if unknown.
-func (a *app) leader(ctx context.Context, group string) string {
+// group returns a group, or the zero value if it cannot be read.
+func (a *app) group(ctx context.Context, name string) client.Group {
 	groups, _ := a.client.Admin().Groups(ctx)
 	for _, g := range groups {
-		if g.Group == group {
-			return g.Leader
+		if g.Group == name {
+			return g
 		}
 	}
-	return ""
+	return client.Group{}
 }

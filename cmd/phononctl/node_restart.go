@@ -28,17 +28,21 @@ type restartResult struct {
 }
 
 func (a *app) mayRestart() *cobra.Command {
-	wait := false
+	wait, maxDown := false, 1
 	c := &cobra.Command{Use: "may-restart NODE", Args: argCount(1, 1)}
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the restart is safe, for at most --timeout if that is given")
+	c.Flags().IntVar(&maxDown, "max-down", maxDown, "allow this `number` of nodes to be down at once, including NODE")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if maxDown < 1 {
+			return usageError{errors.New("--max-down must be at least 1")}
+		}
 		return a.untimed(func(ctx context.Context, args []string) error {
 			if wait && c.Flag("timeout").Changed {
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, a.timeout)
 				defer cancel()
 			}
-			answer, err := a.pollRestart(ctx, args[0], wait)
+			answer, err := a.pollRestart(ctx, args[0], maxDown, wait)
 			if err != nil {
 				return exitCode{exitUnknown, err.Error()}
 			}
@@ -69,13 +73,13 @@ var (
 
 // pollRestart checks once, or with wait until the restart is safe or ctx is done. Errors do not end the wait,
 // because the queried node may itself just have been restarted.
-func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer restartResult, err error) {
+func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bool) (answer restartResult, err error) {
 	said := ""
 	for first := true; ; first = false {
 		var next restartResult
 		asked := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			for range strings.Split(a.addr, ",") {
-				if next, err = mayRestart(ctx, a.client.Admin(), node); !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
+				if next, err = mayRestart(ctx, a.client.Admin(), node, maxDown); !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
 					return err
 				}
 				if err := a.rotateAddrs(); err != nil {
@@ -124,7 +128,7 @@ func (a *app) rotateAddrs() error {
 	return err
 }
 
-func mayRestart(ctx context.Context, admin client.Admin, node string) (restartResult, error) {
+func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown int) (restartResult, error) {
 	answer := restartResult{Node: node, Why: []string{}}
 	members, err := admin.Members(ctx)
 	if err != nil {
@@ -140,7 +144,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartRe
 	case len(status.Health) == 0:
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errOldRelease)
 	}
-	answer.Why = append(answer.Why, status.Needs(node)...)
+	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}

@@ -147,3 +147,21 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 		expectRun(t, node, tt.args, tt.code, tt.want)
 	}
 }
+
+func TestTransferLeaderSaysWhetherTheLeaderIsPinned(t *testing.T) {
+	group := func(name, pinned string) m {
+		return m{"group", name, "leader", "c-1", "leader_region", "c", "home_region", name, "pinned", pinned}
+	}
+	ok := clienttest.Status("OK")
+	node := clienttest.Start(t, map[string]any{
+		"PHONON.GROUPS":                l{group("a", "c-1"), group("b", ""), group("c", "")},
+		"PHONON.TRANSFER-LEADER a c-1": ok, "PHONON.TRANSFER-LEADER b c-1": ok, "PHONON.TRANSFER-LEADER c c-1": ok,
+	}).Addr
+	for name, want := range map[string]string{
+		"a": "It is pinned until you run \"phononctl transfer-leader a\".\n",
+		"b": "It is not pinned, so leadership will return to region b. A pin needs a finished upgrade, and a quorum in group system.\n",
+		"c": "",
+	} {
+		expectRun(t, node, "transfer-leader "+name+" c-1", exitOK, "Node c-1 leads group "+name+".\n"+want)
+	}
+}

@@ -62,7 +62,7 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for {
-		if a.leader(ctx, group) != "" {
+		if a.group(ctx, group).Leader != "" {
 			return nil
 		}
 		select {

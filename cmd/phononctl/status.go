@@ -32,7 +32,7 @@ func (a *app) status() *cobra.Command {
 				{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
 				{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
 				{"size", plural(s.Nodes, "node") + ", " + plural(s.Regions, "region") + ", " + plural(s.Groups, "group")},
-				{"survival goal", s.Goal},
+				{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
 			}
 			if s.WitnessRegions != "" {
 				rows = append(rows, []string{"witness regions", s.WitnessRegions})
@@ -49,7 +49,7 @@ func (a *app) status() *cobra.Command {
 			}
 			rows = append(rows, []string{"healthy", strconv.FormatBool(s.Healthy)})
 			for _, g := range s.Health {
-				rows = append(rows, []string{"group " + g.Group, groupHealth(g)})
+				rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
 			}
 			for _, w := range s.Warnings {
 				rows = append(rows, []string{"warning", w})
@@ -109,11 +109,22 @@ func (a *app) members() *cobra.Command {
 		slices.SortFunc(members, func(x, y client.Member) int { return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID)) })
 		return a.out.view(members, membersTable, func() (rows [][]string) {
 			for _, m := range members {
-				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, m.Status, m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(m.Status, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
 			}
 			return rows
 		})
 	})}
+}
+
+// noted appends a note to text if yes is set. A note of one word adds no space, so that a row keeps its columns for awk.
+func noted(text, note string, yes bool) string {
+	switch {
+	case !yes:
+		return text
+	case strings.Contains(note, " "):
+		return text + " (" + note + ")"
+	}
+	return text + "," + note
 }
 
 // mark appends an asterisk to name if yes is set. Tables use it for the responding node and for leaders.
@@ -137,6 +148,7 @@ func (a *app) groups() *cobra.Command {
 					rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
 				}
 				for _, r := range g.Replicas {
+					r.State = noted(r.State, "pinned", r.Node == g.Pinned)
 					rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
 				}
 			}

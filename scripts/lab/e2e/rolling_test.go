@@ -65,7 +65,7 @@ func TestNoWriteFailsInRollingReplacementThatWaitsForReadyz(t *testing.T) {
 }
 
 // TestNoWriteFailsInRollingRestartThatWaitsForStatus restarts each node twice, while clients write through the next
-// one. Like "phononctl node may-restart --wait", it waits only until no group needs the node.
+// one. Like "phononctl node may-restart --wait", it waits only until nothing speaks against the restart.
 func TestNoWriteFailsInRollingRestartThatWaitsForStatus(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
@@ -79,7 +79,7 @@ func TestNoWriteFailsInRollingRestartThatWaitsForStatus(t *testing.T) {
 			began := time.Now()
 			until(t, n.ID+" to be safe to restart", func() error {
 				s, err := cl.Admin().Status(t.Context())
-				if why := s.Needs(n.ID); err == nil && (len(s.Health) == 0 || why != nil) {
+				if why := s.RestartObstacles(n.ID, 1); err == nil && (len(s.Health) == 0 || why != nil) {
 					err = fmt.Errorf("it is needed: %q", why)
 				}
 				return err

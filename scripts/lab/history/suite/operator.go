@@ -54,8 +54,8 @@ func (do Operator) CancelLeave(node string) (left bool, err error) {
 	return false, err
 }
 
-// MayRestart returns nil if the cluster reports that it can spare node, as "phononctl node
-// may-restart" does.
+// MayRestart returns nil if the cluster reports that it can spare node, as "phononctl node may-restart" does
+// with an unlimited --max-down. That approves the most restarts, and so tests the verdict hardest.
 func MayRestart(ctx context.Context, c *client.Client, node string) error {
 	status, err := c.Admin().Status(ctx)
 	if err != nil {
