@@ -21,10 +21,29 @@ groups:
       - alert: PhonondNodeNotServing
         expr: phonond_serving == 0
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is running but not serving clients"
           action: "Run phononctl status on that node: a group is unreachable, clients are paused or at maxclients, or the node is starting."
+
+      - alert: PhonondLinkRelayed
+        expr: max without (via) (phonond_link_down_seconds{via!=""})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link from {{ $labels.instance }} to {{ $labels.peer }} drops {{ $labels.drops }} packets; another node relays its traffic"
+          action: "Check the network between them, or its MTU if only large packets are lost. phononctl status names the relay."
+
+      - alert: PhonondLinkDown
+        # Only links to nodes that are scraped and have opened their replicas: a node that is down is not a failed link.
+        expr: >
+          phonond_link_down_seconds{via=""}
+          and on (job, peer) label_replace(phonond_info and on (job, instance) phonond_group_term, "peer", "$1", "node", "(.+)")
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The link from {{ $labels.instance }} to {{ $labels.peer }} drops {{ $labels.drops }} packets, and no node relays its traffic"
+          action: "Both nodes are running: check the network between them, or its MTU if only large packets are lost. Do not recover any group."
 
       - alert: PhonondGroupWithoutLeader
         # Ask all replicas: the leader's own series can be missing just because it is not scraped.
@@ -50,6 +69,14 @@ groups:
         annotations:
           summary: "A restore has been running for ten minutes or was interrupted: clients may get LOADING"
           action: "Run phononctl status for the current step and the command that finishes it."
+
+      - alert: PhonondGoalNotMet
+        expr: max without (instance) (phonond_group_goal_met) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} does not meet the survival goal{{ range $i, $f := printf \"max by (failure) (phonond_group_fatal_failure{group='%s'})\" $labels.group | query | sortByLabel \"failure\" }}{{ if $i }} or{{ else }}: it would stop without{{ end }} {{ $f.Labels.failure }}{{ end }}"
+          action: "Run phononctl status for the unhealthy voters, and whether repair will replace them. Restart no other node."
 
       - alert: PhonondGroupWithoutSpare
         expr: max by (group) (phonond_group_spare_voters) == 0

@@ -29,6 +29,8 @@ const (
 	diskSize = 64 << 20
 	// maxClients is the nodes' client limit, which one step exceeds.
 	maxClients = 50
+	// ruleTests covers the alerts for faults that the cluster below is too small for.
+	ruleTests = "scripts/lab/e2e/alerts/testdata/rules.yaml"
 )
 
 // Run runs the subcommand "alerts" with the given command-line arguments.
@@ -36,6 +38,9 @@ func Run(ctx context.Context, args []string) (err error) {
 	fs := flag.NewFlagSet("alerts", flag.ContinueOnError)
 	if err := fs.Parse(args); err != nil {
 		return err
+	}
+	if out, err := exec.CommandContext(ctx, "promtool", "test", "rules", ruleTests).CombinedOutput(); err != nil {
+		return fmt.Errorf("promtool: %w\n%s", err, out)
 	}
 	if os.Geteuid() != 0 {
 		again := proctest.AsRoot(ctx, os.Args[1:]...)
@@ -119,15 +124,15 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
 		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
 		{"the clock is corrected", setClock("0s"), nil, []string{"PhonondClockWrong"}},
-		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
+		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
 		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
 		{"disk space is freed, and the node restarts", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
-			nil, []string{"PhonondDiskLow", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
+			nil, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
 		{"too many clients", func() error { return exceedClientLimit(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
 			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
-		{"that node is killed", kill(nodes[2]), []string{"PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
-		{"a second node is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGroupWithoutSpare"}},
+		{"that node is killed", kill(nodes[2]), []string{"PhonondGoalNotMet", "PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
+		{"a second node is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGoalNotMet", "PhonondGroupWithoutSpare"}},
 	} {
 		began := time.Now()
 		if err := s.do(); err != nil {
