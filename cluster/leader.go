@@ -12,7 +12,7 @@ func (n *Node) wireLeader() {
 
 // runLeader starts the tasks that this node performs for the groups that it leads.
 func (n *Node) runLeader() {
-	for _, task := range []func(){n.leader.PreferHome, n.leader.TransferIfUnfit, n.leader.TransferIfDiskSlow, n.leader.ChangeMembers} {
+	for _, task := range []func(){n.leader.ReturnToPreferred, n.leader.TransferIfUnfit, n.leader.TransferIfDiskSlow, n.leader.ChangeMembers} {
 		n.tasks.Go(task)
 	}
 }

@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/fsm/system"
 )
 
 const (
-	// takeoverTimeout is how long the new leader has to start serving. Added to transferTimeout and
+	// takeoverTimeout is how long the new leader has to start serving. Added to transferTimeout, pinTimeout and
 	// rpc.Timeout, it must stay below the time that clients wait for a reply.
 	takeoverTimeout      = 2 * time.Second
 	takeoverPollInterval = 50 * time.Millisecond
@@ -29,8 +30,21 @@ type transferRequest struct {
 var ErrUnknownOutcome = errors.New("unknown outcome")
 
 // TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
-// if to is "". It returns nil once the new leader is serving.
+// if to is "". It returns nil once the new leader is serving. It pins a given voter outside the group's home
+// region, and otherwise ends any pin.
 func (l *Leader) TransferGroup(name, to string) error {
+	if err := l.transferGroup(name, to); err != nil {
+		return err
+	}
+	l.changePin(name, func(s *system.State, g *system.Group) {
+		if g.Pinned = ""; to != "" && !atHome(s, g, to) {
+			g.Pinned = to
+		}
+	})
+	return nil
+}
+
+func (l *Leader) transferGroup(name, to string) error {
 	spec := l.State.Load().Group(name)
 	switch {
 	case to != "" && !slices.Contains(spec.Voters, to):
