@@ -68,6 +68,9 @@ func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
 	conf.CanRaiseTokens = func() bool { return name != placement.System && n.state.Supports(system.FeatureMembers) }
+	if name != placement.System {
+		conf.FeatureLevel = func() int { return n.state.Load().Features }
+	}
 	conf.Peers, conf.OnLeaderChange = n.peers.ForGroup(name), n.sentinel.LeaderChanged
 	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }

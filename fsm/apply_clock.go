@@ -18,11 +18,11 @@ const mayJump = -1
 // advance moves the cluster clock to the timestamp of an entry of the current term, and advances the wall time
 // by about the same amount.
 //
-// Deadlines use the cluster clock. The leader derives timestamps from the last one in the log and its own
+// TTLs use the cluster clock. The leader derives timestamps from the last one in the log and its own
 // monotonic clock, so the cluster clock never runs faster than real time and ignores wall clocks. It pauses
 // while there is no leader; the next leader adds the elapsed time.
 //
-// The wall time serves TIME, EXPIREAT and display. It advances with the cluster clock, and slews toward the
+// The wall time serves TIME, absolute deadlines and display. It advances with the cluster clock, and slews toward the
 // wall time in the entries, on which most nodes agree. A new leader may step it forward with the first entry
 // that advances the cluster clock in its term, because only wall clocks can tell how long a whole group was
 // down. [SetTime] also sets it.
@@ -55,26 +55,46 @@ func (m *machine) advance(e *Entry, term uint64) {
 	m.wall += passed + step
 }
 
-// expired reports whether a key has expired. Timestamps are truncated to milliseconds, so a key expires only
-// once the clock is strictly past its deadline.
-func (m *machine) expired(e *record) bool { return e.deadline() != 0 && e.deadline() < m.clock }
+func (m *machine) expired(e *record) bool { return e.more != nil && m.instant().passed(e.more.expiry) }
 
 func (m *machine) ExpiredKeys() int64 { return m.expiredKeys }
 
-// expireDue removes up to limit expired grants and keys, grants first, each in order of deadline, database and
-// key. The order depends only on the keys, so a replica restored from a snapshot follows it too.
+// expireDue removes up to limit expired grants and keys: first grants, then keys with a TTL, then keys with an absolute
+// deadline, each in order of deadline, database and key. The order depends only on the keys, so a replica restored from
+// a snapshot follows it too.
 func (m *machine) expireDue(limit int) {
 	for ; limit > 0; limit-- {
 		if first, db := m.ks.nextHolderExpiry(); first.at != 0 && first.at < m.clock {
 			m.expireHolders(db, first.key)
 			continue
 		}
-		first, db := m.ks.nextKeyExpiry()
-		if first.at == 0 || first.at >= m.clock {
+		if first, db := m.ks.nextKeyExpiry(); first.at != 0 && first.at < m.clock {
+			m.expireKey(db, first.key)
+		} else if !m.expireAbsolute() {
 			return
 		}
-		m.expireKey(db, first.key)
 	}
+}
+
+// expireAbsolute deletes the key with the earliest absolute deadline, and reports whether that had passed.
+func (m *machine) expireAbsolute() bool {
+	first, db := m.ks.nextAbsoluteExpiry()
+	if first.at == 0 || first.at >= m.wall {
+		return false
+	}
+	m.expireKey(db, first.key)
+	return true
+}
+
+func (m *machine) NextDeadline() int64 {
+	key, _ := m.ks.nextKeyExpiry()
+	holder, _ := m.ks.nextHolderExpiry()
+	absolute, _ := m.ks.nextAbsoluteExpiry()
+	at := m.instant().clockOf(expiry(-absolute.at))
+	if at != 0 && m.slew == mayJump { // the next entry may step the wall time past any deadline, so reads must wait for it
+		at = min(at, max(m.clock, 1))
+	}
+	return expiries{first: key.at}.merge(expiries{first: holder.at}).merge(expiries{first: at}).first
 }
 
 // expireKey deletes an expired key.
@@ -95,10 +115,10 @@ func (m *machine) expireKey(db int, key string) {
 
 func (m *machine) Due(clock int64, f func(db int, key string)) {
 	for db := range m.ks {
-		for _, tree := range []*btree.BTreeG[deadline]{m.ks[db].holderDeadlines, m.ks[db].keyDeadlines} {
+		scan := func(tree *btree.BTreeG[deadline], now int64) {
 			n := 0
 			for d := range tree.Scan {
-				if n++; d.at >= clock || n > m.cfg.Expiries {
+				if n++; d.at >= now || n > m.cfg.Expiries {
 					break
 				}
 				f(db, d.key)
@@ -107,6 +127,9 @@ func (m *machine) Due(clock int64, f func(db int, key string)) {
 				}
 			}
 		}
+		scan(m.ks[db].holderDeadlines, clock)
+		scan(m.ks[db].expiries.byClock, clock)
+		scan(m.ks[db].expiries.byWall, clock+m.Offset())
 	}
 }
 
@@ -181,9 +204,16 @@ var timeCommands = group("server",
 		flags(command.Internal),
 )
 
-// setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. Deadlines use the
-// cluster clock, so they are unaffected.
+// setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. TTLs use the cluster
+// clock, so they are unaffected.
 func setTimeCmd(t *txn, _ [][]byte) resp.Value {
 	t.settingTime = true
 	return resp.Int64(t.machine().entryWall - t.machine().wall)
+}
+
+// setTime commits [SetTime]. It first deletes all keys past an absolute deadline, which a step back would revive.
+func (m *machine) setTime() {
+	for m.entryWall < m.wall && m.expireAbsolute() {
+	}
+	m.wall, m.slew = m.entryWall, 0
 }

@@ -98,7 +98,7 @@ func (d *digest) bytes(s []byte) {
 func (d *digest) stored(db int, key string, e *record) {
 	d.buf = append(d.buf, digestStored, byte(db), byte(e.kind()))
 	d.string(key)
-	d.buf = binary.BigEndian.AppendUint64(d.buf, uint64(e.deadline()))
+	d.buf = binary.BigEndian.AppendUint64(d.buf, uint64(e.expiry()))
 	d.buf = binary.BigEndian.AppendUint64(d.buf, e.revision.version())
 	d.buf = binary.BigEndian.AppendUint64(d.buf, e.token)
 	switch {

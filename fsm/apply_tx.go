@@ -39,8 +39,14 @@ func (m *machine) estimatedClock() int64 {
 }
 
 // wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
-// it to decide whether something has expired.
+// it to decide whether a TTL or a grant has expired.
 func (v *view) wallNow() int64 { return v.untracked.wall }
+
+// instant returns both clocks as of the last entry.
+func (v *view) instant() instant { return v.untracked.instant() }
+
+// deadline returns when a key expires on the cluster clock, or 0 for never.
+func (v *view) deadline(e *record) int64 { return v.instant().clockOf(e.expiry()) }
 
 // find returns the record of a key in the selected database, or nil.
 func (v *view) find(key []byte) *record { return v.findIn(v.db, key) }
@@ -177,6 +183,7 @@ type unversionedChanges struct {
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
 	settingTime bool // on commit, set the machine's wall time to the entry's
+	level       int  // on commit, raise the machine's feature level to this
 
 	scripts        []loadedScript // scripts to add to the cache
 	scriptsFlushed bool           // SCRIPT FLUSH: clear the cache before adding scripts
@@ -230,6 +237,9 @@ func (t *txn) staged(db int, key []byte) *stagedKey {
 }
 
 func (t *txn) stage(db int, key []byte, gone bool, e record) {
+	if e.expiry().absolute() && e.lock() != nil {
+		e.setExpiry(expiresAt(t.deadline(&e)))
+	}
 	if c := t.staged(db, key); c != nil {
 		c.deleted, c.record = gone, e
 		return
@@ -261,14 +271,14 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 // A new key gets a new fencing token. So does a string that had a lock record, or its former holder could
 // release the new value. Other keys keep their token.
 func (t *txn) putIn(db int, key []byte, e record) {
-	has := extras{deadline: e.deadline()}
+	has := extras{expiry: e.expiry()}
 	if old := t.findIn(db, key); old != nil {
 		e.token = old.token
 		if old.lock() != nil && old.isString() {
 			e.token = t.keyToken()
 		}
 		if e.isString() {
-			has.plain = old.plainLockAfter(e.str(), has.deadline)
+			has.plain = old.plainLockAfter(e.str(), has.expiry)
 		}
 		if old.lock() != nil && old.lock().mode == references && e.kind() == kindHash {
 			has.lock = old.lock()
@@ -291,10 +301,10 @@ func (t *txn) replace(key []byte, e record) {
 	t.putIn(t.db, key, e)
 }
 
-// setString stores a string with the given deadline, 0 for none.
-func (t *txn) setString(key []byte, s string, deadline int64) {
+// setString stores a string with the given expiry.
+func (t *txn) setString(key []byte, s string, at expiry) {
 	e := record{value: textValue(s)}
-	e.setDeadline(deadline)
+	e.setExpiry(at)
 	t.putIn(t.db, key, e)
 	t.notify(EventString, "set", key)
 }
@@ -323,21 +333,21 @@ func (t *txn) replaceObject(key []byte, o object, event string) {
 	t.notify(o.kind().events(), event, key)
 }
 
-// setDeadline changes the deadline of an existing key, 0 for never. A deadline that has passed
-// deletes the key.
-func (t *txn) setDeadline(key []byte, at int64) {
+// setExpiry changes the expiry of an existing key. One that has passed deletes the key.
+func (t *txn) setExpiry(key []byte, x expiry) {
 	e := t.find(key)
 	if e == nil {
 		return
 	}
+	at := t.instant().clockOf(x)
 	if at != 0 && at <= t.now() {
 		t.delete(key)
 		return
 	}
-	has := extras{at, e.lock(), e.plainLockAfter(e.str(), at)}
+	has := extras{x, e.lock(), e.plainLockAfter(e.str(), x)}
 	if has.lock != nil && e.isString() {
 		has.lock = has.lock.endAt(at)
-		has.deadline = has.lock.freeAt()
+		has.expiry = expiresAt(has.lock.freeAt())
 	}
 	changed := *e
 	changed.setExtras(has)
@@ -345,7 +355,7 @@ func (t *txn) setDeadline(key []byte, at int64) {
 	switch {
 	case at != 0:
 		t.notify(EventGeneric, "expire", key)
-	case e.deadline() != 0:
+	case e.expiry() != 0:
 		t.notify(EventGeneric, "persist", key)
 	}
 }
@@ -491,8 +501,9 @@ func (t *txn) commit() {
 	}
 	m.counter += t.tokens
 	if t.settingTime {
-		m.wall, m.slew = m.entryWall, 0
+		m.setTime()
 	}
+	m.level = max(m.level, t.level)
 	m.events = append(m.events, t.events...)
 	if t.scriptsFlushed {
 		m.scripts = newScripts(m.hasher())

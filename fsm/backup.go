@@ -144,6 +144,9 @@ const (
 	ttlBit = 0x20
 	// moreBit marks an item that continues the value of its key.
 	moreBit = 0x10
+	// absoluteBit marks an absolute deadline in a migration, where a key keeps the clock of its expiry. In a backup,
+	// all wall-clock times count as absolute.
+	absoluteBit = 0x08
 )
 
 func (w *blockWriter) key(db int, key string, v *record) {
@@ -152,14 +155,15 @@ func (w *blockWriter) key(db int, key string, v *record) {
 			return
 		}
 	}
-	k, deadline := v.kindByte(), v.deadline()
-	switch {
-	case deadline == 0:
-	case v.held() && v.isString():
-		k |= ttlBit
-		deadline = timeLeft(deadline, w.m.clock)
+	k, deadline := v.kindByte(), int64(0)
+	switch now, x := w.m.instant(), v.expiry(); {
+	case x == 0:
+	case v.held() && v.isString() && !x.absolute():
+		k, deadline = k|ttlBit, timeLeft(now.clockOf(x), now.clock)
+	case x.absolute() && w.migrating:
+		k, deadline = k|absoluteBit, now.unixOf(x)
 	default:
-		deadline = (&view{untracked: w.m}).unixTimeOf(deadline)
+		deadline = now.unixOf(x)
 	}
 	w.begin(k, db, key)
 	w.items.varint(deadline)

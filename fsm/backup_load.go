@@ -84,6 +84,7 @@ func (b Block) Memory() (sizes []int64, err error) {
 		if err != nil {
 			return nil, err
 		}
+		item.record.setExpiry(expiresAt(item.deadline)) // only its presence matters
 		sizes = append(sizes, item.record.bytes(item.key))
 	}
 	if len(sizes) != countItems(content) {
@@ -132,7 +133,8 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 		if item[0]&(moreBit|ttlBit) == 0 {
 			ends, _ = binary.Varint(item[2+m+int(size):])
 		}
-		list = append(list, BackupItem{Ends: ends, DB: int(item[1]), Key: item[2+m : 2+m+int(size)], More: item[0]&moreBit != 0, Lock: item[0]&lockBit != 0, Held: item[0]&(lockBit|ttlBit) != 0, Raw: rest[:end]})
+		held := item[0]&(lockBit|ttlBit) != 0 || item[0]&plainLockBit != 0 && ends != 0
+		list = append(list, BackupItem{Ends: ends, DB: int(item[1]), Key: item[2+m : 2+m+int(size)], More: item[0]&moreBit != 0, Lock: item[0]&lockBit != 0, Held: held, Raw: rest[:end]})
 		rest = rest[end:]
 	}
 	return list, nil
@@ -231,11 +233,13 @@ func (b Block) Count(c *BackupCounts) error {
 
 // backupItem is a decoded item.
 type backupItem struct {
-	db     int
-	key    string
-	more   bool // the item continues the value of the key
-	isTTL  bool // the deadline is a remaining TTL
-	record record
+	db       int
+	key      string
+	more     bool   // the item continues the value of the key
+	deadline int64  // in Unix ms, or 0 for never
+	isTTL    bool   // the deadline is a remaining TTL
+	absolute bool   // see absoluteBit
+	record   record // without its expiry
 	// sessions are the holders' sessions. Their ids lack the "@group" suffix.
 	sessions []sessionState
 }
@@ -260,8 +264,8 @@ func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	d.uvarint() // skip the length of the item
 	b := d.byte()
-	i.more, i.isTTL = b&moreBit != 0, b&ttlBit != 0
-	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit))
+	i.more, i.isTTL, i.absolute = b&moreBit != 0, b&ttlBit != 0, b&absoluteBit != 0
+	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit | absoluteBit))
 	i.db = int(d.byte())
 	i.key = d.string()
 	if i.db >= Databases {
@@ -269,7 +273,7 @@ func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	}
 	if !i.more {
 		var has extras
-		has.deadline, i.record.token = d.varint(), d.uvarint()
+		i.deadline, i.record.token = d.varint(), d.uvarint()
 		if b&lockBit != 0 {
 			has.lock = d.lock()
 			for range d.count() {
@@ -329,13 +333,16 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 	e := i.record
 	has := e.extras()
 	switch {
-	case has.deadline == 0:
+	case i.deadline == 0:
 	case i.isTTL:
-		has.deadline += t.now()
+		has.expiry = expiresAt(t.now() + i.deadline)
 	default:
 		passed := false
-		if has.deadline, passed = t.deadlineOf(has.deadline); passed {
+		if has.expiry, passed = t.expiryOf(i.deadline); passed {
 			return false
+		}
+		if migrating && !i.absolute {
+			has.expiry = expiresAt(t.instant().clockOf(has.expiry))
 		}
 	}
 	if has.plain != nil {
@@ -344,7 +351,7 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 	if has.lock != nil {
 		has.lock = t.loadLock(has.lock, i.sessions, migrating)
 		if e.isString() {
-			has.deadline = has.lock.freeAt()
+			has.expiry = expiresAt(has.lock.freeAt())
 		}
 	}
 	e.setExtras(has)

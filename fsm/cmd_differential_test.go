@@ -335,7 +335,7 @@ func randomArgs(rnd chooser, form string) []string {
 func TestRandomCommandRepliesMatchRedis(t *testing.T) {
 	for proto, seed := range map[int]uint64{2: 1, 3: 2} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
-			r := newHarness(t)
+			r := raiseLevel(newHarness(t))
 			redis := connect(t, proctest.RunRedis(t), proto)
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			bad := 0

@@ -210,19 +210,19 @@ func restoreCmd(t *txn, args [][]byte) resp.Value {
 	}
 	o, _ := parseRestoreOptions(args[4:])
 	replaced := t.deleteIn(t.db, args[1]) // delete it first, so that the new key gets its own token
-	at, passed := int64(0), false
+	at, passed := expiry(0), false
 	switch {
 	case ttl == 0:
 	case o.absolute:
-		at, passed = t.deadlineOf(ttl)
+		at, passed = t.expiryOf(ttl)
 	case ttl > math.MaxInt64-max(t.now(), t.wallNow()):
 		passed = true // in Redis, now + ttl overflows to a time in the past
 	default:
-		at = t.now() + ttl
+		at = expiresAt(t.now() + ttl)
 	}
 	switch {
 	case !passed:
-		e.setDeadline(at)
+		e.setExpiry(at)
 		t.putIn(t.db, args[1], e)
 		t.notify(EventGeneric, "restore", args[1])
 	case replaced:

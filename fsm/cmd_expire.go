@@ -65,20 +65,20 @@ func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Int(0)
 	}
-	at, passed := t.now()+max(n, 0), n <= 0
+	at, passed := expiresAt(t.now()+max(n, 0)), n <= 0
 	if x.absolute {
-		at, passed = t.deadlineOf(n)
+		at, passed = t.expiryOf(n)
 	}
 	if passed {
-		at = t.now()
+		at = expiresAt(t.now())
 	}
-	if !cond.allows(e.deadline(), at) {
+	if !cond.allows(t.deadline(e), t.instant().clockOf(at)) {
 		return resp.Int(0)
 	}
 	if passed {
 		t.delete(args[1])
 	} else {
-		t.setDeadline(args[1], at)
+		t.setExpiry(args[1], at)
 	}
 	return resp.Int(1)
 }
@@ -123,40 +123,40 @@ func (c expireCondition) allows(current, at int64) bool {
 
 func persistCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
-	if e == nil || e.deadline() == 0 {
+	if e == nil || e.expiry() == 0 {
 		return resp.Int(0)
 	}
-	t.setDeadline(args[1], 0)
+	t.setExpiry(args[1], 0)
 	return resp.Int(1)
 }
 
 func ttlCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(at int64) int64 { return seconds(at - v.now()) })
+	return v.deadlineReply(args[1], func(x expiry) int64 { return seconds(v.instant().clockOf(x) - v.now()) })
 }
 
 func pttlCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(at int64) int64 { return at - v.now() })
+	return v.deadlineReply(args[1], func(x expiry) int64 { return v.instant().clockOf(x) - v.now() })
 }
 
 func expiretimeCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(at int64) int64 { return seconds(v.unixTimeOf(at)) })
+	return v.deadlineReply(args[1], func(x expiry) int64 { return seconds(v.instant().unixOf(x)) })
 }
 
 func pexpiretimeCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], v.unixTimeOf)
+	return v.deadlineReply(args[1], v.instant().unixOf)
 }
 
 // seconds rounds ms to seconds.
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
 // deadlineReply implements TTL and similar commands: f converts the key's deadline to the reply.
-func (v *view) deadlineReply(key []byte, f func(at int64) int64) resp.Value {
+func (v *view) deadlineReply(key []byte, f func(expiry) int64) resp.Value {
 	switch e := v.find(key); {
 	case e == nil:
 		return resp.Int(-2)
-	case e.deadline() == 0:
+	case e.expiry() == 0:
 		return resp.Int(-1)
 	default:
-		return resp.Int64(f(e.deadline()))
+		return resp.Int64(f(e.expiry()))
 	}
 }

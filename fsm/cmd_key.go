@@ -186,7 +186,7 @@ func moveCmd(t *txn, args [][]byte) resp.Value {
 
 func dbsizeCmd(v *view, _ [][]byte) resp.Value {
 	d := v.database(v.db)
-	return resp.Int(d.keys.len() - d.countExpired(v.now()))
+	return resp.Int(d.keys.len() - d.expiries.countExpired(v.instant()))
 }
 
 func flushdbCmd(t *txn, args [][]byte) resp.Value {

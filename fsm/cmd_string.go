@@ -123,7 +123,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	if o.keepTTL && old != nil {
-		at = old.deadline()
+		at = old.expiry()
 	}
 	if o.nx {
 		t.setPlainLock(args[1], string(args[2]), at)
@@ -214,7 +214,7 @@ func getexCmd(t *txn, args [][]byte) resp.Value {
 	case passed:
 		t.delete(args[1])
 	case o.expiry != nil || o.persist:
-		t.setDeadline(args[1], at)
+		t.setExpiry(args[1], at)
 	}
 	return old
 }

@@ -70,9 +70,8 @@ func findExpiryOption(arg []byte) *expiryOption {
 	return nil
 }
 
-// deadline returns the deadline that the options set, 0 for none, and whether it has already
-// passed.
-func (o *setOptions) deadline(v *view, name string) (at int64, passed bool, errReply resp.Value) {
+// deadline returns the expiry that the options set, and whether it has already passed.
+func (o *setOptions) deadline(v *view, name string) (at expiry, passed bool, errReply resp.Value) {
 	switch {
 	case o.expiry == nil:
 		return 0, false, resp.Value{}
@@ -84,7 +83,7 @@ func (o *setOptions) deadline(v *view, name string) (at int64, passed bool, errR
 }
 
 // parseTTL parses a positive TTL in units of unit ms, and returns the deadline.
-func (v *view) parseTTL(name string, arg []byte, unit int64) (at int64, errReply resp.Value) {
+func (v *view) parseTTL(name string, arg []byte, unit int64) (at expiry, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -92,12 +91,12 @@ func (v *view) parseTTL(name string, arg []byte, unit int64) (at int64, errReply
 	case n <= 0 || n > math.MaxInt64/unit || n*unit > math.MaxInt64-max(v.now(), v.wallNow()):
 		return 0, resp.ErrInvalidExpire(name)
 	}
-	return v.now() + n*unit, resp.Value{}
+	return expiresAt(v.now() + n*unit), resp.Value{}
 }
 
 // parseUnixTime parses a positive Unix time in units of unit ms. It returns the deadline, and whether it has
 // already passed.
-func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, errReply resp.Value) {
+func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at expiry, passed bool, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -105,7 +104,7 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, pas
 	case n <= 0 || n > math.MaxInt64/unit:
 		return 0, false, resp.ErrInvalidExpire(name)
 	}
-	at, passed = v.deadlineOf(n * unit)
+	at, passed = v.expiryOf(n * unit)
 	return at, passed, resp.Value{}
 }
 
@@ -113,27 +112,17 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, pas
 // bounded by the script's time limit and the leader's queue, which take seconds.
 const pinnedDeadline = 10 * 60 * 1000
 
-// deadlineOf converts a Unix time in ms to a deadline of the cluster clock, which is never 0. It
-// also reports whether the deadline has already passed.
-func (v *view) deadlineOf(unix int64) (at int64, passed bool) {
-	if unix <= v.wallNow() {
-		return v.now(), true
-	}
+// expiryOf returns the expiry for a Unix time in ms, which is not never, and whether it has already passed.
+func (v *view) expiryOf(unix int64) (at expiry, passed bool) {
 	left := unix - v.wallNow()
-	if left < pinnedDeadline {
+	switch {
+	case unix <= v.wallNow():
+		return expiresAt(v.now()), true
+	case left < pinnedDeadline:
 		v.pin()
 	}
-	if left > math.MaxInt64-v.now() {
-		return math.MaxInt64, false
+	if v.keepsAbsoluteDeadlines() {
+		return expiry(-unix), false
 	}
-	return v.now() + left, false
-}
-
-// unixTimeOf converts a deadline to a Unix time in ms.
-func (v *view) unixTimeOf(at int64) int64 {
-	left := at - v.now()
-	if left > math.MaxInt64-v.wallNow() {
-		return math.MaxInt64
-	}
-	return v.wallNow() + left
+	return expiresAt(addCapped(v.now(), left)), false
 }

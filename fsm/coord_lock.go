@@ -91,6 +91,7 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 		return l, false
 	case e.lock() == nil:
 		h := e.plainHolder()
+		h.until = v.deadline(e)
 		l.holders = holdersOf(&h)
 		return l, true
 	}
@@ -160,7 +161,7 @@ func (l *lock) endAt(at int64) *lock {
 func (t *txn) putLock(key []byte, l lock) {
 	old := t.find(key)
 	e := record{}
-	e.setExtras(extras{lock: l.seal(), deadline: l.freeAt()})
+	e.setExtras(extras{lock: l.seal(), expiry: expiresAt(l.freeAt())})
 	switch {
 	case old == nil:
 		t.notifyNew(t.db, key)

@@ -43,7 +43,7 @@ func (v *view) lockPairs(e *record, l lock) []resp.Value {
 func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Value {
 	return []resp.Value{
 		resp.Str("mode"), resp.Str(l.mode.String()), resp.Str("native"), resp.Flag(e.lock() != nil), resp.Str("delay-ms"), resp.Int64(l.delay),
-		resp.Str("limit"), resp.Int64(l.limit), resp.Str("free-in-ms"), resp.Int64(remaining(v, e.deadline())), resp.Str("holders"), resp.List(holders...),
+		resp.Str("limit"), resp.Int64(l.limit), resp.Str("free-in-ms"), resp.Int64(remaining(v, v.deadline(e))), resp.Str("holders"), resp.List(holders...),
 	}
 }
 
@@ -136,7 +136,7 @@ func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 	switch {
 	case !e.isString(),
 		e.lock() == nil && len(e.str()) > maxMeta, // a string this long is data, not a lock owner's name
-		f.noTTL && e.deadline() != 0:
+		f.noTTL && e.expiry() != 0:
 		return false
 	case f.older < 0:
 		return true

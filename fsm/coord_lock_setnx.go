@@ -29,8 +29,8 @@ func alwaysLogsClient([][]byte) bool { return true }
 
 // setPlainLock stores a string under a key that does not exist, and records which client has sent
 // the call.
-func (t *txn) setPlainLock(key []byte, s string, deadline int64) {
-	t.setString(key, s, deadline)
+func (t *txn) setPlainLock(key []byte, s string, at expiry) {
+	t.setString(key, s, at)
 	e := *t.find(key)
 	e.setPlain(&plainLock{client: unique.Make(t.client), since: t.now()})
 	t.stage(t.db, key, false, e)
@@ -39,11 +39,11 @@ func (t *txn) setPlainLock(key []byte, s string, deadline int64) {
 // plainLockAfter returns the key's plainLock after a command stores the string s with the given deadline; e is
 // the previous record. The string names the lock's owner, so changing it drops the plainLock. Replacing one
 // deadline with another counts as a renewal.
-func (e *record) plainLockAfter(s string, deadline int64) *plainLock {
+func (e *record) plainLockAfter(s string, at expiry) *plainLock {
 	if e.plain() == nil || e.str() != s {
 		return nil
 	}
-	if e.deadline() == 0 || deadline == 0 {
+	if e.expiry() == 0 || at == 0 {
 		return e.plain() // the first EXPIRE after SETNX is a part of locking, not a renewal
 	}
 	k := *e.plain()
@@ -51,9 +51,9 @@ func (e *record) plainLockAfter(s string, deadline int64) *plainLock {
 	return &k
 }
 
-// plainHolder returns the implicit holder of a string without a lock record.
+// plainHolder returns the implicit holder of a string without a lock record. It does not set the holder's expiry.
 func (e *record) plainHolder() holder {
-	h := holder{owner: e.str(), token: e.token, holds: 1, until: e.deadline()}
+	h := holder{owner: e.str(), token: e.token, holds: 1}
 	if e.plain() != nil {
 		h.client, h.since, h.renewals = e.plain().client.Value(), e.plain().since, e.plain().renewals
 	}

@@ -107,7 +107,7 @@ func (t *txn) addToCounter(key []byte, n int64) {
 		return
 	}
 	if old, ok := parseInt([]byte(e.str())); ok && e.isString() && !(n > 0 && old > math.MaxInt64-n) {
-		t.setString(key, strconv.FormatInt(old+n, 10), e.deadline())
+		t.setString(key, strconv.FormatInt(old+n, 10), e.expiry())
 	}
 }
 

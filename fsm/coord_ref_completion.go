@@ -257,7 +257,7 @@ func (t *txn) deferCompletion(r resource, generation uint64) {
 	h.set(deferredField, g)
 	t.putCompletions(r, h, l, "hset")
 	if onlyEmpty {
-		t.setDeadline(key, t.now()+deferredTTL)
+		t.setExpiry(key, expiresAt(t.now()+deferredTTL))
 	}
 }
 
@@ -273,7 +273,7 @@ func (t *txn) undefer(r resource) (generation string) {
 	h = h.edit(t)
 	h.delete([]byte(deferredField))
 	t.putCompletions(r, h, l, "hdel")
-	t.setDeadline(key, 0)
+	t.setExpiry(key, 0)
 	return generation
 }
 
@@ -328,7 +328,7 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	}
 	plain := *e
 	if plain.value = objectValue(kept); h.has([]byte(deferredField)) {
-		plain.setDeadline(0)
+		plain.setExpiry(0)
 	}
 	return &plain
 }

@@ -88,7 +88,7 @@ func (e *record) firstExpiry() int64 {
 		return 0
 	}
 	first := e.lock().firstExpiry
-	if first != 0 && e.deadline() != 0 && first >= e.deadline() {
+	if first != 0 && e.expiry() != 0 && expiresAt(first) >= e.expiry() {
 		return 0
 	}
 	return first

@@ -48,7 +48,11 @@ func (r *localRead) record(m *machine, db int, key []byte, n *item[record]) {
 	if n == nil {
 		return
 	}
-	x := expiries{first: r.Deadline}.merge(expiries{first: n.val.deadline()})
+	if n.val.expiry().absolute() { // a step of the wall time expires the key without a write intent
+		r.ineligible = true
+		return
+	}
+	x := expiries{first: r.Deadline}.merge(expiries{first: m.instant().clockOf(n.val.expiry())})
 	if l := n.val.lock(); l != nil {
 		x = x.merge(l.holders.expiries())
 	}

@@ -185,6 +185,7 @@ func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v3.hex": snapshotBytes(t, machineWithChunks(t)),
 
 		"snapshot-v4-jobs.hex": snapshotBytes(t, machineWithJobs(t)),
+		"snapshot-v5.hex":      snapshotBytes(t, machineWithAbsoluteDeadline(t)),
 	} {
 		path := filepath.Join("testdata", name)
 		if *update {
@@ -200,7 +201,8 @@ func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
 			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
 		}
 	}
-	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t)} {
+	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t),
+		"snapshot-v5.hex": machineWithAbsoluteDeadline(t)} {
 		b := undump(t, filepath.Join("testdata", name))
 		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {

@@ -14,7 +14,7 @@ import (
 
 // SnapshotVersion is the latest snapshot format: see docs/formats.md. Each version appends fields, and
 // [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
-const SnapshotVersion = 4
+const SnapshotVersion = 5
 
 const snapshotMagic = "PHSN"
 
@@ -92,6 +92,9 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 		e.guarded(s.m)
 		e.restoring(s.m.restoring)
 	}
+	if s.m.snapshotVersion() > 4 {
+		e.uvarint(uint64(s.m.level))
+	}
 	return e.close()
 }
 
@@ -164,6 +167,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		d.guarded(m)
 		m.restoring = d.restoring()
 	}
+	if version > 4 {
+		m.level = int(d.uvarint())
+	}
 	if d.err == nil && version != m.snapshotVersion() {
 		d.failf("format version %d does not match the contents", version)
 	}
@@ -178,6 +184,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 
 // snapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) snapshotVersion() byte {
+	if m.level != 0 {
+		return 5
+	}
 	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
 	}
@@ -258,7 +267,7 @@ func (e *record) kindByte() byte {
 func (e *encoder) record(key string, v *record) {
 	e.byte(v.kindByte())
 	e.string(key)
-	e.varint(v.deadline())
+	e.varint(int64(v.expiry()))
 	e.uvarint(v.revision.version())
 	e.uvarint(v.token)
 	if v.lock() != nil {
@@ -382,13 +391,16 @@ func (d *snapshotReader) record(ks *keyspace, number int) {
 	b := d.byte()
 	k := kind(b &^ (lockBit | plainLockBit))
 	key := d.string()
-	has := extras{deadline: d.varint()}
+	has := extras{expiry: expiry(d.varint())}
 	e := record{revision: revision(0).at(d.uvarint()), token: d.uvarint()}
 	if b&lockBit != 0 {
 		has.lock = d.lock()
 	}
 	if b&plainLockBit != 0 {
 		has.plain = d.plainLock()
+	}
+	if has.lock != nil && has.expiry.absolute() {
+		d.failf("lock %q has an absolute deadline", key)
 	}
 	e.setExtras(has)
 	switch {
@@ -448,9 +460,6 @@ func (d *snapshotReader) add(db *database, n *item[record]) {
 	db.makeWritable()
 	if d.ordered(db.keys.loadItem(n), "key"); d.err != nil {
 		return
-	}
-	if n.val.deadline() != 0 {
-		db.keyDeadlines.Set(deadline{n.val.deadline(), n.key})
 	}
 	db.index(n.key, nil, &n.val)
 }

@@ -69,7 +69,7 @@ func checkInvariants(t *testing.T, m *machine) {
 					t.Fatalf("database %d: %q is missing from the lock index", db, key)
 				}
 			}
-			if e.deadline() != 0 {
+			if e.expiry() != 0 {
 				due++
 			}
 			if s, ok := e.obj().(stream); ok {
@@ -81,8 +81,8 @@ func checkInvariants(t *testing.T, m *machine) {
 			}
 			return true
 		})
-		if keys != d.keys.len() || due != d.keyDeadlines.Len() {
-			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.len(), due, d.keyDeadlines.Len())
+		if keys != d.keys.len() || due != d.expiries.len() {
+			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.len(), due, d.expiries.len())
 		}
 		if locks != d.locks.len() {
 			t.Fatalf("database %d has %d locks, but %d in its index", db, locks, d.locks.len())
@@ -112,12 +112,13 @@ func checkInvariants(t *testing.T, m *machine) {
 			t.Fatalf("database %d: session index %v and holder deadlines %v, want %v and %v",
 				db, d.sessionKeys.tree.Items(), d.holderDeadlines.Items(), held.sessionKeys.tree.Items(), held.holderDeadlines.Items())
 		}
-		d.keyDeadlines.Scan(func(next deadline) bool {
-			if n := d.keys.get([]byte(next.key)); n == nil || n.val.deadline() != next.at {
-				t.Fatalf("database %d: expiry index lists key %q with wrong deadline %d", db, next.key, next.at)
+		for sign, index := range map[int64][]deadline{1: d.expiries.byClock.Items(), -1: d.expiries.byWall.Items()} {
+			for _, next := range index {
+				if n := d.keys.get([]byte(next.key)); n == nil || n.val.expiry() != expiry(sign*next.at) {
+					t.Fatalf("database %d: expiry index lists key %q with wrong deadline %d", db, next.key, next.at)
+				}
 			}
-			return true
-		})
+		}
 	}
 }
 

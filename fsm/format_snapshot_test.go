@@ -82,6 +82,9 @@ func randomLog(rnd *rand.Rand, entries int) [][]byte {
 		if i == 0 {
 			e.Requests = append(e.Requests, Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n"})
 		}
+		if i == entries/3 {
+			e.Requests = append(e.Requests, Request{Kind: FromLeader, Calls: Call(SetLevel, fmt.Sprint(FirstLoggedLevel))})
+		}
 		for range 1 + rnd.IntN(8) {
 			seq++
 			req := Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: max(seq, 20) - 19}
@@ -102,6 +105,7 @@ func randomLog(rnd *rand.Rand, entries int) [][]byte {
 var randomForms = []string{
 	"SPOP key", "SPOP key count", "SRANDMEMBER key count", "HRANDFIELD key count", "ZRANDMEMBER key count", "RANDOMKEY",
 	"SET key value PX ttl", "SET key value EX 1", "PEXPIRE key 500", "FLUSHDB", "TIME",
+	"SET key value PXAT 1700000400000", "PEXPIREAT key 1700000500000",
 }
 
 // randomCall returns a random call of a command in the table.

@@ -117,6 +117,7 @@ type machine struct {
 	clock     int64      // cluster clock, ms; never goes back
 	wall      int64      // cluster wall time, Unix ms: see [machine.advance]. Only [SetTime] moves it back
 	slew      int64      // how far the wall time may still be corrected, in ns: see [machine.advance]
+	level     int        // feature level of the log, or 0 before [FirstLoggedLevel]
 	sweepAt   int64      // cluster clock of the next sweep for idle proposers
 	index     uint64     // Raft index of the last entry applied
 	term      uint64     // Raft term of the last entry applied
@@ -327,15 +328,6 @@ func (m *machine) Clock() int64 { return m.clock }
 func (m *machine) Offset() int64 { return m.wall - m.clock }
 
 func (m *machine) Epoch() uint64 { return m.epoch }
-
-func (m *machine) NextDeadline() int64 {
-	d, _ := m.ks.nextKeyExpiry()
-	l, _ := m.ks.nextHolderExpiry()
-	if d.at == 0 || l.at != 0 && l.at < d.at {
-		return l.at
-	}
-	return d.at
-}
 
 // printable returns the first words of a call, truncated for error messages.
 func printable(args [][]byte) string {

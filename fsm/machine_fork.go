@@ -107,7 +107,7 @@ func (m *machine) clone() *machine {
 	m.sharedVersion = m.version
 	return &machine{
 		cfg: m.cfg, table: m.table, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
-		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
+		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew, level: m.level,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
 		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, speculative: true,
 	}

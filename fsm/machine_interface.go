@@ -80,6 +80,8 @@ type Position interface {
 	// Offset returns the wall time minus the cluster clock, in ms. Adding it to a deadline gives a Unix time. It
 	// changes whenever the wall time is corrected.
 	Offset() int64
+	// Level returns the feature level that the log has recorded with [SetLevel], or 0.
+	Level() int
 }
 
 // Keys reads the keys and scripts of a state.

@@ -128,6 +128,10 @@ func (v *view) hasher() hasher { return v.untracked.hasher() }
 // expired depends on the clock. A key that expires before the request's entry changes its version.
 func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 
+// keepsAbsoluteDeadlines reports whether a Unix time is stored as such, or converted to the cluster clock. Both forms
+// give the same replies until the wall time is corrected.
+func (v *view) keepsAbsoluteDeadlines() bool { return v.untracked.level >= command.LevelJobs }
+
 // inScript describes the call, not the state.
 func (v *view) inScript() bool { return v.untracked.scripted }
 

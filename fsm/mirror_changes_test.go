@@ -30,7 +30,7 @@ type copier struct {
 }
 
 // held formats the metadata of a key that is compared along with its value.
-func held(i Image) string { return fmt.Sprint(i.(*image).deadline(), i.Held()) }
+func held(i Image) string { return fmt.Sprint(i.(*image).expiry(), i.Held()) }
 
 // take takes up to n changes and reads their values. If the change feed has a gap, it reads all databases.
 func (c *copier) take(n int) {
@@ -139,7 +139,7 @@ func (c *copier) compare() {
 					elements(got), c.at[dbKey{db, key}], elements(i), held(i))
 			}
 		})
-		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.len()-c.m.ks[db].countExpired(c.m.clock) {
+		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.len()-c.m.ks[db].expiries.countExpired(c.m.instant()) {
 			c.t.Fatalf("database %d: copy has the wrong number of keys: %d", db, n)
 		}
 	}

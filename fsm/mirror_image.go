@@ -44,8 +44,7 @@ type Image interface {
 
 type image struct {
 	record
-	clock    int64 // cluster clock when the image was taken, ms
-	offset   int64 // [Position.Offset] when the image was taken
+	taken    instant
 	expireAt int64 // deadline in Unix ms, 0 for never
 }
 
@@ -58,9 +57,9 @@ func (m *machine) Image(db int, key string) (i Image, ok bool) {
 }
 
 func (m *machine) imageOf(e *record) *image {
-	i := &image{record: *e, clock: m.clock, offset: m.Offset()}
-	if e.deadline() != 0 {
-		i.expireAt = (&view{untracked: m}).unixTimeOf(e.deadline())
+	i := &image{record: *e, taken: m.instant()}
+	if e.expiry() != 0 {
+		i.expireAt = i.taken.unixOf(e.expiry())
 	}
 	return i
 }
@@ -116,7 +115,7 @@ func (i *image) ExpireAt() int64 { return i.expireAt }
 
 func (i *image) Held() bool { return i.record.held() }
 
-func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.deadline() != 0 }
+func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.expiry() != 0 }
 
 func (i *image) Elements() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {

@@ -23,7 +23,7 @@ const minPatchedTTL = 60_000
 func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was, _ := c.atTarget.(*record)
 	if was == nil || was.kind() != i.kind() ||
-		was.deadline() != 0 && was.deadline() != i.deadline() && was.deadline() < i.clock+minPatchedTTL {
+		was.expiry() != 0 && was.expiry() != i.expiry() && i.taken.clockOf(was.expiry()) < i.taken.clock+minPatchedTTL {
 		return nil, false
 	}
 	p := patch{left: i.Len() / 2}
@@ -53,8 +53,8 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 }
 
 func (i *image) PatchDeadline(c *Change) int64 {
-	if was, _ := c.atTarget.(*record); was != nil && was.deadline() != 0 && was.deadline() != i.deadline() {
-		return was.deadline() + i.offset
+	if was, _ := c.atTarget.(*record); was != nil && was.expiry() != 0 && was.expiry() != i.expiry() {
+		return i.taken.unixOf(was.expiry())
 	}
 	return 0
 }

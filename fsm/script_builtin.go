@@ -120,7 +120,7 @@ func (s *scriptRun) pexpire(ttl []byte, line int) resp.Value {
 		if ms <= 0 {
 			s.tx.delete(s.keys[0])
 		} else {
-			s.tx.setDeadline(s.keys[0], s.now()+ms)
+			s.tx.setExpiry(s.keys[0], expiresAt(s.now()+ms))
 		}
 	}
 	return resp.Int(1)
@@ -194,7 +194,7 @@ func (s *scriptRun) left() (ms int64, ok bool, errReply resp.Value) {
 		return 0, false, errReply
 	}
 	e := s.find(s.keys[0])
-	return e.deadline() - s.now(), e.deadline() != 0, errReply
+	return s.deadline(e) - s.now(), e.expiry() != 0, errReply
 }
 
 // plus adds ARGV[2] to n as Lua does, and returns the sum as an argument for redis.call.

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"sort"
 	"strings"
 	"unsafe"
 
@@ -22,9 +21,9 @@ type record struct {
 
 // extras holds the optional fields of a record. It is immutable, and may be shared between records.
 type extras struct {
-	deadline int64      // cluster clock in ms after which the key is expired, 0 for never
-	lock     *lock      // holders, if LOCK.ACQUIRE or a similar command has granted the key
-	plain    *plainLock // who stored the string and when, if it was set with SET NX or a similar command
+	expiry expiry
+	lock   *lock      // holders, if LOCK.ACQUIRE or a similar command has granted the key
+	plain  *plainLock // who stored the string and when, if it was set with SET NX or a similar command
 }
 
 func (e *record) extras() extras {
@@ -34,7 +33,7 @@ func (e *record) extras() extras {
 	return *e.more
 }
 
-func (e *record) deadline() int64   { return e.extras().deadline }
+func (e *record) expiry() expiry    { return e.extras().expiry }
 func (e *record) lock() *lock       { return e.extras().lock }
 func (e *record) plain() *plainLock { return e.extras().plain }
 
@@ -48,9 +47,9 @@ func (e *record) setExtras(x extras) {
 	}
 }
 
-func (e *record) setDeadline(at int64) {
+func (e *record) setExpiry(at expiry) {
 	x := e.extras()
-	x.deadline = at
+	x.expiry = at
 	e.setExtras(x)
 }
 
@@ -102,7 +101,7 @@ type keyspace [Databases]database
 // replaces it (see makeWritable), so clones can share empty databases.
 type database struct {
 	keys            *dict[record]
-	keyDeadlines    *btree.BTreeG[deadline] // index of the keys' expiry times
+	expiries        expiryIndex
 	holderDeadlines *btree.BTreeG[deadline] // index of each key's first grant expiry, if earlier than the key's own
 	sessionKeys     sessionKeys
 	locks           *dict[struct{}] // the names of keys for which isLock is true
@@ -132,7 +131,7 @@ func newKeyspace(h hasher) *keyspace {
 }
 
 func newDatabase(h hasher) database {
-	return database{newDict(h, keyWeight), newDeadlines(), newDeadlines(), newSessionKeys(), newDict(h, func(*item[struct{}]) int64 { return 0 }), newRankings(h), 0}
+	return database{newDict(h, keyWeight), newExpiryIndex(), newDeadlines(), newSessionKeys(), newDict(h, func(*item[struct{}]) int64 { return 0 }), newRankings(h), 0}
 }
 
 func newDeadlines() *btree.BTreeG[deadline] {
@@ -144,7 +143,7 @@ func (ks *keyspace) clone() *keyspace {
 	c := *ks
 	for i := range c {
 		if d := &c[i]; d.keys.len() > 0 {
-			*d = database{d.keys.clone(), d.keyDeadlines.Copy(), d.holderDeadlines.Copy(), d.sessionKeys.clone(), d.locks.clone(), d.rankings.clone(), d.streams}
+			*d = database{d.keys.clone(), d.expiries.clone(), d.holderDeadlines.Copy(), d.sessionKeys.clone(), d.locks.clone(), d.rankings.clone(), d.streams}
 		}
 	}
 	return &c
@@ -160,12 +159,6 @@ func (d *database) makeWritable() {
 // put stores e under a key. old is the key's current item, or nil.
 func (d *database) put(key string, old *item[record], e record) {
 	d.makeWritable()
-	if old != nil && old.val.deadline() != 0 && old.val.deadline() != e.deadline() {
-		d.keyDeadlines.Delete(deadline{old.val.deadline(), old.key})
-	}
-	if e.deadline() != 0 && (old == nil || old.val.deadline() != e.deadline()) {
-		d.keyDeadlines.Set(deadline{e.deadline(), key})
-	}
 	if old != nil {
 		d.index(key, &old.val, &e)
 	} else {
@@ -176,22 +169,25 @@ func (d *database) put(key string, old *item[record], e record) {
 
 // drop removes a key that exists.
 func (d *database) drop(old *item[record]) {
-	if old.val.deadline() != 0 {
-		d.keyDeadlines.Delete(deadline{old.val.deadline(), old.key})
-	}
 	d.index(old.key, &old.val, nil)
 	d.keys.drop(old.key)
 }
 
-// index updates all indexes except keyDeadlines after a key's record has changed from old to e. A nil record
+// index updates all indexes after a key's record has changed from old to e. A nil record
 // means that the key does not exist.
 func (d *database) index(key string, old, e *record) {
-	if old != nil && old.kind() == kindStream {
-		d.streams--
+	var before, after expiry
+	if old != nil {
+		if before = old.expiry(); old.kind() == kindStream {
+			d.streams--
+		}
 	}
-	if e != nil && e.kind() == kindStream {
-		d.streams++
+	if e != nil {
+		if after = e.expiry(); e.kind() == kindStream {
+			d.streams++
+		}
 	}
+	d.expiries.replace(key, before, after)
 	was, is := old != nil && old.isLock(key), e != nil && e.isLock(key)
 	switch {
 	case is && !was:
@@ -226,9 +222,15 @@ func (e *record) isLock(key string) bool {
 	return e.lock() != nil || e.isString() && strings.HasSuffix(key, ".lock")
 }
 
-// nextKeyExpiry returns the earliest deadline of a key and its database. at is 0 if no key expires.
+// nextKeyExpiry returns the earliest deadline of a key on the cluster clock, and its database. at is 0 if there
+// is none.
 func (ks *keyspace) nextKeyExpiry() (first deadline, db int) {
-	return ks.first(func(d *database) *btree.BTreeG[deadline] { return d.keyDeadlines })
+	return ks.first(func(d *database) *btree.BTreeG[deadline] { return d.expiries.byClock })
+}
+
+// nextAbsoluteExpiry is like nextKeyExpiry for absolute deadlines. at is a wall time.
+func (ks *keyspace) nextAbsoluteExpiry() (first deadline, db int) {
+	return ks.first(func(d *database) *btree.BTreeG[deadline] { return d.expiries.byWall })
 }
 
 // nextHolderExpiry returns the earliest of all holderDeadlines and its database. at is 0 if there
@@ -244,17 +246,6 @@ func (ks *keyspace) first(of func(*database) *btree.BTreeG[deadline]) (first dea
 		}
 	}
 	return first, db
-}
-
-// countExpired returns the number of keys that have expired but are not deleted yet.
-func (d *database) countExpired(now int64) int {
-	if first, ok := d.keyDeadlines.Min(); !ok || first.at >= now {
-		return 0
-	}
-	return sort.Search(d.keyDeadlines.Len(), func(i int) bool {
-		next, _ := d.keyDeadlines.GetAt(i)
-		return next.at >= now
-	})
 }
 
 // value is a tagged union of a string and an object, half the size of a struct with both.

@@ -49,7 +49,7 @@ func (e *record) bytes(key string) int64 {
 	if e.more != nil {
 		n += extrasBytes
 	}
-	if e.deadline() != 0 {
+	if e.expiry() != 0 {
 		n += deadlineBytes
 	}
 	if e.lock() != nil {
@@ -84,28 +84,8 @@ func (m *machine) Scripts() int { return m.scripts.len() }
 
 func (m *machine) DBSize(db int) (keys, expires int) {
 	d := &m.ks[db]
-	expired := d.countExpired(m.clock)
-	return d.keys.len() - expired, d.keyDeadlines.Len() - expired
-}
-
-// ttlSamples is the number of keys from which INFO estimates the mean TTL.
-const ttlSamples = 16
-
-// meanTTL estimates the mean TTL in ms of the keys that have one, from samples spread evenly over the expiry
-// index. It returns 0 if there are no such keys.
-func (d *database) meanTTL(now int64) int64 {
-	expired := d.countExpired(now)
-	n := d.keyDeadlines.Len() - expired
-	if n == 0 {
-		return 0
-	}
-	samples := min(n, ttlSamples)
-	mean := int64(0)
-	for i := range samples {
-		next, _ := d.keyDeadlines.GetAt(expired + (2*i+1)*n/(2*samples))
-		mean += (next.at - now) / int64(samples)
-	}
-	return mean
+	expired := d.expiries.countExpired(m.instant())
+	return d.keys.len() - expired, d.expiries.len() - expired
 }
 
 var memoryCommands = group("server",
@@ -143,7 +123,7 @@ func keyspaceCmd(v *view, _ [][]byte) resp.Value {
 	for i := range v.machine().ks {
 		if keys, expires := v.machine().DBSize(i); keys > 0 {
 			dbs.Elems = append(dbs.Elems, resp.List(
-				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].meanTTL(v.now()))))
+				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].expiries.meanTTL(v.instant()))))
 		}
 	}
 	return dbs

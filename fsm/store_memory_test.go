@@ -16,7 +16,7 @@ func recount(key string, e *record) int64 {
 	if e.more != nil {
 		n += extrasBytes
 	}
-	if e.deadline() != 0 {
+	if e.expiry() != 0 {
 		n += deadlineBytes
 	}
 	if e.lock() != nil {
@@ -166,7 +166,7 @@ func TestMeanTTLSamplesAllExpiringKeys(t *testing.T) {
 	for i := range 1000 {
 		r.do("SET", benchKey(i), "v", "PX", fmt.Sprint(1000+i))
 	}
-	if mean := r.m.ks[0].meanTTL(r.m.clock); mean < 1400 || mean > 1600 {
+	if mean := r.m.ks[0].expiries.meanTTL(r.m.instant()); mean < 1400 || mean > 1600 {
 		t.Fatalf("meanTTL = %d ms, want about 1500", mean)
 	}
 	if keys, expires := r.m.DBSize(0); keys != 1000 || expires != 1000 {

@@ -87,6 +87,8 @@ type Config struct {
 	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued no
 	// token first raises its counter: see [fsm.FirstToken]. Nil means never.
 	CanRaiseTokens func() bool
+	// FeatureLevel returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
+	FeatureLevel func() int
 	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
 	// that may grow the state with [ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.

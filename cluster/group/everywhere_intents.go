@@ -109,8 +109,7 @@ func (g *Group) enqueue(lead *leadership, c *proposal) {
 
 // declaration returns the internal request that lists the key buckets an entry may change: its write intents.
 func (g *Group) declaration(buckets fsm.Buckets) *proposal {
-	r := fsm.Request{Kind: fsm.FromLeader, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
-	return &proposal{Request: r.Append(nil), Done: func(answer.Answer) {}}
+	return leaderProposal([]command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}})
 }
 
 // announce notifies the replicas with read leases of upcoming writes (write intents), until lead ends.

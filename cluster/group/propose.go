@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -10,6 +11,7 @@ import (
 	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
 	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 const (
@@ -160,7 +162,7 @@ func (p *proposer) send(due bool) bool {
 	// Read the clock after taking the requests, so that no TTL starts before its request arrived.
 	timestamp := lead.now()
 	p.mu.RLock()
-	wall := p.wallAt(timestamp)
+	wall, level := p.wallAt(timestamp), p.machine.Level()
 	p.mu.RUnlock()
 	first, readOnly := p.scripts(lead, state, batch, timestamp, wall)
 	if len(first) > 0 {
@@ -185,6 +187,9 @@ func (p *proposer) send(due bool) bool {
 		reads = append(reads, t.finishRead)
 	}
 	e := &proposed{lead: lead, calls: calls, reads: reads, done: make(chan struct{})}
+	if raise := p.raiseLevel(level); raise != nil {
+		e.calls = slices.Insert(e.calls, 0, raise)
+	}
 	if p.holder.guarded() { // older releases cannot decode an entry that declares write intents
 		e.intents = lead.ledger.Declare()
 	}
@@ -209,6 +214,25 @@ func (p *proposer) send(due bool) bool {
 		p.queue.entryDone(len(e.data))
 	})
 	return true
+}
+
+// raiseLevel returns the request that raises the log's feature level to the cluster's, or nil if none is needed. Every
+// entry carries it until one is applied, so no command runs at the old level in the meantime.
+func (p *proposer) raiseLevel(logged int) *proposal {
+	if p.cfg.FeatureLevel == nil {
+		return nil
+	}
+	level := p.cfg.FeatureLevel()
+	if level < fsm.FirstLoggedLevel || level <= logged {
+		return nil
+	}
+	return leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level)))
+}
+
+// leaderProposal returns a proposal for calls of the leader itself, whose replies nobody needs.
+func leaderProposal(calls []command.Call) *proposal {
+	r := fsm.Request{Kind: fsm.FromLeader, Calls: calls}
+	return &proposal{Request: r.Append(nil), Done: func(answer.Answer) {}}
 }
 
 // sleep returns how long the proposer may sleep if nothing is queued: until a key expires, the clock must be

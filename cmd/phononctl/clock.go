@@ -88,14 +88,15 @@ func timeChanges(wrong []client.TimeChange) (texts []string) {
 	}
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
 	for _, g := range wrong {
-		by, way, ended := inMs(g.MovedMs).Round(time.Second/10), "ahead", "late"
+		by, way, ended := inMs(g.MovedMs).Round(time.Second/10), "ahead", "sooner"
 		if by < 0 {
-			by, way, ended = -by, "back", "early"
+			by, way, ended = -by, "back", "later"
 		}
 		say("Group %s: the time is set %s by %v.", g.Group, way, by)
 		if g.Expiring > 0 {
-			say("  %d of its keys have a TTL, which is unchanged. EXPIRETIME will show their correct deadlines.", g.Expiring)
-			say("  Keys given an absolute deadline (EXPIREAT, SET with EXAT) while the time was wrong expire %v too %s: set their deadlines again.", by, ended)
+			say("  %d of its keys expire. Relative TTLs are unchanged, and EXPIRETIME will show their correct deadlines.", g.Expiring)
+			say("  Keys with an absolute deadline (EXPIREAT, SET with EXAT) keep it, so they expire %v %s.", by, ended)
+			say("  Deadlines that were set on locks, or below feature level 6, have become relative TTLs: set those again.")
 		}
 	}
 	say("The idle time of pending stream entries shifts by the same amount. New stream ids stay above existing ones.")

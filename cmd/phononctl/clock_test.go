@@ -29,7 +29,7 @@ func TestClockCommandShowsSkewAndConfirmsBeforeSettingTime(t *testing.T) {
 	}{
 		{"", exitOK, []string{"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s", "No majority of the clocks agrees"}, false},
 		{"set --dry-run", exitOK, []string{
-			"Group a: the time is set back by 1h0m0s.", "7 of its keys have a TTL, which is unchanged.", "expire 1h0m0s too early: set their deadlines again",
+			"Group a: the time is set back by 1h0m0s.", "7 of its keys expire. Relative TTLs are unchanged", "they expire 1h0m0s later",
 			"Group system: the time is set ahead by 2s.",
 		}, false},
 		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes skips the prompt"}, false}, // standard input is empty, so the confirmation prompt fails
