@@ -89,6 +89,7 @@ func (n *Node) setState(s *system.State) error {
 	for _, node := range s.Nodes {
 		n.membership.Learn(node)
 	}
+	n.watchLinksTo(s.Nodes)
 	n.settings.Apply(n.ctx, s.Settings, n.log)
 	n.resp.SetNode(membership.ClientIDPrefix(s.Nodes, n.self.ID), n.started)
 	n.resp.SetUsers(s.Users)

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bufio"
-	"context"
 	"net"
 	"sync"
 	"time"
@@ -52,19 +51,23 @@ type Peer struct {
 // pendingFrame is a frame that awaits its reply.
 type pendingFrame struct {
 	done       func(Reply)
+	kind       frameKind
 	start, end int // the frame's byte range in the stream, as counted by Peer.queued
 }
 
 // clientConn is one connection of a [Peer].
 type clientConn struct {
 	net.Conn
-	peer *Peer
-	wake chan struct{} // signals the writer goroutine
-	gone chan struct{} // closed when the connection is closed
+	peer      *Peer
+	wake      chan struct{} // signals the writer goroutine
+	gone      chan struct{} // closed when the connection is closed or replaced
+	readEnded chan struct{} // closed when the reader goroutine ends
+	successor chan net.Conn // passes the writer goroutine a connection on a better path
 	// Peer.mu guards the fields below.
-	seen    time.Time // when the peer last sent or accepted data
-	sending bool      // a goroutine is writing frames
-	broken  bool      // a write failed; sending stays set
+	seen      time.Time // when the peer last sent or accepted data
+	sending   bool      // a goroutine is writing frames
+	broken    bool      // a write failed; sending stays set
+	replacing bool      // a successor is being dialled
 }
 
 // send queues a frame and calls done once with the reply or an error. done must not block. fill appends the
@@ -100,7 +103,7 @@ func (l *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte,
 	}
 	start := l.queued
 	l.add(kind, id, fill)
-	l.pending[id] = pendingFrame{done, start, l.queued}
+	l.pending[id] = pendingFrame{done, kind, start, l.queued}
 	switch c := l.conn; {
 	case c == nil:
 	case l.queued-l.consumed <= inlineWriteLimit && !c.sending:
@@ -166,44 +169,6 @@ func (c *clientConn) wakeWriter() {
 	}
 }
 
-// startDial starts connecting in the background, unless [Peers] is closed. The caller holds l.mu.
-func (l *Peer) startDial() bool {
-	l.peers.mu.Lock()
-	defer l.peers.mu.Unlock()
-	if l.peers.closed {
-		return false
-	}
-	l.dialing = true
-	l.add(framePing, controlID, func(b []byte) []byte { return append(b, acceptsChunks...) }) // the first frame must announce support for chunked replies
-	l.peers.running.Go(l.connect)
-	return true
-}
-
-func (l *Peer) connect() {
-	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
-	defer cancel()
-	conn, err := l.peers.Dial(ctx, l.node)
-	finish := func() {}
-	defer func() { finish() }()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dialing = false
-	if err == nil && l.peers.dialCtx.Err() != nil {
-		conn.Close()
-		err = ErrUnreachable
-	}
-	if err != nil {
-		l.failed = time.Now()
-		finish = l.fail(nil, ErrUnreachable) // no frame was sent
-		return
-	}
-	l.conn = &clientConn{Conn: conn, peer: l, wake: make(chan struct{}, 1), gone: make(chan struct{}), seen: time.Now()}
-	l.conn.wakeWriter()
-	c := l.conn
-	l.peers.running.Go(func() { l.write(c) })
-	l.peers.running.Go(func() { l.read(c) })
-}
-
 // Write writes b, unless the connection has been abandoned.
 func (c *clientConn) Write(b []byte) (int, error) {
 	l := c.peer
@@ -258,6 +223,8 @@ func (l *Peer) write(c *clientConn) {
 		case <-c.gone:
 			return
 		case <-c.wake:
+		case conn := <-c.successor:
+			l.replace(c, conn)
 		case <-ping.C:
 			due = true
 		}
@@ -275,6 +242,10 @@ func (l *Peer) write(c *clientConn) {
 		if due && len(l.pending) > 0 { // ping even while replies arrive: the peer checks our liveness too
 			l.add(framePing, controlID, noPayload)
 		}
+		if due && !c.replacing && c.superseded() {
+			c.replacing = true
+			l.peers.running.Go(func() { l.dialSuccessor(c) })
+		}
 		if len(l.out) > 0 && !c.sending {
 			l.flushLocked(c)
 		}
@@ -284,6 +255,7 @@ func (l *Peer) write(c *clientConn) {
 
 // read is the reader goroutine of c. It passes replies to their callbacks.
 func (l *Peer) read(c *clientConn) {
+	defer close(c.readEnded)
 	r := bufio.NewReaderSize(c, 64<<10)
 	begun := partialReplies{}
 	for {

@@ -14,6 +14,7 @@ type conn struct {
 	net.Conn          // the connection that the service uses: raw itself, or TLS over raw
 	raw      net.Conn // the underlying network connection
 	mux      *Mux
+	flow     *flow
 	peer     Preamble  // the dialler's preamble; set only on accepted connections
 	counted  bool      // whether the connection counts toward Limits.PerPeer
 	listener *listener // the listener that accepted it; nil for dialled connections
@@ -26,6 +27,9 @@ func (c *conn) Close() error {
 	c.closing.Do(func() {
 		c.closeErr = c.Conn.Close()
 		c.mux.forget(c)
+		if c.flow.link != nil {
+			c.flow.link.forget(c.flow)
+		}
 		if c.listener != nil {
 			c.listener.forget(c)
 		}

@@ -19,24 +19,35 @@ func (m *Mux) Plain() bool { return m.tlsConfigs.Load() == nil }
 
 // DialNode is [Mux.Dial] with the last known address of a node. For Raft, node is the name of a replica.
 func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string, epoch uint64) (net.Conn, error) {
-	if m.cfg.Resolve != nil {
-		if addr, ok := m.cfg.Resolve(placement.ReplicaNode(node)); ok {
-			return m.Dial(ctx, addr, node, s, group, epoch)
-		}
+	id := placement.ReplicaNode(node)
+	if addr, ok := m.resolve(id); ok {
+		return m.dial(ctx, m.link(id), addr, node, s, group, epoch)
 	}
 	return nil, fmt.Errorf("dial %s: %w", node, ErrNoAddress)
 }
 
+func (m *Mux) resolve(node string) (addr string, ok bool) {
+	if m.cfg.Resolve == nil {
+		return "", false
+	}
+	return m.cfg.Resolve(node)
+}
+
 // Dial connects to service s on node to at addr. group and epoch apply to per-group services. For Hello, to may
-// be empty, which matches any node.
+// be empty, which matches any node. If addr is that of a member whose link has failed, the connection is relayed.
 //
 // Dial returns once the peer has accepted the connection. If the peer rejects it, the error is a *RejectedError;
 // after any other error, the peer may or may not be up. Either way, nothing was sent to the service.
 //
-// The caller should close the connection; otherwise it is closed with the Mux.
+// The caller should close the connection; otherwise it is closed with the Mux, or when its path fails.
 func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string, epoch uint64) (net.Conn, error) {
-	p := Preamble{Service: s, Cluster: m.clusterID(), Epoch: epoch, Group: group,
-		From: m.cfg.Self.Node, Region: m.cfg.Self.Region, To: to}
+	return m.dial(ctx, m.linkAt(addr), addr, to, s, group, epoch)
+}
+
+// dial implements Dial. l is nil if addr is not a member's.
+func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, group string, epoch uint64) (net.Conn, error) {
+	p := m.preamble(s, to)
+	p.Group, p.Epoch = group, epoch
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -44,17 +55,15 @@ func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
-	raw, err := m.cfg.Network.Dial(ctx, addr)
+	var c *conn
+	err := errRerouted
+	if l == nil {
+		c, err = m.connect(ctx, addr, "", m.newFlow(), p)
+	}
+	for errors.Is(err, errRerouted) {
+		c, err = l.dial(ctx, true, func(ctx context.Context, f *flow) (*conn, error) { return m.connect(ctx, addr, l.peer, f, p) })
+	}
 	if err != nil {
-		return nil, m.dialError(to, addr, err)
-	}
-	c := &conn{Conn: raw, raw: raw, mux: m}
-	if !m.track(raw) {
-		raw.Close()
-		return nil, ErrClosed
-	}
-	if err := m.dialHandshake(ctx, c, p); err != nil {
-		c.Close()
 		var rejection *RejectedError
 		if errors.As(err, &rejection) && rejection.Epoch > epoch {
 			m.higherEpoch(group, rejection.Epoch)
@@ -62,6 +71,42 @@ func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string
 		return nil, m.dialError(to, addr, err)
 	}
 	return c, nil
+}
+
+// dial calls connect with a flow of this link: see [link.beginDial] and [link.endDial].
+func (l *link) dial(ctx context.Context, routed bool, connect func(context.Context, *flow) (*conn, error)) (*conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f, err := l.beginDial(routed, cancel)
+	if err != nil {
+		return nil, err
+	}
+	c, err := connect(ctx, f)
+	if err = l.endDial(f, c, err); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (m *Mux) preamble(s Service, to string) Preamble {
+	return Preamble{Service: s, Cluster: m.clusterID(), From: m.cfg.Self.Node, Region: m.cfg.Self.Region, To: to}
+}
+
+// connect opens a connection over the path of f, and shakes hands.
+func (m *Mux) connect(ctx context.Context, addr, node string, f *flow, p Preamble) (*conn, error) {
+	raw, err := m.openPath(ctx, addr, node, f.via)
+	if err != nil {
+		return nil, err
+	}
+	return m.greet(ctx, raw, f, p)
+}
+
+// openPath opens a byte stream to a node's cluster port: directly to addr, or through a relay.
+func (m *Mux) openPath(ctx context.Context, addr, node, via string) (net.Conn, error) {
+	if via != direct {
+		return m.openTunnel(ctx, via, node)
+	}
+	return m.cfg.Network.Dial(ctx, addr)
 }
 
 func (m *Mux) dialError(to, addr string, err error) error {
@@ -74,24 +119,43 @@ func (m *Mux) dialError(to, addr string, err error) error {
 	return fmt.Errorf("dial %s at %s: %w", to, addr, err)
 }
 
-// track registers a dialled connection. It returns false if the Mux is closed.
-func (m *Mux) track(raw net.Conn) bool {
+func (m *Mux) newFlow() *flow { return &flow{now: &m.ticks} }
+
+// track registers a dialled connection. It closes raw and returns ErrClosed if the Mux is closed.
+func (m *Mux) track(raw net.Conn, f *flow) (*conn, error) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.ctx.Err() != nil {
-		return false
+	closed := m.ctx.Err() != nil
+	if !closed {
+		m.open[raw] = struct{}{}
 	}
-	m.open[raw] = struct{}{}
-	return true
+	m.mu.Unlock()
+	if closed {
+		raw.Close()
+		return nil, ErrClosed
+	}
+	return &conn{Conn: raw, raw: raw, mux: m, flow: f}, nil
 }
 
-// dialHandshake performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake.
-func (m *Mux) dialHandshake(ctx context.Context, c *conn, p Preamble) error {
+// greet performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake. It closes raw on failure.
+func (m *Mux) greet(ctx context.Context, raw net.Conn, f *flow, p Preamble) (*conn, error) {
+	c, err := m.track(raw, f)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, m.limits.Handshake)
 	defer cancel()
-	interrupt := context.AfterFunc(ctx, func() { _ = c.raw.SetDeadline(time.Unix(1, 0)) })
-	err := m.exchange(ctx, c, p)
-	if !interrupt() { // ctx expired, which explains any error from exchange
+	if err := interruptible(ctx, raw, func() error { return m.exchange(ctx, c, p) }); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// interruptible calls use, and makes its reads and writes on c fail once ctx is done. c is then unusable.
+func interruptible(ctx context.Context, c net.Conn, use func() error) error {
+	interrupt := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
+	err := use()
+	if !interrupt() { // ctx expired, which explains any error from use
 		return ctx.Err()
 	}
 	return err

@@ -1,6 +1,11 @@
 package transport
 
-import "time"
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
 
 // FailedLink describes a direct link from this node to a peer that does not work.
 type FailedLink struct {
@@ -13,5 +18,69 @@ type FailedLink struct {
 	DropsLarge bool `json:"drops_large,omitempty"`
 }
 
-// FailedLinks returns this node's failed links, sorted by peer.
-func (m *Mux) FailedLinks() []FailedLink { return nil }
+// FailedLinks returns this node's failed links, sorted by peer. A relayed link stays in the list until it has
+// worked for long enough to be used again.
+func (m *Mux) FailedLinks() (failed []FailedLink) {
+	for _, l := range m.allLinks() {
+		if r := l.route.Load(); r.failed() {
+			failed = append(failed, FailedLink{Peer: l.peer, Via: r.via, For: time.Since(r.since), DropsLarge: r.dropsLarge})
+		}
+	}
+	return failed
+}
+
+// SetMembers sets the cluster's members, as regions by node id. Only links to members are watched, and only members
+// relay and are relayed.
+func (m *Mux) SetMembers(regions map[string]string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var links []*link
+	for _, node := range slices.Sorted(maps.Keys(regions)) {
+		if l := m.link(node); l != nil && l.region == regions[node] {
+			links = append(links, l)
+		} else if node != m.cfg.Self.Node {
+			links = append(links, newLink(m, node, regions[node]))
+		}
+	}
+	m.links.Store(&links)
+}
+
+// allLinks returns the links to all other members, sorted by peer. The caller must not change the slice.
+func (m *Mux) allLinks() []*link { return *m.links.Load() }
+
+// link returns the link to a node, or nil if that is no other member.
+func (m *Mux) link(node string) *link {
+	links := m.allLinks()
+	if i, ok := slices.BinarySearchFunc(links, node, func(l *link, node string) int { return cmp.Compare(l.peer, node) }); ok {
+		return links[i]
+	}
+	return nil
+}
+
+// linkAt returns the link to the member with the given address, or nil.
+func (m *Mux) linkAt(addr string) *link {
+	for _, l := range m.allLinks() {
+		if known, ok := m.resolve(l.peer); ok && known == addr {
+			return l
+		}
+	}
+	return nil
+}
+
+// watchLinks counts the ticks and starts the probes that are due, until the Mux is closed. It sends nothing while
+// all connections get their answers.
+func (m *Mux) watchLinks() {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-m.ctx.Done():
+			return
+		}
+		m.ticks.Add(1)
+		for _, l := range m.allLinks() {
+			l.startDueProbes()
+		}
+	}
+}

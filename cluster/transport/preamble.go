@@ -30,6 +30,10 @@ const (
 	// Hello carries messages between nodes that may not have joined a cluster yet. The cluster id may be zero
 	// at either end, and the dialler need not know the peer's node id.
 	Hello
+	// Probe echoes a padded message, to test a path. The Mux serves it.
+	Probe
+	// Relay leads on to the cluster port of another member. The Mux serves it.
+	Relay
 )
 
 func (s Service) String() string {
@@ -40,6 +44,10 @@ func (s Service) String() string {
 		return "link"
 	case Hello:
 		return "hello"
+	case Probe:
+		return "probe"
+	case Relay:
+		return "relay"
 	}
 	return fmt.Sprintf("service %d", byte(s))
 }
@@ -56,7 +64,7 @@ type Preamble struct {
 	Service Service
 	Cluster ClusterID
 	Epoch   uint64 // the group's epoch (raised by a recovery) as known to the dialler
-	Group   string // the Raft group; empty if the service is not per group
+	Group   string // the Raft group, or for Relay the node to connect to; otherwise empty
 	From    string // the dialler's node id
 	Region  string // the dialler's region
 	// To is the id of the destination node or, for Raft, its replica name. Only Hello may leave it empty, which
@@ -95,7 +103,7 @@ func ValidName(s string) bool {
 // check validates the preamble's fields.
 func (p *Preamble) check() error {
 	switch {
-	case p.Service < Raft || p.Service > Hello:
+	case p.Service < Raft || p.Service > Relay:
 		return fmt.Errorf("%w: %v is unknown", errPreamble, p.Service)
 	case !ValidName(p.From) || !ValidName(p.Region):
 		return fmt.Errorf("%w: missing or invalid node id or region of the caller", errPreamble)

@@ -4,7 +4,8 @@
 // the connection before reading any service data, and the dialler gets the reason as an error.
 //
 // Each node has one [Mux], from which its Raft groups and peer connections get their listeners and connections.
-// The Mux never reads or writes service data, and never redials after an error.
+// The Mux never reads or writes service data, and never redials after an error. It chooses the path of each
+// connection: while the direct link to a member fails, a third member relays (docs/adr/0044-relays.md).
 package transport
 
 import (
@@ -37,6 +38,9 @@ type Limits struct {
 	// PerPeer is the maximum number of inbound connections per node. Default: 512, enough for about a hundred
 	// groups with a few connections each.
 	PerPeer int
+	// Tunnels is the maximum number of connections that this node relays. They do not count toward PerPeer, so that
+	// they cannot displace a peer's own. Default: 1024, which take 64 MiB of buffers.
+	Tunnels int
 	// Handshake is the timeout for TLS, preamble and reply together. It also bounds how long a connection waits
 	// for its service to call Accept. Default: 5 s.
 	Handshake time.Duration
@@ -47,6 +51,7 @@ type Limits struct {
 func (l Limits) withDefaults() Limits {
 	l.Handshakes = cmp.Or(l.Handshakes, 256)
 	l.PerPeer = cmp.Or(l.PerPeer, 512)
+	l.Tunnels = cmp.Or(l.Tunnels, 1024)
 	l.Handshake = cmp.Or(l.Handshake, 5*time.Second)
 	l.Dial = cmp.Or(l.Dial, 10*time.Second)
 	return l
@@ -71,7 +76,9 @@ type Config struct {
 	OnHigherEpoch func(group string, epoch uint64)
 	// Trust is called before a Raft connection is accepted, and may make an RPC to the peer. If it returns an
 	// error, the connection is rejected and the peer redials. It may be nil.
-	Trust  func(ctx context.Context, node string) error
+	Trust func(ctx context.Context, node string) error
+	// Relay lets this node use relays, and be one. Failed links are detected either way.
+	Relay  bool
 	Limits Limits
 }
 
@@ -84,7 +91,11 @@ type Mux struct {
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
-	work   sync.WaitGroup // the accept loop and the handshakes
+	work   sync.WaitGroup // the accept loop, handshakes, probes and tunnels
+
+	links   atomic.Pointer[[]*link] // stored under mu
+	ticks   atomic.Int64            // see [tick]
+	tunnels atomic.Int64            // the number of connections that this node relays
 
 	mu         sync.Mutex
 	cluster    ClusterID
@@ -136,6 +147,13 @@ func New(cfg Config) (*Mux, error) {
 	}
 	m.listener = ln
 	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.links.Store(new([]*link))
+	m.ticks.Store(1)
+	m.serve(Probe, m.serveProbe)
+	if cfg.Relay {
+		m.serve(Relay, m.serveRelay)
+	}
+	m.work.Go(m.watchLinks)
 	m.work.Go(m.acceptLoop)
 	return m, nil
 }
@@ -235,13 +253,17 @@ func (m *Mux) endHandshake() {
 
 // handshake checks an accepted connection and passes it to its service.
 func (m *Mux) handshake(raw net.Conn) {
-	c := &conn{Conn: raw, raw: raw, mux: m}
+	c := &conn{Conn: raw, raw: raw, mux: m, flow: m.newFlow()}
 	deadline := time.Now().Add(m.limits.Handshake)
 	l, err := m.acceptHandshake(c, deadline)
 	if err != nil {
 		c.Close()
 		m.logHandshakeFailure(c, err)
 		return
+	}
+	c.flow.heard()
+	if link := m.link(c.peer.From); link != nil {
+		link.checkIfDown()
 	}
 	l.deliver(c, deadline)
 }
@@ -330,14 +352,20 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 		return nil, reject(ErrWrongNode, "this is node %s", self.Node)
 	}
 	want := service{p.Service, p.Group, ""}
-	if p.Service == Raft {
+	switch p.Service {
+	case Raft:
 		want.replica = p.To
+	case Relay:
+		want.group = ""
 	}
 	m.mu.Lock()
 	l := m.services[want]
 	m.mu.Unlock()
 	if l == nil {
 		return nil, reject(ErrUnknownService, "node %s has no %v", self.Node, want)
+	}
+	if p.Service == Relay { // Limits.Tunnels applies instead of Limits.PerPeer
+		return l, nil
 	}
 	if m.cfg.Trust != nil && p.Service == Raft {
 		if err := m.cfg.Trust(m.ctx, p.From); err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -80,6 +81,7 @@ func (n *network) call(to raft.ServerID, kind byte, request, response any, bytes
 		return err
 	}
 	n.mu.Lock()
+	n.dropObsolete(to)
 	keep := len(n.idle[to]) < pooledConnections
 	if keep {
 		n.idle[to] = append(n.idle[to], c)
@@ -122,6 +124,7 @@ func (n *network) connect(to raft.ServerID) (*conn, error) {
 func (n *network) takeIdle(to raft.ServerID) *conn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.dropObsolete(to)
 	idle := n.idle[to]
 	if len(idle) == 0 {
 		return nil
@@ -139,6 +142,9 @@ type conn struct {
 	dec   *codec.Decoder
 	enc   *codec.Encoder
 	close func()
+
+	path                rerouted
+	replacing, replaced atomic.Bool // whether a successor has been dialled, and is in the pool
 }
 
 // The library encodes times in MessagePack's old format, and decodes both.
@@ -151,7 +157,7 @@ func oldTimeFormat() *codec.MsgpackHandle {
 }
 
 func (n *network) newConn(raw net.Conn) *conn {
-	c := &conn{Conn: raw, r: bufio.NewReaderSize(raw, bufferBytes), w: bufio.NewWriterSize(raw, bufferBytes)}
+	c := &conn{Conn: raw, path: pathOf(raw), r: bufio.NewReaderSize(raw, bufferBytes), w: bufio.NewWriterSize(raw, bufferBytes)}
 	c.dec, c.enc = codec.NewDecoder(c.r, decoding), codec.NewEncoder(c.w, encoding)
 	unregister := context.AfterFunc(n.open, func() { raw.Close() })
 	c.close = func() {

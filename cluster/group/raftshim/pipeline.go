@@ -85,6 +85,9 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 // Each message names the last entry of the one before, so the follower checks all of them. Raft takes the match
 // index from the response's own message.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.network.obsolete(p.to, p.conn) {
+		return nil, errReplaced
+	}
 	if len(args.Entries) == 0 {
 		return nil, p.sendCommitIndex(args)
 	}

@@ -1,0 +1,207 @@
+package transport
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// headStart is how long the current path may take to answer before other paths are probed too.
+	headStart = tick
+	// minLead is how long the current path may still take after another one has answered.
+	minLead = time.Second
+	// slowLead is added to minLead while connections on the current path make progress.
+	slowLead = 2 * time.Second
+	// maxCandidates bounds the relays that one check tries. Later checks try the others.
+	maxCandidates = 8
+)
+
+// check probes the path of route r, and changes the route if another path works and that one does not.
+//
+// Silence alone changes nothing, because it cannot tell a failed path from a peer that is dead, paused or overloaded.
+// A path is given up only if it stays silent for a while after the peer has answered on another one.
+func (l *link) check(r *route) {
+	next := *r
+	if !r.failed() {
+		next.since = time.Now()
+	}
+	current := l.newProbes()
+	defer current.close()
+	current.start(r.via)
+	var other *answer
+	if !current.succeedWithin(headStart) {
+		others := l.newProbes()
+		defer others.close()
+		others.start(l.otherPaths(r.via)...)
+		if other = others.first(current); other != nil {
+			current.start(r.via) // the first probe may have failed just before the peer came back
+			current.succeedWithin(max(minLead, other.took))
+		} else if current.first(nil) == nil {
+			next.via, next.down = direct, true
+			next.dropsLarge = (r.via != direct || current.hung()) && l.dropsLarge()
+			l.reroute(r, next, next.dropsLarge)
+			return
+		}
+	}
+	dead := !l.heardWithin(r.via, minLead)
+	if !dead && !current.succeeded() && current.pending > 0 {
+		// Something gets through: the path is congested, drops new connections, or carries only small packets.
+		end := time.Now().Add(slowLead)
+		if r.via == direct && current.hung() && l.dropsLarge() {
+			next.dropsLarge, dead = true, true
+		} else {
+			current.succeedWithin(time.Until(end))
+			dead = !l.heardWithin(r.via, slowLead)
+		}
+	}
+	if current.succeeded() {
+		if r.down {
+			l.reroute(r, route{}, false)
+		}
+		return
+	}
+	if dead {
+		other.reportAbandoned()
+	}
+	if next.via, next.down = other.via, false; other.via == direct {
+		next = route{}
+	}
+	l.reroute(r, next, dead)
+}
+
+// retryDirect probes the direct link while route r uses a relay, and returns to it once it has proved stable.
+func (l *link) retryDirect(r *route) {
+	p := l.newProbes()
+	defer p.close()
+	p.start(direct)
+	works := p.first(nil) != nil
+	if l.noteRetry(works) {
+		l.reroute(r, route{}, false)
+	}
+	if works {
+		return
+	}
+	next := *r
+	if next.dropsLarge = p.hung() && l.dropsLarge(); next != *r {
+		l.reroute(r, next, false)
+	}
+	if next.dropsLarge || !l.heardWithin(direct, minLead) { // connections that outlived the change of route
+		l.abandon(func(f *flow) bool { return f.via == direct && f.stalled() && l.route.Load().via != direct })
+	}
+}
+
+// otherPaths returns the paths to try instead of the given one. The relays are taken from all regions in turn,
+// because links tend to fail by region.
+func (l *link) otherPaths(except string) (paths []string) {
+	if except != direct {
+		paths = append(paths, direct)
+	}
+	if !l.mux.cfg.Relay {
+		return paths
+	}
+	l.mu.Lock()
+	l.searches++
+	skip := l.searches * maxCandidates
+	l.mu.Unlock()
+	var relays []*link
+	rank, taken := map[*link]int{}, map[string]int{}
+	all := l.mux.allLinks()
+	for i := range all {
+		if r := all[(i+skip)%len(all)]; r.peer != l.peer && r.peer != except && !r.route.Load().down {
+			relays, rank[r] = append(relays, r), taken[r.region]
+			taken[r.region]++
+		}
+	}
+	slices.SortStableFunc(relays, func(a, b *link) int { return rank[a] - rank[b] })
+	for _, r := range relays[:min(len(relays), maxCandidates)] {
+		paths = append(paths, r.peer)
+	}
+	return paths
+}
+
+// probes is a set of concurrent probes of one peer. Only the goroutine that made it may call its methods.
+type probes struct {
+	link    *link
+	ctx     context.Context
+	cancel  context.CancelFunc
+	work    sync.WaitGroup
+	results chan answer
+	pending int
+	best    *answer // the first success
+	refused bool    // a probe has failed without hanging
+}
+
+func (l *link) newProbes() *probes {
+	p := &probes{link: l, results: make(chan answer, maxCandidates+1)}
+	p.ctx, p.cancel = context.WithCancel(l.mux.ctx)
+	return p
+}
+
+func (p *probes) start(paths ...string) {
+	for _, via := range paths {
+		p.pending++
+		p.work.Go(func() { p.results <- p.link.probe(p.ctx, via, probeTimeout) })
+	}
+}
+
+func (p *probes) note(a answer) {
+	p.pending--
+	if a.err == nil && p.best == nil {
+		p.best = &a
+		return
+	}
+	p.refused = p.refused || !a.hung
+	a.close()
+}
+
+func (p *probes) succeeded() bool { return p.best != nil }
+
+// hung reports whether every probe that has ended did so by a timeout on an open connection.
+func (p *probes) hung() bool { return !p.refused }
+
+// first waits for the first success, which is that of the fastest path. It returns nil if all probes fail, or as soon
+// as one of rival, which may be nil, succeeds.
+func (p *probes) first(rival *probes) *answer {
+	var rivals chan answer
+	if rival != nil {
+		rivals = rival.results
+	}
+	for p.best == nil && p.pending > 0 && (rival == nil || !rival.succeeded()) {
+		select {
+		case a := <-p.results:
+			p.note(a)
+		case a := <-rivals:
+			rival.note(a)
+		}
+	}
+	return p.best
+}
+
+// succeedWithin waits up to d for a success. It waits in steps, so that a pause of this process uses up only one.
+func (p *probes) succeedWithin(d time.Duration) bool {
+	step := time.NewTicker(tick)
+	defer step.Stop()
+	for p.best == nil && p.pending > 0 && d > 0 {
+		select {
+		case a := <-p.results:
+			p.note(a)
+		case <-step.C:
+			d -= tick
+		}
+	}
+	return p.succeeded()
+}
+
+// close ends the probes and closes their connections.
+func (p *probes) close() {
+	p.cancel()
+	p.work.Wait()
+	for p.pending > 0 {
+		p.note(<-p.results)
+	}
+	if p.best != nil {
+		p.best.close()
+	}
+}
