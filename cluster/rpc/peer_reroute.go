@@ -84,13 +84,14 @@ func (l *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
 	l.out, l.announced, l.origin, c.sending = nil, nil, Origin{}, true
 	l.addGreeting()
 	l.mu.Unlock()
-	if sendAll(c, queued, c.noteActivity) == nil {
+	for alive := sendAll(c, queued, c.noteActivity) == nil; alive; {
 		select {
 		case err := <-handled:
-			if err == nil {
+			if alive = false; err == nil {
 				return last, true
 			}
 		case <-time.After(deadTimeout):
+			alive = l.Alive() // the ping may be queued behind large frames
 		}
 	}
 	l.closeBroken(c)
