@@ -21,6 +21,7 @@ type conn struct {
 	local, remote address
 	in, out       *pipe.Pipe
 	closed        bool // guarded by host.net.mu
+	largest       int  // the size of the largest write that the link has dropped; guarded by host.net.mu
 }
 
 // newConn returns both ends of a new stream.
@@ -38,7 +39,10 @@ func (c *conn) delay() time.Duration { return c.host.net.delay(c.host, c.peer.ho
 // hold suspends delivery of c's outgoing data while its link is partitioned, and resumes it otherwise.
 func (c *conn) hold() {
 	n := c.host.net
-	c.out.Hold(n.isCut(c.host, c.peer.host), c.delay())
+	if !n.tooLarge(c.host, c.peer.host, c.largest) {
+		c.largest = 0
+	}
+	c.out.Hold(n.isCut(c.host, c.peer.host) || c.largest > 0, c.delay())
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -55,6 +59,10 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 	c.host.net.mu.Lock()
 	delay := c.delay()
+	if c.host.net.tooLarge(c.host, c.peer.host, len(b)) {
+		c.largest = max(c.largest, len(b))
+		c.hold()
+	}
 	c.host.net.mu.Unlock()
 	n, err := c.out.Write(b, delay)
 	return n, c.opError("write", err)

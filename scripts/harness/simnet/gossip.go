@@ -78,7 +78,7 @@ func (t *gossip) WriteToAddress(b []byte, addr memberlist.Address) (time.Time, e
 		return now, syscall.ENETDOWN
 	}
 	target, err := n.find(name)
-	if err != nil || n.isCut(t.host, target) || n.chance(n.noise.Loss) {
+	if err != nil || n.isCut(t.host, target) || n.rejects(t.host, target) || n.tooLarge(t.host, target, len(b)) || n.chance(n.noise.Loss) {
 		return now, nil // the sender does not learn that a packet is lost
 	}
 	copies := 1

@@ -163,7 +163,7 @@ func (h *Host) try(ctx context.Context, name string, port int) (net.Conn, <-chan
 		return nil, n.changed, nil
 	}
 	l := target.listeners[port]
-	if h.down || l == nil {
+	if h.down || l == nil || n.rejects(h, target) {
 		return nil, nil, syscall.ECONNREFUSED
 	}
 	here, there := newConn(h, target, address(net.JoinHostPort(h.name, strconv.Itoa(h.port()))), l.addr())

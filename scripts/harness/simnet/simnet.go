@@ -23,6 +23,8 @@ type Network struct {
 	hosts   map[string]*Host // by name; a crashed host stays in the map until it is started again
 	lastIP  netip.Addr
 	cut     map[link]bool          // the partitioned links, by the names of their two hosts
+	narrow  map[link]bool          // the links that drop large packets
+	refused map[link]bool          // the links that a firewall rejects
 	delays  map[link]time.Duration // one-way delays, by the names of two hosts or regions
 	noise   Noise
 	conns   map[*conn]struct{} // one end of each connection, until both ends are closed
@@ -38,6 +40,8 @@ func New() *Network {
 		hosts:   make(map[string]*Host),
 		lastIP:  netip.MustParseAddr("10.0.0.0"),
 		cut:     make(map[link]bool),
+		narrow:  make(map[link]bool),
+		refused: make(map[link]bool),
 		delays:  make(map[link]time.Duration),
 		conns:   make(map[*conn]struct{}),
 		changed: make(chan struct{}),
@@ -146,26 +150,28 @@ func (n *Network) Heal(a, b string) {
 // HealOneWay restores only one direction.
 func (n *Network) HealOneWay(from, to string) { n.setCut(false, from, to) }
 
-// HealAll heals all partitions.
+// HealAll heals all links.
 func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
+	clear(n.narrow)
+	clear(n.refused)
 	n.holdCut()
 }
 
 func (n *Network) setCut(cut bool, from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, a := range n.members(from) {
-		for _, b := range n.members(to) {
-			if l := (link{a.name, b.name}); a == b || !cut {
-				delete(n.cut, l)
-			} else {
-				n.cut[l] = true
-			}
+	n.forLinks(from, to, func(l link) {
+		if cut {
+			n.cut[l] = true
+			return
 		}
-	}
+		delete(n.cut, l)
+		delete(n.narrow, l)
+		delete(n.refused, l)
+	})
 	n.holdCut()
 }
 
