@@ -233,6 +233,7 @@ func (t *trial) backlog(ctx context.Context) error {
 		return err
 	}
 	return t.eachWorker(func(w *worker) error {
+		began := time.Now()
 		// End the backoff as an operator would, so that polling does not add to the cost.
 		if err := t.await(ctx, func() error {
 			oldest, err := t.call("REF.INSPECT", w.fleet.resource("key"), "COUNT", "1")
@@ -247,7 +248,7 @@ func (t *trial) backlog(ctx context.Context) error {
 			return err
 		}
 		commands, bytes := w.meter.commands.Load(), w.meter.bytes.Load()
-		t.notef("%s: %d commands and %d KB for %d generations", w.fleet.client, commands, bytes>>10, generations)
+		t.notef("%s: %d commands and %d KB for %d generations in %.0f s", w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
 		if commands > commandsEach*generations || bytes > bytesEach*generations {
 			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w.name, commandsEach, bytesEach)
 		}
