@@ -122,7 +122,10 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("east-1")
-		c.Transfer("east", "west-1")
+		c.Transfer("east", "east-2")
+		if v := c.Client("west-1").Do("PHONON.TRANSFER-LEADER", "east"); v.IsError() { // naming west-1 would pin it
+			t.Fatal(v.Str)
+		}
 		c.Crash("east-2")
 		c.Start("east-1")
 		c.WaitReady("east-1", "west-1")
