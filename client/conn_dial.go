@@ -246,6 +246,9 @@ func (r pingError) Error() string { return string(r) }
 
 // probe sends a PING and reads the reply. NOAUTH counts as success, since authentication follows. Any other
 // error (loading, protected mode, too many clients) means that another node should be used.
+//
+// Nodes recognize this client by the PING that precedes go-redis's HELLO, and send it error replies even with
+// resp.close_on_outage.
 func probe(conn io.ReadWriter) error {
 	if _, err := io.WriteString(conn, "*1\r\n$4\r\nPING\r\n"); err != nil {
 		return err

@@ -30,7 +30,8 @@ func (b backend) Loading() (errReply resp.Value, loading bool) {
 	if b.n.isRunning() {
 		return errReply, false
 	}
-	return b.n.loading(), true
+	// Not an outage reply: Redis answers PING with LOADING too, and the text tells an operator what the node waits for.
+	return resp.Err(b.n.loading().Str), true
 }
 
 // serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
@@ -71,12 +72,12 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 // loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
 func (n *Node) loading() resp.Value {
 	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.portsOpen.Load() {
-		return resp.Err(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
+		return resp.Outage(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
-		return resp.Err("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
+		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
 	}
-	return resp.Err("LOADING phonond is starting and has not found its cluster yet")
+	return resp.Outage("LOADING phonond is starting and has not found its cluster yet")
 }
 
 func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
@@ -103,14 +104,14 @@ func (b backend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	return time.Duration(min(ms, longest)) * time.Millisecond, errReply
 }
 
-func (b backend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
+func (b backend) Wait(ctx context.Context, call command.Call, stalled func(resp.Value)) (resp.Value, bool) {
 	b.n.restoreGate.Enter()
 	defer b.n.restoreGate.Exit()
 	r, errReply := b.serving()
 	if r == nil {
 		return errReply, true
 	}
-	return b.n.restoreGate.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call) })
+	return b.n.restoreGate.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call, stalled) })
 }
 
 func (b backend) Track(ctx context.Context) resp.Value {

@@ -43,6 +43,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.MaxTracked = conf.RESP.MaxTracked
 	rc.WriteTimeout = conf.RESP.WriteTimeout
 	rc.Debug = conf.RESP.Debug
+	rc.CloseOnOutage = conf.RESP.CloseOnOutage
 	rc.Databases = fsm.Databases
 	rc.Logger, rc.Audit = n.log, n.audit.Record
 	rc.Commands, rc.Mode = n.commands(), admin.Mode(conf)

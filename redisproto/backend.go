@@ -41,8 +41,9 @@ type Backend interface {
 	Timeout(call command.Call) (timeout time.Duration, errReply resp.Value)
 	// Wait executes a blocking command, blocking until it can be served. The waiters of a key are served in
 	// FIFO order. ok is false if ctx was cancelled first, in which case the call has consumed nothing and never
-	// will.
-	Wait(ctx context.Context, call command.Call) (reply resp.Value, ok bool)
+	// will. If the call has to outwait an outage, because it may have been served already, Wait passes the
+	// [resp.Outage] reply to stalled, on the caller's goroutine and perhaps repeatedly, and keeps waiting.
+	Wait(ctx context.Context, call command.Call, stalled func(resp.Value)) (reply resp.Value, ok bool)
 	// Undo puts back the list element or lock that Wait took, if the client disconnects before the reply.
 	Undo(call command.Call, reply resp.Value)
 	// ChangeUsers applies change to the ACL rules, keyed by user name; every node then calls [Server.SetUsers].

@@ -25,6 +25,9 @@ type Config struct {
 	Protected bool
 	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".
 	Debug string
+	// CloseOnOutage closes the connection of a program written for Redis instead of sending it a [resp.Outage] reply.
+	// Default false.
+	CloseOnOutage bool
 	// Databases is the number of databases. Default 16.
 	Databases int
 	// Version is the Redis version that HELLO reports, from which clients infer features. Default "7.0.15".

@@ -38,6 +38,7 @@ type Client struct {
 	batch      batch
 	out        output
 	drop       dropped
+	outage     outageState
 	inLoop     loopMember
 	localReads localReads
 

@@ -91,7 +91,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.lastCmd.Store(call.Spec)
 	var reply resp.Value
 	ok := false
-	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call) })
+	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call, c.stalled) })
 	c.waited = 0
 	if cause == errDisconnected && ok && c.halfClosed && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply

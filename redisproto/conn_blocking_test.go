@@ -102,10 +102,10 @@ type lateBackend struct {
 	gone chan struct{}
 }
 
-func (l lateBackend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
+func (l lateBackend) Wait(ctx context.Context, call command.Call, stalled func(resp.Value)) (resp.Value, bool) {
 	<-ctx.Done()
 	close(l.gone)
-	return l.memBackend.Wait(context.Background(), call)
+	return l.memBackend.Wait(context.Background(), call, stalled)
 }
 
 func TestBlockingPopIsUndoneIfClientDisconnects(t *testing.T) {

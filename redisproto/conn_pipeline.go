@@ -70,6 +70,9 @@ func (c *Client) deferMessages() {
 
 func (c *Client) dispatch(args [][]byte) {
 	e, ok := c.srv.table.find(args)
+	if ok && c.srv.cfg.CloseOnOutage {
+		c.outage.observe(e.spec)
+	}
 	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // a blocking command leaves the event loop only if it really blocks: see executeBlocking
 	switch {
 	case !ok:
@@ -160,6 +163,9 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 	if !e.early {
 		c.executePending()
 	}
+	if c.outage.closing {
+		return
+	}
 	c.lastCmd.Store(e.spec)
 	began := time.Now()
 	v := e.run(c, args)
@@ -224,7 +230,7 @@ func (c *Client) pending() int { return len(c.batch.calls) + len(c.batch.message
 
 // executePending executes the pending calls or messages, and writes their replies.
 func (c *Client) executePending() {
-	if c.pending() == 0 {
+	if c.pending() == 0 || c.outage.closing {
 		return
 	}
 	if len(c.batch.messages) > 0 && c.listening() && !c.executing {
@@ -308,6 +314,9 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 
 // write appends a reply to the output buffer.
 func (c *Client) write(v resp.Value) {
+	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
+		return
+	}
 	if v.IsError() && c.divertsAfter(v) {
 		c.divert = true
 	}

@@ -45,6 +45,9 @@ func (c *Client) readLoop() (looped bool) {
 			return false
 		}
 	}
+	if c.outage.closing {
+		c.delayClose()
+	}
 	c.wire.linger()
 	return false
 }

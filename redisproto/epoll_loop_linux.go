@@ -443,7 +443,9 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	c.wire.in.Reset(nil)
 	c.inLoop.executes = true
 	for _, args := range commands {
-		c.run(args)
+		if c.run(args); c.outage.closing {
+			break
+		}
 	}
 	c.inLoop.executes = false
 	if c.pending() == 0 {

@@ -79,7 +79,7 @@ func (m *memBackend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	return time.Duration(seconds * float64(time.Second)), resp.Value{}
 }
 
-func (m *memBackend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
+func (m *memBackend) Wait(ctx context.Context, call command.Call, _ func(resp.Value)) (resp.Value, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.waiting++

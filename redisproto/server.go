@@ -68,6 +68,7 @@ type Server struct {
 	inProcessUser *acl.User // the unrestricted user of in-process connections
 	denials       denials
 	warned        atomic.Int64 // Unix time of the last warning about a client that does not speak RESP
+	outageWarned  atomic.Int64 // the same for a connection that an outage has closed
 
 	accounts         *Server     // the server whose users may log in: this one, except on a Sentinel port
 	anonymous        bool        // clients need not authenticate

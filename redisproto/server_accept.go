@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -22,8 +23,8 @@ const (
 	// maxRejecting limits how many rejected connections are sent an error concurrently. Any others are just
 	// closed.
 	maxRejecting = 64
-	// foreignWarnInterval rate-limits warnings about peers that do not speak RESP.
-	foreignWarnInterval = time.Minute
+	// warnInterval rate-limits each kind of warning about closed connections.
+	warnInterval = time.Minute
 )
 
 var (
@@ -132,11 +133,17 @@ func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, expectsTLS bool)
 
 // warnForeignProtocol logs a rate-limited warning about a client that does not speak RESP.
 func (s *Server) warnForeignProtocol(c *Client) {
-	now := time.Now().Unix()
-	if last := s.warned.Load(); now-last >= int64(foreignWarnInterval/time.Second) && s.warned.CompareAndSwap(last, now) {
+	if warningDue(&s.warned) {
 		s.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
 			"client", c.addr)
 	}
+}
+
+// warningDue reports whether a warning that was last logged at the given Unix time may be repeated, and if so updates
+// that time.
+func warningDue(warned *atomic.Int64) bool {
+	now, last := time.Now().Unix(), warned.Load()
+	return now-last >= int64(warnInterval/time.Second) && warned.CompareAndSwap(last, now)
 }
 
 // local reports whether a peer is on this machine.

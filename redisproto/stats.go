@@ -19,6 +19,7 @@ type Stats struct {
 	QueryLimit      atomic.Int64 // ProtocolErrors caused by an oversized command
 	IdleTimeouts    atomic.Int64 // connections closed because the client was idle
 	WriteTimeouts   atomic.Int64 // connections closed because the client read its replies too slowly
+	Outages         atomic.Int64 // connections closed because of Config.CloseOnOutage
 	KeyLimit        atomic.Int64 // commands rejected for an oversized key
 	ValueLimit      atomic.Int64 // commands rejected because the resulting string would be too long
 	OutputLimit     atomic.Int64 // connections closed because too many replies or messages were queued
@@ -36,7 +37,8 @@ func field(name string, n int64) Field { return Field{name, strconv.FormatInt(n,
 func (s *Stats) reset() {
 	for _, n := range []*atomic.Int64{
 		&s.Connections, &s.Rejected, &s.Commands, &s.InputBytes, &s.OutputBytes, &s.ProtocolErrors,
-		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.KeyLimit, &s.ValueLimit, &s.OutputLimit, &s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands,
+		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.Outages, &s.KeyLimit, &s.ValueLimit, &s.OutputLimit,
+		&s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands,
 	} {
 		n.Store(0)
 	}
@@ -102,6 +104,7 @@ func (s *Server) InfoStats() []Field {
 		field("accept_errors", s.stats.AcceptErrors.Load()),
 		field("idle_disconnections", s.stats.IdleTimeouts.Load()),
 		field("slow_reader_disconnections", s.stats.WriteTimeouts.Load()),
+		field("outage_disconnections", s.stats.Outages.Load()),
 		field("key_limit_rejections", s.stats.KeyLimit.Load()),
 		field("value_limit_rejections", s.stats.ValueLimit.Load()),
 		field("unknown_commands", s.stats.UnknownCommands.Load()),

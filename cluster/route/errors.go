@@ -54,7 +54,8 @@ const reconnectHint = "-READONLY You can't write against a read only replica"
 
 // Reply returns the error reply for the client. The prefix matters: client libraries retry automatically after
 // CLUSTERDOWN and TRYAGAIN, so those are used only for requests that were certainly not applied. A request that
-// may have been applied gets TIMEOUT, which no library retries.
+// may have been applied gets TIMEOUT, which no library retries. If the group did not answer, the reply is a
+// [resp.Outage].
 func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
@@ -67,9 +68,13 @@ func (e *Error) Reply() resp.Value {
 	case moving:
 		return errMigrating
 	case e.Maybe:
-		return resp.Err(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time, it may or may not be applied", e.Group, e.Request))
+		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time, it may or may not be applied", e.Group, e.Request))
 	case errors.Is(e.Cause, group.ErrBusy):
-		return resp.Err(fmt.Sprintf("TRYAGAIN group %s has too many requests waiting, this one was not applied", e.Group))
+		text := fmt.Sprintf("TRYAGAIN group %s has too many requests waiting, this one was not applied", e.Group)
+		if errors.Is(e.Cause, errNoLeader) {
+			return resp.Outage(text)
+		}
+		return resp.Err(text)
 	case errors.Is(e.Cause, group.ErrConflict):
 		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read, nothing was applied", e.Group))
 	case errors.Is(e.Cause, group.ErrNoMemory):
@@ -81,13 +86,13 @@ func (e *Error) Reply() resp.Value {
 		return noSpaceReply(e.Group, why)
 	}
 	if e.readTimedOut() {
-		return resp.Err(fmt.Sprintf("CLUSTERDOWN read timed out in group %s", e.Group))
+		return resp.Outage(fmt.Sprintf("CLUSTERDOWN read timed out in group %s", e.Group))
 	}
 	text := fmt.Sprintf("CLUSTERDOWN group %s has no leader that can be reached, the request was not applied", e.Group)
 	if errors.Is(e.Cause, errPartitioned) {
 		text += ": this node is partitioned from the quorum, use another node (" + reconnectHint + ")"
 	}
-	return resp.Err(text)
+	return resp.Outage(text)
 }
 
 // ErrorReply converts an error of [Router.Run] into an error reply.

@@ -89,6 +89,8 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 						t.Errorf("%s = %+v, want 7", step.command, v)
 					case step.want != "" && (!v.IsError() || !strings.HasPrefix(v.Str, step.want+" ")):
 						t.Errorf("%s = %+v, want a %s error", step.command, v, step.want)
+					case v.IsOutage() != (step.want == "CLUSTERDOWN" || step.want == "TIMEOUT"):
+						t.Errorf("%s = %+v, but IsOutage = %v", step.command, v, v.IsOutage())
 					case took > 10*time.Second+100*time.Millisecond:
 						t.Errorf("%s took %v, longer than the request timeout", step.command, took)
 					case attempts.Load() > 500:
@@ -151,12 +153,24 @@ func TestTooManyRequestsInFlightReturnTryAgain(t *testing.T) {
 			}
 		}
 		began := time.Now()
-		if v := x.do("INCR", r.keyIn("east", 0)); !strings.HasPrefix(v.Str, "TRYAGAIN ") || time.Since(began) != 10*time.Second {
+		if v := x.do("INCR", r.keyIn("east", 0)); !strings.HasPrefix(v.Str, "TRYAGAIN ") || v.IsOutage() || time.Since(began) != 10*time.Second {
 			t.Errorf("INCR = %+v after %v, want the request to fail exactly at its deadline", v, time.Since(began))
 		}
 		if v := x.do("GET", r.keyIn("east", 0)); v.Kind != resp.Nil {
 			t.Errorf("GET with a full request window = %+v, want nil", v)
 		}
+		r.net.Cut("e", "x")
+		x.do("GET", r.keyIn("east", 0)) // the node learns that it is partitioned
+		go func() { // as during an outage, other requests keep probing the voters
+			for range 100 {
+				x.do("GET", r.keyIn("east", 0))
+				time.Sleep(100 * time.Millisecond)
+			}
+		}()
+		if v := x.do("INCR", r.keyIn("east", 0)); !strings.HasPrefix(v.Str, "TRYAGAIN ") || !v.IsOutage() {
+			t.Errorf("INCR without a quorum = %+v, want TRYAGAIN as an outage", v)
+		}
+		time.Sleep(time.Minute)
 	})
 }
 

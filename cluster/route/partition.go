@@ -31,6 +31,14 @@ func (r *Router) isPartitioned(name string) bool {
 	return lost > 0 && len(voters)-lost < len(voters)/2+1
 }
 
+// busyCause returns why too many requests to a group are in flight: it is overloaded, or they all wait for a leader.
+func (r *Router) busyCause(name string) error {
+	if g := r.peers.Groups()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
+		return fmt.Errorf("%w: %w", group.ErrBusy, errNoLeader)
+	}
+	return group.ErrBusy
+}
+
 // worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
 // voters, and during a membership change others can have a quorum.
 func (r *Router) worthAsking(node string, q *request) bool {

@@ -80,7 +80,7 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 				if v := ask(0, "GET", key); !cut(v) {
 					t.Fatalf("GET = %+v, want the partition error", v)
 				}
-				if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", "{" + key + "}list", "0"})[0]); !cut(v) {
+				if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", "{" + key + "}list", "0"})[0], ignoreStall); !cut(v) {
 					t.Fatalf("BLPOP = %+v, want the partition error", v)
 				}
 				time.Sleep(100 * time.Millisecond)
@@ -137,7 +137,7 @@ func TestLeaderIsReachedWhileThePlannedVotersAreDown(t *testing.T) {
 		}
 		list := "{" + key + "}list"
 		x.do("RPUSH", list, "v")
-		if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", list, "0"})[0]); len(v.Elems) != 2 {
+		if v, _ := x.Wait(context.Background(), calls([]string{"BLPOP", list, "0"})[0], ignoreStall); len(v.Elems) != 2 {
 			t.Errorf("BLPOP = %+v, want the element", v)
 		}
 	})
@@ -157,7 +157,7 @@ func TestBlockingCallFailsFastBesideADeposedLeader(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		if v, _ := x.Wait(ctx, calls([]string{"BLPOP", r.keyIn("east", 0), "0"})[0]); !strings.Contains(v.Str, "partitioned") {
+		if v, _ := x.Wait(ctx, calls([]string{"BLPOP", r.keyIn("east", 0), "0"})[0], ignoreStall); !strings.Contains(v.Str, "partitioned") {
 			t.Errorf("BLPOP = %+v, want the error for a partition", v)
 		}
 	})

@@ -130,6 +130,9 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			q.err = q.failure(ctx, err)
 			return
 		}
+		if is == partitioned && q.wait != nil {
+			q.wait.stalled((&Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}).Reply())
+		}
 		if is == unregistered && !registered {
 			registered = true
 			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
@@ -161,7 +164,7 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 	ids := r.requestIDs(q.group, proposer)
 	seq, err := ids.begin(ctx)
 	if err != nil {
-		return &Error{Group: q.group, Cause: group.ErrBusy}
+		return &Error{Group: q.group, Cause: r.busyCause(q.group)}
 	}
 	q.ids = ids
 	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}

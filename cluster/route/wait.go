@@ -15,8 +15,9 @@ import (
 
 // wait is the state of a blocking call that is shared by all its attempts.
 type wait struct {
-	group.Wait                 // the template for each attempt
-	client     context.Context // canceled when the client stops waiting
+	group.Wait                  // the template for each attempt
+	client     context.Context  // canceled when the client stops waiting
+	stalled    func(resp.Value) // see [Router.Wait]
 }
 
 // stopped returns a channel that is closed when the client stops waiting, so that the leader can be notified.
@@ -69,7 +70,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
-	w := &wait{group.Wait{ProposerID: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
+	w := &wait{Wait: group.Wait{ProposerID: ws.proposer, Seq: ws.next, Done: done, Call: call}, client: client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
@@ -93,7 +94,10 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 
 // Wait executes a blocking call. ctx is canceled when the client stops waiting; ok is then false unless the
 // call was served.
-func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok bool) {
+//
+// A call that has reached a replica may have been served, so it outwaits the loss of the quorum. Meanwhile, Wait
+// calls stalled after each attempt, on the caller's goroutine, with the reply that giving up would yield.
+func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Value)) (reply resp.Value, ok bool) {
 	since := time.Now()
 	withGrace, cancel := r.withGrace(ctx)
 	defer cancel()
@@ -112,7 +116,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 		// Send the first attempt even if ctx is done, so that a call with a very short timeout still gets an
 		// available element or lock.
 		q := r.waitIDs.begin(ctx, name, c)
-		q.wait.Since = since
+		q.wait.Since, q.wait.stalled = since, stalled
 		return q, resp.Value{}
 	}})
 	switch {

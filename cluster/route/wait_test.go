@@ -20,7 +20,7 @@ import (
 func (n *node) wait(timeout time.Duration, args ...string) (reply resp.Value, ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return n.Wait(ctx, calls(args)[0])
+	return n.Wait(ctx, calls(args)[0], ignoreStall)
 }
 
 // waiting returns the number of waiters in a group.
@@ -186,3 +186,5 @@ func TestBLPopDeliversEachElementOnceOnLossyNetwork(t *testing.T) {
 		}
 	})
 }
+
+func ignoreStall(resp.Value) {}
