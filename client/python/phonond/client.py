@@ -273,7 +273,7 @@ class Client:
             link = Link(address, connection, options["socket_connect_timeout"])
             try:
                 connection.connect()
-                link.call("PING")  # a node may accept connections but hang or reject commands
+                link.greet()
             except (redis.RedisError, NotAppliedError, UnknownOutcomeError, OSError) as error:
                 link.close()
                 if isinstance(error, redis.AuthenticationError) or str(error).startswith(("WRONGPASS", "NOPERM")):

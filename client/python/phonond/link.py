@@ -52,6 +52,14 @@ class Link:
         self._heard = self.created  # when the current silence began, or the watchdog last vouched for the node
         self._pid = os.getpid()
 
+    def greet(self) -> None:
+        """Checks that the node serves, since it may accept connections but hang or reject commands.
+
+        The library's name makes a node with resp.close_on_outage send errors, which tell whether a command was applied.
+        """
+        pong, named = self.pipeline([("PING",), ("CLIENT", "SETINFO", "LIB-NAME", "phonond-python")])
+        checked([pong, named] if self.closed else [pong])  # the user may lack the permission for CLIENT SETINFO
+
     def call(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
         """Sends a command and returns the reply. waits is how long it may block, if its arguments do not say.
 

@@ -46,19 +46,25 @@ _nodes = os.environ.get("PHONOND_NODES", "").split()
 def nodes():
     """Returns the addresses of the cluster."""
     if not _nodes:
-        port = _free_ports()
-        program = os.environ.get("PHONOND", CHECKOUT / "bin" / "phonond")
-        cluster = subprocess.Popen([program, "dev", "--topology", "a=1,b=1", "--port", str(port)],
-                                   stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        atexit.register(cluster.kill)
-        for line in cluster.stdout:
-            if line == "ready\n":
-                break
-        else:
-            raise RuntimeError("phonond dev did not start")
-        threading.Thread(target=cluster.stdout.read, daemon=True).start()
+        _, port = start_cluster("a=1,b=1")
         _nodes.extend(f"localhost:{port + i}" for i in range(2))
     return list(_nodes)
+
+
+def start_cluster(topology):
+    """Starts "phonond dev" with two nodes, and returns its process and first port."""
+    port = _free_ports()
+    program = os.environ.get("PHONOND", CHECKOUT / "bin" / "phonond")
+    cluster = subprocess.Popen([program, "dev", "--topology", topology, "--port", str(port)],
+                               stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+    atexit.register(cluster.kill)
+    for line in cluster.stdout:
+        if line == "ready\n":
+            break
+    else:
+        raise RuntimeError("phonond dev did not start")
+    threading.Thread(target=cluster.stdout.read, daemon=True).start()
+    return cluster, port
 
 
 def _free_ports():
