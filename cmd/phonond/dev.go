@@ -59,6 +59,7 @@ type devCluster struct {
 	rules    config.Rules // value of the placement_rules setting
 	reads    string
 	verbose  bool
+	closing  bool                        // value of the resp.close_on_outage setting
 	latency  map[[2]string]time.Duration // round trip between two regions
 	mirrors  map[string]string           // address of the mirror Redis, by region
 
@@ -83,6 +84,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	fs.StringVar(&d.keys, "default-placement", "", "`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over all (default: as stored in --dir, or primary)")
 	fs.Var(&d.rules, "placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread")
 	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")
+	fs.BoolVar(&d.closing, "close-on-outage", true, "disconnect a Redis client whose command finds no quorum, as a cluster made by init does; =false replies with an error")
 	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn")
 	fs.Func("latency", "simulated round trip between two regions, as `A:B=TIME`; may be repeated", d.setLatency)
 	fs.Func("mirror", "`HOST:PORT` of a Redis that the first region copies payloads to, or REGION=HOST:PORT; may be repeated", d.setMirror)
@@ -307,6 +309,7 @@ func (d *devCluster) configs(dir string) []*config.Config {
 				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionRoundTrips*rtt)
 			}
 			c.RESP.Listen = loopback(d.port + at)
+			c.RESP.CloseOnOutage = d.closing
 			c.Cluster.Listen = loopback(d.port + at + clusterPorts)
 			c.Gossip.Listen = loopback(d.port + at + gossipPorts)
 			c.HTTP.Listen = loopback(d.port + at + httpPorts)

@@ -112,9 +112,19 @@ func TestInitTurnsSentinelOnAndPrintsItsAddresses(t *testing.T) {
 	}
 }
 
+func TestInitTurnsCloseOnOutageOnOnlyForNewClusters(t *testing.T) {
+	fresh, older := t.TempDir(), t.TempDir()
+	mustInit(t, fresh, fourNodes)
+	write(t, filepath.Join(older, planFile), tree(t, "testdata")["cluster-v1.json"])
+	mustInit(t, older, "")
+	if a, b := load(t, fresh, "a").RESP.CloseOnOutage, load(t, older, "a").RESP.CloseOnOutage; !a || b {
+		t.Errorf("resp.close_on_outage is %v in a new cluster, and %v in an older one", a, b)
+	}
+}
+
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
-	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen=")
+	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen= --set resp.close_on_outage=")
 	if files[planFile] != golden["cluster-v1.json"] {
 		t.Errorf("%s is\n%s", planFile, files[planFile])
 	}

@@ -40,8 +40,9 @@ type plan struct {
 func readPlan(path string) (*plan, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		// Only a new cluster gets a Sentinel port: renewing the certificates of an older one must not open a port.
-		settings := map[string]string{sentinelListen: "0.0.0.0:26379"}
+		// Only a new cluster gets these settings: renewing the certificates of an older one must neither open a port
+		// nor change what its clients see.
+		settings := map[string]string{sentinelListen: "0.0.0.0:26379", "resp.close_on_outage": "true"}
 		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}, Settings: settings}, nil
 	}
 	if err != nil {

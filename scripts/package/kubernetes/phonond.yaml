@@ -90,6 +90,7 @@ spec:
             - --resp-password-file=/secrets/password
             - --resp-tls-cert=/secrets/$(POD).resp.crt
             - --resp-tls-key=/secrets/$(POD).resp.key
+            - --resp-close-on-outage=true
             - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
             - --max-memory=400mb # at most two fifths of the container's memory limit
