@@ -164,7 +164,7 @@ func (c *Client) login(command string, user, password []byte) (errReply resp.Val
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer c.srv.mu.Unlock()
 		if s != c.srv {
-			u = c.srv.users.Load().byName[defaultUser] // ACL rules do not apply to the Sentinel port
+			u = c.srv.parseUser(u.Name, acl.Default) // on the Sentinel port, only [Server.Restrict] applies ACL rules
 		}
 		c.setUser(u)
 		c.account.passwordHash = acl.HashPassword(string(password))

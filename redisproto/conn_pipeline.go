@@ -34,6 +34,9 @@ const longReply = 16 << 10
 
 // sendReplies sends the replies to a pipeline.
 func (c *Client) sendReplies(now time.Time) {
+	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
+		c.divert = true
+	}
 	if c.divert || c.multi == nil && c.wire.leaving() {
 		c.quit = true
 		c.wire.cork()

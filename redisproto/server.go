@@ -70,10 +70,11 @@ type Server struct {
 	warned        atomic.Int64 // Unix time of the last warning about a client that does not speak RESP
 	outageWarned  atomic.Int64 // the same for a connection that an outage has closed
 
-	accounts         *Server     // the server whose users may log in: this one, except on a Sentinel port
-	anonymous        bool        // clients need not authenticate
-	maxSubscriptions int         // per connection
-	diverting        atomic.Bool // see [Server.DivertClients]
+	accounts         *Server                            // the server whose users may log in: this one, except on a Sentinel port
+	anonymous        bool                               // clients need not authenticate
+	maxSubscriptions int                                // per connection
+	diverting        atomic.Bool                        // see [Server.DivertClients]
+	dismisses        atomic.Pointer[func(*Client) bool] // see [Server.DismissClients]
 
 	mu        sync.Mutex
 	closing   bool
