@@ -140,7 +140,7 @@ func (t *topology) system() Group {
 		d.fromHome(limit, want)
 		d.fromAway(limit, want)
 	}
-	d.replaceDead()
+	d.avoidDead()
 	g := d.group()
 	for _, n := range t.nodes {
 		if !slices.Contains(g.Voters, n.ID) {
@@ -163,8 +163,8 @@ func (t *topology) region(name string) Group {
 		d.fromAway(MaxNodes, 3)
 	}
 	planned := d.voters
-	d.replaceDead()
-	// A node that loses its vote to a death keeps its replica, so that nothing is copied when the vote returns.
+	d.avoidDead()
+	// A node that loses its vote along with a dead one keeps its replica, so that nothing is copied when the vote returns.
 	keep := slices.DeleteFunc(slices.Clone(planned), func(id string) bool { return t.dead[id] })
 	for _, id := range slices.Concat(d.current.Voters, d.current.Learners) {
 		if t.dead[id] {

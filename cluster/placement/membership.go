@@ -65,11 +65,19 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	}
 	wanted := slices.Concat(voters, learners)
 
-	// A dead voter that is to become a learner is demoted immediately, just as one that is to leave is removed.
-	// This happens in the system group if a node is powered off while it leaves. If a group of three kept that
-	// voter, only two voters would be up, too few to promote the replacement.
+	kept, ready := 0, 0 // of the wanted voters, those that vote already, and the learners that could
+	for _, name := range voters {
+		if m := find(name); m != nil {
+			kept += one(m.Voter)
+			ready += one(!m.Voter && m.Up)
+		}
+	}
+
+	// A dead voter that is to become a learner is demoted just before its replacement is promoted. Not later: in a
+	// group of three, too few voters would be up for the promotion. Not earlier: it may return during the copy.
 	for _, m := range members {
-		if m.Voter && !m.Up && m.Name != leader && !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && up >= quorum(voting-1) {
+		replaced := !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && (ready > 0 || kept == len(voters))
+		if m.Voter && !m.Up && m.Name != leader && replaced && up >= quorum(voting-1) {
 			return Step{Action: Demote, Name: m.Name}
 		}
 	}
@@ -99,14 +107,8 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 			return Step{Action: Add, Name: name}
 		}
 	}
-	// A fourth voter tolerates no more failed nodes than three, and in three regions it gives one of them a veto.
+	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them indispensable.
 	// So a group that only grows waits until the fifth can follow at once.
-	ready, kept := 0, 0
-	for _, name := range voters {
-		m := find(name)
-		ready += one(!m.Voter && m.Up)
-		kept += one(m.Voter)
-	}
 	unpaired := voting == 3 && kept == 3 && len(voters) == MaxVoters && ready < 2
 	for _, name := range voters {
 		switch m := find(name); {

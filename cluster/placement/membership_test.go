@@ -57,7 +57,11 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 		{"replaced voter stays if needed for the quorum", "a! b- c c#1~-", "a b c#1", "", "waits: replica c is dead or being replaced; removing it needs 2 other voters up (currently 1); replica c#1 has not caught up yet"},
 		{"replacement for the leader is added", "a! b c", "a#1 b c", "", "add a#1"},
 		{"replaced leader must transfer leadership", "a! b c a#1~-", "a#1 b c", "", "waits: replica a must transfer leadership first; replica a#1 has not caught up yet"},
-		{"dead voter is demoted immediately", "a! b c- d~", "a b d", "c", "demote c"},
+		{"dead voter is demoted before the promotion", "a! b c- d~", "a b d", "c", "demote c"},
+		{"dead voter keeps its vote during the copy", "a! b c- d~-", "a b d", "c", "waits: replica d has not caught up yet"},
+		{"dead voter is demoted when the group shrinks", "a! b c d e-", "a b c", "d e", "demote e"},
+		{"fourth voter waits for the fifth", "a! b c d~ e~-", "a b c d e", "", "waits: replica e has not caught up yet"},
+		{"fourth voter is promoted with the fifth", "a! b c d~ e~", "a b c d e", "", "promote d"},
 		{"dead voter is not demoted without a quorum", "a! b- c- d~", "a b d", "c", "waits: promoting replica d needs 3 voters up (currently 1)"},
 		{"leader never removes itself", "a! b c d", "b c d", "", "waits: replica a must transfer leadership first"},
 	} {

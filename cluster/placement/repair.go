@@ -58,6 +58,21 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 	return repaired, nil
 }
 
+// avoidDead moves the votes that a new plan gives to dead nodes. It tries swaps for all of them first: with two dead
+// voters, dropping both looks better than swapping one, but swapping both is better still.
+func (d *assignment) avoidDead() {
+	for _, id := range d.voters {
+		if !d.dead[id] {
+			continue
+		}
+		swaps := slices.DeleteFunc(d.alternatives(id), func(voters []string) bool { return len(voters) < len(d.voters) || d.concentrates(voters) })
+		if len(swaps) > 0 {
+			d.choose(swaps)
+		}
+	}
+	d.replaceDead()
+}
+
 // replaceDead moves the vote of each dead node in d.voters, if that helps.
 func (d *assignment) replaceDead() {
 	for _, id := range d.voters {
@@ -69,14 +84,19 @@ func (d *assignment) replaceDead() {
 		if len(options) == 0 || slices.Contains(d.votingNow(), id) && len(d.voters) <= len(d.votingNow())+1 {
 			options = slices.Insert(options, 0, d.voters) // first, so that it wins a tie
 		}
-		best := slices.MaxFunc(options, func(a, b []string) int { return slices.Compare(d.merit(a), d.merit(b)) })
-		for _, added := range best {
-			if !slices.Contains(d.voters, added) {
-				d.give(added)
-			}
-		}
-		d.voters = best
+		d.choose(options)
 	}
+}
+
+// choose sets d.voters to the first of the options with the highest merit.
+func (d *assignment) choose(options [][]string) {
+	best := slices.MaxFunc(options, func(a, b []string) int { return slices.Compare(d.merit(a), d.merit(b)) })
+	for _, id := range best {
+		if !slices.Contains(d.voters, id) {
+			d.give(id)
+		}
+	}
+	d.voters = best
 }
 
 // alternatives returns the sets of voters that can replace d.voters without the dead one, the preferred first.
@@ -108,8 +128,16 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 // merit ranks a set of voters that would replace d.voters. Higher is better, and earlier elements decide.
 func (d *assignment) merit(voters []string) []int {
 	t := d.tolerance(voters)
-	holder := d.quorumRegion(voters)
-	return []int{min(t.Nodes, 1), one(holder == "" || holder == d.quorumRegion(d.voters)), -len(t.Fatal), t.Nodes}
+	if d.concentrates(voters) { // a second spare node would be lost again when the votes spread out
+		t.Nodes = min(t.Nodes, 1)
+	}
+	return []int{min(t.Nodes, 1), one(!d.concentrates(voters)), -len(t.Fatal), t.Nodes}
+}
+
+// concentrates reports whether voters give a region a quorum that it does not have in d.voters.
+func (d *assignment) concentrates(voters []string) bool {
+	region := d.quorumRegion(voters)
+	return region != "" && region != d.quorumRegion(d.voters)
 }
 
 // cost ranks sets of voters of equal merit. Lower is better, and earlier elements decide.

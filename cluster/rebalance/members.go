@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -63,11 +64,17 @@ func (c *changer) check(l *Leader, g *group.Group) {
 		return
 	}
 	step, err := l.changeMember(g, since)
+	for err == nil && step.Action != "" {
+		l.Log.Info("changed group membership", "group", g.Name(), "step", step.Action, "replica", step.Name)
+		if step.Action == placement.Add || !hasEvenVoters(g) {
+			break
+		}
+		step, err = l.changeMember(g, since) // at once, because an even number of voters may not survive the loss of a region
+	}
 	switch {
 	case err != nil:
 		l.Log.Warn("membership change failed", "group", g.Name(), "step", step, "error", err)
 	case step.Action != "":
-		l.Log.Info("changed group membership", "group", g.Name(), "step", step.Action, "replica", step.Name)
 	case step.Blocker != c.waits:
 		l.Log.Info("membership change is waiting", "group", g.Name(), "until", step.Blocker)
 	}
@@ -79,6 +86,10 @@ func (c *changer) check(l *Leader, g *group.Group) {
 			c.retryAt = time.Now().Add(transferBackoff) // back off, because each transfer attempt blocks writes
 		}
 	}
+}
+
+func hasEvenVoters(g *group.Group) bool {
+	return len(slices.DeleteFunc(g.Configuration(), func(m placement.Member) bool { return !m.Voter }))%2 == 0
 }
 
 // changeMember takes the next step of a membership change. It reads the latest metadata, because a stale copy
@@ -96,7 +107,12 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 		return step, metadata.ErrStarting
 	}
 	voters, learners := metadata.ReplicaNames(s.Group(g.Name()))
-	step = placement.NextStep(g.Replica(), g.ProbeMembers(since), voters, learners)
+	members := g.ProbeMembers(since)
+	// Dead nodes lose their votes first. A live voter that has merely missed this probe may still be needed.
+	dead := metadata.DeadNodes(s)
+	rank := func(m placement.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
+	slices.SortStableFunc(members, func(a, b placement.Member) int { return rank(b) - rank(a) })
+	step = placement.NextStep(g.Replica(), members, voters, learners)
 	if step.Action == "" {
 		return step, nil
 	}
