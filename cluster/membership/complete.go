@@ -76,8 +76,8 @@ type rejoinWatcher struct {
 	planned []string // the nodes that were up when the recovered groups were last planned
 }
 
-// check replans the recovered groups when nodes have returned. A node must be up at two consecutive checks,
-// because one that has just started may still exit.
+// check replans the recovered groups when nodes have returned or been removed. A node must be up at two
+// consecutive checks, because one that has just started may still exit.
 func (b *rejoinWatcher) check(m *Membership) {
 	s := m.State.Load()
 	if !slices.ContainsFunc(s.Groups, func(g system.Group) bool { return g.RecoveredFrom != "" }) {
@@ -87,7 +87,8 @@ func (b *rejoinWatcher) check(m *Membership) {
 	replies := m.Survey.Nodes()
 	now := slices.Sorted(maps.Keys(replies))
 	steady := slices.Equal(now, b.up)
-	if b.up = now; !steady || !slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) }) {
+	returned := slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) })
+	if b.up = now; !steady || !returned && !metadata.RecoveryComplete(s, now) {
 		return
 	}
 	generations := map[string]uint64{} // the recovered groups that are serving again, each with its recovery generation

@@ -20,6 +20,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	if g == nil {
 		return reject("there is no group %s", name)
 	}
+	clearMarks(s, up) // the group needs every node that runs
 	regions := nodeRegions(s)
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return !slices.Contains(up, n.ID) || !slices.Contains(regions, n.Region) })
 	p, err := placement.PlanFrom(groups(s, append(s.RegionNames(), placement.System)...), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
@@ -48,13 +49,13 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 }
 
 // ReplanRecovered reassigns the replicas of groups recovered from quorum loss as nodes return. up lists the
-// running nodes. Once all are up, the recovery is complete and the groups are placed from scratch. Until then,
+// running nodes. Once [RecoveryComplete], the groups are placed from scratch. Until then,
 // a node keeps any replica assigned since the recovery, even while it is down. Call it only when every
 // recovered group has a leader, because until then the data may exist on only one node.
 func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	recovered, members := recovering(s)
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
-	if !slices.ContainsFunc(s.Nodes, absent) {
+	if clearMarks(s, up); RecoveryComplete(s, up) {
 		for _, name := range recovered {
 			s.Group(name).RecoveredFrom = ""
 		}
@@ -71,6 +72,15 @@ func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 		}
 	}
 	return nil
+}
+
+// RecoveryComplete reports whether the recovered groups wait for no more nodes, if those in up are running. They do
+// not wait for a node that was dead before, unless it has a replica of them.
+func RecoveryComplete(s *system.State, up []string) bool {
+	_, members := recovering(s)
+	return !slices.ContainsFunc(s.Nodes, func(n system.Node) bool {
+		return !slices.Contains(up, n.ID) && (!n.Dead || slices.Contains(members, n.ID))
+	})
 }
 
 // recovering returns the groups whose recovery is incomplete, and the nodes that have been assigned replicas of
@@ -92,6 +102,9 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 		return ""
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return n.ID != node && !slices.Contains(members, n.ID) || n.Leaving })
+	for i := range nodes {
+		nodes[i].Dead = false // as it will be when ReplanRecovered sees the node
+	}
 	p, err := placement.PlanFrom(groups(s), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
 		return ""
