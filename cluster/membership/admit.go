@@ -102,7 +102,8 @@ func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.St
 // data directory, the group might never elect a leader again.
 func (m *Membership) LeaderlessGroup(ctx context.Context, s *system.State, node *system.Node) string {
 	for _, g := range s.Groups {
-		if g.Name == placement.System || g.Home != node.Region && !slices.Contains(g.Voters, node.ID) {
+		mayVote := g.Home == node.Region || slices.Contains(g.Voters, node.ID) || node.Dead && slices.Contains(g.Learners, node.ID)
+		if g.Name == placement.System || !mayVote {
 			continue
 		}
 		if err := m.State.Ping(ctx, g.Name); err != nil {

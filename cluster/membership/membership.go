@@ -65,6 +65,8 @@ func (m *Membership) Handlers() map[string]rpc.Handler {
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
 		// returns the last log position of a local replica
 		"end": m.handleLogEnd,
+		// returns how long ago this node last heard from each of the given nodes
+		"heard": rpc.JSON(m.handleHeard),
 		// records the log positions and votes that the calling node reports
 		"position": rpc.Action(func(s positionReport) error {
 			m.Positions.record(s)

@@ -167,7 +167,7 @@ func lostWithDead(before, after *system.State) (list []string) {
 		default:
 			continue
 		}
-		list = append(list, fmt.Sprintf("group %s would not survive the loss of %s while these nodes are dead: %s", g.Name, loss, strings.Join(dead, ", ")))
+		list = append(list, fmt.Sprintf("group %s would not survive the loss of %s while these nodes are down: %s", g.Name, loss, strings.Join(dead, ", ")))
 	}
 	return list
 }

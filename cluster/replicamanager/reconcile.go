@@ -196,15 +196,18 @@ func (m *Manager) deleteDropped() {
 }
 
 // fullyReplicated reports whether a group has a leader and all its assigned replicas, on nodes that are up.
+// Learners on dead nodes do not count.
 func (m *Manager) fullyReplicated(name string) bool {
-	spec := m.State.Load().Group(name)
+	state := m.State.Load()
+	spec, dead := state.Group(name), metadata.DeadNodes(state)
 	if spec == nil || spec.RecoveredFrom != "" {
 		return spec == nil
 	}
 	for _, g := range m.Survey.Groups() {
 		if g.Name == name {
 			return g.Leader != "" && !slices.ContainsFunc(g.Replicas, func(r health.Report) bool {
-				return r.Unreachable || r.Node == g.Leader && (!r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas()))
+				missing := r.Unreachable && (r.Voter || !slices.Contains(dead, r.Node))
+				return missing || r.Node == g.Leader && (!r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas()))
 			})
 		}
 	}
