@@ -54,12 +54,15 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 }
 
 func (t tracer) Applying(m fsm.Position, e *fsm.Entry, state raft.RaftState, term uint64) (applied func()) {
-	before := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}
+	before, version := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}, m.StateVersion()
 	return func() {
 		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
 		leads := state == raft.Leader && term == m.Term()
 		if t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest()); state != raft.Shutdown {
 			t.run.monitor.applied(t.group, t.replica, m, term, leads)
+		}
+		if t.group == placement.System && m.StateVersion() != version {
+			t.run.monitor.repairs.applied(m.(fsm.State))
 		}
 		if t.witness != nil {
 			t.witness.Applied(before, e, m, leads)

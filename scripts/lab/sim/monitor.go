@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"maps"
@@ -30,6 +31,7 @@ type monitor struct {
 	report       func(violation string) // ends the run
 	reconfigured tasks.Broadcast        // signalled by each new configuration entry
 	latestConfig atomic.Pointer[raft.Configuration]
+	repairs      repairMonitor
 
 	mu          sync.Mutex
 	ahead       time.Duration // how far a group's wall time may be ahead of the true time
@@ -65,8 +67,10 @@ type ballot struct {
 	candidate string
 }
 
-func newMonitor() *monitor {
-	return &monitor{groups: map[generation]*groupState{}, generations: newGenerations()}
+func newMonitor(repairAfter time.Duration) *monitor {
+	w := &monitor{groups: map[generation]*groupState{}, generations: newGenerations()}
+	w.repairs = repairMonitor{after: repairAfter, violation: w.violation, heard: map[string]time.Time{}, overdue: map[string]time.Time{}}
+	return w
 }
 
 // group returns the observations of a replica's group, which are kept separately for each forced recovery.
@@ -94,6 +98,7 @@ func (w *monitor) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 		for _, name := range c.Names() {
 			if n := c.Node(name); n != nil {
 				for _, s := range n.Statuses() {
+					w.repairs.observe(s)
 					if at, ok := n.Time(s.Group); ok {
 						w.checkWallTime(s, time.Until(at))
 					}
@@ -251,7 +256,14 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 			d.violation("group %s: replica %s stored entry %d of term %d, but one of term %d was committed: Leader Completeness violated", name, replica, l.Index, l.Term, committed.term)
 		}
 		if _, known := g.logs[at]; !known && l.Type == raft.LogConfiguration {
-			g.configs[at] = raft.DecodeConfiguration(l.Data)
+			next := raft.DecodeConfiguration(l.Data)
+			if len(g.configs) > 0 {
+				last := slices.MaxFunc(slices.Collect(maps.Keys(g.configs)), func(a, b position) int {
+					return cmp.Or(cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index))
+				})
+				d.repairs.reconfigured(name, g.configs[last], next)
+			}
+			g.configs[at] = next
 			d.latestConfig.Store(new(g.configs[at]))
 			d.reconfigured.Signal()
 		}

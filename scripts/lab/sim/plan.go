@@ -45,6 +45,7 @@ type plan struct {
 	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits                 group.Limits
 	leaderReturnDelay      time.Duration
+	repairAfter            time.Duration // 0 turns repair off
 	thinkTime              time.Duration // the longest pause of a client between two operations
 	burst                  time.Duration // how long the clients hardly pause, around the start of a fault
 	expiries               int           // see [fsm.Config]
@@ -85,14 +86,15 @@ func makePlan(o Options) (plan, error) {
 		return p, err
 	}
 	shape := cmp.Or(o.Shape, shapes[rng.IntN(len(shapes))])
+	spread := 0 // how many voters fit with two per region
 	for i, n := range strings.Split(shape, "+") {
 		r := clustertest.Region{Name: []string{"east", "west", "north"}[i%3]}
 		if r.Nodes, _ = strconv.Atoi(n); r.Nodes < 1 || r.Nodes > 9 || i > 2 || shape == "1" {
 			return p, fmt.Errorf("shape %q: want up to three regions of 1 to 9 nodes, and at least two nodes, such as 2+2+1", shape)
 		}
-		p.regions = append(p.regions, r)
+		p.regions, spread = append(p.regions, r), spread+min(r.Nodes, 2)
 	}
-	if shape == "2+2+1" && rng.IntN(2) == 0 {
+	if spread >= placement.MaxVoters && rng.IntN(2) == 0 {
 		p.goal = placement.GoalRegion
 	}
 	if p.store = cmp.Or(simdisk.Kind(o.Store), p.store); p.store != simdisk.Bolt && p.store != simdisk.WAL {
@@ -109,6 +111,9 @@ func makePlan(o Options) (plan, error) {
 	}
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
+	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == "dead-node" }) {
+		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
+	}
 	return p, err
 }
 
@@ -170,6 +175,6 @@ func (p plan) String() string {
 	for _, f := range p.faults {
 		kinds = append(kinds, f.name)
 	}
-	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, RTT %v, %d clients of %s, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
-		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "), strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
+	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, repair after %v, %s, RTT %v, %d clients of %s, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads,
+		p.repairAfter.Round(time.Second), p.store, p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "), strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
 }

@@ -111,7 +111,7 @@ type run struct {
 
 func newRun(t *testing.T, o Options, p plan) *run {
 	r := &run{
-		t: t, plan: p, seed: o.Seed, keep: o.Keep, nodes: map[string]*node{}, monitor: newMonitor(),
+		t: t, plan: p, seed: o.Seed, keep: o.Keep, nodes: map[string]*node{}, monitor: newMonitor(p.repairAfter),
 		wallOffsets: wallOffsets{own: map[string]time.Duration{}},
 	}
 	r.clientsCtx, r.stopClients = context.WithCancel(context.Background())
@@ -120,7 +120,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r.cluster = clustertest.New(t, p.regions...)
 	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.leaderReturnDelay
 	r.cluster.Configure = func(c *config.Config) {
-		c.DefaultPlacement, c.Reads = p.keys, p.reads
+		c.DefaultPlacement, c.Reads, c.RepairAfter = p.keys, p.reads, p.repairAfter
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
