@@ -84,6 +84,8 @@ func (m *Membership) checkRecoverable(name string, strict bool) (first string, e
 		switch {
 		case g.Name == name && g.Leader != "":
 			return "", fmt.Errorf("group %s has a leader: there is nothing to recover", name)
+		case (g.Name == name || g.Name == placement.System) && g.WhyHidden() != "":
+			return "", fmt.Errorf("group %s may be serving: %s; repair the network instead, or use another node", g.Name, g.WhyHidden())
 		case g.Name == name && g.Spare() >= 0:
 			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
 		case g.Name != placement.System || g.Leader != "":
