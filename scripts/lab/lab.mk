@@ -28,6 +28,13 @@ sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their
 		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./scripts/lab/sim
 	exec bin/sim -test.run TestSeeds $(SIMFLAGS)
 
+# A regular expression that selects cases of "make links", such as 2-2-1/region/both.
+LINKS ?= .
+
+.PHONY: links
+links: ## Fails each link of simulated clusters of 2+2+1 and 3+3+3 nodes in turn, and checks that all nodes serve.
+	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./scripts/harness/clustertest -run 'WhileALinkFails/$(LINKS)' -all-links
+
 # A regular expression that selects the defects to plant.
 DEFECTS ?= .
 

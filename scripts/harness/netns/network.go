@@ -1,11 +1,12 @@
 // Package netns runs the nodes of a cluster in network namespaces, between which it can drop or delay packets.
-// The chaos, mirror and client tests use it. It needs root, and never filters the machine's own traffic.
+// The chaos, mirror, relay and client tests use it. It needs root, and never filters the machine's own traffic.
 package netns
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -98,9 +99,11 @@ func New() (_ *Network, err error) {
 	if err == nil {
 		err = l.nft(`table bridge torture {
 	set cut { type ipv4_addr . ipv4_addr; }
+	set narrow { type ipv4_addr . ipv4_addr; }
 	chain forward {
 		type filter hook forward priority 0; policy accept;
 		ip saddr . ip daddr @cut drop
+		ip saddr . ip daddr @narrow ip length > 1400 drop
 	}
 }`)
 	}
@@ -198,6 +201,14 @@ func (l *Network) Drop(list []Direction) error { return l.change(list, 1) }
 // Restore undoes one Drop.
 func (l *Network) Restore(list []Direction) error { return l.change(list, -1) }
 
+// DropLarge makes the hub drop packets of more than 1,400 bytes in the given directions, and in no others. It
+// applies to the hosts' current addresses.
+func (l *Network) DropLarge(list []Direction) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.load("narrow", list)
+}
+
 func (l *Network) change(list []Direction, by int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -210,16 +221,19 @@ func (l *Network) change(list []Direction, by int) error {
 }
 
 // apply loads the set of dropped directions into nftables.
-func (l *Network) apply() error {
+func (l *Network) apply() error { return l.load("cut", slices.Collect(maps.Keys(l.dropped))) }
+
+// load replaces the contents of one of the hub's sets.
+func (l *Network) load(set string, list []Direction) error {
 	var pairs []string
-	for d := range l.dropped {
+	for _, d := range list {
 		if from, to := l.hosts[d[0]], l.hosts[d[1]]; from != "" && to != "" {
 			pairs = append(pairs, from+" . "+to)
 		}
 	}
-	script := "flush set bridge torture cut\n"
+	script := "flush set bridge torture " + set + "\n"
 	if len(pairs) > 0 {
-		script += "add element bridge torture cut { " + strings.Join(pairs, ", ") + " }\n"
+		script += "add element bridge torture " + set + " { " + strings.Join(pairs, ", ") + " }\n"
 	}
 	return l.nft(script)
 }

@@ -88,7 +88,7 @@ func (h *health) change(f func()) {
 
 // mustServe reports whether a group must be available through a node. That requires a healthy node, at least
 // one potential leader, and that the node reaches all potential leaders: healthy voters that reach a quorum of
-// healthy voters, themselves included. Two nodes reach each other only if both directions work.
+// healthy voters, themselves included.
 func (h *health) mustServe(s accessPath) bool {
 	voters := h.groups[s.group]
 	leaders := 0
@@ -121,7 +121,18 @@ func (h *health) healthy(node string) bool {
 	return !c.ready.IsZero()
 }
 
+// connected reports whether two nodes reach each other, directly or through one healthy node.
 func (h *health) connected(a, b string) bool {
+	for relay := range h.nodes {
+		if h.healthy(relay) && h.linked(a, relay) && h.linked(relay, b) {
+			return true
+		}
+	}
+	return h.linked(a, b)
+}
+
+// linked reports whether both directions of a direct link work.
+func (h *health) linked(a, b string) bool {
 	return h.dropped[direction{a, b}] == 0 && h.dropped[direction{b, a}] == 0
 }
 

@@ -34,6 +34,8 @@ func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 			h.drop([]direction{{"e1", "e2"}, {"w1", "e2"}, {"w2", "e2"}}, 1)
 		}, "e1east e1west w1east w1west w2east w2west "},
 		{"one node cannot send to a possible leader", func(h *health) { h.drop([]direction{{"w2", "e1"}}, 1) },
+			"e1east e1west e2east e2west w1east w1west w2east w2west "},
+		{"a possible leader is two relays away", func(h *health) { h.drop([]direction{{"w2", "e1"}, {"w2", "e2"}, {"w1", "e1"}}, 1) },
 			"e1east e2east e2west w1east w1west "},
 		{"availability is not measured", func(h *health) { h.setQuiet(true) }, ""},
 		{"a fault is over", func(h *health) {

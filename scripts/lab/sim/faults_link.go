@@ -1,5 +1,53 @@
 package sim
 
-import "math/rand/v2"
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
 
-func cutOneLink(r *run, rng *rand.Rand) bool { return false }
+// cutOneLink fails the link between two nodes or regions, for long enough that it is relayed. Some links flap.
+func cutOneLink(r *run, rng *rand.Rand) bool {
+	one := []string{r.target(rng)}
+	other := shuffled(rng, r.others(one...))[:1]
+	if regions := shuffled(rng, slices.Clone(r.plan.regions)); len(regions) > 2 && rng.IntN(2) == 0 {
+		one, other = r.inRegion(regions[0].Name), r.inRegion(regions[1].Name)
+	}
+	for n := 1 + perhaps(rng, 1, 4); n > 0 && r.nemesis.active(); n-- {
+		heal := r.failLinks(rng, one, other)
+		r.nemesis.pause(between(rng, 2*time.Second, 20*time.Second))
+		heal()
+		r.nemesis.pause(between(rng, 0, 15*time.Second))
+	}
+	return true
+}
+
+// failLinks fails the links between two sets of nodes, all in one of the ways in which a link can fail.
+func (r *run) failLinks(rng *rand.Rand, one, other []string) (heal func()) {
+	net := r.cluster.Net
+	if rng.IntN(2) == 0 {
+		one, other = other, one
+	}
+	how := shuffled(rng, []struct {
+		name string
+		fail func(from, to string)
+	}{{"cut", net.Cut}, {"cut one way", net.CutOneWay}, {"refuse", net.Refuse}, {"drop large packets", net.DropLarge}})[0]
+	each := func(event string, do func(from, to string)) {
+		r.event(event, fmt.Sprint(one, " to ", other))
+		for _, a := range one {
+			for _, b := range other {
+				do(a, b)
+			}
+		}
+	}
+	each(how.name, how.fail)
+	return func() { each("heal", net.Heal) }
+}
+
+// failLinksAroundRelay fails some links between the given nodes, but none of one node, which can then relay for all.
+func (r *run) failLinksAroundRelay(rng *rand.Rand, nodes []string) (heal func()) {
+	rest := shuffled(rng, slices.Clone(nodes))[1:]
+	at := 1 + rng.IntN(len(rest)-1)
+	return r.failLinks(rng, rest[:at], rest[at:][:1+rng.IntN(len(rest)-at)])
+}

@@ -9,12 +9,16 @@ import (
 // persistent counts, among the faults, the liveness checks that had a faulty node.
 const persistent = "persistent"
 
+// relayed counts, among the faults, the liveness checks that had failed links.
+const relayed = "persistent-links"
+
 // checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
 // their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Most checks
 // follow a power failure, so that the nodes have nothing but their disks. Half of them give up some data groups, so
 // that a group that can spare no voter does not shield the others, and then ask the rest only for a serving leader.
 //
-// A faulty node fails towards all others alike, because a group is not served around a single failed link.
+// A faulty node fails towards all others alike. In half of the checks, links between the healthy nodes fail too, so that
+// they depend on a relay.
 func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	all := r.cluster.Names()
 	current := slices.DeleteFunc(r.cluster.Names(), func(name string) bool { return r.cluster.Node(name) == nil })
@@ -50,6 +54,12 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 				}
 			}
 		}
+	}
+	// A node that has lost its disk or is leaving cannot be relied on as a relay.
+	if rng.IntN(2) == 0 && len(healthy) > 2 && r.wiping.TryLock() {
+		defer r.wiping.Unlock()
+		defer r.failLinksAroundRelay(rng, healthy)()
+		r.nemesis.note(relayed)
 	}
 	if r.event("faults persist", faulty); faulty != nil {
 		r.nemesis.note(persistent)
