@@ -44,6 +44,7 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 			peer, reported := reports[l.Peer]
 			switch {
 			case state.Node(from) == nil || state.Node(l.Peer) == nil:
+			case l.For < contactTimeout: // a node that has just crashed was still just heard from
 			case Down(groups, l.Peer) && !l.DropsLarge:
 			case reported && peer.Uptime < linkGrace:
 			default:

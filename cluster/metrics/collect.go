@@ -137,7 +137,7 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(connections, float64(n.Rejected.Load()), "refused")
 	for limit, count := range map[string]int64{
 		"idle_timeout": n.IdleTimeouts.Load(), "write_timeout": n.WriteTimeouts.Load(), "output_buffer": n.OutputLimit.Load(),
-		"max_buffers": n.Evicted.Load(), "protocol": n.ProtocolErrors.Load(),
+		"max_buffers": n.Evicted.Load(), "protocol": n.ProtocolErrors.Load(), "outage": n.Outages.Load(),
 	} {
 		s.set(disconnected, float64(count), limit)
 	}

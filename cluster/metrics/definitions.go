@@ -67,7 +67,7 @@ var (
 	clientsMax     = gauge("clients_max", "Maximum number of connected clients.")
 	clientsBlocked = gauge("clients_blocked", "Clients in a blocking command, such as one that waits for a lock or a list element.")
 	connections    = counter("client_connections_total", "Client connections. The outcome is accepted or refused.", "outcome")
-	disconnected   = counter("clients_disconnected_total", "Clients disconnected by the node, by the limit that they exceeded.", "limit")
+	disconnected   = counter("clients_disconnected_total", "Clients disconnected by the node, by the limit that they exceeded, or outage for resp.close_on_outage.", "limit")
 	clientBuffers  = gauge("client_buffers_bytes", "Memory held by the input and output buffers of all clients.")
 	received       = counter("client_received_bytes_total", "Bytes received from clients.")
 	sent           = counter("client_sent_bytes_total", "Bytes sent to clients.")

@@ -131,6 +131,7 @@ func withFaultCluster(t *testing.T, test func(faultCluster)) {
 	var free sync.Map
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
+			withoutRelays(conf) // so that one failed link can separate a node from its leader
 			limitMemory(conf)
 			withConsole(conf)
 		}

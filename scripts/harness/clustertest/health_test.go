@@ -112,7 +112,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 // reporting node cannot reach.
 func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	withConfig(t, withoutRelays, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		var others []string
 		for _, name := range c.Names() {
