@@ -110,6 +110,17 @@ func (c *Cluster) checkServes(nodes []string) {
 	}
 }
 
+// goalUnmet reports whether a node's status says that the survival goal is not met.
+func (c *Cluster) goalUnmet(node string) bool {
+	admin, done := c.admin(node, 3)
+	defer done()
+	status, err := admin.Status(c.t.Context())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return status.GoalUnmet
+}
+
 // TestRegionMayFailAfterAnyNodeHasDied kills each node in turn, and then partitions each region.
 func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 	t.Parallel()
@@ -129,17 +140,22 @@ func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 						if after, _ := c.allVoters(); fmt.Sprint(after) != fmt.Sprint(before) {
 							t.Fatalf("without %s, the voters changed from %v to %v", dead, before, after)
 						}
+						if !c.goalUnmet("a-1") {
+							t.Fatalf("without %s, status claims that the goal is met", dead)
+						}
 					} else {
+						live := slices.DeleteFunc(c.Names(), func(name string) bool { return name == dead })
 						c.waitNoVote(dead)
+						c.Wait("status to report the goal as met", func() bool { return !c.goalUnmet(live[0]) })
 						for _, lost := range []string{"a", "b", "c"} {
 							for _, other := range []string{"a", "b", "c"} {
 								if other != lost {
 									c.Net.Cut(lost, other)
 								}
 							}
-							c.checkServes(slices.DeleteFunc(c.Names(), func(name string) bool { return name == dead || strings.HasPrefix(name, lost) }))
+							c.checkServes(slices.DeleteFunc(slices.Clone(live), func(name string) bool { return strings.HasPrefix(name, lost) }))
 							c.Net.HealAll()
-							c.WaitReady(slices.DeleteFunc(c.Names(), func(name string) bool { return name == dead })...)
+							c.WaitReady(live...)
 						}
 					}
 					c.Start(dead)
