@@ -91,7 +91,7 @@ type ReplicaHealth struct {
 	Trouble string `json:"trouble,omitempty"` // why the replica cannot acknowledge writes
 }
 
-// Needs returns the reasons why node should not be stopped now, one for each group that would become
+// Needs returns the reasons why node should not be stopped now, such as each group that would become
 // unavailable.
 func (s Status) Needs(node string) (why []string) {
 	for _, g := range s.Health {

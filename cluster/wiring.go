@@ -59,7 +59,7 @@ func (n *Node) wireServices() {
 	n.survey = health.Survey{
 		Peers: n.peers, State: &n.state, Local: n.Statuses, Gated: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() },
 		Report: func() health.NodeReport {
-			return health.NodeReport{Uptime: time.Since(n.started), Links: n.failedLinks(), Unready: n.probes.Unready()}
+			return health.NodeReport{Uptime: time.Since(n.started), Links: n.failedLinks(), Relays: n.cfg.Config.Cluster.Relay, Unready: n.probes.Unready()}
 		},
 		Starting: func(ctx context.Context, node string) string { return health.AskStartup(ctx, n.mux, node) },
 	}

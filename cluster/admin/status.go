@@ -34,12 +34,13 @@ func (c *Commands) status([][]byte) resp.Value {
 	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	wg.Wait()
-	for _, bad := range badConfigs { // mark such a node as unsafe to stop, since it may not restart; any group's list will do
-		files = append(files, bad.Why)
-		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
-	}
 	state := c.State.Load()
-	places, links := afterMigration(state), health.FailedLinks(state, groups, reports)
+	places, network := afterMigration(state), health.NewNetwork(state, groups, reports)
+	for _, bad := range badConfigs {
+		files = append(files, bad.Why)
+	}
+	// These nodes are unsafe to stop whatever the groups' health; any group's list will do.
+	groups[0].Health.Needed = slices.Concat(groups[0].Health.Needed, badConfigs, network.SoleRelays(state))
 	return resp.Fields(
 		"node", c.Peers.Self,
 		"region", c.Region,
@@ -59,10 +60,10 @@ func (c *Commands) status([][]byte) resp.Value {
 		"last_backup", max(backup.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, links), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
-		"health", healthList(state, groups),
-		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state).Met }),
-		"failed_links", linkList(links),
+		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, network), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
+		"health", healthList(state, groups, network),
+		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state, network).Met }),
+		"failed_links", linkList(network.Links),
 		"unready_nodes", unreadyList(state, health.UnreadyNodes(state, groups, reports)),
 	)
 }
@@ -89,7 +90,7 @@ func rulesAtHome(state *system.State) string {
 }
 
 // healthList encodes the health of each group.
-func healthList(state *system.State, groups []health.GroupView) resp.Value {
+func healthList(state *system.State, groups []health.GroupView, network health.Network) resp.Value {
 	var list []resp.Value
 	for _, g := range groups {
 		var replicas, needed []resp.Value
@@ -99,7 +100,7 @@ func healthList(state *system.State, groups []health.GroupView) resp.Value {
 		for _, n := range g.Health.Needed {
 			needed = append(needed, resp.Fields("node", n.Node, "why", n.Why))
 		}
-		survival := g.Health.Survival(state)
+		survival := g.Health.Survival(state, network)
 		list = append(list, resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
 			"spare", g.Health.Spare, "needed", resp.List(needed...), "replicas", resp.List(replicas...),
 			"fatal_nodes", resp.Strs(survival.FatalNodes...), "fatal_regions", resp.Strs(survival.FatalRegions...), "pinned", pinned(state, &g)))

@@ -14,12 +14,12 @@ import (
 
 // goalWarnings says which failure would stop which group although the survival goal covers it. Groups at the same risk
 // share a warning. A group that has stopped already has a warning of its own.
-func goalWarnings(state *system.State, groups []health.GroupView) (list []string) {
+func goalWarnings(state *system.State, groups []health.GroupView, network health.Network) (list []string) {
 	type risk struct{ causes, failures string }
 	var risks []risk
 	names := map[risk][]string{}
 	for _, g := range groups {
-		s := g.Health.Survival(state)
+		s := g.Health.Survival(state, network)
 		if g.Leader == "" || g.Planned < 3 || len(s.FatalNodes)+len(s.FatalRegions) == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
 			continue
 		}
@@ -36,6 +36,9 @@ func goalWarnings(state *system.State, groups []health.GroupView) (list []string
 			failures = append(failures, "node "+orList(s.FatalNodes))
 		}
 		slices.Sort(causes)
+		if len(network.Links) > 0 {
+			causes = append(causes, "a link has failed")
+		}
 		r := risk{cmp.Or(strings.Join(causes, ", "), "voters are missing"), strings.Join(failures, ", or ")}
 		if names[r] == nil {
 			risks = append(risks, r)

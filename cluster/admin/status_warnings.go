@@ -16,11 +16,11 @@ import (
 
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
-func (c *Commands) warnings(state *system.State, groups []health.GroupView, reports health.NodeReports, links []health.FailedLink) (list []string) {
+func (c *Commands) warnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
 	if backup.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
-	list = append(list, linkWarnings(links)...)
+	list = append(list, linkWarnings(network.Links)...)
 	list = append(list, c.importWarnings(state, groups)...)
 	unreachable := unreachableNodes(groups)
 	for _, node := range state.Nodes {
@@ -41,8 +41,8 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView, repo
 		}
 	}
 	list = append(list, c.migrationWarnings(state, groups)...)
-	return slices.Concat(list, healthWarnings(state, groups), goalWarnings(state, groups), c.repairWarnings(state, groups, reports),
-		c.unreachableWarnings(state, groups, reports, links), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
+	return slices.Concat(list, healthWarnings(state, groups), goalWarnings(state, groups, network), c.repairWarnings(state, groups, reports),
+		c.unreachableWarnings(state, groups, reports, network), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
 }
 
 // unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
@@ -106,7 +106,7 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
-		if g.Leader != "" && g.Health.Spare == 0 && len(g.Health.Survival(state).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
+		if g.Leader != "" && g.Health.Spare == 0 && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {
 				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {
@@ -128,7 +128,7 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 }
 
 // unreachableWarnings explains what to do about each unreachable node.
-func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports, links []health.FailedLink) (list []string) {
+func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
 	unreachable, self := unreachableNodes(groups), state.Node(c.Peers.Self)
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
@@ -142,7 +142,7 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 		case node == nil: // the node was just removed, and is about to leave its groups
 		case reports[id].Starting != "":
 			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, reports[id].Starting))
-		case slices.ContainsFunc(links, func(l health.FailedLink) bool { return l.Joins(self, node) }): // the link has its own warning
+		case !health.Down(groups, id) && network.Between(self, node) != nil: // the link has its own warning
 		case node.Leaving && allHaveLeaders(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
 		case !health.Down(groups, id):

@@ -17,27 +17,31 @@ type Survival struct {
 	FatalNodes, FatalRegions []string
 }
 
-// Survival assesses the group against the survival goal.
-func (g *Group) Survival(state *system.State) (s Survival) {
-	var voters, healthy []string
+// Survival assesses the group against the survival goal. A failure also counts as fatal if it takes away the relay that
+// holds a quorum together.
+func (g *Group) Survival(state *system.State, network Network) (s Survival) {
+	var healthy []*system.Node
 	for _, r := range g.Replicas {
-		if r.Voter {
-			voters = append(voters, r.Node)
-			if r.Trouble == "" {
-				healthy = append(healthy, r.Node)
-			}
+		if r.Voter && r.Trouble == "" {
+			healthy = append(healthy, cmp.Or(state.Node(r.Node), &system.Node{ID: r.Node})) // a removed node votes for a moment longer
 		}
 	}
-	t := placement.ToleranceOf(voters, func(id string) bool { return slices.Contains(healthy, id) }, func(id string) string {
-		return cmp.Or(state.Node(id), &system.Node{Region: "unknown"}).Region // a removed node votes for a moment longer
-	})
-	if t.Nodes == 0 {
-		s.FatalNodes = slices.Sorted(slices.Values(healthy))
+	quorum := g.Voters/2 + 1
+	if len(healthy) < quorum {
+		return s
 	}
-	if t.Nodes >= 0 && placement.Goal(state.Goal) == placement.GoalRegion {
-		s.FatalRegions = t.Fatal
+	for _, n := range state.Nodes {
+		if !network.keepsQuorum(healthy, quorum, LinkEnd{Node: n.ID}) {
+			s.FatalNodes = append(s.FatalNodes, n.ID)
+		}
+		if placement.Goal(state.Goal) == placement.GoalRegion && !network.keepsQuorum(healthy, quorum, LinkEnd{Region: n.Region}) {
+			s.FatalRegions = append(s.FatalRegions, n.Region)
+		}
 	}
-	s.Met = t.Nodes > 0 && len(s.FatalRegions) == 0
+	slices.Sort(s.FatalNodes)
+	slices.Sort(s.FatalRegions)
+	s.FatalRegions = slices.Compact(s.FatalRegions)
+	s.Met = len(s.FatalNodes)+len(s.FatalRegions) == 0
 	return s
 }
 

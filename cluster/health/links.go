@@ -22,6 +22,10 @@ func (e LinkEnd) String() string {
 	return "node " + e.Node
 }
 
+func (e LinkEnd) has(n *system.Node) bool {
+	return n != nil && (e.Node == n.ID || e.Node == "" && e.Region == n.Region)
+}
+
 // FailedLink is a direct link between running nodes that has failed in one direction or both.
 type FailedLink struct {
 	A, B       LinkEnd
@@ -107,10 +111,7 @@ func (l FailedLink) merge(other FailedLink) FailedLink {
 	return FailedLink{Via: slices.Compact(via), For: max(l.For, other.For), DropsLarge: l.DropsLarge || other.DropsLarge}
 }
 
-// Joins reports whether the link includes the one between two nodes.
-func (l FailedLink) Joins(a, b *system.Node) bool {
-	has := func(e LinkEnd, n *system.Node) bool {
-		return n != nil && (e.Node == n.ID || e.Node == "" && e.Region == n.Region)
-	}
-	return has(l.A, a) && has(l.B, b) || has(l.A, b) && has(l.B, a)
+// joins reports whether the link includes the one between two nodes.
+func (l FailedLink) joins(a, b *system.Node) bool {
+	return l.A.has(a) && l.B.has(b) || l.A.has(b) && l.B.has(a)
 }

@@ -15,6 +15,7 @@ import (
 type NodeReport struct {
 	Uptime time.Duration          `json:"uptime"`
 	Links  []transport.FailedLink `json:"links,omitempty"`
+	Relays bool                   `json:"relays,omitempty"` // cluster.relay is on
 	// Unready says that the node is stopping, or that an assigned replica has not joined its group.
 	Unready string `json:"unready,omitempty"`
 	// Starting is what the node waits for before it opens its replicas. If it is set, the other fields are not.

@@ -202,7 +202,7 @@ func (s sink) health(g health.Group, state *system.State) {
 	if !health.CanMeetGoal(state) {
 		return
 	}
-	survival := g.Survival(state)
+	survival := g.Survival(state, health.Network{}) // a scrape asks no other node about its links
 	s.set(goalMet, boolValue(survival.Met), g.Name)
 	for _, node := range survival.FatalNodes {
 		s.set(fatalFailure, 1, g.Name, "node "+node)

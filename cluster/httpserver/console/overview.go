@@ -82,6 +82,7 @@ func (o overview) Verdict() verdict {
 	case len(down) > 0:
 		nodes = andList(down) + pick(down, " is", " are") + " down. "
 	}
+	nodes += failedLinks(o.Status.FailedLinks)
 	groups := func(names []string) string { return pick(names, "group ", "groups ") + andList(names) }
 	switch {
 	case len(unavailable) > 0:
@@ -94,9 +95,7 @@ func (o overview) Verdict() verdict {
 		return verdict{"warn", "Degraded", nodes + "One more failure loses quorum in " + groups(degraded) + "."}
 	case o.Status.GoalUnmet && len(o.Members) > 2: // a smaller cluster can meet no goal, and a finding says so
 		return verdict{"warn", "Degraded", nodes + "The survival goal is not met."}
-	case len(o.Status.FailedLinks) > 0:
-		return verdict{"warn", "Degraded", nodes + failedLinks(o.Status.FailedLinks) + " All groups accept writes."}
-	case len(down) > 0:
+	case nodes != "":
 		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
 	}
 	up := pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))
@@ -113,13 +112,16 @@ func (o overview) Verdict() verdict {
 	return verdict{"good", "Healthy", up}
 }
 
-// failedLinks names a single failed link, or counts several.
+// failedLinks names a single failed link, or counts several. The text ends with a space unless it is empty.
 func failedLinks(links []client.FailedLink) string {
-	if len(links) > 1 {
-		return fmt.Sprintf("%d links have failed.", len(links))
+	switch len(links) {
+	case 0:
+		return ""
+	case 1:
+		l := links[0]
+		return fmt.Sprintf("The link between %s and %s has failed. ", cmp.Or(l.From, "region "+l.FromRegion), cmp.Or(l.To, "region "+l.ToRegion))
 	}
-	l := links[0]
-	return fmt.Sprintf("The link between %s and %s has failed.", cmp.Or(l.From, "region "+l.FromRegion), cmp.Or(l.To, "region "+l.ToRegion))
+	return fmt.Sprintf("%d links have failed. ", len(links))
 }
 
 // pick returns one for a list of one element, and otherwise many.

@@ -116,6 +116,7 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 		for _, node := range []string{"a-1", "b-2", "c-1"} {
 			r.waitStatus(node, "one link has failed", func(s client.Status) bool {
 				return s.Healthy && len(s.FailedLinks) == 1 && slices.Equal(s.FailedLinks[0].Via, []string{"c-1"}) && !warns(s, "election|restart|recover") &&
+					s.Needs("c-1") != nil && s.Needs("a-1") == nil && warns(s, "because a link has failed: losing region c, or node c-1 would stop groups system, a") &&
 					warns(s, `^the link between region a and region b has been down for \d+s, and its traffic is relayed by c-1`)
 			})
 		}
