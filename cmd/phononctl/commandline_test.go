@@ -96,7 +96,8 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		t.Setenv("PHONONCTL_ADDR", node.Addr)
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
 		asks := ""
-		if all := slices.DeleteFunc(node.Received(), func(s string) bool { return s == "LOCK.DEADLOCKS" }); len(all) > 0 {
+		followUp := func(s string) bool { return s == "LOCK.DEADLOCKS" || s == "PHONON.GROUPS" && tt.args != "groups" }
+		if all := slices.DeleteFunc(node.Received(), followUp); len(all) > 0 {
 			asks = all[len(all)-1]
 		}
 		if code != tt.code || asks != tt.asks {
