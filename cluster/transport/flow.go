@@ -37,6 +37,13 @@ func (f *flow) stalled() bool {
 	return asked != 0 && f.now.Load()-asked >= stallTicks
 }
 
+// unusedTicks is how long an idle connection may keep a relay that the route has left.
+const unusedTicks = 40
+
+func (f *flow) unused() bool {
+	return f.askedAt.Load() == 0 && f.now.Load()-f.heardAt.Load() >= unusedTicks
+}
+
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
@@ -50,8 +57,9 @@ func (c *conn) Write(b []byte) (int, error) {
 	began := f.now.Load()
 	f.askedAt.CompareAndSwap(0, began)
 	n, err := c.Conn.Write(b)
-	if err == nil && f.now.Load() > began+1 { // the buffers were full, and the peer has made room
-		f.heard()
+	if now := f.now.Load(); err == nil && now > began+1 { // the buffers were full, and the peer has made room
+		f.askedAt.Store(now)
+		f.heardAt.Store(now)
 	}
 	return n, err
 }

@@ -159,11 +159,12 @@ func (l *link) abandonLocked(match func(*flow) bool) {
 	})
 }
 
-// startDueProbes is called on every tick.
-func (l *link) startDueProbes() {
+// onTick starts the probes that are due, and closes the tunnels that linger in connection pools.
+func (l *link) onTick() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.route.Load()
+	l.abandonLocked(func(f *flow) bool { return f.via != direct && f.via != r.via && f.unused() })
 	if !l.checking && l.checkIsDue(r) {
 		l.checking, l.requested = true, false
 		l.mux.work.Go(func() {

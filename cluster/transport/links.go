@@ -80,7 +80,7 @@ func (m *Mux) watchLinks() {
 		}
 		m.ticks.Add(1)
 		for _, l := range m.allLinks() {
-			l.startDueProbes()
+			l.onTick()
 		}
 	}
 }

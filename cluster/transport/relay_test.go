@@ -270,3 +270,21 @@ func TestOlderNodeIsRelayedToButDoesNotRelay(t *testing.T) {
 		m.await("the direct link", 20*time.Second, func() bool { _, failed := m.link(); return !failed })
 	})
 }
+
+func TestIdleTunnelIsClosedAfterTheLinkReturns(t *testing.T) {
+	withMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.Cut("a", "b")
+		c, err := m.dial()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		time.Sleep(time.Minute)
+		check(t, c, "an idle tunnel stays open while it is needed")
+		m.HealAll()
+		m.await("the tunnel to be closed", 20*time.Second, func() bool { return m.serving.Load() == 0 })
+		if !c.(transport.Rerouted).Abandoned() {
+			t.Error("a pool could not tell that the connection is closed")
+		}
+	})
+}

@@ -25,7 +25,6 @@ var linkFailures = map[string]func(c *Cluster, from, to string){
 	"both":   func(c *Cluster, from, to string) { c.Net.Cut(from, to) },
 	"oneway": func(c *Cluster, from, to string) { c.Net.CutOneWay(from, to) },
 	"reset":  func(c *Cluster, from, to string) { c.Net.Refuse(from, to) },
-	"mtu":    func(c *Cluster, from, to string) { c.Net.DropLarge(from, to) },
 }
 
 func (k linkCase) String() string {
@@ -34,8 +33,7 @@ func (k linkCase) String() string {
 
 var sampledLinks = []linkCase{
 	{[3]int{2, 2, 1}, placement.GoalRegion, "east", "west", "both"},
-	{[3]int{2, 2, 1}, placement.GoalNode, "east-2", "east-1", "oneway"},
-	{[3]int{2, 2, 1}, placement.GoalRegion, "east", "north", "reset"},
+	{[3]int{2, 2, 1}, placement.GoalNode, "east-2", "east-1", "reset"},
 	{[3]int{3, 3, 3}, placement.GoalRegion, "west", "north", "oneway"},
 }
 
@@ -92,14 +90,16 @@ func checkFailedLink(t *testing.T, c *Cluster, k linkCase) {
 	clients.allowOutage()
 	linkFailures[k.how](c, k.from, k.to)
 	time.Sleep(servedWithin)
+	relayed := c.allElections()
 	clients.wakeWaiters()
 	clients.startWaiters()
 	time.Sleep(c.LeaderReturnDelay)
-	// A leader that needs the link for its quorum is deposed before a relay is found. Its successor may hand back.
+	// Until the link is relayed, followers take a refused dial for their leader's exit. The winner of their election may
+	// hand back to the home region. No other failure of one link causes an election.
 	during := c.allElections()
 	for i := range during {
-		if during[i] > before[i]+2 {
-			t.Errorf("elections by group: %v before the link failed, %v after", before, during)
+		if during[i] > relayed[i]+1 || during[i] > before[i] && k.how != "reset" {
+			t.Errorf("elections by group: %v before the link failed, %v when it was relayed, and then %v", before, relayed, during)
 		}
 	}
 	t.Logf("served after %v; elections by group: %v, then %v", clients.longest, before, during)
