@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"phonond/redisproto/resp"
 )
@@ -29,8 +30,8 @@ var sentinelShares = []string{
 // NewSentinel returns a server for the Sentinel port, with the given commands besides those that manage a
 // connection. It has no access to keys, and its subscribers get only what its own [Server.Deliver] sends.
 //
-// It verifies credentials against the users of s, any of whom may run all its commands. Unless requireAuth is set,
-// clients need not authenticate.
+// It verifies credentials against the users of s, any of whom may run all its commands but those from
+// [Server.Restrict]. Unless requireAuth is set, clients need not authenticate.
 func (s *Server) NewSentinel(commands []Command, requireAuth bool) *Server {
 	cfg := s.cfg
 	cfg.Mode, cfg.Settings, cfg.Password, cfg.loops = modeSentinel, nil, "", 1
@@ -58,14 +59,17 @@ func (noData) Loading() (errReply resp.Value, loading bool) { return errReply, f
 func (noData) SetSubscribers(Topic, int)                    {}
 func (noData) AnnounceSubscribers(context.Context)          {}
 
-// RejectClients closes all connections, and closes new ones without a reply until it is called with false. Client
-// libraries try the next sentinel after a connection error, but not after an error reply.
+// RejectClients closes all connections once their pending messages are sent, and closes new ones without a reply until
+// it is called with false. Client libraries try the next sentinel after a connection error, but not after an error reply.
 func (s *Server) RejectClients(reject bool) {
 	s.mu.Lock()
-	s.rejecting = reject
-	s.mu.Unlock()
-	if reject {
-		s.DisconnectClients()
+	defer s.mu.Unlock()
+	if s.rejecting = reject; !reject {
+		return
+	}
+	for _, c := range s.clients {
+		c.wire.drain(time.Now())
+		c.loop.wake(c)
 	}
 }
 

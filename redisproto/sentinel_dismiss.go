@@ -1,0 +1,35 @@
+package redisproto
+
+import (
+	"strings"
+	"time"
+)
+
+// DismissClients makes the clients for whose time of connection selects returns true ask a sentinel again: each
+// connection is closed right after its next replies. So every command that was executed is answered. A connection
+// stays for as long as closing it would lose something else. A nil function dismisses nobody.
+func (s *Server) DismissClients(selects func(connected time.Time) bool) {
+	if selects == nil {
+		s.dismisses.Store(nil)
+		return
+	}
+	dismisses := func(c *Client) bool { return selects(c.created) && c.mayBeDismissed() }
+	s.dismisses.Store(&dismisses)
+}
+
+// mayBeDismissed reports whether the client could continue on a new connection without a loss.
+func (c *Client) mayBeDismissed() bool {
+	switch {
+	case c.account.inProcess != nil, c.localReads.always: // no sentinel names these ports as a master
+	case strings.Contains(c.libName, ownLibrary): // it chooses its node without Sentinel
+	case c.multi != nil, len(c.watched.versions) > 0:
+	case c.listening(), c.redirects.Load(): // it would miss messages
+	case c.drop.all, c.drop.this: // it would not learn that its next commands are lost
+	case !c.wire.in.Empty(), len(c.wire.ahead) > 0: // its pipeline continues
+	default:
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.peerTimeout == 0 // otherwise a session is bound to the connection
+	}
+	return false
+}
