@@ -36,7 +36,7 @@ var infoSections = []section{
 	{"persistence", false, (*InfoCommands).infoPersistence},
 	{"stats", false, (*InfoCommands).infoStats},
 	{"replication", false, (*InfoCommands).infoReplication},
-	{"CPU", false, infoCPU},
+	{"CPU", false, func(*InfoCommands) []redisproto.Field { return InfoCPU() }},
 	{"modules", false, func(*InfoCommands) []redisproto.Field { return nil }},
 	{"commandstats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoCommandStats() }},
 	{"errorstats", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoErrorStats() }},
@@ -151,7 +151,8 @@ func (c *InfoCommands) infoStats() []redisproto.Field {
 		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
 }
 
-func infoCPU(*InfoCommands) []redisproto.Field {
+// InfoCPU returns the fields of the section CPU, which describe the whole process.
+func InfoCPU() []redisproto.Field {
 	u := readUsage()
 	return []redisproto.Field{
 		field("used_cpu_sys", fmt.Sprintf("%.6f", u.system.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.user.Seconds())),

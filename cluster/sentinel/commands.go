@@ -1,11 +1,8 @@
 package sentinel
 
 import (
-	"fmt"
 	"net"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"phonond/redisproto"
@@ -15,7 +12,8 @@ import (
 
 var errNoMaster = resp.Err("ERR No such master with that name")
 
-// commands returns the commands of the Sentinel port. They answer from memory, because some clients wait only 0.1 s.
+// commands returns the commands of the Sentinel port. All but FAILOVER answer from memory, because some clients wait
+// only 0.1 s.
 func (s *Sentinel) commands() []redisproto.Command {
 	row := func(name string, arity int, syntax, summary string, run func(v *view, args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
@@ -35,23 +33,29 @@ func (s *Sentinel) commands() []redisproto.Command {
 		row("info", -1, "[section [section ...]]", "Describes this sentinel and its masters.", s.info),
 		row("role", 1, "", "Returns the role sentinel, and the master names.", role),
 		{Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local}, Subs: []redisproto.Command{
-			row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", masterAddr),
+			row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", s.masterAddr),
 			row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
 			row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value { return resp.Str(s.RunID(s.Peers.Self)) }),
 			named("master", "Describes a master.", s.master),
 			named("sentinels", "Describes the other sentinels.", s.sentinels),
 			named("replicas", "Describes the replicas of a master.", s.replicas),
 			named("slaves", "Same as REPLICAS.", s.replicas),
+			named("ckquorum", "Checks whether enough voters respond to elect a master.", checkQuorum),
+			s.clients.Restrict(named("failover", "Transfers the leadership of a master's group to another node.", s.failover), transferCommand),
 		}},
 	}
 }
 
 // SENTINEL GET-MASTER-ADDR-BY-NAME name
-func masterAddr(v *view, args [][]byte) resp.Value {
+//
+// As in Redis, it also returns a master that is down. Null means an unknown name, for which some libraries ask no other
+// sentinel.
+func (s *Sentinel) masterAddr(v *view, args [][]byte) resp.Value {
 	m := v.master(string(args[2]))
-	if m == nil || m.down {
+	if m == nil {
 		return resp.NullArray
 	}
+	s.sent.add(m.node, m.group)
 	host, port, _ := net.SplitHostPort(m.addr)
 	return resp.Strs(host, port)
 }
@@ -63,8 +67,14 @@ func (s *Sentinel) masters(v *view, _ [][]byte) resp.Value {
 
 // SENTINEL MASTER name
 func (s *Sentinel) master(v *view, m *master) resp.Value {
-	return s.describe(m.instance, m.name, "master", "config-epoch", strconv.FormatUint(m.term, 10), "num-slaves", strconv.Itoa(len(v.replicasOf(m))),
-		"num-other-sentinels", strconv.Itoa(len(v.sentinels)), "quorum", strconv.Itoa(m.quorum))
+	s.sent.add(m.node, m.group)
+	flags := "master"
+	if m.objectivelyDown() {
+		flags = "o_down,master"
+	}
+	return s.describe(m.instance, m.name, flags, "config-epoch", strconv.FormatUint(m.term, 10), "num-slaves", strconv.Itoa(len(v.replicasOf(m))),
+		"num-other-sentinels", strconv.Itoa(len(v.sentinels)), "quorum", strconv.Itoa(m.quorum), "role-reported", "master",
+		"failover-timeout", millis(electionFactor*s.downAfter()), "parallel-syncs", strconv.Itoa(m.voters-1))
 }
 
 // SENTINEL SENTINELS name
@@ -80,19 +90,22 @@ func (s *Sentinel) replicas(v *view, m *master) resp.Value {
 		if i.down || m.down {
 			link = "err"
 		}
-		return s.describe(i, i.addr, "slave", "master-host", host, "master-port", port, "master-link-status", link)
+		return s.describe(i, i.addr, "slave", "master-host", host, "master-port", port, "master-link-status", link, "role-reported", "slave")
 	})
 }
 
 // describe returns the fields of an instance, and then more. Some clients depend on the order of the first five.
 func (s *Sentinel) describe(i instance, name, flags string, more ...any) resp.Value {
+	more = append(more, "down-after-milliseconds", millis(s.downAfter()), "last-ok-ping-reply", millis(time.Since(i.heard)))
 	if i.down {
 		flags = "s_down," + flags + ",disconnected"
-		more = append(more, "s-down-time", strconv.FormatInt(time.Since(i.downSince).Milliseconds(), 10))
+		more = append(more, "s-down-time", millis(time.Since(i.downSince)))
 	}
 	host, port, _ := net.SplitHostPort(i.addr)
 	return resp.Fields(append([]any{"name", name, "ip", host, "port", port, "runid", s.RunID(i.node), "flags", flags}, more...)...)
 }
+
+func millis(d time.Duration) string { return strconv.FormatInt(max(d.Milliseconds(), 0), 10) }
 
 func list[T any](items []T, value func(T) resp.Value) resp.Value {
 	values := make([]resp.Value, len(items))
@@ -105,31 +118,4 @@ func list[T any](items []T, value func(T) resp.Value) resp.Value {
 // ROLE
 func role(v *view, _ [][]byte) resp.Value {
 	return resp.List(resp.Str("sentinel"), list(v.masters, func(m master) resp.Value { return resp.Str(m.name) }))
-}
-
-// INFO [section [section ...]]
-func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
-	wanted := func(section string) bool {
-		return len(args) == 1 || slices.ContainsFunc(args[1:], func(arg []byte) bool {
-			return slices.Contains([]string{section, "default", "all", "everything"}, strings.ToLower(string(arg)))
-		})
-	}
-	var sections []string
-	if wanted("server") {
-		_, port, _ := net.SplitHostPort(s.Settings.SentinelAddr())
-		sections = append(sections, fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%s\r\n",
-			redisproto.DefaultConfig().Version, s.RunID(s.Peers.Self), port))
-	}
-	if wanted("sentinel") {
-		text := fmt.Sprintf("# Sentinel\r\nsentinel_masters:%d\r\nsentinel_tilt:0\r\n", len(v.masters))
-		for i, m := range v.masters {
-			status := "ok"
-			if m.down {
-				status = "sdown"
-			}
-			text += fmt.Sprintf("master%d:name=%s,status=%s,address=%s,slaves=%d,sentinels=%d\r\n", i, m.name, status, m.addr, len(v.replicasOf(&m)), len(v.sentinels)+1)
-		}
-		sections = append(sections, text)
-	}
-	return resp.Value{Kind: resp.Verbatim, Str: strings.Join(sections, "\r\n")}
 }

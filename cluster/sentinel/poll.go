@@ -35,6 +35,10 @@ func (e epoch) before(other epoch) bool {
 // poll is the request of methodPoll.
 type poll struct {
 	Known map[string]epoch `json:"known"` // Leads of the last report; nil asks for an immediate reply
+	// Releases up to 0.3.0 neither send nor read the other fields.
+	From     string          `json:"from,omitempty"`
+	Reached  map[string]bool `json:"reached,omitempty"`  // whether the sender can connect to client ports, by node
+	Referred []string        `json:"referred,omitempty"` // the groups for which it has sent clients to the receiver
 }
 
 // report is a node's reply to a poll.
@@ -44,6 +48,9 @@ type report struct {
 	Leads    map[string]epoch `json:"leads"`              // by group; never nil
 	Sentinel string           `json:"sentinel,omitempty"` // the address of its Sentinel port
 	Replica  string           `json:"replica,omitempty"`  // the address at which it presents itself as a replica
+	// Releases up to 0.3.0 neither send nor read the other fields.
+	Substitute string   `json:"substitute,omitempty"` // the node to name instead of this one
+	Down       []string `json:"down,omitempty"`       // the groups whose masters its sentinel reports as down
 }
 
 // Handlers returns the RPC handlers, which nodes without a Sentinel port need too.
@@ -52,10 +59,14 @@ func (s *Sentinel) Handlers() map[string]rpc.Handler {
 }
 
 // LeaderChanged must be called when a local replica gains or loses its leadership. It does not block.
-func (s *Sentinel) LeaderChanged() { s.leaderChanged.Signal() }
+func (s *Sentinel) LeaderChanged() { s.reportChanged.Signal() }
 
 func (s *Sentinel) servePoll(p poll) (report, error) {
-	changed := s.leaderChanged.Wait()
+	changed := s.reportChanged.Wait()
+	if p.From != "" {
+		s.received.add(s.Peers.Self, p.Referred...)
+		s.updateSubstitute(p)
+	}
 	if p.Known != nil && maps.Equal(p.Known, s.leads()) {
 		select {
 		case <-changed:
@@ -64,7 +75,25 @@ func (s *Sentinel) servePoll(p poll) (report, error) {
 			return report{}, s.Tasks.Ctx.Err()
 		}
 	}
-	return report{Leads: s.leads(), Sentinel: s.Settings.SentinelAddr(), Replica: s.Settings.SentinelReplicaAddr()}, nil
+	return report{
+		Leads: s.leads(), Sentinel: s.Settings.SentinelAddr(), Replica: s.Settings.SentinelReplicaAddr(),
+		Substitute: s.substitution.current(), Down: s.view.Load().downGroups(),
+	}, nil
+}
+
+// updateSubstitute takes a sentinel's probes into account, and releases the held polls if the substitute changes.
+func (s *Sentinel) updateSubstitute(p poll) {
+	chosen, changed := s.substitution.update(s.State.Load(), s.Peers.Self, p.From, p.Reached, time.Now())
+	switch {
+	case !changed:
+		return
+	case chosen == "":
+		s.Log.Info("Sentinel names this node again while it leads")
+	default:
+		s.Log.Warn("no other node can connect to this node's client port, so Sentinel names a substitute while this node leads: check the firewall and resp.advertise",
+			"address", s.Settings.RESPAddr(), "substitute", chosen)
+	}
+	s.reportChanged.Signal()
 }
 
 // leads returns the groups that this node leads.
@@ -103,12 +132,20 @@ func (s *Sentinel) pollMembers(polled map[string]context.CancelFunc, reports cha
 	}
 }
 
-// pollNode passes a node's reports on until ctx is done.
+// pollNode passes a node's reports on, and probes its client port, until ctx is done.
 func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- report) {
-	var known map[string]epoch
+	defer s.probes.forget(node)
+	var last report
 	for ctx.Err() == nil {
-		r, held, err := s.fetch(ctx, node, known)
-		if known, r.node = r.Leads, node; err == nil {
+		p := poll{Known: last.Leads, From: s.Peers.Self, Reached: s.probes.resultsFor(node, last.Substitute != ""), Referred: s.sent.take(node)}
+		r, held, err := s.fetch(ctx, node, p)
+		if last, r.node = r, node; err != nil {
+			s.probes.forget(node)
+			s.sent.add(node, p.Referred...)
+		} else {
+			if node != s.Peers.Self {
+				s.probeIfDue(ctx, node)
+			}
 			select {
 			case reports <- r:
 			case <-ctx.Done():
@@ -121,10 +158,10 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 }
 
 // fetch polls a node once. held is false if the next poll must be delayed, because the node would not hold it.
-func (s *Sentinel) fetch(ctx context.Context, node string, known map[string]epoch) (r report, held bool, err error) {
+func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, held bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pollHold+rpc.Timeout)
 	defer cancel()
-	if r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, poll{known}); !errors.Is(err, group.ErrUncertain) {
+	if r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p); !errors.Is(err, group.ErrUncertain) {
 		return r, err == nil, err
 	}
 	// Release 0.2.0 lacks the method.

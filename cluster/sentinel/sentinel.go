@@ -1,5 +1,5 @@
 // Package sentinel lets clients that are configured for Redis Sentinel find a working node. A master name stands
-// for the leader of a group, so all nodes give the same answer. The package only observes: Raft elects the
+// for the leader of a group, so all nodes give the same answer. The package elects nobody: Raft elects the
 // leaders, and any node serves any command, so a stale answer costs time but never a write.
 package sentinel
 
@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +27,9 @@ const (
 	minDownAfter = 3 * time.Second
 	// downAfterElections raises minDownAfter for long election timeouts.
 	downAfterElections = 3
-	// switchTimeout bounds how long a stopping node waits to learn of its successor.
+	// electionFactor extends that time while a quorum of the group's voters responds.
+	electionFactor = 2
+	// switchTimeout bounds how long a node waits to learn the outcome of a transfer that has succeeded.
 	switchTimeout = time.Second
 	// switchGrace is how long a stopping master keeps serving after it has announced its successor. Redisson
 	// looks for a new master once per second.
@@ -36,36 +39,50 @@ const (
 // Config connects a [Sentinel] to its node.
 type Config struct {
 	Settings *config.Config
+	Region   string // this node's region
+	Started  time.Time
 	Log      *slog.Logger
 	Tasks    *tasks.Tasks
 	Peers    *rpc.Peers
 	State    *metadata.State
 	Survey   *health.Survey
-	Groups   func() map[string]*group.Group // the local replicas
-	Nodes    func() []system.Node           // all nodes, with their latest addresses
-	RunID    func(node string) string       // a node's id in Redis's format
+	Groups   func() map[string]*group.Group                           // the local replicas
+	Nodes    func() []system.Node                                     // all nodes, with their latest addresses
+	RunID    func(node string) string                                 // a node's id in Redis's format
+	InfoCPU  func() []redisproto.Field                                // the section CPU of INFO
+	Transfer func(group string) error                                 // transfers a group's leadership to the best voter
+	Dial     func(ctx context.Context, addr string) (net.Conn, error) // connects as a client would, never through a relay
 }
 
 // Sentinel reports this node's leaderships to its peers. If the node has a Sentinel port, it also tracks all
 // leaders and serves that port.
 type Sentinel struct {
 	Config
-	leaderChanged tasks.Broadcast
+	reportChanged tasks.Broadcast
 	viewChanged   tasks.Broadcast
 	view          atomic.Pointer[view]
 	port, clients *redisproto.Server // the servers of the Sentinel port and the client port; nil until Open
+
+	probes         probes
+	substitution   substitution
+	sent, received referrals // of clients to masters: by this sentinel, and by any sentinel to this node
+	dismissing     periods   // only Run uses it
+	failovers      sync.Map  // the groups for which SENTINEL FAILOVER is running here
 }
 
 // New returns a Sentinel that knows no leader yet.
 func New(cfg Config) *Sentinel {
 	s := &Sentinel{Config: cfg}
+	s.probes.byNode, s.substitution.results = map[string]*probe{}, map[string]results{}
+	s.sent.groups, s.received.groups = map[string][]string{}, map[string][]string{}
 	s.view.Store(&view{cutOff: true})
 	return s
 }
 
-// Open returns the server for the Sentinel port. It rejects clients until [Sentinel.Run] has found a leader.
+// Open returns the server for the Sentinel port. It rejects clients until [Sentinel.Run] has found the leaders.
 func (s *Sentinel) Open(clients *redisproto.Server) *redisproto.Server {
-	s.clients, s.port = clients, clients.NewSentinel(s.commands(), s.Settings.Sentinel.Auth == config.AuthRequired)
+	s.clients = clients
+	s.port = clients.NewSentinel(s.commands(), s.Settings.Sentinel.Auth == config.AuthRequired)
 	s.port.RejectClients(true)
 	return s.port
 }
@@ -82,7 +99,8 @@ func (s *Sentinel) Run() {
 	if s.port == nil {
 		return
 	}
-	t := newTracker(s.Peers.Self, s.Settings.Sentinel, max(minDownAfter, downAfterElections*s.Settings.Raft.ElectionTimeout))
+	t := newTracker(s.Peers.Self, s.Settings.Sentinel, s.downAfter(), time.Now())
+	history := masterships{}
 	reports := make(chan report)
 	polled := map[string]context.CancelFunc{}
 	for {
@@ -90,25 +108,29 @@ func (s *Sentinel) Run() {
 		select {
 		case r := <-reports: // this node's own report arrives at least once per pollHold
 			t.observe(r, time.Now())
-			s.apply(t.view(s.State.Load(), s.Nodes(), time.Now()))
+			v := t.view(s.State.Load(), s.Nodes(), time.Now())
+			s.apply(v)
+			s.dismiss(history.update(v, s.Peers.Self, s.Region, s.received.take(s.Peers.Self), time.Now()))
 		case <-s.Tasks.Ctx.Done():
 			return
 		}
 	}
 }
 
+// downAfter is how long an instance may be silent before it is down.
+func (s *Sentinel) downAfter() time.Duration {
+	return max(minDownAfter, downAfterElections*s.Settings.Raft.ElectionTimeout)
+}
+
 // apply replaces the view, and tells the clients what has changed. The view comes first, because a client may react
 // by asking for it.
 func (s *Sentinel) apply(next *view) {
 	old := s.view.Swap(next)
-	announced := map[string]bool{} // by group
+	if list := events(old, next, s.RunID); len(list) > 0 {
+		s.port.Deliver(list)
+	}
 	for _, m := range next.masters {
-		was := old.master(m.name)
-		if was != nil && was.addr != m.addr {
-			s.port.Deliver(switchEvents(m.name, was.addr, m.addr, !announced[m.group]))
-			announced[m.group] = true
-		}
-		if was != nil && m.down && !was.down {
+		if was := old.master(m.name); was != nil && m.down && !was.down {
 			s.Log.Warn("Sentinel reports a master as down: its group has no reachable leader", "name", m.name, "group", m.group)
 		}
 	}
@@ -123,21 +145,22 @@ func (s *Sentinel) apply(next *view) {
 	s.viewChanged.Signal()
 }
 
-// switchEvents returns the messages that announce a new master. node-redis reacts only to +slave, whatever its name,
-// and suspends its commands for a rediscovery each time. So only the first name of a group gets that message.
-func switchEvents(name, from, to string, first bool) []redisproto.Message {
-	words := func(addr string) string {
-		host, port, _ := net.SplitHostPort(addr)
-		return host + " " + port
+// dismiss sends the clients that connected during the given periods back to the sentinels.
+func (s *Sentinel) dismiss(leave periods) {
+	if slices.Equal(leave, s.dismissing) {
+		return
 	}
-	events := []redisproto.Message{{Channel: "+switch-master", Payload: name + " " + words(from) + " " + words(to)}}
-	if first {
-		events = append(events, redisproto.Message{Channel: "+slave", Payload: "slave " + from + " " + words(from) + " @ " + name + " " + words(to)})
+	if len(leave) > len(s.dismissing) {
+		s.Log.Info("a master has moved to another region: each connection that was opened while this node was that master is closed after its next reply")
 	}
-	return events
+	if s.dismissing = leave; len(leave) == 0 {
+		s.clients.DismissClients(nil)
+	} else {
+		s.clients.DismissClients(leave.contain)
+	}
 }
 
-// Master returns the address of the primary group's leader, or "" if none is known yet.
+// Master returns the address of the primary group's master, or "" while the node is starting.
 func (s *Sentinel) Master() string {
 	if m := s.view.Load().master(s.Settings.Sentinel.Names[0]); m != nil {
 		return m.addr
@@ -151,11 +174,25 @@ func (s *Sentinel) AwaitSwitch(ctx context.Context) (switched bool) {
 	if s.port == nil || s.clients.ClientCount() == 0 {
 		return false
 	}
-	limit := time.After(switchTimeout)
+	if !s.awaitView(ctx, switchTimeout, func(v *view) bool {
+		return !slices.ContainsFunc(v.masters, func(m master) bool { return m.leader == s.Peers.Self })
+	}) {
+		return false
+	}
+	select {
+	case <-time.After(switchGrace):
+	case <-ctx.Done():
+	}
+	return true
+}
+
+// awaitView waits until the view satisfies ok. It returns false after the timeout, or once ctx is done.
+func (s *Sentinel) awaitView(ctx context.Context, timeout time.Duration, ok func(*view) bool) bool {
+	limit := time.After(timeout)
 	for {
 		changed := s.viewChanged.Wait()
-		if !slices.ContainsFunc(s.view.Load().masters, func(m master) bool { return m.node == s.Peers.Self }) {
-			break
+		if ok(s.view.Load()) {
+			return true
 		}
 		select {
 		case <-changed:
@@ -165,9 +202,4 @@ func (s *Sentinel) AwaitSwitch(ctx context.Context) (switched bool) {
 			return false
 		}
 	}
-	select {
-	case <-time.After(switchGrace):
-	case <-ctx.Done():
-	}
-	return true
 }

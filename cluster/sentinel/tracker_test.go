@@ -18,7 +18,7 @@ type fixture struct {
 func newFixture() *fixture {
 	voters := []string{"a", "b", "c"}
 	return &fixture{
-		tracker: newTracker("a", config.Default().Sentinel, 3*time.Second), now: time.Now(),
+		tracker: newTracker("a", config.Default().Sentinel, 3*time.Second, time.Now()), now: time.Now(),
 		state: &system.State{
 			Regions: []system.Region{{Name: "east"}, {Name: "west"}}, Slots: []system.Slots{{Last: 16383, Region: "east"}},
 			Groups: []system.Group{{Name: "east", Voters: voters}, {Name: "west", Voters: voters}},
@@ -76,7 +76,7 @@ func TestTrackerLeavesLeaderOfVoidRecovery(t *testing.T) {
 
 func TestTrackerWaitsLongerWhileQuorumResponds(t *testing.T) {
 	f := newFixture()
-	f.run(time.Second, leads("b", "east", epoch{0, 1}))
+	f.run(4*time.Second, leads("b", "east", epoch{0, 1}))
 	if v := f.run(5500*time.Millisecond, report{node: "a"}, report{node: "c"}); v.cutOff {
 		t.Error("cut off during an election")
 	}
@@ -115,6 +115,44 @@ func TestNamesOutliveTheHomeRegion(t *testing.T) {
 	for name, want := range map[string]string{"mymaster": "b:1", "east": "b:1", "west": "c:1"} {
 		if m := v.master(name); m == nil || m.addr != want {
 			t.Errorf("%s = %+v, want %s", name, m, want)
+		}
+	}
+}
+
+func TestUnknownLeaderIsGuessedOnlyAfterWaiting(t *testing.T) {
+	f := newFixture()
+	f.state.Groups[0].Leaders = []string{"b", "a"}
+	if v := f.run(2*time.Second, leads("c", "west", epoch{0, 1})); !v.cutOff || v.divert {
+		t.Errorf("right after the start: %+v", v)
+	}
+	v := f.run(1500*time.Millisecond, leads("c", "west", epoch{0, 1}))
+	if m := v.master("mymaster"); v.cutOff || m == nil || m.addr != "b:1" || !m.down || len(v.downGroups()) > 0 {
+		t.Errorf("after 3.5 s: %+v", v)
+	}
+}
+
+func TestNameOutlivesItsRemovedLeader(t *testing.T) {
+	if m := newFixture().run(time.Second, leads("removed", "east", epoch{0, 1})).master("mymaster"); m == nil || m.addr != "a:1" || !m.down {
+		t.Errorf("master = %+v, want a:1 and down", m)
+	}
+}
+
+func TestMasterIsObjectivelyDownOnlyWhileQuorumAgrees(t *testing.T) {
+	f := newFixture()
+	f.run(time.Second, leads("b", "east", epoch{0, 1}))
+	self, agrees := report{node: "a", Down: []string{"east"}}, report{node: "c", Down: []string{"east"}}
+	for _, step := range []struct {
+		what    string
+		reports []report
+		want    bool
+	}{
+		{"another sentinel disagrees", []report{self, {node: "c"}}, false},
+		{"it agrees", []report{self, agrees}, true},
+		{"it falls silent", []report{self}, false},
+		{"only this sentinel reaches the master", []report{leads("b", "east", epoch{0, 1}), agrees}, false},
+	} {
+		if m := f.run(7*time.Second, step.reports...).master("east"); m.objectivelyDown() != step.want {
+			t.Errorf("%s: %+v", step.what, m)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -32,8 +33,11 @@ func (c *Cluster) askSentinel(node string, args ...string) string {
 	if err != nil {
 		return "closed"
 	}
-	return flatten(v)
+	return pingAge.ReplaceAllString(flatten(v), "$1 0")
 }
+
+// pingAge matches the one field of a healthy instance that changes with time.
+var pingAge = regexp.MustCompile(`(last-ok-ping-reply) \d+`)
 
 func flatten(v resp.Value) string {
 	switch v.Kind {
@@ -89,7 +93,7 @@ func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
 		old := c.awaitMaster("mymaster", "east", c.Names()...)
 		subscribers := map[string]*Subscriber{}
 		for _, node := range c.namesExcept(old) {
-			subscribers[node] = c.subscribe(c.connect(node, sentinelPort), "PSUBSCRIBE", "*")
+			subscribers[node] = c.subscribe(c.connect(node, sentinelPort), "PSUBSCRIBE", "+s[wl]*")
 			defer subscribers[node].Close()
 		}
 		c.Crash(old)
@@ -138,21 +142,24 @@ func TestSentinelReplies(t *testing.T) {
 				term = s.Term
 			}
 		}
-		master := fmt.Sprintf("ip %s port 6379 runid %s flags master config-epoch %d num-slaves 0 num-other-sentinels 2 quorum 2", leader, ids[leader], term)
+		const timing = " down-after-milliseconds 3000 last-ok-ping-reply 0"
+		master := fmt.Sprintf("ip %s port 6379 runid %s flags master config-epoch %d num-slaves 0 num-other-sentinels 2 quorum 2 "+
+			"role-reported master failover-timeout 6000 parallel-syncs 2"+timing, leader, ids[leader], term)
 		c.Wait("all sentinels to be known", func() bool {
 			return c.askSentinel("solo-1", "sentinel", "master", "mymaster") == "name mymaster "+master
 		})
 		for command, want := range map[string]string{
 			"SENTINEL MASTERS": "name mymaster " + master + " name solo " + master,
-			"SENTINEL SENTINELS solo": fmt.Sprintf("name %[1]s ip solo-2 port 26379 runid %[1]s flags sentinel name %[2]s ip solo-3 port 26379 runid %[2]s flags sentinel",
-				ids["solo-2"], ids["solo-3"]),
+			"SENTINEL SENTINELS solo": fmt.Sprintf("name %[1]s ip solo-2 port 26379 runid %[1]s flags sentinel%[3]s name %[2]s ip solo-3 port 26379 runid %[2]s flags sentinel%[3]s",
+				ids["solo-2"], ids["solo-3"], timing),
 			"SENTINEL MYID":                          ids["solo-1"],
 			"SENTINEL REPLICAS mymaster":             "",
 			"SENTINEL GET-MASTER-ADDR-BY-NAME other": "null",
 			"SENTINEL SLAVES other":                  "ERR No such master with that name",
-			"SENTINEL FAILOVER mymaster":             "ERR unknown subcommand 'FAILOVER'. Try SENTINEL HELP.",
+			"SENTINEL RESET mymaster":                "ERR unknown subcommand 'RESET'. Try SENTINEL HELP.",
 			"ROLE":                                   "sentinel mymaster solo",
-			"INFO Sentinel": fmt.Sprintf("# Sentinel\r\nsentinel_masters:2\r\nsentinel_tilt:0\r\nmaster0:name=mymaster,status=ok,address=%[1]s:6379,slaves=0,sentinels=3\r\n"+
+			"INFO Sentinel": fmt.Sprintf("# Sentinel\r\nsentinel_masters:2\r\nsentinel_tilt:0\r\nsentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\n"+
+				"sentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\nmaster0:name=mymaster,status=ok,address=%[1]s:6379,slaves=0,sentinels=3\r\n"+
 				"master1:name=solo,status=ok,address=%[1]s:6379,slaves=0,sentinels=3", leader),
 		} {
 			if got := c.askSentinel("solo-1", strings.Fields(command)...); got != want {
@@ -240,10 +247,9 @@ func TestSentinelReportsOnlyUnreachableGroupsAsDown(t *testing.T) {
 		client := c.Client(east)
 		defer client.Close()
 		c.Net.Cut("east", "west")
-		c.Wait("mymaster to be down in the west", func() bool { return c.masterAt(west, "mymaster") == "null" })
-		if got := c.askSentinel(west, "SENTINEL", "MASTER", "mymaster"); !strings.Contains(got, "flags s_down,master") {
-			t.Errorf("SENTINEL MASTER = %q", got)
-		}
+		c.Wait("mymaster to be down in the west", func() bool {
+			return strings.Contains(c.askSentinel(west, "SENTINEL", "MASTER", "mymaster"), "flags s_down,")
+		})
 		c.awaitMaster("west", "west", "west-1", "west-2")
 		c.awaitMaster("mymaster", "east", "east-1", "east-2")
 		if client.closedWithin(5 * time.Second) {
@@ -295,7 +301,10 @@ func TestSentinelListsReplicaPorts(t *testing.T) {
 				t.Errorf("%s = %q, want %q in it", check.command, got, check.want)
 			}
 		}
+		events := c.subscribe(c.connect(leader, sentinelPort), "SUBSCRIBE", "+sdown")
+		defer events.Close()
 		c.Crash(dead)
+		c.awaitEvents(events, fmt.Sprintf("+sdown slave %[1]s:6380 %[1]s 6380 @ mymaster %s 6379", dead, leader))
 		c.Wait("the dead replica to be flagged", func() bool {
 			_, rest, _ := strings.Cut(replicas(), "name "+dead+":6380 ")
 			return strings.Contains(rest, "flags s_down,slave,disconnected") && strings.Contains(rest, "s-down-time")

@@ -1,0 +1,70 @@
+package sentinel
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/redisproto"
+	"phonond/redisproto/resp"
+)
+
+// INFO [section [section ...]]
+//
+// It has the sections of a Redis Sentinel. Clients and Stats describe the Sentinel port, and CPU the whole process.
+func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
+	var sections []string
+	add := func(name string, fields func() []redisproto.Field) {
+		if len(args) > 1 && !slices.ContainsFunc(args[1:], func(arg []byte) bool {
+			return slices.Contains([]string{strings.ToLower(name), "default", "all", "everything"}, strings.ToLower(string(arg)))
+		}) {
+			return
+		}
+		var b strings.Builder
+		fmt.Fprintf(&b, "# %s\r\n", name)
+		for _, f := range fields() {
+			fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
+		}
+		sections = append(sections, b.String())
+	}
+	add("Server", s.infoServer)
+	add("Clients", s.port.InfoClients)
+	add("Stats", s.port.InfoStats)
+	add("CPU", s.InfoCPU)
+	add("Sentinel", v.infoSentinel)
+	return resp.Value{Kind: resp.Verbatim, Str: strings.Join(sections, "\r\n")}
+}
+
+func field(name string, value any) redisproto.Field {
+	return redisproto.Field{Name: name, Value: fmt.Sprint(value)}
+}
+
+func (s *Sentinel) infoServer() []redisproto.Field {
+	_, port, _ := net.SplitHostPort(s.Settings.SentinelAddr())
+	up := int64(time.Since(s.Started).Seconds())
+	return []redisproto.Field{
+		field("redis_version", redisproto.DefaultConfig().Version), field("redis_mode", "sentinel"), field("process_id", os.Getpid()),
+		field("run_id", s.RunID(s.Peers.Self)), field("tcp_port", port), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
+	}
+}
+
+func (v *view) infoSentinel() []redisproto.Field {
+	fields := []redisproto.Field{
+		field("sentinel_masters", len(v.masters)), field("sentinel_tilt", 0), field("sentinel_tilt_since_seconds", -1),
+		field("sentinel_running_scripts", 0), field("sentinel_scripts_queue_length", 0), field("sentinel_simulate_failure_flags", 0),
+	}
+	for i, m := range v.masters {
+		status := "ok"
+		if m.objectivelyDown() {
+			status = "odown"
+		} else if m.down {
+			status = "sdown"
+		}
+		fields = append(fields, field(fmt.Sprint("master", i),
+			fmt.Sprintf("name=%s,status=%s,address=%s,slaves=%d,sentinels=%d", m.name, status, m.addr, len(v.replicasOf(&m)), len(v.sentinels)+1)))
+	}
+	return fields
+}
