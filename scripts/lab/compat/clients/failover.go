@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Each failover suite runs all libraries at the same time, on a three-node cluster of its own.
+// Each failover suite runs all libraries at the same time, on a cluster of its own.
 const (
 	sentinelSuite = "failover with Sentinel"
 	clusterSuite  = "failover in cluster mode"
@@ -48,12 +48,17 @@ var masterFaults = []masterFault{
 
 // sentinelFailover checks that the libraries' Sentinel modes recover from each fault of the master, and lose no
 // acknowledged increment. Each round starts new clients and begins with another fault, so that every fault also
-// hits the first sentinel in the clients' list. The short form has one round, and does not limit the pauses.
+// hits the first sentinel in the clients' list. The short form has one round in one region, and does not limit the pauses.
 func sentinelFailover(ctx context.Context, r *report) error {
 	faults, root := masterFaults, os.Geteuid() == 0
 	if !root {
 		fmt.Printf("SKIPPED %s: the partition needs root\n", r.client)
 		faults = faults[:len(faults)-1]
+	}
+	if !r.short {
+		if err := sentinelAcrossRegions(ctx, r); err != nil {
+			return err
+		}
 	}
 	return withTestbed(ctx, r, sentinelMode, root, func(t *testbed) error {
 		var results outages

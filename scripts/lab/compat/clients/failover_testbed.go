@@ -22,7 +22,7 @@ const (
 // masterName is the default of sentinel.names.
 const masterName = "mymaster"
 
-// testbed is a three-node cluster with a password, and otherwise default settings.
+// testbed is a cluster with a password, and otherwise default settings.
 type testbed struct {
 	*proctest.Cluster
 	mode      string
@@ -33,8 +33,13 @@ type testbed struct {
 	starts    int               // calls of startClients, which gives each client a new key
 }
 
-// withTestbed starts a testbed, calls use, and removes the testbed. Partitions need namespaces.
-func withTestbed(ctx context.Context, r *report, mode string, namespaces bool, use func(*testbed) error) (err error) {
+// withTestbed starts a testbed of three nodes, calls use, and removes the testbed. Partitions need namespaces.
+func withTestbed(ctx context.Context, r *report, mode string, namespaces bool, use func(*testbed) error) error {
+	return withTestbedOf(ctx, r, proctest.Options{Regions: []proctest.Region{{Name: first, Nodes: 3}}}, mode, namespaces, use)
+}
+
+// withTestbedOf is like withTestbed, with the regions and the configuration of o.
+func withTestbedOf(ctx context.Context, r *report, o proctest.Options, mode string, namespaces bool, use func(*testbed) error) (err error) {
 	t := &testbed{mode: mode, programs: r.programs, sentinels: map[string]string{}}
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
@@ -49,7 +54,7 @@ func withTestbed(ctx context.Context, r *report, mode string, namespaces bool, u
 		}
 		defer func() { err = errors.Join(err, t.network.Close()) }()
 	}
-	o := proctest.Options{Program: r.program, Regions: []proctest.Region{{Name: first, Nodes: 3}}, Host: t.host, Password: t.secrets.Password}
+	o.Program, o.Host, o.Password = r.program, t.host, t.secrets.Password
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
 		t.Cluster = c
 		return use(t)
