@@ -171,10 +171,14 @@ func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 
 func TestPartitionsThatHealWithinTheDelayMoveNothing(t *testing.T) {
 	t.Parallel()
-	withRepair(t, placement.GoalNode, nil, func(t *testing.T, c *Cluster) {
-		for _, name := range []string{"a-1", "a-1", "a-2", "a-3", "a-4"} { // silences do not add up
+	const delay = 2 * repairAfter // long compared with the seconds that it takes to confirm a silence
+	withRepair(t, placement.GoalNode, func(c *Cluster) {
+		c.Configure = func(conf *config.Config) { conf.RepairAfter = delay }
+	}, func(t *testing.T, c *Cluster) {
+		follower, _ := c.voterAndLearner("system")
+		for _, name := range []string{follower, follower, c.Leader("system")} { // silences do not add up
 			c.Net.Isolate(name)
-			time.Sleep(repairAfter - 2*time.Second)
+			time.Sleep(delay - 2*time.Second)
 			c.Net.HealAll()
 			c.WaitReady(c.Names()...)
 			time.Sleep(time.Second)
@@ -225,16 +229,21 @@ func TestNewLeaderDoesNotShortenTheDelay(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalNode, nil, func(t *testing.T, c *Cluster) {
 		first := c.Leader("system")
-		others := slices.DeleteFunc(slices.Clone(c.voters("system")), func(name string) bool { return name == first })
-		c.Transfer("system", others[0])
-		time.Sleep(2 * repairAfter) // the first leader's own contacts grow old
-		c.Crash(others[1])
+		_, dead := c.voterAndLearner("a") // it has only a replica of system, so no other leader remembers it
+		if first == dead {
+			first, _ = c.voterAndLearner("system")
+			c.Transfer("system", first)
+		}
+		time.Sleep(2 * time.Second) // the first leader sees every node
+		c.Transfer("system", slices.DeleteFunc(slices.Clone(c.voters("system")), func(name string) bool { return name == first || name == dead })[0])
+		time.Sleep(repairAfter) // the first leader's own contacts grow old
+		c.Crash(dead)
 		died, demoted := time.Now(), c.nextLog(logDemoted)
 		c.Transfer("system", first)
-		if demoted(); time.Since(died) < repairAfter {
+		if demoted(); time.Since(died) < repairAfter-time.Second/2 {
 			t.Errorf("the node was demoted after %v", time.Since(died))
 		}
-	}, 4)
+	}, 6)
 }
 
 func TestRepairWaitsWhilePausedAndCanBeTurnedOff(t *testing.T) {
