@@ -291,6 +291,20 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 	}
 }
 
+// An older replica would drop these fields, and its digest would diverge.
+func TestDeadNodesAndPinsNeedTheirFeatureLevel(t *testing.T) {
+	for _, level := range []int{FeatureMerge, FeatureRepair} {
+		dead, pinned := sample(), sample()
+		dead.Nodes[0].Dead, pinned.Groups[0].Pinned = true, "w1"
+		for _, s := range []*State{dead, pinned} {
+			s.Features = level
+			if _, err := Decode(s.Encode()); (err == nil) != (level == FeatureRepair) {
+				t.Errorf("Decode(%s): error %v", s.Encode(), err)
+			}
+		}
+	}
+}
+
 // FuzzSystem sends arbitrary initial states and node descriptions. Nothing may panic, a rejected call must not
 // change the state, and an accepted state must be valid and survive a snapshot.
 func FuzzSystem(f *testing.F) {
