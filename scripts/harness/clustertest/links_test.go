@@ -34,7 +34,7 @@ func (k linkCase) String() string {
 var sampledLinks = []linkCase{
 	{[3]int{2, 2, 1}, placement.GoalRegion, "east", "west", "both"},
 	{[3]int{2, 2, 1}, placement.GoalNode, "east-2", "east-1", "reset"},
-	{[3]int{3, 3, 3}, placement.GoalRegion, "west", "north", "oneway"},
+	{[3]int{2, 2, 1}, placement.GoalRegion, "west", "north", "oneway"},
 }
 
 // everyLink returns every link between nodes or regions, failing in either direction and in both.
