@@ -45,6 +45,7 @@ if [ "${1-}" = deploy ]; then
 	need openssl openssl
 	need systemd systemctl
 	need procps kill
+	need haproxy haproxy
 fi
 if [ "${1-}" = try-packages ]; then
 	need debootstrap debootstrap
@@ -80,6 +81,7 @@ if [ "${1-}" = clients ]; then
 	need bsdutils script
 	need ruby-sidekiq sidekiq
 	need php-cli php
+	need haproxy haproxy
 	need gcc cc
 	if ! printf '#include <hiredis/hiredis.h>\nint main(void) { return 0; }' | cc -xc -fsyntax-only - 2>/dev/null; then
 		packages="$packages libhiredis-dev libc6-dev"

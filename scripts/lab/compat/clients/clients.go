@@ -2,7 +2,7 @@
 // follower in the second region: go-redis, redsync, rueidis and valkey-go in this process; redis-py and
 // phonond's Python package; hiredis; Predis; node-redis, ioredis, bee-queue, node-redlock and redis-semaphore;
 // job queues in four languages; and Redis's own tools. The failover suites run libraries in their Sentinel and cluster
-// modes while nodes fail.
+// modes while nodes fail, and the outage suite runs workers while there is no quorum.
 //
 // It prints a line for each check, and fails if any check fails. With -redis it runs against a redis-server
 // instead, which validates the checks themselves. "make clients" installs the requirements and runs it.
@@ -55,6 +55,7 @@ var suites = []suite{
 	{fleetSuite, mixedFleet},
 	{lastSuite, lastReferenceSuite},
 	{hungSuite, hungNodeSuite},
+	{outageSuite, workersInOutage},
 	{sentinelSuite, sentinelFailover},
 	{clusterSuite, clusterFailover},
 }
@@ -82,7 +83,7 @@ func Run(ctx context.Context, args []string) error {
 	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` of the suites in other languages")
 	lasts := fs.Duration("fleet", fleetTime, "how long the clients of the suite \"mixed fleet\" contend for their lock")
 	rounds := fs.Int("rounds", lastRounds, "generations of references in the suite \"last one out\"")
-	short := fs.Bool("short", false, "for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses")
+	short := fs.Bool("short", false, "for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses; give workers one short outage")
 	only := fs.String("only", "", "run only the suites that match this regular expression")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -156,7 +157,7 @@ func (s suite) against(ctx context.Context, r *report) error {
 	switch s.name {
 	case phononPySuite:
 		limit = pythonTimeout
-	case sentinelSuite, clusterSuite:
+	case outageSuite, sentinelSuite, clusterSuite:
 		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -175,11 +176,11 @@ func (s suite) against(ctx context.Context, r *report) error {
 // report is a suite's environment: it has the options and node addresses, and prints passed checks.
 type report struct {
 	dir      string // directory for temporary files
-	program  string // the path of phonond
+	program  string // the path of phonond; "" with -redis
 	client   string
 	fleet    time.Duration // how long clients of different libraries contend for one lock
 	rounds   int           // how many rounds the test of shared references (lastSuite) runs
-	short    bool          // whether the Sentinel suite runs its short form
+	short    bool          // whether the Sentinel and outage suites run their short forms
 	programs string        // the directory of programs in other languages
 	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }

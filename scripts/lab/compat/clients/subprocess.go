@@ -72,6 +72,13 @@ func (s *subprocess) Write(b []byte) (int, error) {
 	return s.out.Write(b)
 }
 
+// output returns all that the program has printed.
+func (s *subprocess) output() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.out.String()
+}
+
 // typeLine writes a line to the program's input.
 func (s *subprocess) typeLine(line string) error {
 	_, err := io.WriteString(s.stdin, line+"\r")
