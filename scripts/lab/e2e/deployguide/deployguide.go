@@ -1,7 +1,8 @@
 //go:build unix
 
 // Package deployguide runs the commands of the deployment guide on machines simulated by Linux namespaces: it brings
-// up a cluster, adds a node and renews the certificates. "make deploy" runs it, as root on Debian.
+// up a cluster, puts HAProxy in front of it, adds a node and renews the certificates. "make deploy" runs it, as root
+// on Debian.
 //
 // The package, apt, the user phonond and the network are real. The scripts in fakes replace ssh, scp and
 // systemctl.
@@ -76,7 +77,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if _, err := t.run(ctx, "apt install -y ./phonond_*.deb"); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.addNode, t.checkWrongFiles, t.renew} {
+	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w\n%s", err, t.logs())
 		}

@@ -105,14 +105,19 @@ func (m *machines) boot(ctx context.Context, name, hosts string) error {
 	return os.WriteFile(m.path(name, "pid"), []byte(strconv.Itoa(p.Pid())), 0o600)
 }
 
+// shell returns a shell command for the operator's home directory.
+func (m *machines) shell(ctx context.Context, command string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.processes[operator].Pid()), "--net", "--mount", "sh", "-c", "cd && "+command)
+	cmd.Env = []string{"HOME=/root", "MACHINES=" + m.dir, "PATH=" + filepath.Join(m.dir, "fakes") + ":/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.WaitDelay = stepTimeout
+	return cmd
+}
+
 // run runs a shell command in the operator's home directory, and returns its output.
 func (m *machines) run(ctx context.Context, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.processes[operator].Pid()), "--net", "--mount", "sh", "-c", "cd && "+command)
-	cmd.Env = []string{"HOME=/root", "MACHINES=" + m.dir, "PATH=" + filepath.Join(m.dir, "fakes") + ":/usr/sbin:/usr/bin:/sbin:/bin"}
-	cmd.WaitDelay = stepTimeout
-	out, err := cmd.CombinedOutput()
+	out, err := m.shell(ctx, command).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", command, err, out)
 	}

@@ -20,10 +20,14 @@ type manual struct {
 	client []string // commands that connect with the clients' credentials
 	add    []string // commands that create the files for an additional node
 	renew  []string // commands that renew all certificates
+	proxy  string   // the configuration of HAProxy
 }
 
 // block matches the first block of shell commands in a section.
 var block = regexp.MustCompile("(?s)```sh\n(.*?)```")
+
+// proxyBlock matches the configuration of HAProxy.
+var proxyBlock = regexp.MustCompile("(?s)```\n(backend phonond\n.*?)```")
 
 // readManual extracts the commands from the guide at path.
 func readManual(path string) (m manual, err error) {
@@ -50,6 +54,11 @@ func readManual(path string) (m manual, err error) {
 			*commands = append(*commands, line)
 		}
 	}
+	match := proxyBlock.FindSubmatch(page)
+	if match == nil {
+		return m, fmt.Errorf("%s has no backend for HAProxy", path)
+	}
+	m.proxy = string(match[1])
 	if len(m.create) != 1 || len(m.start) > 3 {
 		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", path, len(m.create), len(m.start))
 	}
