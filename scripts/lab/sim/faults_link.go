@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"phonond/cluster/placement"
 )
 
 // cutOneLink fails the link between two nodes or regions, for long enough that it is relayed. Some links flap.
@@ -45,9 +47,26 @@ func (r *run) failLinks(rng *rand.Rand, one, other []string) (heal func()) {
 	return func() { each("heal", net.Heal) }
 }
 
-// failLinksAroundRelay fails some links between the given nodes, but none of one node, which can then relay for all.
-func (r *run) failLinksAroundRelay(rng *rand.Rand, nodes []string) (heal func()) {
-	rest := shuffled(rng, slices.Clone(nodes))[1:]
+// holdsMetadata reports whether a node has a replica of the current system group on its disk, and so is a member.
+func (w *monitor) holdsMetadata(node string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for at, g := range w.groups {
+		if at.group != placement.System || at.number < w.generations.current[at.group] {
+			continue
+		}
+		for id, stored := range g.stored {
+			if stored != nil && !g.lost[id] && placement.ReplicaNode(id) == node {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// failLinksAround fails some links between the given nodes, but none of the relay's.
+func (r *run) failLinksAround(rng *rand.Rand, relay string, nodes []string) (heal func()) {
+	rest := shuffled(rng, slices.DeleteFunc(slices.Clone(nodes), func(name string) bool { return name == relay }))
 	at := 1 + rng.IntN(len(rest)-1)
 	return r.failLinks(rng, rest[:at], rest[at:][:1+rng.IntN(len(rest)-at)])
 }

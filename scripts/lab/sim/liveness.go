@@ -56,9 +56,10 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 		}
 	}
 	// A node that has lost its disk or is leaving cannot be relied on as a relay.
-	if rng.IntN(2) == 0 && len(healthy) > 2 && r.wiping.TryLock() {
+	relays := slices.DeleteFunc(slices.Clone(healthy), func(name string) bool { return !r.monitor.holdsMetadata(name) })
+	if rng.IntN(2) == 0 && len(healthy) > 2 && len(relays) > 0 && r.wiping.TryLock() {
 		defer r.wiping.Unlock()
-		defer r.failLinksAroundRelay(rng, healthy)()
+		defer r.failLinksAround(rng, relays[rng.IntN(len(relays))], healthy)()
 		r.nemesis.note(relayed)
 	}
 	if r.event("faults persist", faulty); faulty != nil {
