@@ -2,10 +2,13 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -97,14 +100,20 @@ func (l *linkClients) excused(began time.Time) bool {
 	return began.Before(l.to) && time.Now().After(l.from) && time.Now().Before(l.to.Add(slowReply))
 }
 
-// every repeats an operation on one connection to a node, until it fails without an excuse.
+// every repeats an operation on a connection to a node, until it fails without an excuse.
 func (l *linkClients) every(pause time.Duration, node, what string, do func(*Client) error) {
 	client := l.Client(node)
 	l.work.Go(func() {
-		defer client.Close()
-		for l.running.Err() == nil {
+		defer func() { client.Close() }()
+		for redials := 0; l.running.Err() == nil; {
 			began := time.Now()
 			err := do(client)
+			if (errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE)) && redials < len(linkRegions) {
+				client.Close() // a former master disconnects its clients once
+				client = l.Client(node)
+				redials++
+				continue
+			}
 			took := time.Since(began)
 			if err == nil && took > slowReply {
 				err = fmt.Errorf("took %v", took)
@@ -163,6 +172,9 @@ func (l *linkClients) publish(node string) {
 		n++
 		began, text := time.Now(), fmt.Sprintf("%s %05d", node, n)
 		err := replyError(c.Try("PUBLISH", "news", text))
+		if err != nil {
+			return err
+		}
 		l.work.Go(func() {
 			time.Sleep(time.Second / 2) // a message that is in flight when a link fails is lost too
 			l.mu.Lock()
@@ -171,7 +183,7 @@ func (l *linkClients) publish(node string) {
 				l.published = append(l.published, "news "+text)
 			}
 		})
-		return err
+		return nil
 	})
 }
 
