@@ -67,9 +67,11 @@ func TestNodesRestartAndJoinWhileALinkFails(t *testing.T) {
 	})
 }
 
+// With the goal node, each region keeps the quorum of its own group. A node that loses that disconnects its clients, so
+// that they ask a sentinel for another node.
 func TestServiceSurvivesTheLossOfARelay(t *testing.T) {
 	t.Parallel()
-	withThreeRegions(t, [3]int{2, 2, 2}, placement.GoalRegion, func(t *testing.T, c *Cluster) {
+	withThreeRegions(t, [3]int{2, 2, 2}, placement.GoalNode, func(t *testing.T, c *Cluster) {
 		c.Net.Cut("north-2", "east") // so that north-1 is the only relay at first
 		c.Net.Cut("east", "west")
 		time.Sleep(servedWithin)
