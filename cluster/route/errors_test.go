@@ -161,7 +161,7 @@ func TestTooManyRequestsInFlightReturnTryAgain(t *testing.T) {
 		}
 		r.net.Cut("e", "x")
 		x.do("GET", r.keyIn("east", 0)) // the node learns that it is partitioned
-		go func() { // as during an outage, other requests keep probing the voters
+		go func() {                     // as during an outage, other requests keep probing the voters
 			for range 100 {
 				x.do("GET", r.keyIn("east", 0))
 				time.Sleep(100 * time.Millisecond)
