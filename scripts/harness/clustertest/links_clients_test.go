@@ -101,7 +101,7 @@ func (l *linkClients) excused(began time.Time) bool {
 }
 
 // every repeats an operation on a connection to a node, until it fails without an excuse.
-func (l *linkClients) every(pause time.Duration, node, what string, do func(*Client) error) {
+func (l *linkClients) every(interval time.Duration, node, what string, do func(*Client) error) {
 	client := l.Client(node)
 	l.work.Go(func() {
 		defer func() { client.Close() }()
@@ -127,7 +127,7 @@ func (l *linkClients) every(pause time.Duration, node, what string, do func(*Cli
 				l.longest = max(l.longest, time.Since(l.from))
 			}
 			l.mu.Unlock()
-			time.Sleep(pause)
+			time.Sleep(interval - took)
 		}
 	})
 }
