@@ -19,6 +19,8 @@ import (
 // dissolves it, unless a process executes it first. The model allows both behaviours, because a history does
 // not show the feature level.
 //
+// A recovery gives an open generation a higher number.
+//
 // Replies mostly reveal the number of references, not their owners. A state is therefore a set of possible
 // views, which differ in the sessions that have ended.
 type refModel struct {
@@ -118,6 +120,10 @@ func (r *refModel) step(state any, op *Op) (fits bool, next any) {
 // ends returns the states that v can have reached by the given time through the expiry or closing of sessions.
 func (r *refModel) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
+	if loss := v.generation.outdated; len(v.processes) > 0 && loss != Never && loss <= by {
+		v.generation.number, v.generation.outdated = serial{n: v.maxSerial}, r.recoveredAfter(loss+1)
+		views = append(views, v)
+	}
 	// The loop ends sessions in one order only, but any of them may have held the last reference.
 	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.bounds(p.session).closedBy(by) })
 	for _, session := range v.sessions() {
@@ -175,7 +181,7 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	i := slices.IndexFunc(v.processes, func(p process) bool { return p.name == c.process })
 	switch c.name {
 	case "acquire":
-		v.acquire(c, i)
+		v.acquire(c, i, r.recoveredAfter(t.op.Call))
 		t.is(0, len(v.processes))
 		t.number(1, &v.generation.number, v)
 	case "touch":

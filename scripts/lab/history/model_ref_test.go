@@ -160,6 +160,18 @@ func TestCheckerValidatesReferenceCountingHistories(t *testing.T) {
 	}
 }
 
+func TestRecoveryRenumbersOpenGenerationOnce(t *testing.T) {
+	const opened = "1 10-11 REF.ACQUIRE R a = [1 5]\n"
+	o := CheckOptions{Healed: time.Second, Stable: time.Second, Recovered: []time.Duration{100 * time.Millisecond}}
+	checkExamples(t, o, []example{
+		{"a higher number", true, opened + "2 200-201 REF.ACQUIRE R b = [2 9]"},
+		{"a lower number", false, opened + "2 200-201 REF.ACQUIRE R b = [2 4]"},
+		{"before the recovery", false, opened + "2 20-21 REF.ACQUIRE R b = [2 9]"},
+		{"twice", false, opened + "2 200-201 REF.ACQUIRE R b = [2 9]\n3 300-301 REF.ACQUIRE R c = [3 12]"},
+		{"opened after the recovery", false, "1 110-111 REF.ACQUIRE R a = [1 5]\n2 200-201 REF.ACQUIRE R b = [2 9]"},
+	})
+}
+
 // In a long outage, many requests have an unknown outcome and hardly any has executed.
 func TestCheckerDecidesWhenFewUnknownOperationsExecuted(t *testing.T) {
 	text := "9 0-1 SESSION.OPEN 9000 ID u = u@g\n"

@@ -23,9 +23,10 @@ type refView struct {
 type process struct{ name, session string }
 
 type generation struct {
-	number serial
-	times  int    // how often the resource was modified
-	last   string // the process that had the last reference
+	number   serial
+	times    int           // how often the resource was modified
+	last     string        // the process that had the last reference
+	outdated time.Duration // the quorum loss whose recovery renumbers the generation if it is still open, or Never
 }
 
 // anyone stands for the holder of a resource's last reference if sessions expired in an unknown order.
@@ -88,9 +89,9 @@ func (v *refView) end(session string) {
 	}
 }
 
-func (v *refView) acquire(c *refCall, i int) {
+func (v *refView) acquire(c *refCall, i int, nextLoss time.Duration) {
 	if len(v.processes) == 0 {
-		v.generation = generation{number: serial{n: v.maxSerial}}
+		v.generation = generation{number: serial{n: v.maxSerial}, outdated: nextLoss}
 	}
 	if last := len(v.left) - 1; v.deferred && c.session != "" {
 		v.generation.times += v.left[last].times
