@@ -122,7 +122,8 @@ func (l *Peer) drain(c *clientConn, ids []uint64) {
 	}
 }
 
-// failFrames fails those of the given frames that are still pending, oldest first.
+// failFrames fails those of the given frames that are still pending, oldest first. The replies name the peer as
+// the leader: without a hint, the sender would forget it and try other replicas, which may be down.
 func (l *Peer) failFrames(ids []uint64) {
 	slices.Sort(ids)
 	for _, id := range ids {
@@ -131,7 +132,7 @@ func (l *Peer) failFrames(ids []uint64) {
 		delete(l.pending, id)
 		l.mu.Unlock()
 		if ok {
-			q.done(failed(group.ErrUncertain))
+			q.done(Reply{Result: group.Result{Err: group.ErrUncertain}, Leader: l.node})
 		}
 	}
 }
