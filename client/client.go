@@ -138,6 +138,8 @@ func New(cfg Config) (*Client, error) {
 		Protocol: cfg.Protocol,
 
 		OnConnect: begin,
+		// A former Sentinel master does not close the connections of a library with this name.
+		IdentitySuffix: "phonond",
 
 		// go-redis would retry any command after a lost connection, so an INCRBY could count twice.
 		MaxRetries: -1,

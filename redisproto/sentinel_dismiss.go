@@ -24,6 +24,7 @@ func (c *Client) mayBeDismissed() bool {
 	case strings.Contains(c.libName, ownLibrary): // it chooses its node without Sentinel
 	case c.multi != nil, len(c.watched.versions) > 0:
 	case c.listening(), c.redirects.Load(): // it would miss messages
+	case c.tracked != nil && c.tracked.options.Load().redirect != 0: // its invalidations would stop unnoticed
 	case c.drop.all, c.drop.this: // it would not learn that its next commands are lost
 	case !c.wire.in.Empty(), len(c.wire.ahead) > 0: // its pipeline continues
 	default:

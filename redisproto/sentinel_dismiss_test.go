@@ -44,3 +44,16 @@ func TestOwnLibraryIsNotDismissed(t *testing.T) {
 	p.exchange(cmd("CLIENT", "SETINFO", "LIB-NAME", "redis-py(phonond)"), "+OK\r\n")
 	p.exchange(cmd("PING"), "+PONG\r\n")
 }
+
+// Its cache would go stale unnoticed, because the connection that receives the invalidations stays open.
+func TestClientThatRedirectsInvalidationsIsNotDismissed(t *testing.T) {
+	s, addr := start(t, DefaultConfig(), newMemBackend())
+	p := newClientSet(t, addr)
+	p.runStep("s: SUBSCRIBE __redis__:invalidate")
+	p.runStep("a: CLIENT TRACKING on redirect {s}")
+	s.DismissClients(dismissAll)
+	p.runStep("a: GET k")
+	if got := p.runStep("a: SET k 1"); !strings.Contains(got, "key k") {
+		t.Errorf("missing invalidation in %s", got)
+	}
+}

@@ -61,15 +61,15 @@ type mastership struct {
 	periods  periods
 	current  bool      // the last period has not ended
 	referred bool      // a sentinel has sent a client here
-	away     time.Time // since when the master has been up in another region; zero if it is not
+	away     time.Time // since when the master has been up and reachable in another region; zero if it is not
 }
 
 // masterships holds this node's history as a master, by group.
 type masterships map[string]*mastership
 
 // update records a view, and the groups for which sentinels have sent clients to this node. It returns the periods
-// whose clients should leave.
-func (ms masterships) update(v *view, self, region string, referred []string, now time.Time) (leave periods) {
+// whose clients should leave. They stay if this node is cut off from the master's client port, as they probably are too.
+func (ms masterships) update(v *view, self, region string, referred []string, cutOffFrom func(node string) bool, now time.Time) (leave periods) {
 	maps.DeleteFunc(ms, func(group string, _ *mastership) bool { return v.master(group) == nil })
 	for _, m := range v.masters {
 		if m.name != m.group {
@@ -90,7 +90,7 @@ func (ms masterships) update(v *view, self, region string, referred []string, no
 		}
 		h.current = named
 		switch {
-		case m.down || m.region == region:
+		case m.down || m.region == region || cutOffFrom(m.node):
 			h.away = time.Time{}
 		case h.away.IsZero():
 			h.away = now

@@ -28,7 +28,7 @@ func TestOnlyClientsOfPastMastershipsLeaveForStableRemoteMaster(t *testing.T) {
 	} {
 		v := &view{masters: []master{{instance: instance{node: step.master, down: step.down}, name: "east", group: "east", region: step.region, leader: step.master}}}
 		for end := now.Add(step.lasts); now.Before(end); now = now.Add(pollHold) {
-			leave = history.update(v, "e1", "east", []string{"east"}, now)
+			leave = history.update(v, "e1", "east", []string{"east"}, func(string) bool { return false }, now)
 		}
 		var got []int
 		for at := 5; at < 80; at += 10 {

@@ -84,6 +84,22 @@ func (ps *probes) resultsFor(node string, substituted bool) map[string]bool {
 	return results
 }
 
+// cutOffFrom reports whether this node reaches some client port, but not that of the given node. If it reaches none,
+// as behind NAT, its probes say nothing about what clients reach.
+func (ps *probes) cutOffFrom(node string) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if p := ps.byNode[node]; p != nil && p.reached {
+		return false
+	}
+	for _, p := range ps.byNode {
+		if p.reached {
+			return true
+		}
+	}
+	return false
+}
+
 // probeIfDue starts a probe of a node's client port, if one is due.
 func (s *Sentinel) probeIfDue(ctx context.Context, node string) {
 	interval := otherProbeInterval

@@ -110,7 +110,7 @@ func (s *Sentinel) Run() {
 			t.observe(r, time.Now())
 			v := t.view(s.State.Load(), s.Nodes(), time.Now())
 			s.apply(v)
-			s.dismiss(history.update(v, s.Peers.Self, s.Region, s.received.take(s.Peers.Self), time.Now()))
+			s.dismiss(history.update(v, s.Peers.Self, s.Region, s.received.take(s.Peers.Self), s.probes.cutOffFrom, time.Now()))
 		case <-s.Tasks.Ctx.Done():
 			return
 		}

@@ -25,6 +25,12 @@ func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 		}
 		session.mustDo("SESSION.OPEN", "10000", "CONN")
 		subscriber.mustDo("SUBSCRIBE", "news")
+		own, err := c.Operator("west-1", 3)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer own.Close()
+		ownID := own.Redis().ClientID(t.Context()).Val()
 		job := make(chan string, 1)
 		go func() { v, _ := worker.Try("BRPOP", "jobs", "0"); job <- flatten(v) }()
 
@@ -55,6 +61,11 @@ func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 				t.Errorf("a client that %s was disconnected", what)
 			}
 		}
+		for range 2 {
+			if id, err := own.Redis().ClientID(t.Context()).Result(); err != nil || id != ownID {
+				t.Errorf("phonond's Go client was disconnected: CLIENT ID = %d, %v; want %d", id, err, ownID)
+			}
+		}
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
 }
 
@@ -70,6 +81,26 @@ func TestFormerMasterKeepsClientsIfNobodyAskedSentinel(t *testing.T) {
 		if client.mustDo("PING"); client.closedWithin(time.Second) {
 			t.Error("the client was disconnected")
 		}
+	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
+}
+
+// The former master serves its clients through a relay, but they would have no path to the new one.
+func TestFormerMasterKeepsClientsWhileItsLinkToTheMasterFails(t *testing.T) {
+	t.Parallel()
+	withSetup(t, func(c *Cluster) { c.Configure, c.Goal = sentinelOn, placement.GoalRegion }, func(t *testing.T, c *Cluster) {
+		c.Transfer("east", "east-1")
+		c.awaitMaster("mymaster", "east", "east-1")
+		client := c.Client("east-1")
+		defer client.Close()
+		c.Net.Cut("east", "west")
+		time.Sleep(10 * time.Second)
+		c.Transfer("east", "west-1")
+		time.Sleep(15 * time.Second)
+		if client.mustDo("INCR", "n"); client.closedWithin(time.Second) {
+			t.Fatal("the client was sent to a master that its region cannot reach")
+		}
+		c.Net.HealAll()
+		c.Wait("the client to be sent to the master", func() bool { _, err := client.Try("PING"); return err != nil })
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
 }
 
