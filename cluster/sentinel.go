@@ -13,8 +13,7 @@ func (n *Node) wireSentinel() {
 	n.sentinel = sentinel.New(sentinel.Config{
 		Settings: n.cfg.Config, Log: n.log, Tasks: &n.tasks, Peers: n.peers, State: &n.state, Survey: &n.survey,
 		Groups: n.localGroups, Nodes: n.membership.Nodes, RunID: admin.RedisID, InfoCPU: admin.InfoCPU,
-		Region: n.self.Region, Started: n.started, Dial: n.cfg.Network.Dial,
-		Transfer: func(group string) error { return n.leader.TransferGroup(group, "") },
+		Region: n.self.Region, Started: n.started, Dial: n.cfg.Network.Dial, Transfer: n.leader.Failover,
 	})
 }
 

@@ -22,8 +22,7 @@ func (l *Leader) ReturnToPreferred() {
 		for name, g := range l.Groups() {
 			state := l.State.Load()
 			spec := state.Group(name)
-			candidates := preferredLeaders(state, spec)
-			if !g.IsLeader() || spec.Pinned == "" && l.Region == spec.Home || slices.Contains(candidates, l.Node) {
+			if spec == nil || !g.IsLeader() || spec.Pinned == "" && l.Region == spec.Home || slices.Contains(preferredLeaders(state, spec), l.Node) {
 				delete(misplaced, name)
 				continue
 			}
@@ -35,7 +34,7 @@ func (l *Leader) ReturnToPreferred() {
 				}
 				misplaced[name] = m
 			}
-			l.returnTo(g, candidates, m)
+			l.returnTo(g, preferredLeaders(state, spec), m)
 		}
 	}
 }

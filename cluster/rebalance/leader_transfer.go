@@ -44,6 +44,10 @@ func (l *Leader) TransferGroup(name, to string) error {
 	return nil
 }
 
+// Failover transfers the leadership of a group to the best voter. It keeps any pin, so that a stop hook does not
+// undo an operator's decision.
+func (l *Leader) Failover(name string) error { return l.transferGroup(name, "") }
+
 func (l *Leader) transferGroup(name, to string) error {
 	spec := l.State.Load().Group(name)
 	switch {

@@ -74,7 +74,12 @@ func (a *app) transferLeader() *cobra.Command {
 		switch {
 		case result.Pinned:
 			lines = append(lines, "It is pinned until you run \"phononctl transfer-leader "+result.Group+"\".")
-		case result.Node != "" && g.Leader == result.Node && g.LeaderRegion != g.HomeRegion:
+		case g.Pinned != "":
+			lines = append(lines, "Leadership will return to node "+g.Pinned+", which is still pinned. Repeat the command once group system has a quorum.")
+		case g.Leader == "" || g.Leader != result.Leader || g.LeaderRegion == g.HomeRegion:
+		case result.Node == "":
+			lines = append(lines, "Leadership will return to region "+g.HomeRegion+". To prevent that, name the node.")
+		default:
 			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". A pin needs a finished upgrade, and a quorum in group system.")
 		}
 		return a.out.message(result, lines...)

@@ -154,14 +154,17 @@ func TestTransferLeaderSaysWhetherTheLeaderIsPinned(t *testing.T) {
 	}
 	ok := clienttest.Status("OK")
 	node := clienttest.Start(t, map[string]any{
-		"PHONON.GROUPS":                l{group("a", "c-1"), group("b", ""), group("c", "")},
+		"PHONON.GROUPS":                l{group("a", "c-1"), group("b", ""), group("c", ""), group("d", "b-1")},
 		"PHONON.TRANSFER-LEADER a c-1": ok, "PHONON.TRANSFER-LEADER b c-1": ok, "PHONON.TRANSFER-LEADER c c-1": ok,
+		"PHONON.TRANSFER-LEADER d c-1": ok, "PHONON.TRANSFER-LEADER b": ok,
 	}).Addr
 	for name, want := range map[string]string{
 		"a": "It is pinned until you run \"phononctl transfer-leader a\".\n",
 		"b": "It is not pinned, so leadership will return to region b. A pin needs a finished upgrade, and a quorum in group system.\n",
 		"c": "",
+		"d": "Leadership will return to node b-1, which is still pinned. Repeat the command once group system has a quorum.\n",
 	} {
 		expectRun(t, node, "transfer-leader "+name+" c-1", exitOK, "Node c-1 leads group "+name+".\n"+want)
 	}
+	expectRun(t, node, "transfer-leader b", exitOK, "Node c-1 leads group b.\nLeadership will return to region b. To prevent that, name the node.\n")
 }

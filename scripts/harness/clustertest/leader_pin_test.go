@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
 )
 
@@ -13,6 +14,11 @@ func TestOperatorsTransferHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"a", 2}, Region{"b", 2}, Region{"c", 1})
 		c.Goal = placement.GoalRegion
+		c.Configure = func(conf *config.Config) {
+			if conf.Node == "c-1" {
+				sentinelOn(conf)
+			}
+		}
 		defer c.Close()
 		c.StartAll()
 		staysAt := func(when string, region byte) {
@@ -28,9 +34,12 @@ func TestOperatorsTransferHolds(t *testing.T) {
 		c.Transfer("a", "c-1")
 		staysAt("after the transfer", 'c')
 
+		hook := c.connect("c-1", sentinelPort)
+		hook.mustDo("SENTINEL", "FAILOVER", "a")
+		hook.Close()
 		c.Stop("c-1")
 		c.Start("c-1")
-		staysAt("after a restart of the pinned node", 'c')
+		staysAt("after a restart of the pinned node, with a stop hook", 'c')
 
 		if v := c.Client("b-1").Do("PHONON.TRANSFER-LEADER", "a"); v.IsError() {
 			t.Fatal(v.Str)
