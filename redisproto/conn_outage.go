@@ -31,17 +31,19 @@ type dialect byte
 const (
 	noCommands     dialect = iota
 	onlyPing               // one PING, and nothing else
+	pingThenHello          // began with PING and HELLO
 	redisDialect           // nothing that a program written for Redis would not send
 	phonondDialect         // final
 )
 
-// observe updates the dialect for a command. All releases of phonond's Go client, and so of phononctl, send PING before
-// HELLO, where other libraries start with their handshake.
+// observe updates the dialect for a command.
 func (o *outageState) observe(spec *command.Spec) {
 	switch {
-	case o.dialect == phonondDialect:
-	case isOwn(spec), o.dialect == onlyPing && spec.Name == "hello":
+	case isOwn(spec):
 		o.dialect = phonondDialect
+	case o.dialect == phonondDialect, o.dialect == pingThenHello:
+	case o.dialect == onlyPing && spec.Name == "hello":
+		o.dialect = pingThenHello
 	case o.dialect == noCommands && spec.Name == "ping":
 		o.dialect = onlyPing
 	default:
@@ -55,7 +57,14 @@ func isOwn(spec *command.Spec) bool { return spec.Since == "" && spec.Name != "d
 // closesOnOutage reports whether an outage closes the connection. It never closes one to which a session is bound,
 // because only phonond's own commands bind one.
 func (c *Client) closesOnOutage() bool {
-	return c.srv.cfg.CloseOnOutage && c.outage.dialect != phonondDialect && c.account.inProcess == nil && !strings.Contains(c.libName, ownLibrary)
+	return c.srv.cfg.CloseOnOutage && c.account.inProcess == nil && !c.knowsPhonond()
+}
+
+// knowsPhonond reports whether the client was written for phonond. All releases of the Go client, and so of phononctl,
+// send PING before go-redis's HELLO. So does redis-py with RESP3 and health checks, but it then gives another name.
+func (c *Client) knowsPhonond() bool {
+	goClient := c.outage.dialect == pingThenHello && (c.libName == "" || strings.HasPrefix(c.libName, "go-redis"))
+	return goClient || c.outage.dialect == phonondDialect || strings.Contains(c.libName, ownLibrary)
 }
 
 // closeInsteadOf reports whether an outage reply must be withheld, and if so makes the connection close after the
@@ -76,7 +85,7 @@ func (c *Client) closeInsteadOf(reply resp.Value) bool {
 
 // stalled closes the connection of a blocking call that is outwaiting an outage. Otherwise the client would not look
 // for another node, and its read timeout might expire, which is fatal to some programs. The call is canceled as after
-// any disconnect, so an element that it turns out to have taken is put back.
+// any disconnect: an element that it has taken is put back only if the group answers within the request timeout.
 func (c *Client) stalled(reply resp.Value) {
 	if !c.outage.closing && c.closeInsteadOf(reply) {
 		c.delayClose()

@@ -153,12 +153,15 @@ func TestProgramsForPhonondKeepOutageReplies(t *testing.T) {
 		first string
 		keeps bool
 	}{
-		"the Go client":         {cmd("PING") + cmd("HELLO", "2"), true},
-		"the Python client":     {cmd("CLIENT", "SETINFO", "LIB-NAME", "phonond-python"), true},
-		"a command of phonond":  {cmd("COUNT") + cmd("PING"), true},
-		"go-redis":              {cmd("HELLO", "2") + cmd("CLIENT", "SETINFO", "LIB-NAME", "go-redis") + cmd("PING"), false},
-		"HELLO after some work": {cmd("GET", "k") + cmd("PING") + cmd("HELLO", "2"), false},
-		"an unknown command":    {cmd("JSON.GET", "k"), false},
+		"the Go client":               {cmd("PING") + cmd("HELLO", "2"), true},
+		"the Go client, named":        {cmd("PING") + cmd("HELLO", "3") + cmd("CLIENT", "SETINFO", "LIB-NAME", "go-redis(,go1.26)"), true},
+		"redis-py with health checks": {cmd("PING") + cmd("HELLO", "3") + cmd("CLIENT", "SETINFO", "LIB-NAME", "redis-py"), false},
+		"redis-py that calls phonond": {cmd("PING") + cmd("HELLO", "3") + cmd("CLIENT", "SETINFO", "LIB-NAME", "redis-py") + cmd("COUNT"), true},
+		"the Python client":           {cmd("CLIENT", "SETINFO", "LIB-NAME", "phonond-python"), true},
+		"a command of phonond":        {cmd("COUNT") + cmd("PING"), true},
+		"go-redis":                    {cmd("HELLO", "2") + cmd("CLIENT", "SETINFO", "LIB-NAME", "go-redis") + cmd("PING"), false},
+		"HELLO after some work":       {cmd("GET", "k") + cmd("PING") + cmd("HELLO", "2"), false},
+		"an unknown command":          {cmd("JSON.GET", "k"), false},
 	} {
 		p := dial(t, addr)
 		p.send(c.first + cmd("GET", "down"))
