@@ -30,11 +30,18 @@ func shaped(t *testing.T, goal placement.Goal, shape ...int) *system.State {
 	return s
 }
 
-// eachShape calls f with each goal, for clusters of up to four regions and nine nodes.
+// eachShape calls f with each goal, for clusters of up to four regions and nine nodes, or six with -short.
 func eachShape(t *testing.T, f func(name string, s *system.State)) {
+	most := 9
+	if testing.Short() {
+		most = 6
+	}
 	var extend func(shape []int, nodes int)
 	extend = func(shape []int, nodes int) {
-		for n := 1; n <= 6 && nodes+n <= 9 && len(shape) < 4 && (n <= 3 || len(shape) == 0); n++ {
+		for n := 1; n <= 6 && nodes+n <= most && len(shape) < 4 && (n <= 3 || len(shape) == 0); n++ {
+			if len(shape) == 3 && n > shape[2] { // the order of the last regions hardly matters
+				break
+			}
 			next := append(slices.Clone(shape), n)
 			for _, goal := range []placement.Goal{placement.GoalNode, placement.GoalRegion} {
 				if s := shaped(t, goal, next...); s != nil {
@@ -103,7 +110,6 @@ func converge(from, to *system.Group, down []string, check func(before, after []
 // step before it survived.
 func checkRepair(t *testing.T, name string, before, after *system.State, down []string) {
 	t.Helper()
-	mustBeValid(t, after)
 	for i := range before.Groups {
 		from, to := &before.Groups[i], &after.Groups[i]
 		blocker := converge(from, to, down, func(old, next []string) {
@@ -197,6 +203,7 @@ func TestRepairOfAnySingleNodeMeetsGoalAndIsUndone(t *testing.T) {
 		for _, id := range healthy.NodeIDs() {
 			s := clone(healthy)
 			mustMarkDead(t, s, id)
+			mustBeValid(t, s)
 			checkRepair(t, name, healthy, s, []string{id})
 			checkGoal(t, name, s)
 			moved := !slices.EqualFunc(healthy.Groups, s.Groups, func(a, b system.Group) bool { return slices.Equal(a.Voters, b.Voters) })
@@ -266,6 +273,24 @@ func TestRepairsAndReturnsNeverLowerTolerance(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A repair is not revised when a node that was merely down returns.
+func TestShortOutageDoesNotDistortRepair(t *testing.T) {
+	s := shaped(t, placement.GoalRegion, 4, 2, 1)
+	mustMarkDead(t, s, "b1", "c1")
+	checkGoal(t, "c1 was down when b1 was marked", s)
+}
+
+func TestShortOutageBesideDeadNodeMovesNothing(t *testing.T) {
+	s := shaped(t, placement.GoalRegion, 3, 2, 1)
+	mustMarkDead(t, s, "c1")
+	for _, id := range s.NodeIDs() {
+		after := clone(s)
+		if err := Repair(after, placement.Health{Down: []string{"c1", id}}, noMirrors); err != nil || DescribeChanges(s, after) != nil {
+			t.Errorf("with c1 dead, an outage of %s causes %q, %v", id, DescribeChanges(s, after), err)
+		}
+	}
 }
 
 func TestRepairPassesOverNodesWithoutRoom(t *testing.T) {

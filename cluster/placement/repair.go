@@ -45,7 +45,7 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 		replicas := slices.Concat(g.Voters, g.Learners)
 		d := t.newAssignment(g.Name, g.Home)
 		d.voters = g.Voters
-		if !slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] }) || d.tolerance(g.Voters).Nodes < 0 {
+		if !slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] }) || d.tolerance(g.Voters, d.up).Nodes < 0 {
 			continue
 		}
 		if d.replaceDead(); !slices.Equal(d.voters, g.Voters) {
@@ -125,9 +125,10 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 	return options
 }
 
-// merit ranks a set of voters that would replace d.voters. Higher is better, and earlier elements decide.
+// merit ranks a set of voters that would replace d.voters. Higher is better, and earlier elements decide. It counts on
+// the nodes that are merely down, because the choice stays when they return. Every option is safe without them too.
 func (d *assignment) merit(voters []string) []int {
-	t := d.tolerance(voters)
+	t := d.tolerance(voters, func(id string) bool { return !d.dead[id] })
 	if d.concentrates(voters) { // a second spare node would be lost again when the votes spread out
 		t.Nodes = min(t.Nodes, 1)
 	}
@@ -194,8 +195,8 @@ func (t *topology) quorumRegion(voters []string) string {
 	return ""
 }
 
-func (t *topology) tolerance(voters []string) Tolerance {
-	return ToleranceOf(voters, t.up, func(id string) string { return t.regionOf[id] })
+func (t *topology) tolerance(voters []string, up func(id string) bool) Tolerance {
+	return ToleranceOf(voters, up, func(id string) string { return t.regionOf[id] })
 }
 
 // Tolerance describes the further failures that a group survives.
