@@ -54,10 +54,9 @@ type FailedLink struct {
 
 // UnreadyNode is a node that is down or catching up.
 type UnreadyNode struct {
-	Node    string `json:"node"`
-	Why     string `json:"why"`               // such as "does not answer"
-	Down    bool   `json:"down,omitempty"`    // no reachable node hears from it
-	Demoted bool   `json:"demoted,omitempty"` // see [Member.Demoted]
+	Node string `json:"node"`
+	Why  string `json:"why"`            // such as "does not answer"
+	Down bool   `json:"down,omitempty"` // no reachable node hears from it
 }
 
 // GroupHealth describes a group's availability and fault tolerance.
@@ -105,8 +104,8 @@ func (s Status) Needs(node string) (why []string) {
 }
 
 // RestartObstacles returns the reasons against restarting node now: those of [Status.Needs], and that more than maxDown
-// nodes would be down or catching up at once. A rolling restart passes 1. Demoted nodes do not count, and restarting
-// a node that is down takes no further node down.
+// nodes would be down or catching up at once. A rolling restart passes 1. Restarting a node that is down takes no further
+// node down. Demoted nodes count too, or a release that does not start would take down one node per repair_after.
 func (s Status) RestartObstacles(node string, maxDown int) []string {
 	why := s.Needs(node)
 	var others []string
@@ -114,7 +113,7 @@ func (s Status) RestartObstacles(node string, maxDown int) []string {
 		switch {
 		case n.Node == node && n.Down:
 			return why
-		case n.Node != node && !n.Demoted:
+		case n.Node != node:
 			others = append(others, n.Node+" "+n.Why)
 		}
 	}

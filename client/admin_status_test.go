@@ -11,8 +11,6 @@ func TestRestartObstaclesCountOtherUnreadyNodes(t *testing.T) {
 		return Status{Health: []GroupHealth{{Replicas: []ReplicaHealth{{Node: "a"}, {Node: "b", Trouble: trouble}}}}}
 	}
 	down, lags := UnreadyNode{Node: "b", Why: "does not answer", Down: true}, UnreadyNode{Node: "c", Why: "lags"}
-	demoted := older(down.Why)
-	demoted.UnreadyNodes = []UnreadyNode{{Node: "b", Down: true, Demoted: true}}
 	for name, tt := range map[string]struct {
 		status  Status
 		node    string
@@ -25,7 +23,6 @@ func TestRestartObstaclesCountOtherUnreadyNodes(t *testing.T) {
 		"a third would be down":  {unready(down, lags), "a", 2, "3 nodes would be down at once: b does not answer, c lags"},
 		"it is down itself":      {unready(down, lags), "b", 1, ""},
 		"it only lags":           {unready(down, lags), "c", 1, "2 nodes would be down at once: b does not answer"},
-		"another is demoted":     {demoted, "a", 1, ""},
 		"0.3.0, another is down": {older(down.Why), "a", 1, "2 nodes would be down at once: b does not answer"},
 		"0.3.0, a disk is low":   {older("has a low disk"), "a", 1, ""},
 	} {

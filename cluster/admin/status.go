@@ -64,7 +64,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"health", healthList(state, groups, network),
 		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state, network).Met }),
 		"failed_links", linkList(network.Links),
-		"unready_nodes", unreadyList(state, health.UnreadyNodes(state, groups, reports)),
+		"unready_nodes", unreadyList(health.UnreadyNodes(state, groups, reports)),
 	)
 }
 
@@ -117,10 +117,10 @@ func pinned(state *system.State, g *health.GroupView) string {
 }
 
 // unreadyList encodes the nodes that are down or catching up.
-func unreadyList(state *system.State, nodes []health.UnreadyNode) resp.Value {
+func unreadyList(nodes []health.UnreadyNode) resp.Value {
 	var list []resp.Value
 	for _, n := range nodes {
-		list = append(list, resp.Fields("node", n.Node, "why", n.Why, "down", n.Down, "demoted", state.Node(n.Node).Dead))
+		list = append(list, resp.Fields("node", n.Node, "why", n.Why, "down", n.Down))
 	}
 	return resp.List(list...)
 }

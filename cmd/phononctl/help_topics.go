@@ -203,7 +203,7 @@ var topics = map[string]topic{
 	},
 	"node may-restart": {
 		summary: "Check whether a node can be restarted safely",
-		about: "Check whether a node can be stopped or restarted safely: no group would become unavailable, and no other node is down or catching up.\n" +
+		about: "Check whether a node can be stopped or restarted safely: no group would become unavailable, and no other node is down or catching up, even a demoted one.\n" +
 			"The exit code is 0 for yes, 1 for no, and 3 if the cluster gave no verdict.",
 		examples: []string{
 			"Wait up to ten minutes until a restart is safe", "phononctl node may-restart us-east-1-1 --wait --timeout 10m",

@@ -148,8 +148,28 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}
+	if len(answer.Why) == 0 {
+		groups, err := admin.Groups(ctx)
+		if err != nil {
+			return answer, err
+		}
+		answer.Why = append(answer.Why, withUnreachable(status, groups, node).RestartObstacles(node, maxDown)...)
+	}
 	answer.May = len(answer.Why) == 0
 	return answer, nil
+}
+
+// withUnreachable counts the other nodes that do not answer as unready. The status of release 0.3.0 shows a node as
+// healthy for a second after it has stopped, and "systemctl restart" can return sooner than that.
+func withUnreachable(status client.Status, groups []client.Group, node string) client.Status {
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if r.State == "unreachable" && r.Node != node && !slices.ContainsFunc(status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == r.Node }) {
+				status.UnreadyNodes = append(status.UnreadyNodes, client.UnreadyNode{Node: r.Node, Why: "does not answer"})
+			}
+		}
+	}
+	return status
 }
 
 // mayBeMajority reports whether node and the other unreachable voters form a quorum, which could be serving the

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -63,6 +64,7 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 
 // restartable holds the replies of a fake cluster that would lose quorum without use1-b.
 var restartable = map[string]any{
+	"PHONON.GROUPS":  l{},
 	"PHONON.MEMBERS": l{m{"id", "use1-a"}, m{"id", "use1-b"}},
 	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c does not answer"}}}}},
 }
@@ -72,6 +74,9 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 	unreachable := func(node string) m { return m{"node", node, "voter", 1, "trouble", "does not answer"} }
 	partitioned := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a", "health",
 		l{m{"group", "system", "replicas", l{m{"node", "use1-a", "voter", 1}, unreachable("use1-b"), unreachable("use1-c")}}}}}
+	// For a second after a node has stopped, release 0.3.0 shows that only in its groups.
+	justStopped := maps.Clone(restartable)
+	justStopped["PHONON.GROUPS"] = l{m{"group", "system", "replicas", l{m{"node", "use1-c", "state", "unreachable"}}}}
 	for _, tt := range []struct {
 		args           string
 		node           map[string]any
@@ -84,6 +89,8 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c does not answer\n", ""},
 		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
 		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
+		{"use1-a", justStopped, exitFailed, "no: 2 nodes would be down at once: use1-c does not answer\n", ""},
+		{"use1-a --max-down 2", justStopped, exitOK, "yes: ", ""},
 		{"use1-x --wait", restartable, exitUnknown, "", `unknown node "use1-x": the nodes are use1-a, use1-b`},
 		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a quorum"},
 		{"use1-a", older, exitUnknown, "", "it runs an older release"},
