@@ -79,6 +79,10 @@ func readNode(r *request) (any, error) {
 	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
 	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
+	case t.starting(m.ID) != "":
+		n.Restart = finding{Class: "bad", Text: t.starting(m.ID)}
+	case m.Status != "alive" && t.runsOutOfReach(m.ID):
+		n.Restart = finding{Class: "bad", Text: "The node is running, but out of reach. Check the network between it and " + t.Status.Node}
 	case m.Status != "alive":
 		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
 	case n.Unavailable:

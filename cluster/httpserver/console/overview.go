@@ -77,7 +77,7 @@ func (o overview) Verdict() verdict {
 	}
 	down, nodes := o.down(), ""
 	switch {
-	case o.inMinority():
+	case o.inMinority() || slices.ContainsFunc(down, o.runsOutOfReach):
 		nodes = o.Status.Node + " cannot reach " + andList(down) + ". "
 	case len(down) > 0:
 		nodes = andList(down) + pick(down, " is", " are") + " down. "

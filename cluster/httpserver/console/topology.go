@@ -47,6 +47,21 @@ func (t topology) down() (ids []string) {
 	return ids
 }
 
+// runsOutOfReach reports whether a node that does not respond is known to be running.
+func (t topology) runsOutOfReach(id string) bool {
+	return len(t.Status.FailedLinks) > 0 && slices.ContainsFunc(t.Status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == id && !n.Down })
+}
+
+// starting returns the warning that says what a starting node waits for, or "".
+func (t topology) starting(id string) string {
+	for _, text := range t.Status.Warnings {
+		if strings.HasPrefix(text, "node "+id+" is starting") {
+			return text
+		}
+	}
+	return ""
+}
+
 // inMinority reports whether this node reaches so few others that it may be the one that is cut off.
 func (t topology) inMinority() bool { return len(t.down()) > 0 && 2*len(t.down()) >= len(t.Members) }
 
@@ -88,7 +103,9 @@ func newReplicaView(g client.Group, r client.Replica) replicaView {
 func (t topology) nodeView(m client.Member) nodeView {
 	n := nodeView{Member: m, State: badge{"good", "Up"}}
 	switch {
-	case m.Status != "alive" && t.inMinority():
+	case t.starting(m.ID) != "":
+		n.State = badge{"bad", "Starting"}
+	case m.Status != "alive" && (t.inMinority() || t.runsOutOfReach(m.ID)):
 		n.State = badge{"bad", "Unreachable"}
 	case m.Status != "alive":
 		n.State = badge{"bad", "Down"}
