@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
 
@@ -20,26 +20,17 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 	names := map[risk][]string{}
 	for _, g := range groups {
 		s := g.Health.Survival(state, network)
-		if g.Leader == "" || g.Planned < 3 || len(s.FatalNodes)+len(s.FatalRegions) == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
+		if g.Leader == "" || g.Planned < 3 || s.Fatal() == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
 			continue
 		}
-		var causes, failures []string
-		for _, r := range g.Health.Replicas {
-			if r.Voter && r.Trouble != "" {
-				causes = append(causes, r.Node+" "+r.Trouble)
-			}
-		}
+		var failures []string
 		if len(s.FatalRegions) > 0 {
 			failures = append(failures, "region "+orList(s.FatalRegions))
 		}
 		if len(s.FatalNodes) > 0 {
 			failures = append(failures, "node "+orList(s.FatalNodes))
 		}
-		slices.Sort(causes)
-		if len(network.Links) > 0 {
-			causes = append(causes, "a link has failed")
-		}
-		r := risk{cmp.Or(strings.Join(causes, ", "), "voters are missing"), strings.Join(failures, ", or ")}
+		r := risk{whyUnmet(state, &g.Health, s), strings.Join(failures, ", or ")}
 		if names[r] == nil {
 			risks = append(risks, r)
 		}
@@ -55,6 +46,27 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 	return list
 }
 
+// whyUnmet names the causes of a group's fatal failures.
+func whyUnmet(state *system.State, g *health.Group, s health.Survival) string {
+	var causes []string
+	for _, r := range g.Replicas {
+		if r.Voter && r.Trouble != "" {
+			causes = append(causes, r.Node+" "+r.Trouble)
+		}
+	}
+	slices.Sort(causes)
+	if s.Fatal() > g.Survival(state, health.Network{}).Fatal() {
+		causes = append(causes, "a link has failed")
+	}
+	switch {
+	case len(causes) > 0:
+		return strings.Join(causes, ", ")
+	case g.Voters < 3:
+		return "voters are missing"
+	}
+	return "one region has at least half of the voters"
+}
+
 // orList joins alternatives: "a, b or c".
 func orList(names []string) string {
 	last := len(names) - 1
@@ -67,6 +79,7 @@ func orList(names []string) string {
 // repairWarnings says what repair has done about nodes that are down, and what it will do and when.
 func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports) (list []string) {
 	var down, voters []string
+	suspended := metadata.RepairSuspended(state)
 	for _, node := range state.Nodes {
 		isDown := health.Down(groups, node.ID)
 		votes := slices.ContainsFunc(groups, func(g health.GroupView) bool { return slices.Contains(g.Voters, node.ID) })
@@ -76,8 +89,10 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		}
 		switch {
 		case node.Leaving:
+		case node.Dead && !isDown && suspended != "":
+			list = append(list, fmt.Sprintf("node %s is back, but stays demoted: %s", node.ID, suspended))
 		case node.Dead && !isDown:
-			list = append(list, fmt.Sprintf("node %s is back, and stays demoted until it has been up for a while", node.ID))
+			list = append(list, fmt.Sprintf("node %s is back, and stays demoted until it has caught up, has been up for 30 seconds, and no other node is down", node.ID))
 		case node.Dead && !planned && votes:
 			list = append(list, fmt.Sprintf("node %s is demoted, because it was down for longer than repair_after: repair is moving its votes to other nodes", node.ID))
 		case node.Dead && !planned:
@@ -87,13 +102,15 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		}
 	}
 	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
-		list = append(list, c.repairOutlook(state, down, voters, reports))
+		decider := groups[slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })].Leader
+		list = append(list, c.repairOutlook(state, down, voters, reports[decider]))
 	}
 	return list
 }
 
-// repairOutlook says whether and when repair will replace voters that are down.
-func (c *Commands) repairOutlook(state *system.State, down, voters []string, reports health.NodeReports) string {
+// repairOutlook says whether and when repair will replace voters that are down. decider is the report of the
+// system group's leader, which repairs only what it has missed for the whole delay itself.
+func (c *Commands) repairOutlook(state *system.State, down, voters []string, decider health.NodeReport) string {
 	whom := strings.Join(voters, ", ")
 	helps, why := metadata.RepairOutlook(state, down, c.HasMirror)
 	switch {
@@ -102,7 +119,7 @@ func (c *Commands) repairOutlook(state *system.State, down, voters []string, rep
 	case helps:
 		longest := time.Duration(0)
 		for _, id := range voters {
-			longest = max(longest, reports.DownFor(id))
+			longest = max(longest, decider.DownFor(id))
 		}
 		if left := (c.Config.RepairAfter - longest).Round(time.Second); left > 0 {
 			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)", whom, left, c.Config.RepairAfter)

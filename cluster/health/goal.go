@@ -17,6 +17,9 @@ type Survival struct {
 	FatalNodes, FatalRegions []string
 }
 
+// Fatal returns the number of fatal failures.
+func (s Survival) Fatal() int { return len(s.FatalNodes) + len(s.FatalRegions) }
+
 // Survival assesses the group against the survival goal. A failure also counts as fatal if it takes away the relay that
 // holds a quorum together.
 func (g *Group) Survival(state *system.State, network Network) (s Survival) {
@@ -41,7 +44,7 @@ func (g *Group) Survival(state *system.State, network Network) (s Survival) {
 	slices.Sort(s.FatalNodes)
 	slices.Sort(s.FatalRegions)
 	s.FatalRegions = slices.Compact(s.FatalRegions)
-	s.Met = len(s.FatalNodes)+len(s.FatalRegions) == 0
+	s.Met = s.Fatal() == 0
 	return s
 }
 

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -38,16 +37,14 @@ func (s *Survey) Reports() NodeReports {
 	})
 }
 
-// DownFor returns how long no node has reached the given one, or 0 if that is unknown.
-func (reports NodeReports) DownFor(node string) (shortest time.Duration) {
-	for _, r := range reports {
-		for _, l := range r.Links {
-			if l.Peer == node && l.Via == "" {
-				shortest = min(cmp.Or(shortest, l.For), l.For)
-			}
+// DownFor returns how long the reporting node has not reached another, or 0 if it does.
+func (r NodeReport) DownFor(node string) time.Duration {
+	for _, l := range r.Links {
+		if l.Peer == node && l.Via == "" {
+			return l.For
 		}
 	}
-	return shortest
+	return 0
 }
 
 // Down reports whether a node does not answer, and there is no sign that it is running.

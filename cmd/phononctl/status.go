@@ -88,6 +88,8 @@ func groupHealth(g client.GroupHealth) string {
 		return "read-only: " + g.Why
 	case g.Spare == 0:
 		return "available, but one more voter failure loses quorum"
+	case len(g.FatalNodes) > 0: // a relay holds the quorum together
+		return "available, but it depends on " + strings.Join(g.FatalNodes, ", ")
 	}
 	return "available, tolerates " + plural(g.Spare, "more voter failure")
 }

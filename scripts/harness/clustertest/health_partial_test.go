@@ -86,9 +86,38 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 		r.Wait("the repair", func() bool { return r.Leader("a") != "" && !slices.Contains(r.voters("a"), dead) })
 		time.Sleep(reportDelay)
 		r.waitStatus("c-1", "the goal is met again", func(s client.Status) bool {
-			return !s.GoalUnmet && warns(s, "^node "+dead+" is demoted") && !warns(s, "goal|repair will") && s.RestartObstacles("b-1", 1) == nil
+			return !s.GoalUnmet && warns(s, "^node "+dead+" is demoted") && !warns(s, "goal|repair will")
+		})
+		// Otherwise a rolling upgrade to a release that does not start would go on to the next node.
+		r.waitStatus("c-1", "the demoted node counts as down", func(s client.Status) bool {
+			return s.RestartObstacles("b-1", 1) != nil && s.RestartObstacles("b-1", 2) == nil
 		})
 		r.expectPage("c-1", "/node?name="+dead+"&", ">demoted<")
+
+		operator := r.Client("c-1")
+		defer operator.Close()
+		if v := operator.Do("PHONON.NODE", "PAUSE"); v.IsError() {
+			r.t.Fatal(v.Str)
+		}
+		r.Start(dead)
+		r.waitStatus("c-1", "the pause keeps the node demoted", func(s client.Status) bool {
+			return warns(s, "^node "+dead+" is back, but stays demoted: membership changes are paused")
+		})
+	})
+}
+
+// A node that has just started has missed the dead one only since then.
+func TestRestartOfAnotherNodeDoesNotResetRepairCountdown(t *testing.T) {
+	t.Parallel()
+	withRegionGoal(t, 2, 2, 1, func(conf *config.Config) { conf.RepairAfter = time.Minute }, func(r faultCluster) {
+		r.Crash("b-2")
+		time.Sleep(3 * reportDelay)
+		r.Crash("c-1")
+		r.Start("c-1")
+		time.Sleep(reportDelay)
+		if _, _, text := r.status("a-1"); !regexp.MustCompile(`in [12]\ds at the earliest`).MatchString(text) {
+			r.t.Errorf("status after 40 s of the minute: %s", text)
+		}
 	})
 }
 
@@ -162,6 +191,8 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 					warns(s, `^the link between node b-1 and region a has been down for \d+s, and no node relays`)
 			})
 			r.expectNoRecovery("b-1")
+			r.expectPage("b-1", "/?", "b-1 cannot reach a-1", ">Unreachable<", "!(is|are) down", "!>Down<")
+			r.expectPage("b-1", "/node?name=a-1&", "The node is running", "!Start it")
 			r.expectPage("b-1", "/metrics?", `\nphonond_serving 0\n`)
 		})
 	}
@@ -219,6 +250,7 @@ func TestNodeThatStartsOnFullDiskSaysSo(t *testing.T) {
 		r.waitStatus("west-1", "east-2 waits for space", func(s client.Status) bool {
 			return warns(s, `^node east-2 is starting, but its disk is full, 0 MiB free: free some space`) && !warns(s, "restart it") && len(s.FailedLinks) == 0
 		})
+		r.expectPage("west-1", "/node?name=east-2&", ">Starting<", "its disk is full", "!Start it")
 		free()
 		r.WaitReady("east-2")
 		r.waitStatus("west-1", "east-2 is running", func(s client.Status) bool { return !warns(s, "east-2") })
