@@ -121,14 +121,23 @@ func (c *Cluster) goalUnmet(node string) bool {
 	return status.GoalUnmet
 }
 
-// TestRegionMayFailAfterAnyNodeHasDied kills each node in turn, and then partitions each region.
+// TestRegionMayFailAfterAnyNodeHasDied kills a node for each kind of repair, and then partitions each region. Package
+// metadata checks the plans for every node of every shape.
 func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 	t.Parallel()
-	for _, shape := range [][]int{{3, 2, 1}, {2, 2, 1}, {3, 3, 3}} {
+	for _, tt := range []struct {
+		shape []int
+		dead  []string
+	}{
+		{[]int{3, 2, 1}, []string{"a-2", "b-1", "c-1"}},
+		{[]int{2, 2, 1}, []string{"a-1", "b-2"}},
+		{[]int{3, 3, 3}, []string{"a-1"}},
+	} {
+		shape := tt.shape
 		t.Run(fmt.Sprint(shape), func(t *testing.T) {
 			t.Parallel()
 			withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
-				for _, dead := range c.Names() {
+				for _, dead := range tt.dead {
 					before, _ := c.allVoters()
 					demoted, returned, died := c.nextLog(logDemoted), c.nextLog(logReturned), time.Now()
 					c.Crash(dead)
