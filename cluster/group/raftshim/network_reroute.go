@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -32,6 +33,9 @@ func pathOf(c net.Conn) rerouted {
 // errReplaced ends a pipeline whose connection is obsolete. Raft then starts another.
 var errReplaced = errors.New("the route to the follower has changed")
 
+// successorRetry is the pause after a failed dial of a successor.
+const successorRetry = time.Second
+
 // obsolete reports whether c must not carry another request. If c is superseded, obsolete dials a successor in the
 // background, and c stays in use until that is in the pool: a heartbeat that had to wait for a handshake across
 // regions could cost the leader its lease.
@@ -43,7 +47,8 @@ func (n *network) obsolete(to raft.ServerID, c *conn) bool {
 		go func() {
 			raw, err := n.stream.Dial(raft.ServerAddress(to), n.timeout)
 			if err != nil {
-				return // c stays until it fails
+				time.AfterFunc(successorRetry, func() { c.replacing.Store(false) })
+				return
 			}
 			n.mu.Lock()
 			defer n.mu.Unlock()

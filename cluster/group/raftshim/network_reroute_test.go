@@ -21,6 +21,7 @@ type slowDialStream struct {
 	*cport.PipeListener
 	route     atomic.Int64
 	abandoned atomic.Int64 // the connections of lower routes are closed
+	failures  atomic.Int64 // the number of dials that are still to fail
 	open      sync.Map     // the set of open *routedConn
 }
 
@@ -40,6 +41,9 @@ func (c *routedConn) Close() error {
 
 func (s *slowDialStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	time.Sleep(time.Second)
+	if s.failures.Add(-1) >= 0 {
+		return nil, net.ErrClosed
+	}
 	near, far := net.Pipe()
 	s.Offer(far)
 	c := &routedConn{near, s, s.route.Load()}
@@ -60,7 +64,8 @@ func TestHeartbeatsDoNotWaitForTheConnectionOnANewRoute(t *testing.T) {
 		}
 		heartbeat()
 		s.route.Add(1)
-		for range 20 {
+		s.failures.Store(1)
+		for range 50 {
 			if took := heartbeat(); took > 0 {
 				t.Fatalf("a heartbeat took %v", took)
 			}
