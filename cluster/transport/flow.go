@@ -57,7 +57,9 @@ func (c *conn) Write(b []byte) (int, error) {
 	began := f.now.Load()
 	f.askedAt.CompareAndSwap(0, began)
 	n, err := c.Conn.Write(b)
-	if now := f.now.Load(); err == nil && now > began+1 { // the buffers were full, and the peer has made room
+	// A write that spans a tick has waited for the peer to make room. An upload that fills the link does so at nearly
+	// every tick. A write that does so by chance only delays the next check.
+	if now := f.now.Load(); err == nil && now > began {
 		f.askedAt.Store(now)
 		f.heardAt.Store(now)
 	}

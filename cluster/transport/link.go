@@ -48,6 +48,10 @@ type link struct {
 	peer, region string
 	route        atomic.Pointer[route] // stored under mu
 
+	// Only the running check uses these.
+	searches int            // the number of searches for a relay
+	triedIn  map[string]int // the last search that tried each relay
+
 	mu    sync.Mutex
 	flows []*flow
 
@@ -55,7 +59,6 @@ type link struct {
 	checkedAt time.Time
 	requested bool          // something other than a stalled connection calls for a check
 	downGap   time.Duration // the current pause between checks while the peer is down
-	searches  int           // the number of searches for a relay
 
 	retrying     bool // the direct link is being probed while a relay is in use
 	retriedAt    time.Time
@@ -65,7 +68,7 @@ type link struct {
 }
 
 func newLink(m *Mux, peer, region string) *link {
-	l := &link{mux: m, peer: peer, region: region}
+	l := &link{mux: m, peer: peer, region: region, triedIn: map[string]int{}}
 	l.route.Store(&route{})
 	return l
 }
@@ -139,6 +142,13 @@ func (l *link) heardWithin(via string, d time.Duration) bool {
 	defer l.mu.Unlock()
 	since := l.mux.ticks.Load() - int64(d/tick)
 	return slices.ContainsFunc(l.flows, func(f *flow) bool { return f.via == via && f.heardAt.Load() > max(since, 0) })
+}
+
+// connectedVia reports whether a connection is open on the given path.
+func (l *link) connectedVia(via string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.flows, func(f *flow) bool { return f.via == via && !f.dialling })
 }
 
 // abandon ends the dials and connections that match.

@@ -41,6 +41,9 @@ func (l *link) check(r *route) {
 		} else if current.first(nil) == nil {
 			next.via, next.down = direct, true
 			next.dropsLarge = (r.via != direct || current.hung()) && l.dropsLarge()
+			if r.via != direct && l.heardWithin(r.via, minLead) {
+				return // the relay is slow to open tunnels, or at its limit, but no path is better
+			}
 			l.reroute(r, next, next.dropsLarge)
 			return
 		}
@@ -62,7 +65,7 @@ func (l *link) check(r *route) {
 		}
 		return
 	}
-	if dead {
+	if dead && !l.connectedVia(other.via) { // the peer would close those connections too, if they are idle
 		other.reportAbandoned()
 	}
 	if next.via, next.down = other.via, false; other.via == direct {
@@ -93,7 +96,7 @@ func (l *link) retryDirect(r *route) {
 }
 
 // otherPaths returns the paths to try instead of the given one. The relays are taken from all regions in turn,
-// because links tend to fail by region.
+// because links tend to fail by region, and within a region those tried least recently come first.
 func (l *link) otherPaths(except string) (paths []string) {
 	if except != direct {
 		paths = append(paths, direct)
@@ -101,22 +104,19 @@ func (l *link) otherPaths(except string) (paths []string) {
 	if !l.mux.cfg.Relay {
 		return paths
 	}
-	l.mu.Lock()
-	l.searches++
-	skip := l.searches * maxCandidates
-	l.mu.Unlock()
-	var relays []*link
+	relays := slices.DeleteFunc(slices.Clone(l.mux.allLinks()), func(r *link) bool {
+		return r.peer == l.peer || r.peer == except || r.route.Load().down
+	})
+	slices.SortStableFunc(relays, func(a, b *link) int { return l.triedIn[a.peer] - l.triedIn[b.peer] })
 	rank, taken := map[*link]int{}, map[string]int{}
-	all := l.mux.allLinks()
-	for i := range all {
-		if r := all[(i+skip)%len(all)]; r.peer != l.peer && r.peer != except && !r.route.Load().down {
-			relays, rank[r] = append(relays, r), taken[r.region]
-			taken[r.region]++
-		}
+	for _, r := range relays {
+		rank[r] = taken[r.region]
+		taken[r.region]++
 	}
 	slices.SortStableFunc(relays, func(a, b *link) int { return rank[a] - rank[b] })
+	l.searches++
 	for _, r := range relays[:min(len(relays), maxCandidates)] {
-		paths = append(paths, r.peer)
+		paths, l.triedIn[r.peer] = append(paths, r.peer), l.searches
 	}
 	return paths
 }
