@@ -40,11 +40,11 @@ func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *
 			// elections took that long, a test that needs a lower level would be too late to hold the upgrade.
 			tooLate := c.Level != 0 && time.Since(began) >= 2*time.Second
 			if !tooLate {
+				defer c.Close() // also after t.Fatal, or the bubble would panic and hide the other tests' results
 				test(t, c)
-			}
-			if c.Close(); !tooLate {
 				return
 			}
+			c.Close()
 		}
 		t.Fatal("no cluster became ready before its feature level could be raised")
 	})
