@@ -219,14 +219,15 @@ func NodeWarnings(groups []GroupView) (list []string) {
 }
 
 // CheckCommand returns an error unless every node confirms that it supports a command, and none can roll back
-// to a release that does not. A node exits if it finds an unknown command in its log.
+// to a release that does not. A node exits if it finds an unknown command in its log. A dead node need not answer:
+// it can be marked only at a feature level that has all commands of the levels below.
 func (s *Survey) CheckCommand(command string) error {
 	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
 		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
 		return struct{}{}, err
 	})
 	state := s.State.Load()
-	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok })
+	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok || state.Node(id).Dead })
 	if len(missing) > 0 {
 		slices.Sort(missing)
 		return fmt.Errorf("all nodes must be up and run a release that supports this; these do not answer or run an older release: %s", strings.Join(missing, ", "))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/config"
 	"phonond/redisproto/resp"
 )
 
@@ -120,6 +121,27 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 			}, Region{"east", 3})
 		})
 	}
+}
+
+func TestDemotedNodeDoesNotBlockCorrectionOfClusterTime(t *testing.T) {
+	t.Parallel()
+	withConfig(t, func(c *config.Config) { c.RepairAfter = 5 * time.Second }, func(t *testing.T, c *Cluster) {
+		client := c.Client("east-1")
+		defer client.Close()
+		client.Do("SET", "k", "v") // a group has no wall time before its first write
+		c.Crash("east-3")
+		c.Wait("the demotion", func() bool { return strings.Contains(c.Logs(), "demoted a node") })
+		c.SetWall("east-1", time.Hour)
+		c.SetWall("east-2", time.Hour)
+		c.Wait("the cluster wall time to advance", func() bool {
+			leader := c.Leader("east")
+			if leader == "" {
+				return false
+			}
+			at, ok := c.Node(leader).Time("east")
+			return ok && time.Until(at) > 59*time.Minute
+		})
+	}, Region{"east", 3})
 }
 
 // TestClockSetCorrectsClusterTime corrects wall clocks that were all an hour ahead. The cluster wall time
