@@ -69,7 +69,7 @@ var typical = []Defect{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
 		Sign:  Anomaly + `|` + diverged,
 		File:  "fsm/apply_clock.go",
-		Edits: []Edit{{"e.deadline() < m.clock }", "e.deadline() < m.clock+localTime().UnixMilli()-m.wall }"}},
+		Edits: []Edit{{"m.instant().passed(e.more.expiry) }", "(instant{m.clock + localTime().UnixMilli() - m.wall, m.wall}).passed(e.more.expiry) }"}},
 		Decls: "var localTime = time.Now",
 	},
 	{
