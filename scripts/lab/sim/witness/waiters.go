@@ -29,7 +29,7 @@ type attempt struct {
 
 const (
 	// A leader has lost a wakeup if it leaves a call waiting that it could serve, for both wakeRounds and wakeWithin. For
-	// an everywhere key, it may first wait for read leases to expire.
+	// an everywhere key, the rounds count only once read leases have expired, since it waits for that first.
 	wakeRounds, wakeWithin, leasesEndWithin = 4, 500 * time.Millisecond, 6 * time.Second
 	// positionGrace is how long a client keeps its place in a queue between two calls.
 	positionGrace = 2 * time.Second
@@ -93,9 +93,9 @@ func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
 		if a.answered != 0 || a.replica != r {
 			continue
 		}
-		limit := wakeWithin
+		var leases time.Duration
 		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); r.Migrates || slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
-			limit = leasesEndWithin
+			leases = leasesEndWithin
 		}
 		if a.entries++; a.entries == 2 {
 			a.term = s.Term()
@@ -107,9 +107,9 @@ func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
 			a.rounds, a.index, a.ready = 1, s.Index(), r.Now()
 		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q fsm.Request) bool { // not just the backlog ahead of the call
 			later := r.requests[requestID{r.shadow.name, q.ProposerID, q.Seq}]
-			return q.Kind == fsm.Run && later != nil && later.sent > a.ready
+			return q.Kind == fsm.Run && later != nil && later.sent > a.ready+leases
 		}):
-			if a.rounds, a.index = a.rounds+1, s.Index(); a.rounds > wakeRounds && r.Now() > a.ready+limit {
+			if a.rounds, a.index = a.rounds+1, s.Index(); a.rounds > wakeRounds && r.Now() > a.ready+wakeWithin {
 				r.Report("lost wakeup: leader %s could have served %s since %v, and has not by %v", r.name, showCalls(a.Calls), a.ready, s)
 			}
 		}
