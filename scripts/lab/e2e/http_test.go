@@ -94,13 +94,13 @@ func scrape(t *testing.T, n *proctest.Node) metrics {
 	}
 	all := metrics{}
 	for line := range strings.Lines(body) {
-		name, value, ok := strings.Cut(strings.TrimSpace(line), " ")
-		if strings.HasPrefix(line, "#") || !ok {
+		space := strings.LastIndexByte(line, ' ') // a label's value may contain spaces
+		if strings.HasPrefix(line, "#") || space < 0 {
 			continue
 		}
-		v, err := strconv.ParseFloat(value, 64)
+		v, err := strconv.ParseFloat(strings.TrimSpace(line[space:]), 64)
 		must(t, err)
-		all[name] = v
+		all[line[:space]] = v
 	}
 	return all
 }
