@@ -83,5 +83,15 @@ func (t *trial) fields(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return t.feed(ctx, t.duration(10*time.Second), "common", "common")
+	if err := t.feed(ctx, t.duration(10*time.Second), "common", "common"); err != nil {
+		return err
+	}
+	if err := t.awaitStored(ctx); err != nil {
+		return err
+	}
+	// An old worker leaves a record with an unknown field to the others for a while, and learns only afterwards that
+	// they have stored it. A flush waits for that, but closing would report the record as pending.
+	return t.eachFleet(func(f *fleet) error {
+		return t.await(ctx, func() error { return f.workers[0].must(ctx, "flush") })
+	})
 }
