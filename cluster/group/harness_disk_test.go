@@ -15,7 +15,7 @@ import (
 // state between any two, as after a crash.
 type disk struct {
 	*raft.InmemStore
-	snapshots *raft.InmemSnapshotStore
+	snapshots raft.SnapshotStore
 
 	mu       sync.Mutex
 	journal  []func(*raft.InmemStore) error
@@ -27,7 +27,7 @@ type disk struct {
 }
 
 func newDisk() *disk {
-	return &disk{InmemStore: raft.NewInmemStore(), snapshots: raft.NewInmemSnapshotStore()}
+	return &disk{InmemStore: raft.NewInmemStore(), snapshots: storage.Memory().Snapshots}
 }
 
 func (d *disk) storage() *storage.Storage {

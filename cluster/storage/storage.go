@@ -187,9 +187,3 @@ func removeTempSnapshots(dir string) error {
 	}
 	return nil
 }
-
-// Memory returns an in-memory storage, for development clusters.
-func Memory() *Storage {
-	store := raft.NewInmemStore()
-	return &Storage{Path: "memory", Logs: store, Stable: store, Snapshots: raft.NewInmemSnapshotStore()}
-}
