@@ -112,7 +112,7 @@ func TestSeeds(t *testing.T) {
 			small, parts := shrink(failure, *shrinks, func(parts string) Result { return runSeed(t.Context(), failure.Seed, parts, gcPercent) })
 			fmt.Printf("shrunk from %d faults and clients to %d:\n%s", len(failure.Parts), len(small.Parts), explain(small, parts))
 		}
-		t.FailNow()
+		t.Fatalf("seed %d: %.1500s", total.failures[0].Seed, total.failures[0].Violation) // again, for logs of which only the end is kept
 	}
 	if err := total.sum.Totals.Searches.Err(); err != nil {
 		t.Error(err)

@@ -28,7 +28,7 @@ type reference struct {
 	state    fsm.Fork
 	since    time.Duration // when the calls were sent
 	op       *op           // nil for a logged request
-	early    bool          // the calls may have run on a fork, whose clock is behind the state's
+	early    bool          // the calls may have run on a fork, whose clock differs from the state's
 	writes   []command.Call
 	messages []string
 }
@@ -68,10 +68,17 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 	chosen := c.Spec.Has(command.Random) || c.Spec.Name == "time" || c.Spec.Name == "object|encoding" // which is not replicated
 	chosen = chosen || r.early && c.Spec.Name == "dump" && strings.HasPrefix(own.Str, "\x13")         // a stream has delivery times
 	timed := r.early && (c.Spec.Has(command.Clock|command.ReadOnly) || strings.HasSuffix(c.Spec.Name, "expiretime") || c.Spec.Name == "xinfo|stream")
+	timed = timed || r.early && r.countsFromRecovery(own) && r.countsFromRecovery(got)
 	if (chosen || timed) && similar(wire(own), wire(got), chosen) {
 		return got
 	}
 	return own
+}
+
+// countsFromRecovery reports whether v is the "noref" of REF.MERGE with a retry window that began within the run. Such
+// a window grows with the clock. The full window is a constant, and longer than a run.
+func (r *reference) countsFromRecovery(v resp.Value) bool {
+	return len(v.Elems) == 2 && v.Elems[0].Str == "noref" && v.Elems[1].Int <= r.Now().Milliseconds()
 }
 
 // script runs a script in the interpreter. If it calls more than a lock script does, it must return all replies.
