@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/cmd/phononctl/backup"
+	"phonond/cmd/phononctl/infile"
 	"phonond/cmd/phononctl/transfer"
 )
 
@@ -27,16 +28,16 @@ func (a *app) backup() *cobra.Command {
 	})
 	verify := &cobra.Command{Use: "verify FILE", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
-		in, err := openBackup(args[0])
+		in, err := infile.Open(ctx, args[0], a.stdin)
 		if err != nil {
 			return err
 		}
 		defer in.Close()
 		j, done := a.job()
-		s, err := j.Verify(ctx, in)
+		s, err := j.Verify(ctx, in.Once())
 		done()
 		if err != nil {
-			return fileError(args[0], err)
+			return fileError(in.Name(), err)
 		}
 		return a.out.summary(s)
 	})
@@ -56,21 +57,6 @@ func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 func (a *app) job() (j *backup.Job, done func()) {
 	j = &backup.Job{Client: a.client}
 	return j, newProgress(a.stderr).follow(func() transfer.Progress { return transfer.Progress(j.Progress()) })
-}
-
-func openBackup(name string) (*os.File, error) {
-	info, err := os.Stat(name) // stat before Open, which blocks on a FIFO until it has a writer
-	switch {
-	case name == "-" && err != nil:
-		return nil, errors.New("cannot read a backup from standard input, because it is read twice: store it in a file first")
-	case err != nil:
-		return nil, err
-	case info.IsDir():
-		return nil, fmt.Errorf("%s is a directory, not a file", name)
-	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a regular file, and a backup is read twice: store it in a file first", name)
-	}
-	return os.Open(name)
 }
 
 // fileError adds the file name to err, and advice if the backup is corrupt.
@@ -189,7 +175,7 @@ func (a *app) restore() *cobra.Command {
 }
 
 func (a *app) restoreBackup(ctx context.Context, name string) error {
-	in, err := openBackup(name)
+	in, err := infile.Open(ctx, name, a.stdin)
 	if err != nil {
 		return err
 	}
@@ -202,7 +188,7 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		case ctx.Err() != nil:
 			err = errors.New("interrupted before the backup was restored")
 		case errors.Is(err, backup.ErrFile) || errors.Is(err, backup.ErrVersion):
-			err = fileError(name, err)
+			err = fileError(in.Name(), err)
 		}
 		if begun { // do not wrap err, or app.report would add advice such as "Nothing was done", which is wrong here
 			return fmt.Errorf("%v\nThe cluster rejects clients until the restore completes. Run the same command again to start over, or run \"phononctl restore --cancel\"", err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cmd/phononctl/backup"
+	"phonond/cmd/phononctl/infile"
 )
 
 // replaceFlags holds the flags of an in-place restore.
@@ -21,7 +22,7 @@ type replaceFlags struct {
 
 // replaceKeys restores a backup in place.
 func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) error {
-	in, err := openBackup(name)
+	in, err := infile.Open(ctx, name, a.stdin)
 	if err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
 	case errors.Is(err, backup.ErrFile) || errors.Is(err, backup.ErrVersion):
-		err = fileError(name, err)
+		err = fileError(in.Name(), err)
 	}
 	if pending {
 		return fmt.Errorf("%v\nIt is unknown whether the restore committed. The cluster will replace either all of the keys or none; phononctl status shows when it is done%s", err, o.undo(saved))
@@ -89,15 +90,12 @@ func (o replaceFlags) undo(saved bool) string {
 }
 
 // checkSaveIsNotSource returns an error if --save names the backup being restored.
-func (o replaceFlags) checkSaveIsNotSource(in *os.File) error {
+func (o replaceFlags) checkSaveIsNotSource(in *infile.File) error {
 	target, err := os.Stat(o.save) // Stat follows symbolic links
-	if o.save == "none" || err != nil {
+	if o.save == "none" || err != nil || !in.SameFile(target) {
 		return nil
 	}
-	if info, err := in.Stat(); err != nil || os.SameFile(info, target) {
-		return errors.Join(err, fmt.Errorf("--save: %s is the backup being restored, so nothing was done: name a new file", o.save))
-	}
-	return nil
+	return fmt.Errorf("--save: %s is the backup being restored, so nothing was done: name a new file", o.save)
 }
 
 // writable returns an error if the --save file cannot be created.

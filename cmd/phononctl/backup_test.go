@@ -116,12 +116,12 @@ func (r *backupHarness) filesToRead() {
 	r.write("newer", r.good[:4], []byte{99}, r.good[5:])
 	r.write("other", []byte("some text"))
 	r.write("rdb", []byte("REDIS0010"))
-	r.write("packed", []byte("\x1f\x8b\x08\x00\x00"))
+	r.write("packed", []byte("BZh91AY"))
 	r.socket("socket")
 	for name, wantText := range map[string]string{
 		"empty": "it is empty\nUse another copy", "cut": "truncated after", "longer": "trailing data", "damaged": "corrupt near byte",
 		"newer": "use a newer release", "other": "unrecognized file header", "rdb": "phononctl import", "packed": "unpack it first", ".": "is a directory", "socket": "is not a regular file",
-		"missing": "no such file", "-": "store it in a file first", "good": "use \"phononctl restore --replace\": it first saves them",
+		"missing": "no such file", "good": "use \"phononctl restore --replace\": it first saves them",
 	} {
 		r.ctl(exitFailed, wantText, "restore", name)
 		if name != "good" {
