@@ -25,6 +25,7 @@ var initHelp = cli.Page{
 	Examples: []cli.Example{
 		{Comment: "Set up three nodes in two regions", Command: "phonond init east=a.example.com,b.example.com west=c.example.com"},
 		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
+		{Comment: "Upload each nightly backup", Command: `phonond init --set 'backup.upload=aws s3 cp "$1" s3://backups/'`},
 	},
 }
 
@@ -94,9 +95,11 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	}
 	p.Cluster = m.cluster
 	for _, n := range p.Nodes {
-		path := filepath.Join(m.nodeDir(n.ID), configFile)
-		if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
-			return fmt.Errorf("%s has been edited by hand: pass the changes as --set SETTING=VALUE, and overwrite the file with --force", path)
+		for _, name := range generatedConfigs {
+			path := filepath.Join(m.nodeDir(n.ID), name)
+			if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
+				return fmt.Errorf("%s has been edited by hand: pass the changes as --set SETTING=VALUE, and overwrite the file with --force", path)
+			}
 		}
 	}
 
@@ -166,6 +169,11 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 
 // write writes all files to m.dir and returns the certificates' expiry time.
 func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end time.Time, err error) {
+	for _, name := range generatedConfigs {
+		if path := filepath.Join(o.dir, extraDir, name); exists(path) {
+			return end, fmt.Errorf("%s would be overwritten: remove it, and pass its settings with --set", path)
+		}
+	}
 	for _, n := range p.Nodes {
 		if err := copyTree(m.nodeDir(n.ID), filepath.Join(o.dir, extraDir)); err != nil {
 			return end, err
@@ -178,6 +186,7 @@ func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end ti
 	for _, n := range p.Nodes {
 		dir := m.nodeDir(n.ID)
 		files[filepath.Join(dir, configFile)], files[filepath.Join(dir, ctlFile)] = p.nodeConfig(n), p.ctlConfig(n)
+		err = errors.Join(err, p.writeBackupConfig(dir))
 		if p.needsClientCerts() {
 			err = errors.Join(err, m.servers.Client(filepath.Join(dir, "client"), n.ID, pki.For(time.Until(end))))
 		}
@@ -232,6 +241,7 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
 		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))
 	}
+	adviseUpload(w, m.nodeDir(p.Nodes[0].ID))
 	fmt.Fprintf(w, "Copy each node's directory to its machine, and run \"phonond install DIRECTORY\" there.\n"+
 		"The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)
 }

@@ -78,7 +78,7 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for sub, want := range map[string]string{
-		"nodes/a":        "clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password phononctl.conf phonond.yaml resp.crt resp.key",
+		"nodes/a":        "backup.conf clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password phononctl.conf phonond.yaml resp.crt resp.key",
 		"clients/client": "client.crt client.key clients-ca.crt hosts.json password phononctl.conf",
 	} {
 		if got := strings.Join(slices.Sorted(maps.Keys(tree(t, filepath.Join(dir, sub)))), " "); got != want {
@@ -124,7 +124,7 @@ func TestInitTurnsCloseOnOutageOnOnlyForNewClusters(t *testing.T) {
 
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
-	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen= --set resp.close_on_outage=")
+	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen= --set resp.close_on_outage= --set backup.enabled=")
 	if files[planFile] != golden["cluster-v1.json"] {
 		t.Errorf("%s is\n%s", planFile, files[planFile])
 	}
@@ -134,6 +134,9 @@ func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	again := mustInit(t, dir, "")
 	if again[planFile] != golden["cluster-v1.json"] || again["nodes/e/"+configFile] != golden["phonond-v1.yaml"] || again["clients/billing/client.crt"] == "" {
 		t.Errorf("after a run without arguments:\n%s\n%s", again[planFile], again["nodes/e/"+configFile])
+	}
+	if text, ok := again["nodes/e/backup.conf"]; ok {
+		t.Errorf("a renewal has changed the backups of an older cluster:\n%s", text)
 	}
 	write(t, filepath.Join(dir, planFile), `{"version": 2, "more": 1}`)
 	if code, out := runInit(dir, ""); code != 1 || !strings.Contains(out, "has version 2") {

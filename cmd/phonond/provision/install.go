@@ -23,7 +23,7 @@ import (
 var installHelp = cli.Page{
 	Usage: []string{"phonond install [flags] DIRECTORY"},
 	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
-		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit. A running node reloads its certificates and secrets.",
+		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit and the backup timer. A running node reloads its certificates and secrets.",
 	Examples: []cli.Example{
 		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
 	},
@@ -64,13 +64,20 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 			return err
 		}
 		for _, verb := range []string{"enable", "reload-or-restart"} {
-			if out, err := exec.Command("systemctl", verb, service).CombinedOutput(); err != nil {
-				return fmt.Errorf("the files are installed, but systemctl %s %s failed: %w\n%s", verb, service, err, out)
+			if err := systemctl(verb, service); err != nil {
+				return err
 			}
 		}
 		fmt.Fprintln(stdout, `The node is running. "phononctl status" shows the cluster once all its initial nodes are up.`)
-		return nil
+		return enableBackupTimer(in.to)
 	})
+}
+
+func systemctl(args ...string) error {
+	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("the files are installed, but systemctl %s failed: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return nil
 }
 
 // copy installs the files of a directory. It changes nothing if the node would not start with them.
@@ -93,8 +100,8 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		if err := in.checkRenewal(from); err != nil {
 			return fmt.Errorf("%w. Nothing was changed; --force installs %s anyway", err, from)
 		}
-		if changed && edited(old) {
-			return fmt.Errorf("%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force", filepath.Join(in.to, configFile))
+		if err := in.checkEdits(from); err != nil {
+			return err
 		}
 	}
 	entries, err := os.ReadDir(from)
@@ -127,6 +134,18 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
 	if changed {
 		fmt.Fprintln(stdout, "The configuration has changed. Restart a running node to apply it.")
+	}
+	return nil
+}
+
+// checkEdits returns an error if the files in the directory from would overwrite manual edits.
+func (in installer) checkEdits(from string) error {
+	for _, name := range generatedConfigs {
+		path := filepath.Join(in.to, name)
+		old, oldErr := os.ReadFile(path)
+		if next, err := os.ReadFile(filepath.Join(from, name)); err == nil && oldErr == nil && !bytes.Equal(old, next) && edited(old) {
+			return fmt.Errorf("%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force", path)
+		}
 	}
 	return nil
 }

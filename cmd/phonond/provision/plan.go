@@ -41,8 +41,8 @@ func readPlan(path string) (*plan, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Only a new cluster gets these settings: renewing the certificates of an older one must neither open a port
-		// nor change what its clients see.
-		settings := map[string]string{sentinelListen: "0.0.0.0:26379", "resp.close_on_outage": "true"}
+		// nor change what its clients see or where its backups go.
+		settings := map[string]string{sentinelListen: "0.0.0.0:26379", "resp.close_on_outage": "true", backupEnabled: "true"}
 		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}, Settings: settings}, nil
 	}
 	if err != nil {
@@ -174,6 +174,9 @@ func (p *plan) set(assignment string) error {
 	if !ok {
 		return errors.New("--set needs SETTING=VALUE")
 	}
+	if name, ok := strings.CutPrefix(name, backupPrefix); ok {
+		return p.setBackup(name, value)
+	}
 	all := config.Settings()
 	at := slices.IndexFunc(all, func(s config.Setting) bool { return s.Key == name || s.Flag() == name })
 	if at < 0 {
@@ -183,13 +186,17 @@ func (p *plan) set(assignment string) error {
 	if slices.ContainsFunc(reservedSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
 		return fmt.Errorf("--set: %s is managed by init and cannot be set", key)
 	}
+	p.store(key, value)
+	return nil
+}
+
+func (p *plan) store(key, value string) {
 	if p.Settings == nil {
 		p.Settings = map[string]string{}
 	}
 	if p.Settings[key] = value; value == "" {
 		delete(p.Settings, key)
 	}
-	return nil
 }
 
 // sentinels returns the addresses of the nodes' Sentinel ports, or nil if those are off.

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
+	"phonond/cmd/backupconf"
 )
 
 const (
@@ -40,6 +41,7 @@ func (p *plan) nodeConfig(n node) []byte {
 		"http.listen":        "0.0.0.0:8379",
 	}
 	maps.Copy(settings, p.Settings)
+	maps.DeleteFunc(settings, isBackupSetting)
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "node: %q\nregion: %q\nregions:\n", n.ID, n.Region)
 	for _, region := range p.regions() {
@@ -50,6 +52,9 @@ func (p *plan) nodeConfig(n node) []byte {
 	}
 	return append([]byte(header(b.Bytes())+"\n"), b.Bytes()...)
 }
+
+// generatedConfigs are the files that start with a [header].
+var generatedConfigs = []string{configFile, backupconf.File}
 
 // header returns the first line of a configuration file. Its checksum detects manual edits, which the next run
 // would overwrite.
@@ -119,6 +124,7 @@ func checkNodeDir(dir string, existing config.DataCheck) (warnings []string, err
 		return nil, err
 	}
 	warnings, err = config.Check([]string{"--config", moved}, nil, existing)
+	err = errors.Join(err, checkBackupConfig(dir))
 	names := strings.NewReplacer(moved, configFile, dir, installDir)
 	for i, w := range warnings {
 		warnings[i] = names.Replace(w)

@@ -1,0 +1,46 @@
+package backupconf
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func read(t *testing.T, text string) (Settings, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), File)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return Read(path)
+}
+
+func TestReadAcceptsOrdinaryVariants(t *testing.T) {
+	want := Default()
+	want.Keep, want.MinInterval, want.Partial, want.Upload = 14, 2*time.Hour, true, `X=1 put "$1" 'a #b'`
+	for _, newline := range []string{"\n", "\r\n", "\r"} {
+		lines := []string{"\ufeff# comment", "", " Keep = 14 ", "min-interval=2 H", "partial=Yes", "upload=" + want.Upload}
+		if got, err := read(t, strings.Join(lines, newline)); err != nil || got != want {
+			t.Errorf("%q: got %+v, %v; want %+v", newline, got, err, want)
+		}
+	}
+}
+
+func TestReadNamesTheBadLineWithoutQuotingIt(t *testing.T) {
+	for text, want := range map[string]string{
+		"keep=0":                   ":1: keep must be a number",
+		"\nkeep=3\nKEEP=4":         ":3: keep is set twice",
+		"timeout=60":               "timeout must be a duration",
+		"enabled":                  "enabled must be true or false",
+		"hunter2":                  "unknown backup setting",
+		"upload=":                  `"$1"`,
+		`upload=#put "$1"`:         `"$1"`,
+		"upload=put --key hunter2": `"$1"`,
+	} {
+		if _, err := read(t, text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
