@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +31,9 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	out := sink(to)
 	out.set(info, 1, c.Node, c.Region, c.Version)
+	if s := c.State(); s != nil && s.ID != "" {
+		out.set(clusterInfo, 1, fmt.Sprintf("%s/%.8s", s.Name, s.ID))
+	}
 	out.set(ready, boolValue(c.Ready() == nil))
 	out.set(serve, boolValue(c.Serves() == nil))
 	closed := c.Gated()

@@ -53,6 +53,8 @@ var (
 	ready = gauge("ready", "1 if the node's replicas are caught up, as reported by /readyz, so that another node may be restarted.")
 	serve = gauge("serving", "1 if the node serves clients, as reported by /servez.")
 
+	clusterInfo = gauge("cluster_info", "Always 1, once the node has joined a cluster. The label is the cluster's name, a slash, and the first eight digits of its id.", "phonond_cluster")
+
 	restoring = gauge("restoring", "1 while a backup is being restored, or a restore was interrupted: clients may get the error LOADING.")
 
 	commands           = counter("commands_total", "Commands received from clients. The outcome is ok, failed (an error reply) or rejected (not executed).", "command", "outcome")

@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
+	"phonond/fsm/system"
 	"phonond/redisproto"
 )
 
@@ -30,6 +31,7 @@ func source() Source {
 		Restoring: func() bool { return true },
 		Server:    func() *redisproto.Server { return nil },
 		Groups:    func() map[string]*group.Group { return nil },
+		State:     func() *system.State { return &system.State{Name: "prod", ID: "3fa2c1d9000000000000000000000001"} },
 		Links: func() []transport.FailedLink {
 			return []transport.FailedLink{{Peer: "b-1", Via: "c-1", For: time.Minute, DropsLarge: true}, {Peer: "b-2", For: time.Second}}
 		},
@@ -76,6 +78,7 @@ func TestPrometheusScrapeReportsNodeValues(t *testing.T) {
 	w := httptest.NewRecorder()
 	New(source()).Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{
+		`phonond_cluster_info{phonond_cluster="prod/3fa2c1d9"} 1`,
 		`phonond_info{node="a-1",region="a",version="v"} 1`, "phonond_ready 1", "phonond_restoring 1", "phonond_deadlocks 2",
 		`phonond_mirror_lag_seconds{group="a"} 1.5`, `phonond_mirror_waiting_keys{group="a"} 3`, `phonond_mirror_ok{group="a"} 1`,
 		"phonond_disk_free_bytes 5", "phonond_disk_level 2", "phonond_disk_slow 1", "phonond_memory_used_bytes 7", "phonond_memory_limit_bytes 8",

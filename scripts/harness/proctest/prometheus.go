@@ -27,7 +27,7 @@ func StartPrometheus(c *Cluster, dir string, quick bool) (*Prometheus, error) {
 	}
 	if quick {
 		text = regexp.MustCompile(`(?m)^ +for: (30s|\d+[mh])\n`).ReplaceAll(text, nil)
-		text = regexp.MustCompile(`(phonond_oldest_\w+\) >) \d+`).ReplaceAll(text, []byte("$1 3"))
+		text = regexp.MustCompile(`(phonond_oldest_[^>]+>) \d+`).ReplaceAll(text, []byte("$1 3"))
 	}
 	conf := "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yaml]\n" +
 		"scrape_configs:\n- job_name: phonond\n"

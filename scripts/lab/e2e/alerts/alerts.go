@@ -29,8 +29,8 @@ const (
 	diskSize = 64 << 20
 	// maxClients is the nodes' client limit, which one step exceeds.
 	maxClients = 50
-	// ruleTests covers the alerts for faults that the cluster below is too small for.
-	ruleTests = "scripts/lab/e2e/alerts/testdata/rules.yaml"
+	// ruleTests covers the alerts for faults that the cluster below is too small for, and for several clusters.
+	ruleTests = "scripts/lab/e2e/alerts/testdata/*.yaml"
 )
 
 // Run runs the subcommand "alerts" with the given command-line arguments.
@@ -39,7 +39,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	if out, err := exec.CommandContext(ctx, "promtool", "test", "rules", ruleTests).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "sh", "-c", "promtool test rules "+ruleTests).CombinedOutput(); err != nil {
 		return fmt.Errorf("promtool: %w\n%s", err, out)
 	}
 	if os.Geteuid() != 0 {

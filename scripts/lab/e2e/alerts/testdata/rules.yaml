@@ -18,16 +18,16 @@ tests:
       - alertname: PhonondLinkRelayed
         eval_time: 90s
         exp_alerts:
-          - exp_labels: {severity: warning, job: phonond, instance: "a1:8379", peer: b1, drops: large}
+          - exp_labels: {severity: warning, job: phonond, phonond_cluster: phonond, instance: "a1:8379", peer: b1, drops: large}
             exp_annotations:
-              summary: The link from a1:8379 to b1 drops large packets; another node relays its traffic
+              summary: "phonond: The link from a1:8379 to b1 drops large packets; another node relays its traffic"
               action: Check the network between them, or its MTU if only large packets are lost. phononctl status names the relay.
       - alertname: PhonondLinkDown
         eval_time: 90s
         exp_alerts:
-          - exp_labels: {severity: critical, job: phonond, instance: "a1:8379", peer: b2, drops: all}
+          - exp_labels: {severity: critical, job: phonond, phonond_cluster: phonond, instance: "a1:8379", peer: b2, drops: all}
             exp_annotations:
-              summary: The link from a1:8379 to b2 drops all packets, and no node relays its traffic
+              summary: "phonond: The link from a1:8379 to b2 drops all packets, and no node relays its traffic"
               action: "Both nodes are running: check the network between them, or its MTU if only large packets are lost. Do not recover any group."
 
   - name: a node that cannot serve is critical
@@ -49,7 +49,7 @@ tests:
       - alertname: PhonondGoalNotMet
         eval_time: 2m
         exp_alerts:
-          - exp_labels: {severity: warning, job: phonond, group: a}
+          - exp_labels: {severity: warning, job: phonond, phonond_cluster: phonond, group: a}
             exp_annotations:
-              summary: "Group a does not meet the survival goal: it would stop without region a or region b"
+              summary: "phonond: Group a does not meet the survival goal: it would stop without region a or region b"
               action: Run phononctl status for the unhealthy voters, and whether repair will replace them. Restart no other node.
