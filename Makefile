@@ -96,7 +96,7 @@ quick: tools ## Runs the short tests of the packages that you changed, or of PAC
 	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/harness/clustertest $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
-test-processes: tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
+test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
 	$(GO_ALL) test $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint
@@ -128,9 +128,10 @@ gen: ## Regenerates the reference pages in docs.
 	$(GO) test $(GENERATE) -update
 
 .PHONY: packages
-packages: ## Builds the Debian package, the static archive and the Python packages in bin.
+packages: ## Builds the Debian package, the static archive, the image's CA bundle and the Python packages in bin.
 	@scripts/install-tools.sh packages
 	scripts/package/build.sh
+	scripts/package/ca-bundle.sh
 	scripts/package/python.sh
 
 .PHONY: help-lab

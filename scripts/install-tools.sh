@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
 # its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
-# deploy, packages, python, try-packages or updates) adds the packages for the make target of that name.
+# deploy, image, packages, python, try-packages or updates) adds the packages for the make target of that name.
 # It does nothing if all tools are already installed.
 set -eu
 
@@ -35,7 +35,12 @@ module() {
 		fi
 	done
 }
+if [ "${1-}" = image ] && [ "$(uname)" = Linux ]; then
+	need buildah buildah
+	need ca-certificates update-ca-certificates
+fi
 if [ "${1-}" = packages ]; then
+	need ca-certificates update-ca-certificates
 	need help2man help2man
 	need dpkg dpkg-deb
 	module setuptools wheel

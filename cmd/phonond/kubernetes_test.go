@@ -35,9 +35,10 @@ func TestKubernetesManifestPassesConfigCheck(t *testing.T) {
 		t.Errorf("preStop sleep is %v and grace period %v, but a node needs %v to stop", sleep, grace, killTimeout)
 	}
 	for _, name := range []string{"phonond-0", "phonond-1", "phonond-2"} {
-		in := strings.NewReplacer("$(POD)", name, "/secrets", secrets, "/data/node", filepath.Join(t.TempDir(), "node"))
+		in := strings.NewReplacer("/secrets", secrets, "/data/node", filepath.Join(t.TempDir(), "node"))
 		args := []string{"config", "check"}
-		for _, a := range c.Args[1:] {
+		expanded, _ := c.Expand(name)
+		for _, a := range expanded[1:] {
 			args = append(args, in.Replace(a))
 		}
 		var out strings.Builder
@@ -46,7 +47,7 @@ func TestKubernetesManifestPassesConfigCheck(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"PHONONCTL_PASSWORD_FILE", "PHONONCTL_CACERT"} {
-		i := slices.IndexFunc(c.Env, func(e struct{ Name, Value string }) bool { return e.Name == name })
+		i := slices.IndexFunc(c.Env, func(e kubemanifest.Variable) bool { return e.Name == name })
 		if i < 0 {
 			t.Errorf("phononctl has no %s", name)
 		} else if _, err := os.Stat(strings.Replace(c.Env[i].Value, "/secrets", secrets, 1)); err != nil {

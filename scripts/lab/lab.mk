@@ -114,8 +114,21 @@ pods: lab ## Checks that full nodes stay within the memory limit of the Kubernet
 
 # Example: ROLLOUT="-short -data 16" is what "make test-processes" runs.
 .PHONY: rollout
-rollout: lab ## Creates, updates and scales a cluster as Kubernetes would from the manifest, under load.
+rollout: image-tools lab ## Creates, updates and scales a cluster as Kubernetes would from the manifest, under load. Needs root.
 	exec bin/lab rollout $(ROLLOUT)
+
+NEWEST_ARCHIVE = "$$(ls -t bin/phonond-*-linux-*.tar.gz | head -1)"
+
+.PHONY: image
+image: image-tools lab ## Runs compose.yaml and the rollout in the image of the static archive, from the manifest of 0.3.0. Needs root.
+	@scripts/install-tools.sh packages
+	scripts/package/build.sh
+	bin/lab compose -archive $(NEWEST_ARCHIVE)
+	exec bin/lab rollout -archive $(NEWEST_ARCHIVE) -from 8da3d6e7 -data 16 $(IMAGE)
+
+.PHONY: image-tools
+image-tools:
+	@scripts/install-tools.sh image
 
 .PHONY: console
 console: console-tools lab ## Opens every page of the web console in a browser.

@@ -18,6 +18,7 @@ import (
 	"phonond/scripts/lab/compat/clients"
 	"phonond/scripts/lab/compat/commands"
 	"phonond/scripts/lab/e2e/alerts"
+	"phonond/scripts/lab/e2e/compose"
 	"phonond/scripts/lab/e2e/console"
 	"phonond/scripts/lab/e2e/deployguide"
 	"phonond/scripts/lab/e2e/keymigration"
@@ -40,6 +41,7 @@ var subcommands = []struct {
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults into merges, the database and the cluster, and checks that each update is stored once", updates},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
+	{"compose", "runs the services of compose.yaml in the image", compose.Run},
 	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},
 	{"hostile", "stresses a node with idle connections, clients that never read, and garbage", stress.Hostile},

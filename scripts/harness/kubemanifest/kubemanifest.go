@@ -1,12 +1,14 @@
 // Package kubemanifest parses the Kubernetes manifest in scripts/package/kubernetes and creates the Secret that
-// it lists, for tests that run its pods as local processes. It never contacts Kubernetes.
+// it lists, for tests that run its pods on this machine. It never contacts Kubernetes.
 package kubemanifest
 
 import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +18,9 @@ import (
 // Dir is the manifest's directory, relative to the repository's root.
 const Dir = "scripts/package/kubernetes"
 
+// Namespace is the Kubernetes namespace of the pods in tests.
+const Namespace = "locks"
+
 // Set holds the StatefulSet's fields that affect a node's process or the order in which pods start and stop.
 type Set struct {
 	Metadata struct{ Name string }
@@ -24,7 +29,10 @@ type Set struct {
 		Replicas       int
 		Policy         string                `yaml:"podManagementPolicy"`
 		UpdateStrategy struct{ Type string } `yaml:"updateStrategy"`
-		Template       struct{ Spec Pod }
+		Template       struct {
+			Metadata struct{ Labels map[string]string }
+			Spec     Pod
+		}
 	}
 	MaxUnavailable int `yaml:"-"` // the PodDisruptionBudget's maxUnavailable; the budget precedes the set in the file
 }
@@ -33,12 +41,49 @@ type Set struct {
 type Pod struct {
 	Grace      int `yaml:"terminationGracePeriodSeconds"`
 	Containers []Container
+	Security   struct {
+		FSGroup int `yaml:"fsGroup"`
+	} `yaml:"securityContext"`
+	Affinity struct {
+		Anti struct {
+			Required []AffinityTerm `yaml:"requiredDuringSchedulingIgnoredDuringExecution"`
+		} `yaml:"podAntiAffinity"`
+	}
+	Volumes []struct {
+		Name   string
+		Secret *struct {
+			Mode os.FileMode `yaml:"defaultMode"`
+		}
+	}
+}
+
+// AffinityTerm selects the pods that share the value of a worker's label.
+type AffinityTerm struct {
+	TopologyKey string `yaml:"topologyKey"`
+	Selector    struct {
+		Labels map[string]string `yaml:"matchLabels"`
+	} `yaml:"labelSelector"`
+}
+
+// Variable is an environment variable of a container.
+type Variable struct {
+	Name, Value string
+	From        struct {
+		Field struct {
+			Path string `yaml:"fieldPath"`
+		} `yaml:"fieldRef"`
+	} `yaml:"valueFrom"`
 }
 
 // Container is the container of a node.
 type Container struct {
-	Args  []string
-	Env   []struct{ Name, Value string }
+	Args   []string
+	Env    []Variable
+	Mounts []struct {
+		Name     string
+		Path     string `yaml:"mountPath"`
+		ReadOnly bool   `yaml:"readOnly"`
+	} `yaml:"volumeMounts"`
 	Ports []struct {
 		Name   string
 		Number int `yaml:"containerPort"`
@@ -109,6 +154,20 @@ func Read(dir string) (*Set, error) {
 // Container returns the only container of a pod.
 func (s *Set) Container() *Container { return &s.Spec.Template.Spec.Containers[0] }
 
+// Expand returns the arguments and the environment of the container in a pod.
+func (c *Container) Expand(pod string) (args, env []string) {
+	fields := map[string]string{"metadata.name": pod, "metadata.namespace": Namespace}
+	args = slices.Clone(c.Args)
+	for _, v := range c.Env {
+		value := v.Value + fields[v.From.Field.Path]
+		env = append(env, v.Name+"="+value)
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "$("+v.Name+")", value)
+		}
+	}
+	return args, env
+}
+
 // Setting returns the value of a flag in the arguments of a node.
 func (c *Container) Setting(flag string) (string, error) {
 	for _, a := range c.Args {
@@ -136,7 +195,7 @@ func (c *Container) MemoryLimit() (mib int, err error) {
 
 // Secrets runs the "phonond cert" command quoted in the kustomization under files, and copies the Secret's
 // files from the command's output directory (certs) into dir. The cert callback runs the command; the last
-// arguments list additional nodes as REGION/NODE=HOST.
+// arguments list additional nodes as REGION/NODE, which get the same hosts.
 func Secrets(files, certs, dir string, cert func(args ...string) error, more ...string) error {
 	text, err := os.ReadFile(filepath.Join(files, "kustomization.yaml"))
 	if err != nil {
@@ -148,14 +207,17 @@ func Secrets(files, certs, dir string, cert func(args ...string) error, more ...
 	if err := yaml.Unmarshal(text, &list); err != nil {
 		return err
 	}
-	_, typed, _ := strings.Cut(string(text), "phonond cert ")
-	typed, _, _ = strings.Cut(typed, "\n")
-	if err := cert(slices.Concat([]string{"--dir", certs}, strings.Fields(typed), more)...); err != nil {
+	args, err := certArguments(string(text))
+	if err != nil {
 		return err
 	}
+	_, hosts, _ := strings.Cut(args[len(args)-1], "=")
 	wanted := list.SecretGenerator[0].Files
 	for _, node := range more {
-		wanted = append(wanted, filesOf(node)...)
+		args, wanted = append(args, node+"="+hosts), append(wanted, filesOf(node)...)
+	}
+	if err := cert(append([]string{"--dir", certs}, args...)...); err != nil {
+		return err
 	}
 	for _, file := range wanted {
 		name, from, renamed := strings.Cut(file, "=")
@@ -173,10 +235,24 @@ func Secrets(files, certs, dir string, cert func(args ...string) error, more ...
 	return nil
 }
 
+var certLines = regexp.MustCompile(`(?m)^# +((?:HOSTS=|phonond cert ).*\n)`)
+
+// certArguments returns the arguments of the kustomization's "phonond cert", as a shell expands them.
+func certArguments(kustomization string) ([]string, error) {
+	script := "NS=" + Namespace + `; phonond() { shift; echo "$@"; };`
+	for _, match := range certLines.FindAllStringSubmatch(kustomization, -1) {
+		script += match[1]
+	}
+	out, err := exec.Command("sh", "-euc", script).CombinedOutput()
+	if err != nil || len(out) == 0 {
+		return nil, fmt.Errorf("the kustomization has no valid phonond cert command: %s", out)
+	}
+	return strings.Fields(string(out)), nil
+}
+
 // filesOf returns the secretGenerator entries for an additional node.
 func filesOf(node string) (lines []string) {
 	_, name, _ := strings.Cut(node, "/")
-	name, _, _ = strings.Cut(name, "=")
 	for _, file := range []string{"node.crt", "node.key", "resp.crt", "resp.key"} {
 		lines = append(lines, fmt.Sprintf("%s.%s=phonond-certs/nodes/%s/%s", name, file, name, file))
 	}

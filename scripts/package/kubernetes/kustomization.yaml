@@ -1,10 +1,12 @@
-# A region of three nodes. In a copy of this directory, create the certificates, and start the nodes:
+# A region of three nodes, on three workers. In a copy of this directory, create the certificates, and start the nodes:
 #
-#   phonond cert --cluster prod main/phonond-0=phonond main/phonond-1=phonond main/phonond-2=phonond
+#   NS=default # the current namespace of kubectl
+#   HOSTS="phonond,phonond.$NS,phonond.$NS.svc,phonond.$NS.svc.cluster.local,*.phonond-nodes.$NS.svc"
+#   phonond cert --cluster prod "main/phonond-0=$HOSTS" "main/phonond-1=$HOSTS" "main/phonond-2=$HOSTS"
 #   kubectl apply -k .
 #   kubectl exec phonond-0 -- phononctl status
 #
-# To renew the certificates, run both commands again: the nodes use the new files without a restart.
+# To renew the certificates, run these commands again: the nodes use the new files without a restart.
 # After any other change, such as a new image:
 #
 #   kubectl apply -k . && ./update.sh

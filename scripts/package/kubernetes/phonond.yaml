@@ -10,7 +10,7 @@ spec:
     - {name: redis, port: 6379}
     - {name: sentinel, port: 26379}
 ---
-# DNS names for peer traffic. The nodes need them before they are ready.
+# DNS names for peer traffic and Sentinel's clients. The nodes need them before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -57,18 +57,19 @@ spec:
     spec:
       terminationGracePeriodSeconds: 20 # preStop, plus up to 9 s for the node to stop
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: {app: phonond}
+      affinity:
+        podAntiAffinity: # two pods on one worker could be the quorum of a group
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: phonond}
       containers:
         - name: phonond
           image: phonond
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: PHONONCTL_ADDR, value: "127.0.0.1:6379"}
             - {name: PHONONCTL_PASSWORD_FILE, value: /secrets/password}
             - {name: PHONONCTL_CACERT, value: /secrets/clients-ca.crt}
@@ -87,6 +88,7 @@ spec:
             - --gossip-listen=0.0.0.0:7946
             - --gossip-keys-file=/secrets/gossip.keys
             - --resp-listen=0.0.0.0:6379
+            - --resp-advertise=$(POD).phonond-nodes.$(NAMESPACE).svc # Sentinel announces it, so the certificate must name it
             - --resp-password-file=/secrets/password
             - --resp-tls-cert=/secrets/$(POD).resp.crt
             - --resp-tls-key=/secrets/$(POD).resp.key
@@ -118,7 +120,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: secrets
           secret: {secretName: phonond, defaultMode: 0440}
   volumeClaimTemplates:

@@ -1,7 +1,17 @@
 #!/bin/sh
 # Replaces the pods that "kubectl apply" has outdated, one at a time, and never while another node is down. It uses the current
 # context and namespace of kubectl. It may be interrupted, and run again.
+#
+# It fails if it can replace no further pod for UPDATE_TIMEOUT seconds (default 900), and at once if waiting cannot help.
 set -eu
+
+fail() {
+	echo "update.sh: $1" >&2
+	exit 1
+}
+
+timeout=${UPDATE_TIMEOUT:-900}
+[ "$timeout" -gt 0 ] 2>/dev/null || fail "UPDATE_TIMEOUT must be a positive number of seconds"
 
 # say prints a message, unless it repeats the previous one.
 said=
@@ -10,10 +20,21 @@ say() {
 	said=$1
 }
 
+# try ARGUMENT... runs kubectl, and keeps its output in $why. A missing permission, program or subcommand ends the script.
+try() {
+	why=$(kubectl "$@" 2>&1) && return
+	case $?:$why in
+	2:* | 126:* | 127:* | *"(Forbidden)"* | *"executable file"*"not found"* | *"/phononctl: no such file"* | *"more than one PodDisruptionBudget"*)
+		fail "kubectl $*: $why"
+		;;
+	esac
+	return 1
+}
+
 # may_restart POD succeeds if all other nodes answer and allow the restart. Kubernetes notices a dead node only after up to a minute.
 may_restart() {
 	for other in $(echo "$pods" | awk -v pod="$1" '$1 != pod { print $1 }'); do
-		if ! why=$(kubectl exec "$other" -- phononctl node may-restart "$1" 2>&1); then
+		if ! try exec "$other" -- /phononctl node may-restart "$1"; then # it is not in the PATH of the image of release 0.3.0
 			why="$other: $why"
 			return 1
 		fi
@@ -22,11 +43,14 @@ may_restart() {
 
 # evict POD deletes a pod within the disruption budget, which also counts the pods that a drain takes down.
 evict() {
-	why=$(echo '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}' |
-		kubectl create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f - 2>&1)
+	try create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f - <<-END
+		{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "$1"}}
+	END
 }
 
+progress=$(date +%s)
 while :; do
+	news="waiting for Kubernetes to notice the change"
 	status=$(kubectl get statefulset phonond -o 'jsonpath={.metadata.namespace}:{.metadata.generation}:{.status.observedGeneration}:{.status.updateRevision}:{.spec.replicas}:{.status.updatedReplicas}:{.status.readyReplicas}')
 	IFS=: read -r namespace generation observed revision replicas updated ready <<-END
 		$status
@@ -41,11 +65,13 @@ while :; do
 		for pod in $(echo "$pods" | awk -v revision="$revision" '$2 != revision && $3 == "<none>" { print $1 }' | sort -r); do
 			if may_restart "$pod" && evict "$pod"; then
 				news="replacing $pod"
+				progress=$(date +%s)
 				break
 			fi
 			news="cannot replace $pod yet: $why"
 		done
-		say "$news"
 	fi
+	say "$news"
+	[ $(($(date +%s) - progress)) -lt "$timeout" ] || fail "no progress for $timeout s: $news; see kubectl describe pods -l app=phonond"
 	sleep 2
 done

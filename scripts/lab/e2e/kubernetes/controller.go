@@ -46,7 +46,7 @@ func (s *statefulSet) recreate(p *pod) error {
 			return nil
 		}
 		if s.loseDisks {
-			if err := errors.Join(os.RemoveAll(p.dir), os.Mkdir(p.dir, 0o700)); err != nil {
+			if err := os.RemoveAll(p.dir); err != nil {
 				return err
 			}
 		}
@@ -123,6 +123,13 @@ func (s *statefulSet) update(meanwhile func() error) error {
 		return err
 	}
 	defer script.Kill()
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		if code := script.Code(); code != 0 {
+			s.fail(fmt.Errorf("the update script exited with code %d", code))
+		}
+	}()
 	if meanwhile != nil {
 		if err := meanwhile(); err != nil {
 			return err
@@ -140,16 +147,13 @@ func (s *statefulSet) update(meanwhile func() error) error {
 	}
 	if err := s.run(func() error {
 		select {
-		case <-script.Done():
+		case <-exited:
 			return nil
 		default:
 			return errors.New("the update script has not exited")
 		}
 	}); err != nil {
 		return err
-	}
-	if code := script.Code(); code != 0 {
-		return fmt.Errorf("the update script exited with code %d", code)
 	}
 	return s.allReady()
 }

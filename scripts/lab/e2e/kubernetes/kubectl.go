@@ -95,7 +95,7 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 	call := strings.Join(args, " ")
 	if format, ok := strings.CutPrefix(call, "get statefulset "+s.Metadata.Name+" -o jsonpath="); ok {
 		return 0, project(format, map[string]any{
-			".metadata.namespace": "default", ".metadata.generation": s.revision, ".status.observedGeneration": s.revision,
+			".metadata.namespace": kubemanifest.Namespace, ".metadata.generation": s.revision, ".status.observedGeneration": s.revision,
 			".status.updateRevision": s.revision, ".spec.replicas": len(s.pods),
 			".status.updatedReplicas": s.count(s.updated), ".status.readyReplicas": s.count((*pod).available),
 		}), nil
@@ -113,11 +113,11 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 		}
 		return 0, output, nil
 	}
-	if p := named(func(name string) bool { return strings.HasPrefix(call, "exec "+name+" -- phononctl ") }); p != nil {
-		return s.phononctl(p, args[4:])
+	if p := named(func(name string) bool { return strings.HasPrefix(call, "exec "+name+" -- ") }); p != nil {
+		return s.exec(p, args[3:])
 	}
 	if p := named(func(name string) bool {
-		return call == "create --raw /api/v1/namespaces/default/pods/"+name+"/eviction -f -"
+		return call == "create --raw /api/v1/namespaces/"+kubemanifest.Namespace+"/pods/"+name+"/eviction -f -"
 	}); p != nil {
 		if s.count(func(other *pod) bool { return other != p && !other.available() }) >= s.MaxUnavailable {
 			return 1, "the eviction would violate the disruption budget", nil
@@ -127,17 +127,12 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 	return 0, "", fmt.Errorf("the update script has run a command that is not modelled: kubectl %s", call)
 }
 
-// phononctl runs phononctl as if in a pod's container.
-func (s *statefulSet) phononctl(p *pod, args []string) (code int, output string, err error) {
+// exec runs a command in a pod's container.
+func (s *statefulSet) exec(p *pod, args []string) (code int, output string, err error) {
 	if p.process == nil {
 		return 1, "the container is not running", nil
 	}
-	cmd := exec.CommandContext(s.ctx, filepath.Join(s.dir, "phononctl"), args...)
-	in := strings.NewReplacer("/secrets", s.secret(""), "127.0.0.1:6379", p.addrs["redis"])
-	for _, e := range s.Container().Env {
-		cmd.Env = append(cmd.Env, e.Name+"="+in.Replace(e.Value))
-	}
-	out, err := cmd.CombinedOutput()
+	out, err := p.container.Command(s.ctx, args...).CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode(), string(out), nil
 	}

@@ -1,7 +1,7 @@
 //go:build unix
 
 // Package kubernetes tests the Kubernetes manifest in scripts/package/kubernetes on real processes, against a
-// model of Kubernetes; it never contacts a real cluster. "make rollout" runs [Rollout].
+// model of Kubernetes; it never contacts a real cluster. "make rollout" and "make image" run [Rollout].
 //
 // "make pods" runs [Run], which fills nodes up to the manifest's max_memory and makes one install a snapshot.
 // That is a node's peak, since it briefly holds both the old and the new state, and it must stay within the

@@ -8,21 +8,24 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"phonond/scripts/harness/container"
 	"phonond/scripts/harness/kubemanifest"
+	"phonond/scripts/harness/netns"
 	"phonond/scripts/harness/proctest"
 )
 
 // pod models a pod and its volume as the kubelet runs it, with probes and a termination grace period.
 type pod struct {
 	name       string
-	dir        string            // directory that stands for the persistent volume
+	dir        string // parent directory of its volumes
+	ip         string
+	container  container.Container
 	addrs      map[string]string // listen addresses by port name
 	process    *proctest.Process // nil while the pod has no container
 	ready      atomic.Bool
@@ -38,36 +41,32 @@ type pod struct {
 // available reports whether the pod is ready and not terminating.
 func (p *pod) available() bool { return p.ready.Load() && p.terminating == nil }
 
-// newPod prepares a pod. Its addresses are fixed, since they stand for its DNS names.
-func newPod(name, dir string, c *kubemanifest.Container) (*pod, error) {
-	p := &pod{name: name, dir: filepath.Join(dir, name), addrs: map[string]string{}}
-	for _, port := range c.Ports {
-		addr, err := proctest.FreeAddr()
-		if err != nil {
-			return nil, err
-		}
-		p.addrs[port.Name] = addr
+// newPod prepares a pod, with a network namespace and an address that it keeps.
+func newPod(name, dir string, c *kubemanifest.Container, network *netns.Network) (p *pod, err error) {
+	p = &pod{name: name, dir: filepath.Join(dir, name), addrs: map[string]string{}}
+	if err := network.Add(name, "br0"); err != nil {
+		return nil, err
 	}
-	return p, os.MkdirAll(p.dir, 0o700)
+	if p.ip, err = network.Move(name); err != nil {
+		return nil, err
+	}
+	for _, port := range c.Ports {
+		p.addrs[port.Name] = fmt.Sprint(p.ip, ":", port.Number)
+	}
+	return p, nil
 }
 
 func (p *pod) logFile() string { return p.dir + ".log" }
 
-// start starts the container with the manifest's arguments, adapted to this machine by the replacer in.
-func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Replacer, service *service) error {
-	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the child process has its own copy of the descriptor
+// start starts the container with the manifest's arguments and environment.
+func (p *pod) start(c *kubemanifest.Container, service *service) error {
 	limit, err := c.MemoryLimit()
 	if err != nil {
 		return err
 	}
-	args := strings.Split(in.Replace(strings.Join(c.Args, "\n")), "\n")
-	cmd := exec.Command(program, args...)
-	cmd.Stderr, cmd.Env = log, []string{goMemLimit(limit)}
-	if p.process, err = proctest.StartProcess(cmd); err != nil {
+	args, env := c.Expand(p.name)
+	p.container.Env = append(env, goMemLimit(limit))
+	if p.process, err = p.container.Start(args, p.logFile()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())

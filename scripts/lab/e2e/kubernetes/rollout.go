@@ -8,34 +8,49 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 
+	"phonond/scripts/harness/container"
+	"phonond/scripts/harness/kubemanifest"
 	"phonond/scripts/harness/proctest"
 )
 
-// Rollout starts real processes from the manifest under a model of Kubernetes: it creates the pods, updates
+// Rollout runs the manifest in the real image, under a model of Kubernetes: it creates the pods, updates
 // them with update.sh, deletes them, and scales up and down, while clients write through the Service. It fails
 // if a write fails or is lost, if a pod does not become ready, or if an update takes down a second node.
 func Rollout(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("rollout", flag.ContinueOnError)
 	short := fs.Bool("short", false, "only create the pods, and update them while one is down and each loses its disk")
 	data := fs.Int("data", 250, "`MiB` of initial data, which each node with an empty disk must copy")
+	archive := fs.String("archive", "", container.ArchiveUsage)
+	from := fs.String("from", "", "start with the Dockerfile and the manifest of this `COMMIT`, and upgrade them first")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
+	logging.Disable() // go-redis logs every sentinel that it discovers
 	dir, err := os.MkdirTemp("", "phonond-rollout-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	s, err := newStatefulSet(ctx, dir)
-	if err != nil {
+	source := "."
+	if *from != "" {
+		source = filepath.Join(dir, "source")
+		if err := proctest.Export(ctx, *from, source); err != nil {
+			return err
+		}
+	}
+	s := &statefulSet{dir: dir, archive: *archive, revision: 1, service: new(service), kubectl: kubectl{dir: dir}}
+	s.ctx, s.fail = context.WithCancelCause(ctx)
+	defer s.close()
+	if err := s.create(source); err != nil {
 		return err
 	}
-	defer s.close()
 	s.timeout = proctest.Timeout + time.Duration(*data)*time.Second // catching up on an empty disk is slow on a busy machine
 	if err := s.runSteps(*short, *data); err != nil {
 		for _, p := range s.pods {
@@ -48,7 +63,7 @@ func Rollout(ctx context.Context, args []string) error {
 
 // options returns the clients' options, which are the defaults of go-redis.
 func (s *statefulSet) options() *redis.Options {
-	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.service.dial}
+	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.dialer(kubemanifest.Namespace)}
 }
 
 // step is one operation on the StatefulSet.
@@ -68,16 +83,28 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 		return err
 	}
 	l := startLoad(s.options(), s.fail)
-	steps := []step{{"an update while a pod is down, each pod with an empty disk", func() error {
+	var steps []step
+	if s.manifest != kubemanifest.Dir {
+		steps = append(steps, step{"the upgrade to this Dockerfile and manifest", func() error {
+			if err := s.apply("."); err != nil {
+				return err
+			}
+			return s.update(nil)
+		}})
+	}
+	steps = append(steps, step{"checking the image and Sentinel", func() error {
+		return errors.Join(s.checkDocumentedCommands(), s.checkCABundle(), s.checkSentinel())
+	}}, step{"an update while a pod is down, each pod with an empty disk", func() error {
 		s.loseDisks = true
 		defer func() { s.loseDisks = false }()
 		return s.updateDuringOutage()
-	}}}
+	}})
 	if !short {
 		steps = append(steps,
 			step{"an update", func() error { return s.update(nil) }},
 			step{"the deletion of a pod", func() error { return s.restart(s.pods[0]) }},
 			step{"scaling up to five nodes", func() error { return s.scaleUp(5) }},
+			step{"checking Sentinel", s.checkSentinel},
 			step{"scaling down to three nodes", func() error { return s.scaleDown(3) }})
 	}
 	for _, step := range steps {
@@ -109,7 +136,7 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 func (s *statefulSet) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
-	if err := proctest.Within(s.ctx, proctest.Timeout, s.service.reachable); err != nil {
+	if err := proctest.Within(s.ctx, proctest.Timeout, func() error { _, err := s.service.pick(); return err }); err != nil {
 		return err
 	}
 	value := strings.Repeat("v", 64<<10)

@@ -27,7 +27,7 @@ func (s *statefulSet) scaleUp(replicas int) error {
 	}
 	var names []string
 	for _, p := range more {
-		names = append(names, fmt.Sprintf("%s/%s=%s", region, p.name, s.Metadata.Name))
+		names = append(names, region+"/"+p.name)
 	}
 	if err := s.certify(names...); err != nil {
 		return err

@@ -3,11 +3,8 @@
 package kubernetes
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -19,9 +16,6 @@ const serviceDelay = 3 * time.Second
 
 // service models the clients' Service: it routes each new connection to a random pod that it considers ready.
 type service struct {
-	port string // name of the container port to which the Service routes
-	tls  *tls.Config
-
 	mu    sync.Mutex
 	ready []*pod
 }
@@ -42,25 +36,12 @@ func (s *service) setReady(p *pod, ready bool) {
 	}
 }
 
-// reachable returns an error if a connection would be refused.
-func (s *service) reachable() error {
+// pick returns the address of the pod that gets a new connection.
+func (s *service) pick() (ip string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.ready) == 0 {
-		return errNoPod
+		return "", errNoPod
 	}
-	return nil
-}
-
-// dial connects a client.
-func (s *service) dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	s.mu.Lock()
-	if len(s.ready) == 0 {
-		s.mu.Unlock()
-		return nil, errNoPod
-	}
-	addr := s.ready[rand.IntN(len(s.ready))].addrs[s.port]
-	s.mu.Unlock()
-	d := tls.Dialer{Config: s.tls}
-	return d.DialContext(ctx, network, addr)
+	return s.ready[rand.IntN(len(s.ready))].ip, nil
 }

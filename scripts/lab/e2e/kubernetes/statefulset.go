@@ -4,7 +4,6 @@ package kubernetes
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -14,17 +13,23 @@ import (
 	"strings"
 	"time"
 
+	"phonond/scripts/harness/container"
 	"phonond/scripts/harness/kubemanifest"
+	"phonond/scripts/harness/netns"
 	"phonond/scripts/harness/proctest"
 )
 
 // statefulSet is the controller's view of the StatefulSet.
 type statefulSet struct {
 	*kubemanifest.Set
-	ctx       context.Context // cancelled by the first failed write
+	ctx       context.Context // cancelled by the first failed write or update
 	fail      context.CancelCauseFunc
 	dir       string // directory for volumes, secrets and logs
-	program   string
+	archive   string // see container.Build
+	manifest  string // directory of the applied manifest
+	image     *container.Image
+	network   *netns.Network
+	roots     *x509.CertPool // the CA that clients trust
 	pods      []*pod
 	service   *service
 	password  string
@@ -34,42 +39,49 @@ type statefulSet struct {
 	kubectl   kubectl
 }
 
-// newStatefulSet reads the manifest, and prepares the binaries, secrets and pods.
-func newStatefulSet(ctx context.Context, dir string) (s *statefulSet, err error) {
-	s = &statefulSet{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
-	s.ctx, s.fail = context.WithCancelCause(ctx)
-	if s.Set, err = kubemanifest.Read(kubemanifest.Dir); err != nil {
-		return nil, fmt.Errorf("run this in the root of the repository: %w", err)
+// apply builds the image, reads the manifest and issues the certificates, from the files of the checkout in source.
+// Running pods get only the certificates.
+func (s *statefulSet) apply(source string) (err error) {
+	s.manifest = filepath.Join(source, kubemanifest.Dir)
+	if s.Set, err = kubemanifest.Read(s.manifest); err != nil {
+		return fmt.Errorf("run this in the root of the repository: %w", err)
 	}
 	if s.Spec.Policy != "Parallel" {
-		return nil, errors.New("podManagementPolicy must be Parallel: a new cluster needs all its nodes to bootstrap")
+		return errors.New("podManagementPolicy must be Parallel: a new cluster needs all its nodes to bootstrap")
 	}
-	if _, err := proctest.BuildPhononctl(ctx, dir); err != nil {
-		return nil, err
+	dir, err := os.MkdirTemp(s.dir, "image-")
+	if err != nil {
+		return err
 	}
-	if s.program, err = proctest.Build(ctx, dir); err != nil {
-		return nil, err
+	if s.image, err = container.Build(s.ctx, filepath.Join(source, container.Dockerfile), s.archive, dir); err != nil {
+		return err
 	}
-	if err := os.Mkdir(s.secret(""), 0o700); err != nil {
-		return nil, err
+	return s.certify()
+}
+
+// create applies the files in source, and prepares the pods and the clients' credentials.
+func (s *statefulSet) create(source string) error {
+	if err := os.Mkdir(s.secret(""), 0o755); err != nil {
+		return err
 	}
-	if err := s.certify(); err != nil {
-		return nil, err
+	if err := s.apply(source); err != nil {
+		return err
 	}
 	password, err := os.ReadFile(s.secret("password"))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	authority, err := os.ReadFile(s.secret("clients-ca.crt"))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority)
-	s.password = strings.TrimSpace(string(password))
-	s.service = &service{port: "redis", tls: &tls.Config{RootCAs: roots, ServerName: s.Metadata.Name}}
+	s.password, s.roots = strings.TrimSpace(string(password)), x509.NewCertPool()
+	s.roots.AppendCertsFromPEM(authority)
+	if s.network, err = netns.New(); err != nil {
+		return err
+	}
 	_, err = s.grow(s.Spec.Replicas)
-	return s, err
+	return err
 }
 
 // secret returns the path of a file in the pods' Secret.
@@ -77,45 +89,67 @@ func (s *statefulSet) secret(name string) string { return filepath.Join(s.dir, "
 
 // cert runs "phonond cert".
 func (s *statefulSet) cert(args ...string) error {
-	return proctest.Run(exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...))
+	return proctest.Run(exec.CommandContext(s.ctx, filepath.Join(s.image.Root, "phonond"), append([]string{"cert"}, args...)...))
 }
 
 // certify creates the pods' Secret, including the files of the nodes in more, which the manifest does not list.
 func (s *statefulSet) certify(more ...string) error {
-	return kubemanifest.Secrets(kubemanifest.Dir, filepath.Join(s.dir, "certs"), s.secret(""), s.cert, more...)
+	return kubemanifest.Secrets(s.manifest, filepath.Join(s.dir, "certs"), s.secret(""), s.cert, more...)
 }
 
 // grow prepares additional pods, up to a total of replicas.
 func (s *statefulSet) grow(replicas int) (more []*pod, err error) {
 	for i := len(s.pods); i < replicas; i++ {
-		p, err := newPod(fmt.Sprintf("%s-%d", s.Metadata.Name, i), s.dir, s.Container())
+		p, err := newPod(fmt.Sprintf("%s-%d", s.Metadata.Name, i), s.dir, s.Container(), s.network)
 		if err != nil {
 			return nil, err
 		}
 		more = append(more, p)
 	}
 	s.pods = append(s.pods, more...)
-	return more, nil
+	return more, s.writeHosts()
 }
 
 func (s *statefulSet) close() {
 	for _, p := range s.pods {
 		p.kill()
 	}
+	if s.network != nil {
+		s.network.Close()
+	}
 }
 
-// start starts a pod, with the manifest's paths, names and addresses replaced by local ones.
+// start starts a pod from the current image and template.
 func (s *statefulSet) start(p *pod) error {
-	replaced := []string{"/secrets", s.secret(""), "/data/", p.dir + "/"}
-	for _, port := range s.Container().Ports {
-		replaced = append(replaced, fmt.Sprint("0.0.0.0:", port.Number), p.addrs[port.Name])
+	mounts := []container.Mount{{Source: s.hostsFile(), Target: "/etc/hosts"}}
+	for _, m := range s.Container().Mounts {
+		dir, err := s.volume(p, m.Name)
+		if err != nil {
+			return err
+		}
+		mounts = append(mounts, container.Mount{Source: dir, Target: m.Path, ReadOnly: m.ReadOnly})
 	}
-	for _, q := range s.pods {
-		replaced = append(replaced, q.name+"."+s.Spec.ServiceName, q.addrs["nodes"])
+	p.container = container.Container{Image: s.image, Enter: s.network.Enter(p.name), Mounts: mounts}
+	return p.start(s.Container(), s.service)
+}
+
+// volume prepares a volume of a pod, and returns its directory. As in Kubernetes, root and fsGroup own it.
+func (s *statefulSet) volume(p *pod, name string) (dir string, err error) {
+	spec := s.Spec.Template.Spec
+	share := func(path string, mode os.FileMode) error {
+		return errors.Join(os.Chown(path, 0, spec.Security.FSGroup), os.Chmod(path, mode))
 	}
-	c := *s.Container()
-	c.Args = strings.Split(strings.ReplaceAll(strings.Join(c.Args, "\n"), "$(POD)", p.name), "\n")
-	return p.start(s.program, &c, strings.NewReplacer(replaced...), s.service)
+	for _, v := range spec.Volumes {
+		if v.Name == name && v.Secret != nil {
+			files, err := os.ReadDir(s.secret(""))
+			for _, file := range files {
+				err = errors.Join(err, share(s.secret(file.Name()), v.Secret.Mode))
+			}
+			return s.secret(""), err
+		}
+	}
+	dir = filepath.Join(p.dir, name)
+	return dir, errors.Join(os.MkdirAll(dir, 0o700), share(dir, 0o775|os.ModeSetgid))
 }
 
 // containerError returns an error if Kubernetes would restart a container.
@@ -128,7 +162,7 @@ func (s *statefulSet) containerError() (err error) {
 	return err
 }
 
-// failure returns the error of the first failed write, if any.
+// failure returns the error of the first failed write or update, if any.
 func (s *statefulSet) failure() error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)

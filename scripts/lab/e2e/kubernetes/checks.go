@@ -1,0 +1,97 @@
+//go:build unix
+
+package kubernetes
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/container"
+	"phonond/scripts/harness/kubemanifest"
+	"phonond/scripts/harness/proctest"
+)
+
+// checkDocumentedCommands runs the "kubectl exec" commands of the manual and the kustomization.
+func (s *statefulSet) checkDocumentedCommands() error {
+	for _, file := range []string{"docs/deploy.md", filepath.Join(kubemanifest.Dir, "kustomization.yaml")} {
+		commands, err := container.Documented(file, `kubectl exec \S+ -- `)
+		if err != nil {
+			return err
+		}
+		for _, args := range commands {
+			if err := proctest.Run(s.pods[0].container.Command(s.ctx, args...)); err != nil {
+				return fmt.Errorf("%s: %w", file, err)
+			}
+		}
+	}
+	return nil
+}
+
+// checkCABundle checks that the image has public CAs, and that its programs use them: a CA that is added to the
+// bundle must be trusted.
+func (s *statefulSet) checkCABundle() error {
+	path := filepath.Join(s.image.Root, "etc/ssl/certs/ca-certificates.crt")
+	bundle, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if n := strings.Count(string(bundle), "BEGIN CERTIFICATE"); n < 50 {
+		return fmt.Errorf("the image has only %d CAs", n)
+	}
+	authority, err := os.ReadFile(s.secret("clients-ca.crt"))
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(path, slices.Concat(bundle, authority), 0); err != nil {
+		return err
+	}
+	c := s.pods[0].container
+	c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(v string) bool { return strings.HasPrefix(v, "PHONONCTL_CACERT=") })
+	return errors.Join(proctest.Run(c.Command(s.ctx, "phononctl", "--tls", "members")), os.WriteFile(path, bundle, 0))
+}
+
+// checkSentinel uses Sentinel by every name of the Service, from the pods' namespace and from another.
+func (s *statefulSet) checkSentinel() error {
+	return s.run(func() (errs error) {
+		for _, namespace := range []string{kubemanifest.Namespace, "applications"} {
+			for _, name := range dnsNames(s.Metadata.Name, namespace) {
+				if err := s.useSentinel(name+":26379", namespace); err != nil {
+					errs = errors.Join(errs, fmt.Errorf("sentinel %s, from the namespace %s: %w", name, namespace, err))
+				}
+			}
+		}
+		return errs
+	})
+}
+
+// useSentinel connects to the sentinels that the one at addr announces, and writes to its master.
+func (s *statefulSet) useSentinel(addr, namespace string) error {
+	const master = "mymaster"
+	dial := s.dialer(namespace)
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: addr, Dialer: dial})
+	defer sentinel.Close()
+	others, err := sentinel.Sentinels(s.ctx, master).Result()
+	if err != nil {
+		return err
+	}
+	if len(others) != len(s.pods)-1 {
+		return fmt.Errorf("it announces %d other sentinels, want %d", len(others), len(s.pods)-1)
+	}
+	for _, other := range others {
+		conn, err := dial(s.ctx, "tcp", net.JoinHostPort(other["ip"], other["port"]))
+		if err != nil {
+			return err
+		}
+		conn.Close()
+	}
+	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: master, SentinelAddrs: []string{addr}, Password: s.password, Dialer: dial})
+	defer c.Close()
+	return c.Set(s.ctx, "sentinel", addr, 0).Err()
+}
