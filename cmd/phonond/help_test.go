@@ -24,7 +24,10 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			t.Errorf("phonond %s lacks a sentence or an example: exit code %d\n%s%s", line, code, &page, &stderr)
 		}
 		for _, example := range examples {
-			args := strings.Fields(example[1])
+			args := regexp.MustCompile(`'[^']*'|\S+`).FindAllString(example[1], -1)
+			for i := range args {
+				args[i] = strings.Trim(args[i], "'")
+			}
 			if !slices.Contains([]string{"init", "cert", "version"}, args[0]) {
 				args = append(args, "--help") // these would change the machine: stop once the flags are parsed
 			}
