@@ -75,6 +75,7 @@ func (l *loader) file(path string, data []byte) bool {
 	found := problemsOf("", err)
 	if root != nil {
 		found = l.settings.read(root, "")
+		l.warnOfCutPasswords(path, root)
 	}
 	odd := findConfusables(data)
 	if err != nil && len(odd) > 0 { // the YAML library's error about look-alike characters is unhelpful
@@ -83,6 +84,18 @@ func (l *loader) file(path string, data []byte) bool {
 	l.confusables = inFile(path, odd)
 	l.problems = append(l.problems, inFile(path, found)...)
 	return err == nil
+}
+
+// warnOfCutPasswords warns about each unquoted password that is followed by a comment, which may be meant as a part
+// of it. That is no error, because a file with a real comment must keep working.
+func (l *loader) warnOfCutPasswords(path string, n *yaml.Node) {
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		k, v := n.Content[i], n.Content[i+1]
+		if strings.HasSuffix("."+k.Value, ".password") && v.Style&^yaml.TaggedStyle == 0 && v.LineComment != "" {
+			l.c.loadWarnings = append(l.c.loadWarnings, fmt.Sprintf("%s:%d: the # and the text after it are a comment, not part of the password: put the password in single quotes", path, v.Line))
+		}
+		l.warnOfCutPasswords(path, v)
+	}
 }
 
 // inFile sets Where to the path and line of each problem.
