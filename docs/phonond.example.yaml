@@ -37,7 +37,7 @@ regions:
   us-west-1: [usw1-a.example.com, usw1-b.example.com]
 
 # Listed regions that vote but own no keys. With survival_goal: region, two regions and a
-# witness survive the loss of either region.
+# witness survive the loss of either region. The witness then stores all data.
 #witness_regions: [us-central-1]
 
 # The failure that the cluster must survive:

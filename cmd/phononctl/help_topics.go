@@ -239,6 +239,7 @@ var topics = map[string]topic{
 	},
 	"region witness": {
 		summary:  "Make a region a witness, which votes but owns no keys",
+		about:    "Make a region a witness, which votes but owns no keys. Its nodes store all data of the groups in which they vote, so they need as much memory and disk as the others.",
 		examples: []string{"Let a third region break ties", "phononctl region witness eu-west-1"},
 	},
 	"place": {
