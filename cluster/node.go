@@ -60,6 +60,8 @@ type Config struct {
 	// CheckConfig rereads the configuration files, and returns an error if the node would not start with them.
 	// It may be nil.
 	CheckConfig func() error
+	// LoadConfig returns the settings with which the node would restart. It may be nil.
+	LoadConfig func() (*config.Config, error)
 
 	// ClusterTLS and ClientTLS secure the cluster port and the client port. Nil means plaintext.
 	ClusterTLS *tls.Config
@@ -122,6 +124,7 @@ type Node struct {
 	archive    metrics.Archive
 	audit      metrics.Audit
 	tlsConfigs atomic.Pointer[health.TLSConfigs]
+	reloaded   atomic.Pointer[config.Config] // the source of the current secrets; nil until [Node.Renew]
 
 	membership   *membership.Membership
 	state        metadata.State

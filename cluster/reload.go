@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"phonond/cluster/config"
@@ -52,7 +54,8 @@ func (n *Node) Renew(conf *config.Config) error {
 			return err
 		}
 	}
-	n.tlsConfigs.Store(&health.TLSConfigs{Clients: clients, Nodes: nodes, Mirror: mirrorTLS})
+	n.tlsConfigs.Store(health.NewTLSConfigs(conf, nodes, clients, mirrorTLS))
+	n.reloaded.Store(conf)
 	n.resp.SetPasswords(conf.RESP.Passwords())
 	if len(keys) > 0 {
 		if err := n.gossip.SetKeys(keys); err != nil {
@@ -80,3 +83,32 @@ func (n *Node) watchCertificates() {
 }
 
 func (n *Node) certWarnings() []string { return n.tlsConfigs.Load().ExpiryWarnings(n.cfg.Wall()) }
+
+// fileWarnings reports the certificates that are due for replacement, and the settings that await a restart.
+func (n *Node) fileWarnings() []string {
+	list := n.certWarnings()
+	if keys := n.awaitingRestart(); len(keys) > 0 {
+		list = append(list, "changed settings await a restart: "+strings.Join(keys, ", "))
+	}
+	return list
+}
+
+func (n *Node) awaitingRestart() []string {
+	if n.cfg.LoadConfig == nil {
+		return nil
+	}
+	next, err := n.cfg.LoadConfig()
+	if err != nil { // CheckConfig reports it
+		return nil
+	}
+	running := *n.cfg.Config
+	if int64(next.MaxMemory) == n.memory.Limit.Load() { // CONFIG SET has applied it
+		running.MaxMemory = next.MaxMemory
+	}
+	return running.AwaitingRestart(next)
+}
+
+// passwordDigests identifies the passwords that the node accepts. The node must be running.
+func (n *Node) passwordDigests() []string {
+	return health.PasswordDigests(n.state.Load().ID, cmp.Or(n.reloaded.Load(), n.cfg.Config).RESP.Passwords())
+}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -58,10 +59,11 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.loadMirrorTarget(); err != nil {
 		return nil, err
 	}
-	n.tlsConfigs.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
+	var mirrorTLS *tls.Config
 	if n.mirrorTarget != nil {
-		n.tlsConfigs.Load().Mirror = n.mirrorTarget.TLS
+		mirrorTLS = n.mirrorTarget.TLS
 	}
+	n.tlsConfigs.Store(health.NewTLSConfigs(cfg.Config, cfg.ClusterTLS, cfg.ClientTLS, mirrorTLS))
 	if err := n.openData(); err != nil {
 		return nil, err
 	}

@@ -59,7 +59,10 @@ func (n *Node) wireServices() {
 	n.survey = health.Survey{
 		Peers: n.peers, State: &n.state, Local: n.Statuses, Gated: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() },
 		Report: func() health.NodeReport {
-			return health.NodeReport{Uptime: time.Since(n.started), Links: n.failedLinks(), Relays: n.cfg.Config.Cluster.Relay, Unready: n.probes.Unready()}
+			return health.NodeReport{
+				Uptime: time.Since(n.started), Links: n.failedLinks(), Relays: n.cfg.Config.Cluster.Relay, Unready: n.probes.Unready(),
+				Passwords: n.passwordDigests(),
+			}
 		},
 		Starting: func(ctx context.Context, node string) string { return health.AskStartup(ctx, n.mux, node) },
 	}
@@ -104,7 +107,7 @@ func (n *Node) wireServices() {
 		Membership: n.membership, Router: n.router.Load, Groups: n.localGroups, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		Mirror:    func() mirrortoredis.Mirror { return n.replicas.Mirror },
 		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
-		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
+		FileWarnings: n.fileWarnings, CheckConfig: n.cfg.CheckConfig,
 	}
 }
 

@@ -55,8 +55,8 @@ type Commands struct {
 	HasMirror metadata.HasMirror
 	Gossip    func() []gossip.Member // the nodes as seen by gossip
 
-	// CertWarnings returns a warning for each local certificate that is due for replacement.
-	CertWarnings func() []string
+	// FileWarnings reports local certificates that are due for replacement, and settings that await a restart.
+	FileWarnings func() []string
 	// CheckConfig returns an error if this node would not start with its current files. It is nil if the node has no files.
 	CheckConfig func() error
 }
@@ -131,8 +131,8 @@ func (c *Commands) All() []redisproto.Command {
 // Handlers returns the RPC handlers that these commands call on other nodes.
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// returns warnings about local certificates that are due for replacement
-		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
+		// returns warnings about local certificates and settings
+		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.FileWarnings(), nil }),
 		// returns why this node would not start with its current configuration files
 		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
 		// returns the numbers of dead letters and failing resources, and the age of the oldest completion, by led group

@@ -30,12 +30,13 @@ func (c *Commands) status([][]byte) resp.Value {
 	wg.Go(func() { reports = c.Survey.Reports() })
 	wg.Go(func() { records = c.queryRecords() })
 	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
-	wg.Go(func() { files = c.certificateWarnings() })
+	wg.Go(func() { files = c.fileWarnings() })
 	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	wg.Wait()
 	state := c.State.Load()
 	places, network := afterMigration(state), health.NewNetwork(state, groups, reports)
+	files = append(files, reports.PasswordWarnings()...)
 	for _, bad := range badConfigs {
 		files = append(files, bad.Why)
 	}
@@ -125,8 +126,8 @@ func unreadyList(nodes []health.UnreadyNode) resp.Value {
 	return resp.List(list...)
 }
 
-// certificateWarnings returns a warning for each certificate in the cluster that is due for replacement.
-func (c *Commands) certificateWarnings() (list []string) {
+// fileWarnings collects [Commands.FileWarnings] from all nodes.
+func (c *Commands) fileWarnings() (list []string) {
 	replies := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
 	for _, node := range slices.Sorted(maps.Keys(replies)) {
 		for _, text := range replies[node] {

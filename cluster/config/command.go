@@ -1,7 +1,6 @@
 package config
 
 import (
-	"crypto/tls"
 	"errors"
 	"flag"
 	"fmt"
@@ -92,14 +91,10 @@ func (c *Config) checkFiles() (problems Problems) {
 func (c *Config) expiryWarnings(now time.Time) (warnings []string) {
 	nodes, _ := c.ClusterTLS()
 	clients, _ := c.RESPTLS()
-	for _, t := range []struct {
-		key  string
-		conf *tls.Config
-	}{{"cluster.tls.cert", nodes}, {"resp.tls.cert", clients}} {
-		if t.conf != nil {
-			if text := EndsSoon(t.conf.Certificates[0].Leaf, now); text != "" {
-				warnings = append(warnings, fmt.Sprintf("%s: the certificate %s", t.key, text))
-			}
+	_, mirror, _ := c.OwnMirror()
+	for _, cert := range c.Certificates(nodes, clients, mirror) {
+		if text := EndsSoon(cert.Cert, now); text != "" {
+			warnings = append(warnings, fmt.Sprintf("%s: %v %s", cert.Setting, cert, text))
 		}
 	}
 	return warnings

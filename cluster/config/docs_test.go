@@ -48,7 +48,8 @@ A node and 'phononctl' parse password and gossip key files by the same rules:
 
 An ambiguous line causes a warning with its line number. A password that begins with '#' can be given only in
 a variable or as 'resp.password'. In the configuration file, write passwords in single quotes: YAML interprets
-'!', '&', '*', '#' and other characters, and the node refuses to start with such a value.
+'!', '&', '*', '#' and other characters, and the node refuses to start with such a value. It only warns about
+'password: a #b', which means 'a'.
 `
 
 // manual returns the text of docs/configuration.md.
@@ -69,7 +70,8 @@ form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can
 list, so keep passwords and keys in files.
 
 A running node reloads [certificates and secrets](security.md#rotation) soon after their files change,
-and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart.
+and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart, as does turning TLS, client certificates, the password or
+gossip keys on or off. 'phononctl status' lists the changes that await one.
 `)
 	b.WriteString(strings.ReplaceAll(spellings, "'", "`"))
 	section := "?"

@@ -69,7 +69,7 @@ func (c *Config) settings() []Setting {
 			choice(&c.LogStore, LogStoreAuto, "bolt", "wal")},
 		{"regions", "", "The nodes that bootstrap the cluster: their peer addresses (host or host:port) by region. It must be identical on all nodes, and list this node under its region with its " +
 			"cluster.advertise address. Adjacent regions count as close to each other. The first region is the home of the system group.", regions(&c.Regions)},
-		{"witness_regions", "", "Regions that vote but own no keys and never lead. A witness region lets a two-region cluster survive the loss of either region.", list(&c.WitnessRegions)},
+		{"witness_regions", "", "Regions that vote but own no keys and do not keep leadership. Their nodes store all data of the groups in which they vote. A witness region lets a two-region cluster survive the loss of either region.", list(&c.WitnessRegions)},
 		{"survival_goal", string(placement.GoalNode), "The failure that every group must survive: any one node, or any one region. region needs five nodes in three regions, and makes every write wait for a second region. Read" +
 			" only at bootstrap; change it later with phononctl survive.",
 			choice(&c.SurvivalGoal, placement.GoalNode, placement.GoalRegion)},

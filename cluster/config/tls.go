@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"slices"
 	"time"
 
 	"phonond/cluster/transport"
@@ -29,6 +30,7 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
+	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: ca}
 	named, err := transport.IdentityFromCert(cert.Leaf)
 	self := c.Identity(c.Node)
 	if err == nil && named != self {
@@ -43,9 +45,21 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cluster.tls.cert: %s: %w", files.Cert, err)
+		return nil, c.explainInvalid(conf, err)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: ca}, nil
+	return conf, nil
+}
+
+// explainInvalid names the file that makes the node's certificate invalid. An expired issuer comes first, because
+// renewing the certificate would not help.
+func (c *Config) explainInvalid(conf *tls.Config, err error) error {
+	files := map[string]string{"cluster.tls.cert": c.Cluster.TLS.Cert, "cluster.tls.ca": c.Cluster.TLS.CA}
+	for _, cert := range slices.Backward(c.nodeChain(conf)[1:]) {
+		if now := time.Now(); now.After(cert.Cert.NotAfter) {
+			return fmt.Errorf("%s: %s: %v %s", cert.Setting, files[cert.Setting], cert, EndsSoon(cert.Cert, now))
+		}
+	}
+	return fmt.Errorf("cluster.tls.cert: %s: %w", c.Cluster.TLS.Cert, transport.NameInvalidIssuer(err))
 }
 
 // RESPTLS loads the certificates of resp.tls. It returns nil, nil if they are not set. It allows TLS 1.2 for
@@ -120,24 +134,4 @@ func verify(leaf *x509.Certificate, chain []*x509.Certificate, ca *x509.CertPool
 		Roots: ca, Intermediates: between, CurrentTime: time.Now(), KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 	return err
-}
-
-// renewalNotice is how long before expiry a certificate should be renewed. For short-lived certificates, the
-// last quarter of their validity applies instead.
-const renewalNotice = 30 * 24 * time.Hour
-
-// EndsSoon returns a phrase such as "expires in 12 days, on 2027-01-03" if c should be renewed, and ""
-// otherwise.
-func EndsSoon(c *x509.Certificate, now time.Time) string {
-	left := c.NotAfter.Sub(now)
-	day := c.NotAfter.UTC().Format(time.DateOnly)
-	switch {
-	case left <= 0:
-		return "expired on " + day
-	case left > min(renewalNotice, c.NotAfter.Sub(c.NotBefore)/4):
-		return ""
-	case left < 48*time.Hour:
-		return fmt.Sprintf("expires in %d hours, on %s", int(left.Hours()), c.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
-	}
-	return fmt.Sprintf("expires in %d days, on %s", int(left.Hours()/24), day)
 }

@@ -2,46 +2,44 @@ package health
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"slices"
 	"time"
 
 	"phonond/cluster/config"
 )
 
-// TLSConfigs holds a node's current TLS configurations: of the client port, of the cluster port, and of connections to
-// the region's Redis. Each is nil if TLS is off.
-type TLSConfigs struct{ Clients, Nodes, Mirror *tls.Config }
-
-// certificateSettings maps the use of each certificate to the setting that names its file.
-var certificateSettings = map[string]string{"clients": "resp.tls.cert", "nodes": "cluster.tls.cert", "mirror": "tls.cert of the region's mirror"}
-
-// certificates yields the leaf certificates by use.
-func (c *TLSConfigs) certificates(yield func(use string, leaf *x509.Certificate) bool) {
-	for use, conf := range map[string]*tls.Config{"clients": c.Clients, "nodes": c.Nodes, "mirror": c.Mirror} {
-		if conf != nil && len(conf.Certificates) > 0 && conf.Certificates[0].Leaf != nil && !yield(use, conf.Certificates[0].Leaf) {
-			return
-		}
-	}
+// TLSConfigs holds a node's current TLS configurations.
+type TLSConfigs struct {
+	Clients, Nodes *tls.Config // of the client port and the cluster port; nil if TLS is off
+	certificates   []config.Certificate
 }
 
-// Expiry returns the expiry time of each certificate by use.
+// NewTLSConfigs takes the configurations that have just been loaded from conf.
+func NewTLSConfigs(conf *config.Config, nodes, clients, mirror *tls.Config) *TLSConfigs {
+	return &TLSConfigs{clients, nodes, conf.Certificates(nodes, clients, mirror)}
+}
+
+// Expiry returns the expiry time of each certificate by use. USE_ca is the first of that use's issuers to expire.
 func (c *TLSConfigs) Expiry() map[string]time.Time {
 	expiry := map[string]time.Time{}
-	for use, leaf := range c.certificates {
-		expiry[use] = leaf.NotAfter
+	for _, cert := range c.certificates {
+		use := cert.Use
+		if cert.Issuer {
+			use += "_ca"
+		}
+		if first, ok := expiry[use]; !ok || cert.Cert.NotAfter.Before(first) {
+			expiry[use] = cert.Cert.NotAfter
+		}
 	}
 	return expiry
 }
 
 // ExpiryWarnings returns a warning for each certificate that is due for replacement.
 func (c *TLSConfigs) ExpiryWarnings(now time.Time) (list []string) {
-	for use, leaf := range c.certificates {
-		if text := config.EndsSoon(leaf, now); text != "" {
-			list = append(list, fmt.Sprintf("the certificate for %s %s: replace the file %s", use, text, certificateSettings[use]))
+	for _, cert := range c.certificates {
+		if text := config.EndsSoon(cert.Cert, now); text != "" {
+			list = append(list, fmt.Sprintf("%v for %s %s: replace the file %s", cert, cert.Use, text, cert.Setting))
 		}
 	}
-	slices.Sort(list)
 	return list
 }

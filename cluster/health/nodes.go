@@ -17,6 +17,8 @@ type NodeReport struct {
 	Relays bool                   `json:"relays,omitempty"` // cluster.relay is on
 	// Unready says that the node is stopping, or that an assigned replica has not joined its group.
 	Unready string `json:"unready,omitempty"`
+	// Passwords holds the [PasswordDigests] of resp.password. It is empty without a password, and nil if unknown.
+	Passwords []string `json:"passwords"`
 	// Starting is what the node waits for before it opens its replicas. If it is set, the other fields are not.
 	Starting string `json:"-"`
 }

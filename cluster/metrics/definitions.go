@@ -133,7 +133,7 @@ var (
 	memoryUsed    = gauge("memory_used_bytes", "Memory in use, as used_memory in INFO.")
 	memoryLimit   = gauge("memory_limit_bytes", "The max_memory setting, or 0 for no limit.")
 	memoryFull    = gauge("memory_full", "1 if the live heap exceeds max_memory: the groups that this node leads reject writes with OOM.")
-	certificates  = gauge("certificate_end_timestamp_seconds", "Expiry time of a certificate of this node. The use is clients, nodes or mirror.", "use")
+	certificates  = gauge("certificate_end_timestamp_seconds", "Expiry time of a certificate of this node. The use is clients, nodes or mirror; with the suffix _ca, it is the CA or intermediate that expires first.", "use")
 	backupTime    = gauge("last_backup_timestamp_seconds", "Time of the cluster's last backup, or 0 if there is none.")
 	clockAhead    = gauge("clock_ahead_seconds", "Offset of this node's clock from the median of all nodes' clocks; negative if it is behind.")
 	timeAhead     = gauge("group_time_ahead_seconds", "On the leader, if most nodes' clocks agree: the offset of the group's wall time from those clocks.", "group")

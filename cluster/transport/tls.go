@@ -99,7 +99,7 @@ func newTLSConfigs(base *tls.Config) (*tlsConfigs, error) {
 			Intermediates: chain,
 			KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		})
-		return err
+		return NameInvalidIssuer(err)
 	}
 	return &tlsConfigs{accept, dial}, nil
 }

@@ -111,6 +111,18 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 	}
 }
 
+func TestHandshakeErrorNamesExpiredCA(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ca := simnet.New(), newAuthority(t)
+		time.Sleep(time.Until(ca.cert.NotAfter) + time.Hour)
+		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a"))
+		start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
+		if _, err := a.DialNode(t.Context(), "b", transport.Raft, "us", 0); err == nil || !strings.Contains(err.Error(), "the CA certificate") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 // The certificate identifies the node, while a Raft connection is addressed to one of its replicas.
 func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

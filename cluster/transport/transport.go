@@ -299,7 +299,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	if s := m.tlsConfigs.Load(); s != nil {
 		secure := tls.Server(c.raw, s.accept)
 		if err := secure.HandshakeContext(m.ctx); err != nil {
-			return nil, err
+			return nil, NameInvalidIssuer(err)
 		}
 		c.Conn = secure
 		caller = secure.ConnectionState().PeerCertificates[0]

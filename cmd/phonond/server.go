@@ -101,6 +101,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 		die(log, conf.DataDir, err)
 	}}
+	nc.LoadConfig = func() (*config.Config, error) { return config.Load(args, environ) }
 	nc.CheckConfig = func() error {
 		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
 			return nil, membership.CheckIdentity(next.DataDir, next.Node, next.Region)
@@ -140,7 +141,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 	}()
 	go scavenge(ctx, log, node.Clients)
-	go reloader{log, func() (*config.Config, error) { return config.Load(args, environ) }, node.Renew}.run(ctx, conf)
+	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf)
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()
