@@ -36,6 +36,9 @@ func For(lifetime time.Duration) Validity {
 	return Validity{now.Add(-clockSkew), now.Add(lifetime)}
 }
 
+// Issued returns when a certificate with a validity from [For] was issued.
+func Issued(c *x509.Certificate) time.Time { return c.NotBefore.Add(clockSkew) }
+
 // Authority is a certificate authority.
 type Authority struct {
 	cert *x509.Certificate
@@ -44,7 +47,7 @@ type Authority struct {
 
 // Open loads a CA from PATH.crt and PATH.key, or creates one with the given name if the files do not exist.
 func Open(path, name string, v Validity) (a *Authority, made bool, err error) {
-	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
+	a, err = load(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if _, err := os.Stat(path + ".crt"); err == nil {
@@ -53,17 +56,50 @@ func Open(path, name string, v Validity) (a *Authority, made bool, err error) {
 		a, err = create(path, name, v)
 		return a, true, err
 	case err != nil:
-		return nil, false, fmt.Errorf("%s: %w", path, err)
+		return nil, false, err
+	case time.Now().After(a.End()):
+		return nil, false, fmt.Errorf("%s.crt expired on %s: renew it with --renew-ca", path, a.End().Format(time.DateOnly))
+	}
+	return a, false, nil
+}
+
+func load(path string) (*Authority, error) {
+	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	cert, err := x509.ParseCertificate(pair.Certificate[0])
 	if !ok || err != nil || !cert.IsCA {
-		return nil, false, fmt.Errorf("%s.crt is not a CA certificate created by this command", path)
+		return nil, fmt.Errorf("%s.crt is not a CA certificate created by this command", path)
 	}
-	if time.Now().After(cert.NotAfter) {
-		return nil, false, fmt.Errorf("%s.crt expired on %s: create a new CA in another directory", path, cert.NotAfter.Format(time.DateOnly))
+	return &Authority{cert, key}, nil
+}
+
+// End returns when the CA expires.
+func (a *Authority) End() time.Time { return a.cert.NotAfter }
+
+// Renew extends the CA in PATH.crt until end, and keeps the other certificates in that file. The name and key stay, so
+// the old and the new CA certificate accept the same certificates.
+func Renew(path string, end time.Time) error {
+	a, err := load(path)
+	if err != nil {
+		return err
 	}
-	return &Authority{cert, key}, false, nil
+	if !transport.IssuedBy(a.cert, a.cert) {
+		return fmt.Errorf("%s.crt is an intermediate certificate: have %s renew it", path, a.cert.Issuer)
+	}
+	old, err := os.ReadFile(path + ".crt")
+	if err != nil {
+		return err
+	}
+	a.cert.NotAfter = end
+	der, err := a.sign(a.cert, a.key)
+	if err != nil {
+		return err
+	}
+	_, others := pem.Decode(old)
+	return os.WriteFile(path+".crt", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), others...), 0o644)
 }
 
 func create(path, name string, v Validity) (*Authority, error) {

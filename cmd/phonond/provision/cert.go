@@ -38,7 +38,8 @@ const (
 	defaultClient  = "client"
 	defaultDays    = 365
 
-	forceUsage = "replace certificates issued for another cluster or region, and drop hosts that are not listed"
+	renewCAUsage = "extend the CAs to ten years from now, keeping their keys"
+	forceUsage   = "replace certificates issued for another cluster or region, and drop hosts that are not listed"
 )
 
 // localHosts are added to every RESP certificate, so that phononctl works on the node itself.
@@ -57,10 +58,16 @@ var sharedFiles = []string{"cluster-ca.key", "cluster-ca.crt", "clients-ca.key",
 
 // certGenerator generates the certificates and secrets of a cluster.
 type certGenerator struct {
-	dir, cluster   string
-	days           int
-	clients        []string
-	force          bool           // replace certificates that conflict with the arguments
+	dir, cluster string
+	days         int
+	clients      []string
+	force        bool // replace certificates that conflict with the arguments
+	renewCA      bool
+	replace      []string // secrets to distribute even if they may be older than their copies
+	extra        string   // a directory of further files for all nodes, or ""
+
+	history        history // of the originals
+	warnings       []string
 	nodes, servers *pki.Authority // the CAs for the cluster port and the RESP port
 }
 
@@ -70,6 +77,9 @@ type node struct {
 	Region string   `json:"region"`
 	Hosts  []string `json:"hosts"`          // host names and addresses; other nodes dial the first
 	Port   int      `json:"port,omitempty"` // RESP port; 0 for the default
+	// The addresses announced to clients, as HOST or HOST:PORT, if they differ from the node's own.
+	ClientAddress   string `json:"client_address,omitempty"`
+	SentinelAddress string `json:"sentinel_address,omitempty"`
 }
 
 // Cert runs "phonond cert", and returns its exit code.
@@ -80,6 +90,8 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&m.cluster, "cluster", "", "cluster `NAME`, as in cluster.name (default: taken from existing certificates, or phonond)")
 	flags.IntVar(&m.days, "days", defaultDays, "certificate validity, as a `NUMBER` of days")
 	flags.BoolVar(&m.force, "force", false, forceUsage)
+	flags.BoolVar(&m.renewCA, "renew-ca", false, renewCAUsage)
+	replaceFlag(flags, &m.replace)
 	clients := flags.String("clients", defaultClient, "`NAMES` of clients that get a certificate, such as billing,reports")
 	return execute(flags, certHelp, args, stdout, stderr, func(args []string) error {
 		m.clients = splitList(*clients)
@@ -94,6 +106,7 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		if err != nil {
 			return err
 		}
+		warn(stderr, m.warnings)
 		for _, n := range nodes {
 			fmt.Fprintf(stdout, "%s: copy its files to %s of node %s\n", m.nodeDir(n.ID), installDir, n.ID)
 		}
@@ -152,10 +165,11 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return end, err
 	}
-	if m.nodes, err = m.signer("cluster-ca", "phonond cluster "+m.cluster); err != nil {
+	valid := pki.For(time.Duration(m.days) * day)
+	if m.nodes, err = m.signer("cluster-ca", "phonond cluster "+m.cluster, valid); err != nil {
 		return end, err
 	}
-	if m.servers, err = m.signer("clients-ca", "phonond clients of "+m.cluster); err != nil {
+	if m.servers, err = m.signer("clients-ca", "phonond clients of "+m.cluster, valid); err != nil {
 		return end, err
 	}
 	for name, secret := range map[string]func() string{"gossip.keys": gossipKey, "password": rand.Text} {
@@ -163,12 +177,11 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 			return end, err
 		}
 	}
-	valid := pki.For(time.Duration(m.days) * day)
+	if err := m.distribute(nodes); err != nil {
+		return end, err
+	}
 	for _, n := range nodes {
 		dir := m.nodeDir(n.ID)
-		if err := m.copyShared(dir, "cluster-ca.crt", "clients-ca.crt", "gossip.keys", "password"); err != nil {
-			return end, err
-		}
 		if err := m.nodes.Node(filepath.Join(dir, "node"), m.identity(n), valid); err != nil {
 			return end, err
 		}
@@ -177,19 +190,25 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 		}
 	}
 	for _, name := range m.clients {
-		dir := m.clientDir(name)
-		if err := m.copyShared(dir, "clients-ca.crt", "password"); err != nil {
-			return end, err
-		}
-		if err := m.servers.Client(filepath.Join(dir, "client"), name, valid); err != nil {
+		if err := m.servers.Client(filepath.Join(m.clientDir(name), "client"), name, valid); err != nil {
 			return end, err
 		}
 	}
-	return valid.To, nil
+	return slices.MinFunc([]time.Time{valid.To, m.nodes.End(), m.servers.End()}, time.Time.Compare), nil
 }
 
-func (m *certGenerator) signer(file, name string) (*pki.Authority, error) {
-	a, _, err := pki.Open(filepath.Join(m.dir, file), name, pki.For(caValidity))
+// signer opens a CA, and warns if it cuts the wanted validity short.
+func (m *certGenerator) signer(file, name string, wanted pki.Validity) (*pki.Authority, error) {
+	path, valid := filepath.Join(m.dir, file), pki.For(caValidity)
+	if m.renewCA && exists(path+".crt") {
+		if err := pki.Renew(path, valid.To); err != nil {
+			return nil, err
+		}
+	}
+	a, _, err := pki.Open(path, name, valid)
+	if err == nil && wanted.To.Sub(a.End()) > day {
+		m.warnings = append(m.warnings, fmt.Sprintf("%s.crt expires on %s, and its certificates with it: renew it with --renew-ca", path, a.End().Format(time.DateOnly)))
+	}
 	return a, err
 }
 
@@ -210,17 +229,4 @@ func writeSecretOnce(path string, secret func() string) error {
 	}
 	_, err = fmt.Fprintln(f, secret())
 	return errors.Join(err, f.Close())
-}
-
-// copyShared creates dir and copies the named shared files into it.
-func (m *certGenerator) copyShared(dir string, files ...string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	for _, name := range files {
-		if err := copyFile(filepath.Join(dir, name), filepath.Join(m.dir, name)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -35,3 +35,16 @@ func execute(flags *flag.FlagSet, help cli.Page, args []string, stdout, stderr i
 func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 }
+
+func replaceFlag(flags *flag.FlagSet, names *[]string) {
+	flags.Func("replace", "`NAMES` of secret files to overwrite even with a version that may be older, such as password,gossip.keys", func(s string) error {
+		*names = append(*names, splitList(s)...)
+		return nil
+	})
+}
+
+func warn(stderr io.Writer, warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(stderr, "warning:", w)
+	}
+}

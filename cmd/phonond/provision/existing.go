@@ -17,7 +17,8 @@ import (
 )
 
 // prepare checks the request against the certificates already in the directory, so that none is replaced by one
-// that its node or clients would reject. It fills in the cluster name and the nodes' hosts, and writes nothing.
+// that its node or clients would reject. It fills in the cluster name, the nodes' hosts and the history, and
+// writes nothing.
 func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	issued, err := m.issued()
 	if err != nil {
@@ -60,7 +61,7 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 			return err
 		}
 	}
-	return nil
+	return m.loadHistory()
 }
 
 // issued returns the identities in the directory's node certificates, by node id.

@@ -23,6 +23,9 @@ func copyFile(to, from string) error {
 	if err != nil {
 		return err
 	}
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
 	mode := os.FileMode(0o600)
 	if strings.HasSuffix(to, ".crt") {
 		mode = 0o644
@@ -30,22 +33,34 @@ func copyFile(to, from string) error {
 	return os.WriteFile(to, data, mode)
 }
 
-// copyTree recursively copies a file or directory, if it exists.
-func copyTree(to, from string) error {
-	switch info, err := os.Stat(from); {
+// filesIn returns the relative paths of the files below root, following symbolic links. For a file, that is ".".
+func filesIn(root string) (names []string, err error) {
+	switch info, err := os.Stat(root); {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil
+		return nil, nil
 	case err != nil:
-		return err
+		return nil, err
 	case !info.IsDir():
-		return copyFile(to, from)
+		return []string{"."}, nil
 	}
-	entries, err := os.ReadDir(from)
-	if err == nil {
-		err = os.MkdirAll(to, 0o700)
-	}
+	entries, err := os.ReadDir(root)
 	for _, e := range entries {
-		err = errors.Join(err, copyTree(filepath.Join(to, e.Name()), filepath.Join(from, e.Name())))
+		below, err := filesIn(filepath.Join(root, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range below {
+			names = append(names, filepath.Join(e.Name(), name))
+		}
+	}
+	return names, err
+}
+
+// copyTree copies a file or the files below a directory, if it exists.
+func copyTree(to, from string) error {
+	names, err := filesIn(from)
+	for _, name := range names {
+		err = errors.Join(err, copyFile(filepath.Join(to, name), filepath.Join(from, name)))
 	}
 	return err
 }
@@ -123,6 +138,9 @@ func (s *staging) commit(names ...string) error {
 		if err := os.Rename(filepath.Join(s.dir, name), path); err != nil {
 			return err
 		}
+		if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
+			return err
+		}
 	}
-	return atomicfile.SyncDir(s.parent)
+	return nil
 }

@@ -9,7 +9,9 @@ import (
 )
 
 func TestParseNodesAcceptsAllFormats(t *testing.T) {
-	const want = "[{ west [a.example.com] 0} { west [10.0.0.2] 6380} { east [fd00::1] 0}]"
+	want := fmt.Sprint([]node{
+		{Region: "west", Hosts: []string{"a.example.com"}}, {Region: "west", Hosts: []string{"10.0.0.2"}, Port: 6380}, {Region: "east", Hosts: []string{"fd00::1"}},
+	})
 	for _, text := range []string{
 		`west=a.example.com,10.0.0.2:6380;east=fd00::1`,
 		`west = A.example.com.:6379, 10.0.0.2:6380; east=[fd00::1];`,

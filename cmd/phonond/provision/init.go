@@ -21,7 +21,7 @@ var initHelp = cli.Page{
 	Usage: []string{"phonond init [flags] [REGION=HOST,HOST ...]"},
 	About: "Write a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a node's directory to its machine, and run \"phonond install\" there.\n" +
 		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": [\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.\n" +
-		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates, and keeps the CAs, the gossip key and the password.",
+		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates, and keeps the CAs, the gossip key and the password. To rotate one of those, edit its file at the top of the directory first.",
 	Examples: []cli.Example{
 		{Comment: "Set up three nodes in two regions", Command: "phonond init east=a.example.com,b.example.com west=c.example.com"},
 		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
@@ -36,8 +36,10 @@ const extraDir = "extra"
 type initOptions struct {
 	dir, cluster                string
 	days                        int
-	force                       bool
+	force, renewCA              bool
 	nodes, remove, set, clients []string
+	clientAddrs, sentinelAddrs  []string
+	replace                     []string
 }
 
 // Init runs "phonond init", and returns its exit code.
@@ -48,11 +50,15 @@ func Init(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `NAME` (default: phonond)")
 	flags.IntVar(&o.days, "days", 0, "certificate validity, as a `NUMBER` of days (default: 365)")
 	flags.BoolVar(&o.force, "force", false, forceUsage+"; also overwrite edited configuration files")
+	flags.BoolVar(&o.renewCA, "renew-ca", false, renewCAUsage)
+	replaceFlag(flags, &o.replace)
 	repeated := func(to *[]string, name, usage string) {
 		flags.Func(name, usage, func(s string) error { *to = append(*to, s); return nil })
 	}
 	repeated(&o.nodes, "regions", "`NODES` as REGION=HOST,HOST;REGION=HOST, or in any other form allowed for arguments")
 	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
+	repeated(&o.clientAddrs, "client-address", "`NODE=HOST[:PORT]` at which clients reach a node, as behind NAT; may be repeated. An empty address removes it")
+	repeated(&o.sentinelAddrs, "sentinel-address", "`NODE=HOST[:PORT]` at which clients reach a node's Sentinel port (default: the host of its client address)")
 	repeated(&o.remove, "remove", "forget a `NODE` that has left the cluster, and delete its directory")
 	repeated(&o.clients, "clients", "`NAMES` of additional clients that get a directory, such as billing,reports")
 	return execute(flags, initHelp, args, stdout, stderr, func(args []string) error {
@@ -88,8 +94,8 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err := o.apply(p, report); err != nil {
 		return usageError{err}
 	}
-	m := certGenerator{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force}
-	certified := slices.Clone(p.Nodes)
+	m := certGenerator{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force, renewCA: o.renewCA, replace: o.replace, extra: filepath.Join(o.dir, extraDir)}
+	certified := p.certified()
 	if err := m.prepare(certified, report); err != nil {
 		return err
 	}
@@ -103,7 +109,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 		}
 	}
 
-	outputs := slices.Concat(sharedFiles, []string{planFile, "nodes", "clients"})
+	outputs := slices.Concat(sharedFiles, []string{historyFile, planFile, "nodes", "clients"})
 	for _, name := range outputs {
 		if err := copyTree(filepath.Join(s.dir, name), filepath.Join(o.dir, name)); err != nil {
 			return err
@@ -127,9 +133,10 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err := s.commit(outputs...); err != nil {
 		return err
 	}
-	for _, w := range warnings {
-		fmt.Fprintln(stderr, "warning:", w)
+	for _, w := range m.warnings {
+		warnings = append(warnings, strings.ReplaceAll(w, s.dir, o.dir))
 	}
+	warn(stderr, append(warnings, p.sharedAddresses()...))
 	m.dir = o.dir
 	summarize(report, p, &m, known, oldRegions, end)
 	return nil
@@ -137,6 +144,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 
 // apply applies the command line to a plan.
 func (o *initOptions) apply(p *plan, notes io.Writer) error {
+	tolerated := p.sharedAddresses() // release 0.3.0 accepted them, and they must not block a renewal
 	p.Cluster, p.Days = cmp.Or(o.cluster, p.Cluster), cmp.Or(o.days, p.Days)
 	for _, name := range splitList(strings.Join(o.clients, ",")) {
 		if !slices.Contains(p.Clients, name) {
@@ -164,7 +172,18 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 			return err
 		}
 	}
-	return p.check()
+	err := errors.Join(p.check(),
+		p.setAddresses("--client-address", o.clientAddrs, func(n *node) *string { return &n.ClientAddress }),
+		p.setAddresses("--sentinel-address", o.sentinelAddrs, func(n *node) *string { return &n.SentinelAddress }))
+	if err != nil {
+		return err
+	}
+	for _, problem := range p.sharedAddresses() {
+		if !slices.Contains(tolerated, problem) {
+			return errors.New(problem)
+		}
+	}
+	return nil
 }
 
 // write writes all files to m.dir and returns the certificates' expiry time.
@@ -172,11 +191,6 @@ func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end ti
 	for _, name := range generatedConfigs {
 		if path := filepath.Join(o.dir, extraDir, name); exists(path) {
 			return end, fmt.Errorf("%s would be overwritten: remove it, and pass its settings with --set", path)
-		}
-	}
-	for _, n := range p.Nodes {
-		if err := copyTree(m.nodeDir(n.ID), filepath.Join(o.dir, extraDir)); err != nil {
-			return end, err
 		}
 	}
 	if end, err = m.generate(certified); err != nil {

@@ -78,7 +78,7 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for sub, want := range map[string]string{
-		"nodes/a":        "backup.conf clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password phononctl.conf phonond.yaml resp.crt resp.key",
+		"nodes/a":        "backup.conf clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password phononctl.conf phonond.yaml resp.crt resp.key secrets.json",
 		"clients/client": "client.crt client.key clients-ca.crt hosts.json password phononctl.conf",
 	} {
 		if got := strings.Join(slices.Sorted(maps.Keys(tree(t, filepath.Join(dir, sub)))), " "); got != want {

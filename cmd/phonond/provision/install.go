@@ -2,7 +2,6 @@ package provision
 
 import (
 	"bytes"
-	"crypto/x509"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,7 +23,7 @@ import (
 var installHelp = cli.Page{
 	Usage: []string{"phonond install [flags] DIRECTORY"},
 	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
-		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit and the backup timer. A running node reloads its certificates and secrets.",
+		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit and the backup timer. A running node reloads its certificates and secrets. An installed secret is replaced only by a later version of it.",
 	Examples: []cli.Example{
 		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
 	},
@@ -37,6 +37,7 @@ type installer struct {
 	to       string
 	group    int // gid that may read the files
 	force    bool
+	replace  []string // secrets to install even if they may be older
 	existing config.DataCheck
 }
 
@@ -45,6 +46,7 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 	in := installer{to: installDir, existing: existing}
 	flags := flag.NewFlagSet("phonond install", flag.ContinueOnError)
 	flags.BoolVar(&in.force, "force", false, "overwrite files from another node or CA, newer certificates, and an edited configuration")
+	replaceFlag(flags, &in.replace)
 	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
 	return execute(flags, installHelp, args, stdout, stderr, func(args []string) error {
 		if len(args) != 1 {
@@ -104,33 +106,36 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 			return err
 		}
 	}
-	entries, err := os.ReadDir(from)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, e := range entries {
-		if name := e.Name(); !strings.HasPrefix(name, ".") {
-			names = append(names, name)
-			err = errors.Join(err, copyTree(filepath.Join(s.dir, name), filepath.Join(from, name)))
-		}
+	names, err := filesIn(from)
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, ".") })
+	for _, name := range names {
+		err = errors.Join(err, copyFile(filepath.Join(s.dir, name), filepath.Join(from, name)))
 	}
 	if err != nil {
 		return err
 	}
-	warnings, err := checkNodeDir(s.dir, in.existing)
+	kept, warnings, err := in.keepNewer(s.dir)
+	if err != nil {
+		return err
+	}
+	warn(stderr, warnings) // a kept file may be why the check fails
+	warnings, err = checkNodeDir(s.dir, in.existing)
 	if err != nil {
 		return fmt.Errorf("nothing was changed, because the node would not start:\n%w", err)
 	}
 	if err := errors.Join(filepath.WalkDir(s.dir, in.grantGroupRead), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
 		return err
 	}
-	if err := s.commit(names...); err != nil {
+	names = slices.DeleteFunc(names, func(name string) bool {
+		// A kept file is installed again to correct its permissions, unless it is a link to another tool's file.
+		_, err := os.Readlink(filepath.Join(in.to, name))
+		return name == historyFile || err == nil && slices.Contains(kept, name)
+	})
+	// The history goes last, so that a rerun after a crash still takes the remaining files for newer.
+	if err := s.commit(append(in.withNewDirs(names), historyFile)...); err != nil {
 		return err
 	}
-	for _, w := range warnings {
-		fmt.Fprintln(stderr, "warning:", w)
-	}
+	warn(stderr, warnings)
 	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
 	if changed {
 		fmt.Fprintln(stdout, "The configuration has changed. Restart a running node to apply it.")
@@ -148,6 +153,18 @@ func (in installer) checkEdits(from string) error {
 		}
 	}
 	return nil
+}
+
+// withNewDirs replaces the files of each directory that is not installed yet by that directory. Other directories are
+// updated file by file, because they may hold secrets that exist only on this machine.
+func (in installer) withNewDirs(names []string) (list []string) {
+	for _, name := range names {
+		for filepath.Dir(name) != "." && !exists(filepath.Join(in.to, filepath.Dir(name))) {
+			name = filepath.Dir(name)
+		}
+		list = append(list, name)
+	}
+	return slices.Compact(list)
 }
 
 // grantGroupRead makes a file or directory readable by its owner and in.group only.
@@ -175,17 +192,10 @@ func (in installer) checkRenewal(from string) error {
 	}
 	was, _ := transport.IdentityFromCert(old) // the zero identity differs from every valid one
 	now, _ := transport.IdentityFromCert(next)
-	authorities, err := os.ReadFile(filepath.Join(in.to, "cluster-ca.crt"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	trusted := x509.NewCertPool()
-	known := trusted.AppendCertsFromPEM(authorities)
-	_, err = next.Verify(x509.VerifyOptions{Roots: trusted})
 	switch {
 	case was != now:
 		return fmt.Errorf("this machine is %s, and the directory is for %s", was.URI(), now.URI())
-	case known && errors.As(err, new(x509.UnknownAuthorityError)):
+	case foreign(from, "node", in.to):
 		return errors.New("the new certificate is signed by another CA, so the other nodes would reject it")
 	case next.NotBefore.Before(old.NotBefore):
 		return errors.New("the installed certificate is newer than the one being installed")

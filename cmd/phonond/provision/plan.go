@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"phonond/cluster/config"
@@ -119,13 +118,13 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 		if old.Region != n.Region {
 			return fmt.Errorf("node %s is in region %s, not %s: a node cannot change its region", old.ID, old.Region, n.Region)
 		}
-		before := old.clientAddr()
+		before := old.internalAddr()
 		if n.ID != "" {
 			old.Hosts = n.Hosts
 		}
 		old.Port = cmp.Or(n.Port, old.Port)
-		if old.clientAddr() != before {
-			fmt.Fprintf(notes, "Node %s moves from %s to %s.\n", old.ID, before, old.clientAddr())
+		if old.internalAddr() != before {
+			fmt.Fprintf(notes, "Node %s moves from %s to %s.\n", old.ID, before, old.internalAddr())
 		}
 	}
 	order := p.regions()
@@ -166,7 +165,7 @@ func (p *plan) remove(id string) error {
 
 // reservedSettings cannot be given with --set: init derives them from its other arguments, or they are secrets,
 // which do not belong on a command line.
-var reservedSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.advertise", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
+var reservedSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
 
 // set applies SETTING=VALUE. An empty value removes the setting.
 func (p *plan) set(assignment string) error {
@@ -183,6 +182,9 @@ func (p *plan) set(assignment string) error {
 		return fmt.Errorf("--set: there is no setting %s; docs/configuration.md lists them", name)
 	}
 	key := all[at].Key
+	if key == "resp.advertise" {
+		return errors.New("--set: resp.advertise differs between nodes: use --client-address")
+	}
 	if slices.ContainsFunc(reservedSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
 		return fmt.Errorf("--set: %s is managed by init and cannot be set", key)
 	}
@@ -199,18 +201,6 @@ func (p *plan) store(key, value string) {
 	}
 }
 
-// sentinels returns the addresses of the nodes' Sentinel ports, or nil if those are off.
-func (p *plan) sentinels() (addrs []string) {
-	_, port, err := net.SplitHostPort(p.Settings[sentinelListen])
-	if err != nil {
-		return nil
-	}
-	for _, n := range p.Nodes {
-		addrs = append(addrs, net.JoinHostPort(n.Hosts[0], port))
-	}
-	return addrs
-}
-
 // regions returns the names of the regions in their order.
 func (p *plan) regions() (names []string) {
 	for _, n := range p.Nodes {
@@ -220,10 +210,3 @@ func (p *plan) regions() (names []string) {
 	}
 	return names
 }
-
-// addressOn joins host with the node's RESP port.
-func (n node) addressOn(host string) string {
-	return net.JoinHostPort(host, strconv.Itoa(cmp.Or(n.Port, clientPort)))
-}
-
-func (n node) clientAddr() string { return n.addressOn(n.Hosts[0]) }

@@ -42,6 +42,11 @@ func (p *plan) nodeConfig(n node) []byte {
 	}
 	maps.Copy(settings, p.Settings)
 	maps.DeleteFunc(settings, isBackupSetting)
+	for key, addr := range map[string]string{"resp.advertise": n.ClientAddress, sentinelAdvertise: n.SentinelAddress} {
+		if addr != "" {
+			settings[key] = addr
+		}
+	}
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "node: %q\nregion: %q\nregions:\n", n.ID, n.Region)
 	for _, region := range p.regions() {
@@ -100,8 +105,10 @@ func (p *plan) ctlConfig(self node) []byte {
 		addrs = append(addrs, self.addressOn("127.0.0.1"))
 	}
 	for _, n := range p.Nodes {
-		if n.ID != self.ID {
+		if self.ID == "" {
 			addrs = append(addrs, n.clientAddr())
+		} else if n.ID != self.ID { // a translated address often does not work from inside
+			addrs = append(addrs, n.internalAddr())
 		}
 	}
 	text := "addr=" + strings.Join(addrs, ",") + "\ncacert=clients-ca.crt\npassword-file=password\n"

@@ -1,0 +1,64 @@
+package provision
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"phonond/cluster/transport"
+)
+
+// keepNewer puts back into the staging directory each installed secret that may be newer than the staged one, and
+// returns their names. It also stages the resulting history.
+func (in installer) keepNewer(staged string) (kept, warnings []string, err error) {
+	offered, errOffered := readHistory(staged)
+	installed, errInstalled := readHistory(in.to)
+	clusterCA, errCA := digestOf(filepath.Join(staged, "cluster-ca.crt"))
+	names, err := secretsIn(staged)
+	if err := errors.Join(err, errOffered, errInstalled, errCA); err != nil {
+		return nil, nil, err
+	}
+	// The secrets of another cluster are neither older nor newer, and must not be mixed with these. A CA that
+	// this node once had marks an outdated directory instead.
+	otherCluster := in.force && foreign(staged, "node", in.to) && foreign(in.to, "node", staged) && installed.count("cluster-ca.crt", clusterCA) == 0
+	for _, name := range names {
+		if err := offered.observe(name, filepath.Join(staged, name)); err != nil {
+			return nil, nil, err
+		}
+		path := filepath.Join(in.to, name)
+		text := fmt.Sprintf("%s, which differs from init's: if it is current, copy it to init's directory and rerun init; if not, add --replace %s", path, name)
+		switch ok, err := installed.accept(offered, name, path, otherCluster || slices.Contains(in.replace, name)); {
+		case errors.Is(err, errBothChanged):
+			return nil, nil, fmt.Errorf("nothing was changed, because %w. Check %s", err, text)
+		case err != nil:
+			return nil, nil, err
+		case !ok:
+			kept, warnings = append(kept, name), append(warnings, "kept "+text)
+		}
+	}
+	for pair, ca := range keyPairs {
+		issued := exists(filepath.Join(staged, pair+".crt")) && !slices.Contains(names, pair+".crt")
+		// A certificate is not the operator's own if init has merely retired its CA.
+		own := slices.Contains(kept, ca) || foreign(in.to, pair, in.to)
+		if issued && own && !in.force && foreign(in.to, pair, staged) {
+			kept = append(kept, pair+".crt", pair+".key")
+			warnings = append(warnings, fmt.Sprintf("kept %s.crt, which is from another CA: renew it there, or replace it with --force", filepath.Join(in.to, pair)))
+		}
+	}
+	for _, name := range kept {
+		err = errors.Join(err, copyFile(filepath.Join(staged, name), filepath.Join(in.to, name)))
+	}
+	return kept, warnings, errors.Join(err, offered.checkReplace(in.replace), installed.write(staged))
+}
+
+// foreign reports whether a certificate in certDir was signed by none of its CAs in caDir. It is false if either file is
+// unusable, which the configuration check reports.
+func foreign(certDir, pair, caDir string) bool {
+	cert, _ := readCertificate(filepath.Join(certDir, pair+".crt"))
+	text, _ := os.ReadFile(filepath.Join(caDir, keyPairs[pair]))
+	cas := transport.ParseCertificates(text)
+	return cert != nil && len(cas) > 0 && !slices.ContainsFunc(cas, func(ca *x509.Certificate) bool { return transport.IssuedBy(cert, ca) })
+}
