@@ -129,7 +129,7 @@ func (w *Witness) candidates(o *op) iter.Seq[execution] {
 		blocks := !o.exec && timeoutOf(c) >= 0
 		if blocks && isNil(o.reply) {
 			from += timeoutOf(c)
-		} else if o.client.ReadOnly && (!o.writes() || c.Spec.ReadOnlyVariant != "") {
+		} else if o.client.ReadOnly && !slices.ContainsFunc(o.calls, mayWrite) {
 			from -= w.Staleness
 		}
 		for _, s := range w.readable(o, from) {
@@ -144,6 +144,12 @@ func (w *Witness) candidates(o *op) iter.Seq[execution] {
 			}
 		}
 	}
+}
+
+// mayWrite is false for reads, and for calls such as SORT without STORE, which a node turns into reads.
+func mayWrite(c command.Call) bool {
+	keys, _ := c.Spec.Keys(nil, c.Args)
+	return c.Spec.Has(command.Write) && (c.Spec.ReadOnlyVariant == "" || len(keys) > 1)
 }
 
 // readable returns the states since a time in which a group has owned the keys of o, oldest first.
