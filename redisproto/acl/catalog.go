@@ -72,7 +72,7 @@ func (c *Catalog) named(name string) (set, bool) {
 		}
 	}
 	parent, _, _ := strings.Cut(name, "|")
-	return members, known || c.absent(parent)
+	return members, known || c.absent(name) || c.absent(parent)
 }
 
 func (c *Catalog) none() set { return make(set, (len(c.commands)+63)/64) }

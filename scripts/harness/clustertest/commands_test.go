@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -55,4 +56,25 @@ func TestEveryRedisCommandIsImplementedOrListedAsMissing(t *testing.T) {
 			}
 		}
 	}, Region{"east", 1})
+}
+
+// Users that were written for Redis must load, although they name commands that phonond lacks.
+func TestACLRulesMayNameMissingCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, Region{"us", 1})
+		defer c.Close()
+		c.StartAll()
+		root := c.Client("us-1")
+		defer root.Close()
+		for _, set := range command.Missing {
+			for _, name := range set.Commands {
+				if v := root.Do("ACL", "SETUSER", "joe", "+"+name, "-"+name); v.IsError() {
+					t.Errorf("%s: %s", name, v.Str)
+				}
+			}
+		}
+		if v := root.Do("ACL", "SETUSER", "joe", "-cluster|rest"); !v.IsError() {
+			t.Error("a mistyped subcommand was accepted")
+		}
+	})
 }
