@@ -18,6 +18,10 @@ import (
 // maxErrorKinds limits the error prefixes that are counted separately, since scripts can return any prefix.
 const maxErrorKinds = 128
 
+// maxErrorPrefix is the length above which the first word of an error is taken for text. As in Redis, such an error
+// counts as ERR.
+const maxErrorPrefix = 32
+
 // meter counts and times the commands of this node's clients. Times include forwarding to other nodes.
 type meter struct {
 	commands map[*command.Spec]*commandStats // counters for every command; the map is read-only after init
@@ -108,17 +112,20 @@ func isRejection(reply resp.Value) bool {
 }
 
 // separators escapes INFO's field separators, as Redis does.
-var separators = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
+var separators = strings.NewReplacer("#", "_", ":", "_")
 
 // countError counts an error reply by its prefix.
 func (m *meter) countError(reply resp.Value) {
 	m.errorCount.Add(1)
 	kind, _, _ := strings.Cut(reply.Str, " ")
-	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // sanitized for use as a metric label and INFO field name
+	if kind == "" || len(kind) > maxErrorPrefix || !plain([]byte(kind)) {
+		kind = "ERR"
+	}
+	kind = separators.Replace(kind) // sanitized for use as a metric label and INFO field name
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.errors[kind]; known || len(m.errors) < maxErrorKinds {
-		m.errors[kind]++
+		m.errors[strings.Clone(kind)]++ // a substring would keep the whole reply alive
 	}
 }
 
