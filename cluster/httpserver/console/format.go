@@ -109,13 +109,16 @@ func andList(names []string) string {
 // clipBytes is about the longest name that a table shows whole.
 const clipBytes = 200
 
-// clip shortens a long name in the middle, since names often differ only at their end.
+// clip shortens a long name in the middle, since names often differ only at their end. The result is one line.
 func clip(name string) string {
-	if len(name) <= clipBytes {
-		return name
+	if len(name) > clipBytes {
+		name = strings.ToValidUTF8(name[:clipBytes/2], "") + "…" + strings.ToValidUTF8(name[len(name)-clipBytes/4:], "")
 	}
-	return strings.ToValidUTF8(name[:clipBytes/2], "") + "…" + strings.ToValidUTF8(name[len(name)-clipBytes/4:], "")
+	return oneLine(name)
 }
+
+// oneLine escapes newlines, which a browser would show as spaces, and which [visible] must leave to the markup.
+func oneLine(text string) string { return strings.ReplaceAll(text, "\n", `\x0a`) }
 
 // visible replaces with escapes the characters that would reorder or hide text. It is applied to whole pages, so
 // that no message can miss it. Names therefore reach forms only percent-encoded.
@@ -147,7 +150,7 @@ func sentence(text string) template.HTML {
 	if text == "" {
 		return ""
 	}
-	text = template.HTMLEscapeString(strings.TrimSuffix(capitalized(text), ".") + ".")
+	text = template.HTMLEscapeString(strings.TrimSuffix(capitalized(oneLine(text)), ".") + ".")
 	return template.HTML(quotedCommand.ReplaceAllString(text, "<code>$1</code>"))
 }
 

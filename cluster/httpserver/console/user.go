@@ -85,7 +85,7 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	forced := client.NodeHistory{From: all[0].From, Step: all[0].Step, Series: []client.Measure{}, Events: []client.Event{}}
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
-			what := fmt.Sprintf("lock %q of %q was released by force: %s", clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
+			what := fmt.Sprintf(`lock "%s" of "%s" was released by force: %s`, clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}

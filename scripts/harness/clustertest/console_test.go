@@ -194,13 +194,13 @@ func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
 			root.Pipeline(commands[:n]...)
 			commands = commands[n:]
 		}
-		root.Do("LOCK.ACQUIRE", "a\u202eb", "c\u2066\xff\x1b", "3600000")
+		root.Do("LOCK.ACQUIRE", "a\u202eb", "c\u2066\xff\x1b\nd", "3600000")
 		expectText(t, "the semaphore", c.read("us-1", "/lock?key=pool"), "10,000 of 10,000", "1–50 of 10,000", "worker-49 ", "!worker-50 ")
 		expectText(t, "its last page", c.read("us-1", "/lock?key=pool&holders=9950"), "worker-9999 ", "Previous", "!Next")
 		expectText(t, "the locks", c.read("us-1", "/locks"), "worker-0 and 9,999 more", "Next")
 		expectText(t, "the sessions", c.read("us-1", "/sessions"), "Rows 1–50 Next", "Next")
 		expectText(t, "the last resources", c.read("us-1", "/references?from=450"), "451–500", "The list is cut", "!Next")
-		expectText(t, "the names", c.read("us-1", "/lock?key="+url.QueryEscape("a\u202eb")), `a\u202eb`, `c\u2066\xff\x1b`, "!\u202e", "!\u2066")
+		expectText(t, "the names", c.read("us-1", "/lock?key="+url.QueryEscape("a\u202eb")), `a\u202eb`, `c\u2066\xff\x1b\x0ad`, "!\u202e", "!\u2066")
 	}, Region{"us", 1})
 }
 
