@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -34,7 +33,7 @@ func (c Command) Unaudited() Command { c.Audit.Policy = command.AuditNever; retu
 // AuditIfDenied audits a command only when it is denied. It is for steps that an operation repeats many times.
 func (c Command) AuditIfDenied() Command { c.Audit.Policy = command.AuditDenied; return c }
 
-// ShowArgs includes the arguments in the audit log. None may contain a secret or a value.
+// ShowArgs includes the arguments in the audit log and the slow log. Once redacted, none may contain a secret or a value.
 func (c Command) ShowArgs() Command { c.Audit.Show = command.ShowAll; return c }
 
 // AuditIf audits only the calls for which when returns true.
@@ -43,45 +42,8 @@ func (c Command) AuditIf(when func(args [][]byte) bool) Command { c.Audit.When =
 // Audited audits a command regardless of its flags.
 func (c Command) Audited() Command { c.Audit.Policy = command.AuditAlways; return c }
 
-// showing sets the function that redacts each argument for the audit log.
-func (c Command) showing(show func(args [][]byte, i int) string) Command {
-	c.Audit.Show = show
-	return c
-}
-
-// showRule is the [command.Audit.Show] of ACL SETUSER.
-func showRule(args [][]byte, i int) string {
-	if i == 2 {
-		return showUser(args, i)
-	}
-	return redactRule(command.ShowAll(args, i))
-}
-
-// showUser shows a user name, unless it may be a misplaced password.
-func showUser(args [][]byte, i int) string {
-	arg := command.ShowAll(args, i)
-	if acl.CheckName(arg) == nil && !acl.IsPassword(arg) && !strings.Contains(arg, ">") {
-		return arg
-	}
-	return redactRule(arg)
-}
-
-// redactRule is [acl.Redact], but also hides a password appended to a rule without a space.
-func redactRule(rule string) string {
-	rule = acl.Redact(rule)
-	if i := strings.IndexByte(rule, '>'); i > 0 {
-		return rule[:i] + acl.Redact(rule[i:])
-	}
-	return rule
-}
-
-// showSetting is the [command.Audit.Show] of CONFIG SET: the names of settings, without their values.
-func (s *Server) showSetting(args [][]byte, i int) string {
-	if i%2 != 0 {
-		return ""
-	}
-	return s.settings[strings.ToLower(command.ShowAll(args, i))].Name
-}
+// isSettingName is the [command.Audit.Show] of CONFIG SET.
+func isSettingName(i int) bool { return i%2 == 0 }
 
 // audit records a call in the audit log if its spec requires that.
 func (c *Client) audit(spec *command.Spec, db int, args [][]byte, reply resp.Value) {

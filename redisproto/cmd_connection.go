@@ -19,9 +19,9 @@ const (
 // connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
 func connCommands() []Command {
 	return slices.Concat(multiCommands(), pubsubCommands(), localReadCommands(), []Command{aclCommands()}, []Command{
-		newCommand("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection."),
+		newCommand("auth", -2, preAuth|command.AllowBusy, auth, "1.0.0", "O(1)", "[username] password", "Authenticates the connection.").redacting(redactAll),
 		newCommand("hello", -1, preAuth|command.AllowBusy, hello, "6.0.0", "O(1)", "[protover [AUTH username password] [SETNAME clientname]]",
-			"Selects the protocol version and returns server information."),
+			"Selects the protocol version and returns server information.").redacting(redactHello),
 		unqueued(newCommand("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
 		unqueued(newCommand("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "", "Resets the connection to its initial state.")),
 		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]", "Returns PONG, or the message."),

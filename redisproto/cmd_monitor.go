@@ -1,7 +1,6 @@
 package redisproto
 
 import (
-	"bytes"
 	"fmt"
 	"time"
 
@@ -53,12 +52,8 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	}
 	now := time.Now()
 	b := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, c.shownAddr())
-	for i, arg := range args {
-		b = append(b, ' ')
-		if isSecretArg(spec, args, i) {
-			arg = []byte("(redacted)")
-		}
-		b = appendRepr(b, arg)
+	for i := range args {
+		b = appendRepr(append(b, ' '), shownArg(spec, args, i))
 	}
 	line := respcodec.AppendReply(nil, resp.Status(string(b)), 2)
 	h := &c.srv.hub
@@ -78,18 +73,6 @@ func (c *Client) shownAddr() string {
 		return "unix:" + c.laddr
 	}
 	return c.addr
-}
-
-// isSecretArg reports whether monitors must not see argument i, because it is a user name or a password.
-func isSecretArg(spec *command.Spec, args [][]byte, i int) bool {
-	switch spec.Name {
-	case "auth":
-		return i > 0
-	case "hello":
-		after := func(n int) bool { return i-n > 1 && bytes.EqualFold(args[i-n], []byte("AUTH")) }
-		return after(1) || after(2)
-	}
-	return false
 }
 
 // appendRepr appends text in double quotes, with escapes for what is not printable ASCII.

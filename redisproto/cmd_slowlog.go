@@ -1,7 +1,6 @@
 package redisproto
 
 import (
-	"bytes"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -53,7 +52,7 @@ func (l *slowlog) note(c *Client, spec *command.Spec, args [][]byte, took time.D
 	if slow := l.threshold.Load(); slow < 0 || took.Microseconds() < slow || spec.Has(command.NoSlowlog) {
 		return
 	}
-	e := slowEntry{at: time.Now(), took: took, args: abridged(redacted(spec, args)), addr: c.addr, name: c.name}
+	e := slowEntry{at: time.Now(), took: took, args: abridged(spec, args), addr: c.addr, name: c.name}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.id = l.nextID
@@ -65,39 +64,16 @@ func (l *slowlog) note(c *Client, spec *command.Spec, args [][]byte, took time.D
 	}
 }
 
-// redacted returns args with the passwords replaced.
-func redacted(spec *command.Spec, args [][]byte) [][]byte {
-	hide := func(from, to int) [][]byte {
-		safe := append([][]byte{}, args...)
-		for i := from; i < min(to, len(safe)); i++ {
-			safe[i] = []byte("(redacted)")
-		}
-		return safe
-	}
-	switch spec.Name {
-	case "auth":
-		return hide(1, len(args))
-	case "acl|setuser", "acl|dryrun": // the command passed to ACL DRYRUN may be AUTH with a password
-		return hide(3, len(args))
-	case "hello":
-		for i, a := range args {
-			if i > 1 && bytes.EqualFold(a, []byte("AUTH")) {
-				return hide(i+1, i+3)
-			}
-		}
-	}
-	return args
-}
-
-// abridged returns args shortened to slowlogArgs arguments of slowlogBytes each, with notes of
+// abridged returns args redacted, and shortened to slowlogArgs arguments of slowlogBytes each, with notes of
 // what was left out.
-func abridged(args [][]byte) []string {
+func abridged(spec *command.Spec, args [][]byte) []string {
 	n := len(args)
 	if n > slowlogArgs {
 		n = slowlogArgs - 1
 	}
 	short := make([]string, 0, n+1)
-	for _, a := range args[:n] {
+	for i := range n {
+		a := shownArg(spec, args, i)
 		if more := len(a) - slowlogBytes; more > 0 {
 			short = append(short, fmt.Sprintf("%s... (%d more bytes)", a[:slowlogBytes], more))
 		} else {

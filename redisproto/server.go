@@ -92,7 +92,8 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	}
 	s := newServer(cfg, backend, newTable(backend.Specs(), connCommands(), serverCommands(), cfg.Commands))
 	s.settings = s.newSettings()
-	s.table.named([]byte("config|set")).spec.Audit.Show = s.showSetting
+	set := s.table.named([]byte("config|set")).spec
+	set.Redact, set.Audit.Show = s.redactSetting, isSettingName
 	return s, nil
 }
 

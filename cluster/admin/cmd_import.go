@@ -13,6 +13,7 @@ import (
 
 	"phonond/cluster/health"
 	"phonond/fsm/system"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -61,7 +62,7 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 
 // beginImport implements PHONON.IMPORT BEGIN source arguments.
 func (c *Commands) beginImport(args [][]byte) resp.Value {
-	name, line := importName(args[2]), string(args[3])
+	name, line := importName(args[2]), string(command.RedactURLs(args[3]))
 	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
 		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
 	}
@@ -118,7 +119,8 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 		when = "when there is enough capacity"
 	}
 	for _, name := range names {
-		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, state.Settings[name])
+		line := command.RedactURLs([]byte(state.Settings[name])) // an older release may have stored a password
+		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
 		if systemHasLeader(groups) {
 			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
 		}

@@ -28,12 +28,12 @@ type Audit struct {
 	Policy AuditPolicy
 	// When reports whether a call may change anything. If nil, all calls except dry runs are assumed to.
 	When func(args [][]byte) bool
-	// Show returns the text to log for args[i], or "" to hide it. If nil, all arguments are hidden.
-	Show func(args [][]byte, i int) string
+	// Show reports whether argument i is logged, as [Spec.Redacted] returns it. If nil, all arguments are hidden.
+	Show func(i int) bool
 }
 
 // ShowAll is the [Audit.Show] of a command whose arguments contain neither secrets nor values.
-func ShowAll(args [][]byte, i int) string { return string(args[i][:min(len(args[i]), maxAuditArg+1)]) }
+func ShowAll(int) bool { return true }
 
 // Auditable reports whether the audit log records some calls of the command.
 func (s *Spec) Auditable() bool {
@@ -77,10 +77,11 @@ func (s *Spec) AuditText(args [][]byte) string {
 			break
 		}
 		b.WriteByte(' ')
-		switch shown := s.Audit.Show(args, i); {
+		arg := s.Redacted(args, i)
+		switch shown := string(arg[:min(len(arg), maxAuditArg+1)]); {
 		case len(args[i]) == 0:
 			b.WriteString(`""`)
-		case shown == "":
+		case shown == "" || !s.Audit.Show(i):
 			b.WriteString("(hidden)")
 		case len(shown) > maxAuditArg:
 			b.WriteString(strconv.QuoteToASCII(shown[:maxAuditArg]) + "...")

@@ -119,6 +119,8 @@ type Spec struct {
 	// ReadOnlyVariant names the read-only command, such as SORT_RO, that is equivalent for calls with a single
 	// key. Most commands have none.
 	ReadOnlyVariant string
+	// Redact implements [Spec.Redacted] for a command whose arguments may contain secrets.
+	Redact func(args [][]byte, i int) []byte
 	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
 	CallLevel func(args [][]byte) int
 	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must have the same

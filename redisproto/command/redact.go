@@ -1,0 +1,42 @@
+package command
+
+import (
+	"bytes"
+	"regexp"
+	"strings"
+)
+
+// Redacted returns args[i] without its secrets, or nil if all of it may be secret. It is the only way by which an
+// argument reaches SLOWLOG, MONITOR, the audit log and the node's log.
+//
+// The arguments of an audited administrative command are secret unless its spec says otherwise. Those of data
+// commands are never changed.
+func (s *Spec) Redacted(args [][]byte, i int) []byte {
+	switch {
+	case len(args[i]) == 0 && s.Redact == nil:
+		return []byte{}
+	case i <= strings.Count(s.Name, "|"):
+		return args[i]
+	case s.Redact != nil:
+		return s.Redact(args, i)
+	case !s.Has(Admin):
+		return args[i]
+	case s.Auditable() && s.Audit.Show == nil:
+		return nil
+	}
+	return RedactURLs(args[i])
+}
+
+// A password may contain unescaped characters, so it reaches to the last @ of its word.
+var (
+	urlPassword   = regexp.MustCompile(`(://[^\s:/]*):\S*@`)
+	queryPassword = regexp.MustCompile(`(?i)([?&]\w*pass\w*=)[^\s&']+`)
+)
+
+// RedactURLs removes the passwords from all URLs in a text. The URLs stay valid.
+func RedactURLs(text []byte) []byte {
+	if !bytes.Contains(text, []byte("://")) {
+		return text
+	}
+	return queryPassword.ReplaceAll(urlPassword.ReplaceAll(text, []byte("$1@")), []byte("$1"))
+}
