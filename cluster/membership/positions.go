@@ -142,8 +142,8 @@ func (p *Positions) Admit(name string, found group.Position) error {
 	return p.check(name)
 }
 
-// errStaleDirectory is returned if a data directory lacks votes or entries that its node has acknowledged.
-var errStaleDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
+// ErrStaleDirectory is returned if a data directory lacks votes or entries that its node has acknowledged.
+var ErrStaleDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
 	`If that is lost, start the node with an empty one and it will resync its replicas; see "Stale data directory" in docs/troubleshoot.md`)
 
 // check returns an error if a local replica is behind the highest position that other nodes have on record for
@@ -154,7 +154,7 @@ func (p *Positions) check(name string) error {
 		return nil
 	}
 	return fmt.Errorf("the local log of group %s ends at entry %d of term %d, but the node had acknowledged entry %d of term %d and may have voted in term %d: %w",
-		name, here.Index, here.Term, known.Index, known.Term, known.Vote, errStaleDirectory)
+		name, here.Index, here.Term, known.Index, known.Term, known.Vote, ErrStaleDirectory)
 }
 
 func (p *Positions) hasMet(node string) bool {

@@ -40,7 +40,7 @@ func TestStaleDataDirIsDetected(t *testing.T) {
 			if err := p.merge("n2", map[string]nodePosition{"mine": {"eu": known, "us": known}, "another": {"eu": {Index: 1e6}}}); err != nil {
 				t.Fatalf("merge before any replica is open: %v", err)
 			}
-			if err := p.Admit("eu", tc.found); errors.Is(err, errStaleDirectory) != tc.old {
+			if err := p.Admit("eu", tc.found); errors.Is(err, ErrStaleDirectory) != tc.old {
 				t.Errorf("Admit after merge = %v, want stale %v", err, tc.old)
 			}
 
@@ -48,7 +48,7 @@ func TestStaleDataDirIsDetected(t *testing.T) {
 			if err := p.Admit("eu", tc.found); err != nil {
 				t.Fatalf("Admit without known positions: %v", err)
 			}
-			if err := p.merge("n2", map[string]nodePosition{"mine": {"eu": known}}); errors.Is(err, errStaleDirectory) != tc.old {
+			if err := p.merge("n2", map[string]nodePosition{"mine": {"eu": known}}); errors.Is(err, ErrStaleDirectory) != tc.old {
 				t.Errorf("merge after Admit = %v, want stale %v", err, tc.old)
 			}
 			if p.hasMet("n2") == tc.old {

@@ -29,7 +29,7 @@ func main() {
 }
 
 // run runs a command until it finishes or ctx is done. It returns the exit code: 0 for success, 1 for failure,
-// 2 for a usage error.
+// 2 for a usage error, and exitPermanent for a node that should not be restarted.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	groups := commands(ctx, environ, stdout, stderr)
 	switch {

@@ -75,7 +75,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}
 	if err != nil {
 		fmt.Fprintf(stderr, "phonond: invalid configuration:\n%v\n", err)
-		return 1
+		return exitCode(err)
 	}
 	log := logger(conf.Log, stderr)
 	configureGC(log)
@@ -121,7 +121,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}
 	if err != nil {
 		log.Error("failed to start node", "error", err)
-		return 1
+		return exitCode(err)
 	}
 	supervisor := newSupervisor(log)
 	// Send READY before the node is ready: "systemctl start" waits for it, and the first nodes of a new cluster wait
@@ -156,7 +156,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	if err := context.Cause(ctx); errors.Is(err, membership.ErrLeft) {
 		log.Info("exiting after leaving the cluster", "reason", err)
 		writeFatalReason(log, conf.DataDir, err)
-		return 1
+		return exitCode(err)
 	}
 	return 0
 }
@@ -204,7 +204,7 @@ const dieTimeout = time.Second
 // die exits immediately after a fatal error, because the node's replies can no longer be trusted. It tries to
 // write the reason to the data directory.
 func die(log *slog.Logger, dir string, err error) {
-	time.AfterFunc(dieTimeout, func() { os.Exit(1) })
+	time.AfterFunc(dieTimeout, func() { os.Exit(exitCode(err)) })
 	logLevel.Set(slog.LevelError) // warnings about the closed sockets would bury the reason
 	var report sync.WaitGroup
 	report.Go(func() { // report concurrently with closeSockets, since either may block
@@ -213,7 +213,7 @@ func die(log *slog.Logger, dir string, err error) {
 	})
 	closeSockets()
 	report.Wait()
-	os.Exit(1)
+	os.Exit(exitCode(err))
 }
 
 // writeFatalReason writes the reason for exiting to fatal.txt in the data directory.

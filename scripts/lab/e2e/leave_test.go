@@ -40,8 +40,8 @@ func TestLeavingNodeAnswersInFlightCommands(t *testing.T) {
 	code, err := leaves.Exit(within(t, timeout))
 	stop()
 	running.Wait()
-	if err != nil || code != 1 {
-		t.Errorf("the removed node exited with code %d (%v), want 1", code, err)
+	if err != nil || code != 78 {
+		t.Errorf("the removed node exited with code %d (%v), want 78", code, err)
 	}
 	if n := lost.Load(); n > 1 {
 		t.Errorf("%d commands failed, want at most 1", n)
