@@ -19,7 +19,6 @@ doc=$share/doc/phonond
 mkdir -p "$doc" "$root/lib/systemd/system" "$root/etc/phonond" "$root/DEBIAN"
 cp -r README.md CHANGELOG.md docs "$doc"
 rm -f "$doc"/docs/*.go "$doc"/docs/commands.txt
-cp LICENSE "$doc/copyright"
 # The manual links to these files.
 cp LICENSE "$doc"
 mkdir "$doc/scripts"
@@ -51,9 +50,7 @@ mkdir -p bin "$tools/data" # becomes the image's data volume
 tar --owner=0 --group=0 --transform "s|^usr/share/doc/phonond|$archive|;s|^usr/share/man/man1|$archive/man|;s|^usr/bin|$archive/bin|;s|^lib/systemd/system|$archive/systemd|;s|^data|$archive/data|" \
 	-czf "bin/$archive.tar.gz" -C "$root" usr/bin usr/share/doc/phonond usr/share/man/man1 lib/systemd/system -C "$tools" data
 
-sed -e "s/@VERSION@/$debian/" -e "s/@ARCH@/$(dpkg-architecture -A"$arch" -qDEB_HOST_ARCH 2>/dev/null || echo "$arch")/" \
-	-e "s/@SIZE@/$(du -sk "$root" | cut -f1)/" $here/control >"$root/DEBIAN/control"
 install -m 755 $here/postinst $here/prerm $here/postrm "$root/DEBIAN/"
-chmod -R u+w,go-w "$root"
-dpkg-deb --root-owner-group --build "$root" "bin/phonond_${debian}_$arch.deb"
+install -D -m 644 $here/lintian-overrides "$share/lintian/overrides/phonond"
+$here/deb.sh "$root" $here/control "$debian" "$(dpkg-architecture -A"$arch" -qDEB_HOST_ARCH 2>/dev/null || echo "$arch")" "bin/phonond_${debian}_$arch.deb"
 echo "bin/$archive.tar.gz"

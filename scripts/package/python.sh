@@ -27,14 +27,10 @@ for file in $made; do
 done
 
 /usr/bin/python3 -m zipfile -e "bin/${made#* }" "$root/usr/lib/python3/dist-packages"
-cp LICENSE "$root/usr/share/doc/python3-phonond/copyright"
 cp docs/python.md "$root/usr/share/doc/python3-phonond"
-sed -e "s/@VERSION@/$debian/" -e "s/@SIZE@/$(du -sk "$root/usr" | cut -f1)/" scripts/package/python-control >"$root/DEBIAN/control"
 # Python writes bytecode next to the modules, which dpkg does not track.
 printf '#!/bin/sh\nset -e\npy3compile -p python3-phonond\n' >"$root/DEBIAN/postinst"
 printf '#!/bin/sh\nset -e\npy3clean -p python3-phonond\n' >"$root/DEBIAN/prerm"
 chmod 755 "$root/DEBIAN/postinst" "$root/DEBIAN/prerm"
 rm -rf "$root/source" "$root/log"
-chmod -R u+w,go-w "$root"
-dpkg-deb --root-owner-group --build "$root" "bin/python3-phonond_${debian}_all.deb" >/dev/null
-echo "bin/python3-phonond_${debian}_all.deb"
+scripts/package/deb.sh "$root" scripts/package/python-control "$debian" all "bin/python3-phonond_${debian}_all.deb"
