@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
 # its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
-# deploy, image, packages, python, try-packages or updates) adds the packages for the make target of that name.
+# deploy, image, lint-packages, packages, python, try-packages or updates) adds the packages for the make target of that name.
 # It does nothing if all tools are already installed.
 set -eu
 
@@ -45,11 +45,15 @@ if [ "${1-}" = packages ]; then
 	need dpkg dpkg-deb
 	module setuptools wheel
 fi
+if [ "${1-}" = lint-packages ]; then
+	need lintian lintian
+fi
 if [ "${1-}" = deploy ]; then
 	need help2man help2man
 	need openssl openssl
-	need systemd systemctl
-	need procps kill
+	need curl curl
+	need debootstrap debootstrap
+	need systemd-container systemd-nspawn
 	need haproxy haproxy
 fi
 if [ "${1-}" = try-packages ]; then

@@ -102,7 +102,7 @@ import-versions: tools ## Imports from several versions of Redis and Valkey, and
 	scripts/lab/import-versions.sh $(IMPORT_VERSIONS)
 
 .PHONY: deploy
-deploy: lab ## Runs the commands of the deployment guide in network namespaces. Needs root and Debian.
+deploy: lab ## Runs the commands of the deployment guide, and tests the units, in containers with systemd. Needs root and Debian.
 	@scripts/install-tools.sh deploy
 	scripts/package/build.sh
 	exec bin/lab deploy -package "$$(ls -t bin/phonond_*.deb | head -1)"
@@ -219,6 +219,11 @@ try-packages: build packages ## Installs and upgrades the packages on a clean De
 	@scripts/install-tools.sh try-packages
 	scripts/package/try.sh $(DEBIAN)
 	scripts/package/try-python.sh
+
+.PHONY: lint-packages
+lint-packages: packages ## Checks the Debian packages with lintian. Warnings fail too.
+	@scripts/install-tools.sh lint-packages
+	lintian --fail-on error,warning "$$(ls -t bin/phonond_*.deb | head -1)" "$$(ls -t bin/python3-phonond_*.deb | head -1)"
 
 .PHONY: module
 module: ## Creates a branch for publishing, on which the Go module is named MODULE.

@@ -1,11 +1,10 @@
 //go:build unix
 
 // Package deployguide runs the commands of the deployment guide on machines simulated by Linux namespaces: it brings
-// up a cluster, puts HAProxy in front of it, adds a node and renews the certificates. "make deploy" runs it, as root
-// on Debian.
+// up a cluster, puts HAProxy in front of it, adds a node, renews the certificates, and tests the systemd unit.
+// "make deploy" runs it, as root on Debian.
 //
-// The package, apt, the user phonond and the network are real. The scripts in fakes replace ssh, scp and
-// systemctl.
+// The package, apt, systemd and the network are real. The scripts in fakes replace ssh and scp.
 package deployguide
 
 import (
@@ -69,7 +68,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	fmt.Println("The machines are namespaces. Scripts stand in for ssh, scp and systemd; apt and the package are real.")
+	fmt.Println("The machines are namespaces. Scripts stand in for ssh and scp; systemd, apt and the package are real.")
 	// The guide assumes that the package is installed on the operator's machine.
 	if err := os.WriteFile(t.path(operator, "root/"+filepath.Base(*deb)), data, 0o644); err != nil {
 		return err
@@ -77,7 +76,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if _, err := t.run(ctx, "apt install -y ./phonond_*.deb"); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew} {
+	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew, t.checkUnit, t.checkPurge} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w\n%s", err, t.logs())
 		}
@@ -96,9 +95,6 @@ func (t *deployment) follow(ctx context.Context, commands []string) (out string,
 	return out, err
 }
 
-// on wraps a command so that it runs on a node.
-func on(node, command string) string { return "ssh root@" + node + domain + " '" + command + "'" }
-
 // eventually repeats a command until it succeeds and accept approves its output.
 func (t *deployment) eventually(ctx context.Context, command string, accept func(out string) bool) error {
 	return proctest.Within(ctx, stepTimeout, func() error {
@@ -110,6 +106,12 @@ func (t *deployment) eventually(ctx context.Context, command string, accept func
 	})
 }
 
+// is returns a condition for eventually that accepts exactly want.
+func is(want string) func(string) bool { return func(out string) bool { return out == want } }
+
+// property returns a command that prints a property of the node's unit.
+func property(name string) string { return "systemctl show phonond --value -p " + name }
+
 // start starts nodes, and waits until each is ready and reports a healthy cluster.
 func (t *deployment) start(ctx context.Context, nodes []string) error {
 	for _, node := range nodes {
@@ -118,7 +120,7 @@ func (t *deployment) start(ctx context.Context, nodes []string) error {
 		}
 	}
 	for _, node := range nodes {
-		if err := t.eventually(ctx, on(node, "grep -x ready phonond.log"), func(string) bool { return true }); err != nil {
+		if err := t.eventually(ctx, on(node, property("StatusText")), is("ready")); err != nil {
 			return err
 		}
 		if !slices.Contains(t.nodes, node) {
@@ -199,7 +201,7 @@ func (t *deployment) checkSecurity(ctx context.Context) (err error) {
 			t.expect(ctx, redisCLI(node, false, true, "-e SET greeting plain"), false, ""),
 			t.expect(ctx, redisCLI(node, true, false, "-e SET greeting anonymous"), false, "NOAUTH"),
 			t.expect(ctx, on(node, "runuser -u nobody -- cat /etc/phonond/password"), false, "Permission denied"),
-			t.expect(ctx, on(node, "stat -c %U /proc/$(cat /run/phonond.pid)"), true, "phonond"),
+			t.expect(ctx, on(node, "stat -c %U /proc/$("+property("MainPID")+")"), true, "phonond"),
 			t.expect(ctx, on(node, "find /root /etc/phonond -name \\*-ca.key | wc -l | grep -x 0"), true, "0"))
 	}
 	return passed("nodes reject clients without TLS or the password, run as phonond, hide their secrets, and have no CA key", errors.Join(err, t.readsGreeting(ctx)))
@@ -233,13 +235,16 @@ func (t *deployment) checkWrongFiles(ctx context.Context) error {
 
 // renew checks that every node serves its new certificate without a restart, and that the old password is still valid.
 func (t *deployment) renew(ctx context.Context) error {
-	const process, served = "cat /run/phonond.pid", "openssl s_client -connect localhost:6379 </dev/null 2>/dev/null | openssl x509"
+	process := property("MainPID")
+	served := func(node string) string {
+		return "openssl s_client -connect " + node + domain + ":6379 </dev/null 2>/dev/null | openssl x509"
+	}
 	pids, old := map[string]string{}, map[string]string{}
 	_, err := t.run(ctx, "cp -r "+clientDir+" old-client")
 	for _, node := range t.nodes {
 		var errPid, errCert error
 		pids[node], errPid = t.run(ctx, on(node, process))
-		old[node], errCert = t.run(ctx, on(node, served))
+		old[node], errCert = t.run(ctx, served(node))
 		err = errors.Join(err, errPid, errCert)
 	}
 	if err != nil {
@@ -254,7 +259,7 @@ func (t *deployment) renew(ctx context.Context) error {
 	for _, node := range t.nodes {
 		renewed, errRead := t.run(ctx, "cat phonond-cluster/nodes/"+node+"/resp.crt")
 		err = errors.Join(err, errRead,
-			t.eventually(ctx, on(node, served), func(out string) bool { return out == renewed && out != old[node] }),
+			t.eventually(ctx, served(node), func(out string) bool { return out == renewed && out != old[node] }),
 			t.expect(ctx, on(node, process+" | grep -x "+pids[node]), true, ""))
 	}
 	err = errors.Join(err, t.readsGreeting(ctx), t.expect(ctx, "phononctl --config old-client lock job -- echo locked", true, "locked"))

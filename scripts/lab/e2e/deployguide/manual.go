@@ -21,6 +21,7 @@ type manual struct {
 	add    []string // commands that create the files for an additional node
 	renew  []string // commands that renew all certificates
 	proxy  string   // the configuration of HAProxy
+	dropIn string   // the drop-in that widens the sandbox of the unit
 }
 
 // block matches the first block of shell commands in a section.
@@ -28,6 +29,9 @@ var block = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
 // proxyBlock matches the configuration of HAProxy.
 var proxyBlock = regexp.MustCompile("(?s)```\n(backend phonond\n.*?)```")
+
+// dropInBlock matches the drop-in for the unit.
+var dropInBlock = regexp.MustCompile("(?s)```ini\n(.*?)```")
 
 // readManual extracts the commands from the guide at path.
 func readManual(path string) (m manual, err error) {
@@ -59,6 +63,10 @@ func readManual(path string) (m manual, err error) {
 		return m, fmt.Errorf("%s has no backend for HAProxy", path)
 	}
 	m.proxy = string(match[1])
+	if match = dropInBlock.FindSubmatch(page); match == nil {
+		return m, fmt.Errorf("%s has no drop-in for the unit", path)
+	}
+	m.dropIn = string(match[1])
 	if len(m.create) != 1 || len(m.start) > 3 {
 		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", path, len(m.create), len(m.start))
 	}

@@ -22,22 +22,22 @@ const frontend = `frontend clients
 // markDownTimeout is how long HAProxy may take to give up on a hung node: three checks, each of 2 s plus its timeout.
 const markDownTimeout = 30 * time.Second
 
-// useProxy runs HAProxy with the guide's text on the operator's machine, and hangs the node at which a client waits.
+// useProxy runs HAProxy with the guide's text on the operator's machine, and hangs the machine at which a client waits.
 // Only the proxy can then close the connection.
 func (t *deployment) useProxy(ctx context.Context) error {
 	if err := os.WriteFile(t.path(operator, "root/haproxy.cfg"), []byte(frontend+t.manual.proxy), 0o644); err != nil {
 		return err
 	}
-	proxy, err := proctest.StartProcess(t.shell(ctx, "exec haproxy -f haproxy.cfg"))
+	proxy, err := t.serve(ctx, "haproxy -f haproxy.cfg")
 	if err != nil {
 		return err
 	}
 	defer proxy.Kill()
 	read := redisCLI(operator, true, true, "GET greeting")
-	if err := t.eventually(ctx, read, func(out string) bool { return out == "hello" }); err != nil {
+	if err := t.eventually(ctx, read, is("hello")); err != nil {
 		return err
 	}
-	waiter, err := proctest.StartProcess(t.shell(ctx, "exec env "+redisCLI(operator, true, true, "BLPOP jobs 0")))
+	waiter, err := t.serve(ctx, redisCLI(operator, true, true, "BLPOP jobs 0"))
 	if err != nil {
 		return err
 	}
@@ -46,19 +46,19 @@ func (t *deployment) useProxy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	signal := func(name string) error {
-		return t.expect(ctx, on(node, "kill -"+name+" $(cat /run/phonond.pid)"), true, "")
+	freeze := func(state string) error { // systemd too, whose watchdog would otherwise kill the node
+		return os.WriteFile(t.cgroups[node][0]+"/cgroup.freeze", []byte(state), 0)
 	}
-	if err := signal("STOP"); err != nil {
+	if err := freeze("1"); err != nil {
 		return err
 	}
 	select {
 	case <-waiter.Done():
-		err = t.eventually(ctx, read, func(out string) bool { return out == "hello" })
+		err = t.eventually(ctx, read, is("hello"))
 	case <-time.After(markDownTimeout):
 		err = errors.New("HAProxy keeps a client connected to a hung node")
 	}
-	err = errors.Join(err, signal("CONT"), t.start(ctx, nil))
+	err = errors.Join(err, freeze("0"), t.start(ctx, nil))
 	return passed("HAProxy disconnects the clients of a hung node, and sends them to another", err)
 }
 
