@@ -53,3 +53,17 @@ tests:
             exp_annotations:
               summary: "phonond: Group a does not meet the survival goal: it would stop without region a or region b"
               action: Run phononctl status for the unhealthy voters, and whether repair will replace them. Restart no other node.
+
+  - name: an expiring CA alerts, although the node's certificate lasts
+    interval: 30s
+    input_series:
+      - {series: 'phonond_certificate_end_timestamp_seconds{job="phonond",instance="a1:8379",use="nodes"}', values: 31536000x2}
+      - {series: 'phonond_certificate_end_timestamp_seconds{job="phonond",instance="a1:8379",use="nodes_ca"}', values: 864000x2}
+    alert_rule_test:
+      - alertname: PhonondCertificateEnds
+        eval_time: 0s
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phonond, phonond_cluster: phonond, instance: "a1:8379", use: nodes_ca}
+            exp_annotations:
+              summary: "phonond: The nodes_ca certificate of a1:8379 expires in 10d 0h 0m 0s"
+              action: "This is a CA or an intermediate: phononctl status names it. See Rotation in security.md."
