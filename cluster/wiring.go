@@ -92,6 +92,7 @@ func (n *Node) wireServices() {
 		},
 	}
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
+	n.backup.ConfigValues, n.backup.HasMirror, n.backup.Server = admin.ConfigValues, n.cfg.Config.Mirror.Has, func() *redisproto.Server { return n.resp }
 	n.backup.Readers.Served = n.requestsServed
 	n.migrator = rebalance.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,

@@ -22,6 +22,8 @@ type Backup interface {
 	// Blocks yields the keys in blocks of about size bytes. A large value spans several blocks, which must be loaded
 	// in order. A block is valid only until the next iteration.
 	Blocks(size int) iter.Seq[Block]
+	// Ownership tells which of the keys are the group's own. During a migration, the blocks have others too.
+	Ownership() Ownership
 
 	// EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
 	// size estimates the key's memory. A missing key phonon_R.nodelist is included if R has REF.MERGE receipts,

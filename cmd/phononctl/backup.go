@@ -21,10 +21,11 @@ import (
 
 func (a *app) backup() *cobra.Command {
 	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Args: argCount(1, 1)}
+	partial := c.Flags().Bool("partial", false, "omit the keys of unavailable groups instead of failing")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
-		return a.makeBackup(ctx, args[0])
+		return a.makeBackup(ctx, args[0], *partial)
 	})
 	verify := &cobra.Command{Use: "verify FILE", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
@@ -39,6 +40,7 @@ func (a *app) backup() *cobra.Command {
 		if err != nil {
 			return fileError(in.Name(), err)
 		}
+		defer a.warnAbout(s.Header)
 		return a.out.summary(s)
 	})
 	c.AddCommand(verify)
@@ -67,8 +69,9 @@ func fileError(name string, err error) error {
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-func (a *app) makeBackup(ctx context.Context, name string) error {
+func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 	j, done := a.job()
+	j.Partial = partial
 	var s backup.Summary
 	var err error
 	if name == "-" {
@@ -90,9 +93,12 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted: no backup was written")
+	case errors.Is(err, backup.ErrUnavailable):
+		return fmt.Errorf("backup failed: %w\nSee \"phononctl status\". To back up the other groups, add --partial", err)
 	case err != nil:
 		return fmt.Errorf("backup failed: %w", err)
 	}
+	defer a.warnAbout(s.Header)
 	if err := j.Done(context.WithoutCancel(ctx), s); err != nil {
 		a.notify("phononctl: the backup is complete, but recording its time in the cluster failed: %v", err)
 	}
@@ -100,6 +106,23 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 		return newPrinter(a.stderr, a.format).summary(s)
 	}
 	return a.out.summary(s)
+}
+
+// warnAbout tells what a backup lacks.
+func (a *app) warnAbout(h backup.Header) {
+	if len(h.Missing) > 0 {
+		a.notify("phononctl: warning: the backup is partial: it lacks %s", h.Lacks())
+	}
+	for _, w := range h.Warnings {
+		a.notify("phononctl: warning: %s", w)
+	}
+}
+
+// listSkipped tells which users, settings and rules a restore has skipped.
+func (a *app) listSkipped(applied backup.Applied) {
+	for _, s := range applied.Skipped {
+		a.notify("phononctl: skipped %s %q: %s", s.Kind, s.Name, s.Reason)
+	}
 }
 
 // replaceFile writes a file atomically: an existing file is replaced only after the new one has been synced.
@@ -146,11 +169,13 @@ func (p printer) summary(s backup.Summary) error {
 }
 
 func (a *app) restore() *cobra.Command {
-	cancel, inPlace := false, replaceFlags{}
+	cancel, keysOnly, inPlace := false, false, replaceFlags{}
 	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Args: argCount(0, 1), Annotations: mutating}
 	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a running or interrupted restore")
+	c.Flags().BoolVar(&keysOnly, "keys-only", false, "do not restore users, settings and placement rules")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: replace only keys that start with `TEXT`")
+	c.Flags().BoolVar(&inPlace.users, "with-users", false, "with --replace: also restore users and cluster-wide settings")
 	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: only validate, and report what would be deleted and stored")
 	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` in which to back up the existing keys first, or none (default: a file in the current directory)")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
@@ -159,7 +184,7 @@ func (a *app) restore() *cobra.Command {
 		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // an empty --prefix is probably an unset shell variable
 			return usageError{errors.New("--prefix is empty, so nothing was done: omit it to restore all keys")}
 		}
-		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) {
+		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) || keysOnly && (cancel || inPlace.users) {
 			return usageOf(c, args)
 		}
 		switch {
@@ -169,18 +194,19 @@ func (a *app) restore() *cobra.Command {
 		case inPlace.wanted:
 			return a.replaceKeys(ctx, args[0], inPlace)
 		}
-		return a.restoreBackup(ctx, args[0])
+		return a.restoreBackup(ctx, args[0], keysOnly)
 	})
 	return c
 }
 
-func (a *app) restoreBackup(ctx context.Context, name string) error {
+func (a *app) restoreBackup(ctx context.Context, name string, keysOnly bool) error {
 	in, err := infile.Open(ctx, name, a.stdin)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
 	j, done := a.job()
+	j.KeysOnly = keysOnly
 	r, begun, err := j.Restore(ctx, in)
 	done()
 	if err != nil {
@@ -195,8 +221,13 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		}
 		return err
 	}
+	defer a.warnAbout(r.Header)
+	defer a.listSkipped(r.Applied)
 	return a.out.view(r, nil, func() [][]string {
 		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
+		if n := r.Applied.MetadataCounts; n != (backup.MetadataCounts{}) {
+			rows = append(rows, []string{"with", fmt.Sprintf("%s, %s, %s", plural(n.Users, "user"), plural(n.Settings, "setting"), plural(n.Rules, "placement rule"))})
+		}
 		if expired := r.Keys() - r.Restored; expired > 0 {
 			rows = append(rows, []string{"expired since the backup", plural(expired, "key")})
 		}

@@ -16,8 +16,8 @@ import (
 
 // replaceFlags holds the flags of an in-place restore.
 type replaceFlags struct {
-	wanted, dryRun bool
-	prefix, save   string
+	wanted, dryRun, users bool
+	prefix, save          string
 }
 
 // replaceKeys restores a backup in place.
@@ -41,6 +41,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	}
 	saved := false
 	j, done := a.job()
+	j.WithUsers = o.users
 	r, pending, err := j.Replace(ctx, in, o.prefix, o.dryRun, func(write func(io.Writer) error) error {
 		if o.save == "none" {
 			return nil
@@ -57,11 +58,16 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		r.Saved = o.save
 		a.notify("phononctl: saved the previous keys to %s", o.save)
 	}
+	if pending && o.users && r.Applied == nil {
+		a.notify("phononctl: users and settings were not restored")
+	}
 	switch {
 	case err == nil:
 		return a.replaced(r, o)
 	case errors.Is(err, backup.ErrRecovered):
 		return err
+	case errors.Is(err, backup.ErrUsers):
+		return fmt.Errorf("%w\nRun the restore again", err)
 	case errors.Is(err, backup.ErrCommitted):
 		return fmt.Errorf("%v\nThe cluster will complete the restore; phononctl status shows when it is done%s", err, o.undo(saved))
 	case errors.Is(err, backup.ErrRolledBack):
@@ -159,6 +165,11 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		return rows
 	}); err != nil || a.out.json {
 		return err
+	}
+	if r.Applied != nil {
+		a.notify("phononctl: restored %s and %s", plural(r.Applied.Users, "user"), plural(r.Applied.Settings, "setting"))
+		a.listSkipped(*r.Applied)
+		a.warnAbout(r.Summary.Header)
 	}
 	if r.Kept > 0 {
 		a.notify("phononctl: locks and resources left unchanged because clients hold them: %d", r.Kept)

@@ -38,6 +38,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 	r := &backupHarness{T: t, dir: t.TempDir()}
 	t.Setenv("PHONONCTL_PASSWORD", backupPassword)
 	r.start()
+	mustSucceed(t, os.CopyFS(r.dir, os.DirFS("backup/testdata")))
 	t.Chdir(r.dir)
 	r.do("SET", "long", strings.Repeat("x", 100_000))
 	r.do("RPUSH", "list", "a", "b")
@@ -51,6 +52,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"interrupted backup": (*backupHarness).interruptedBackup, "interrupted restore": (*backupHarness).interruptedRestore, "two restores": (*backupHarness).twoRestores,
 		"restore in place": (*backupHarness).restoreInPlace, "files to keep": (*backupHarness).filesToKeep,
 		"two restores in place": (*backupHarness).twoRestoresInPlace, "prefixes": (*backupHarness).prefixes,
+		"users": (*backupHarness).users, "golden files": (*backupHarness).goldenFiles,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sub := *r
@@ -370,5 +372,44 @@ func (r *backupHarness) prefixes() {
 	if code, stdout, _ := run("--addr", r.addr, "restore", "--replace", "--dry-run", "-o", "json", "nothing"); code != exitOK || !strings.Contains(stdout, `"places": []`) {
 		r.Errorf("exit code %d\n%s", code, stdout)
 	}
+	r.ctl(exitOK, "", "restore", "good")
+}
+
+// users checks which kinds of restore bring users back, and that no output has a password hash.
+func (r *backupHarness) users() {
+	r.do("ACL", "SETUSER", "app", "on", ">pw")
+	r.ctl(exitOK, "", "backup", "users")
+	for flags, want := range map[string]int{"": 2, "--keys-only": 1, "--replace --save none": 1, "--replace --save none --with-users": 2} {
+		r.do("ACL", "DELUSER", "app")
+		r.do("FLUSHALL")
+		code, stdout, stderr := run(append([]string{"--addr", r.addr, "-o", "json", "restore", "users"}, strings.Fields(flags)...)...)
+		if got := r.do("ACL", "USERS"); code != exitOK || len(got) != want || strings.Contains(stdout+stderr, "#") {
+			r.Errorf("restore %s: exit code %d, users %q, want %d\n%s%s", flags, code, got, want, stdout, stderr)
+		}
+	}
+	r.do("ACL", "DELUSER", "app")
+}
+
+// goldenFiles restores a stored backup of each format version. The one of version 2 is partial.
+func (r *backupHarness) goldenFiles() {
+	const partial = `the backup is partial: it lacks group west (keys with the prefix "eu:")`
+	r.ctl(exitOK, partial, "backup", "verify", "v2.backup")
+	r.ctl(exitFailed, "--replace would delete what it lacks", "restore", "--replace", "v2.backup")
+	for _, tt := range []struct{ file, says string }{
+		{"v1.backup", ""}, {"v2.backup", partial}, {"v2.backup", `skipped rule "eu:=west"`}, {"v2.backup", "the old cluster had another resp.password"},
+	} {
+		r.do("FLUSHALL")
+		r.ctl(exitOK, tt.says, "restore", tt.file)
+		if got := r.do("MGET", "greeting"); got[0] != "hello" {
+			r.Errorf("%s: greeting = %q", tt.file, got)
+		}
+	}
+	if got := r.do("CONFIG", "GET", "set-max-intset-entries"); got[1] != "7" {
+		r.Errorf("the restored setting is %q", got)
+	}
+	r.do("AUTH", "app", "pw")
+	r.do("AUTH", "default", backupPassword)
+	r.do("ACL", "DELUSER", "app")
+	r.do("FLUSHALL")
 	r.ctl(exitOK, "", "restore", "good")
 }

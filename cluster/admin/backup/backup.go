@@ -34,8 +34,12 @@ type Commands struct {
 	Groups  func() map[string]*group.Group // the local replicas
 	// Libraries parses and compiles a FUNCTION DUMP payload.
 	Libraries func(ctx context.Context, dump []byte) ([]system.Library, resp.Value)
-	Tasks     *tasks.Tasks
-	Log       *slog.Logger
+	// ConfigValues selects the settings that a backup carries.
+	ConfigValues func(settings map[string]string) map[string]string
+	HasMirror    metadata.HasMirror
+	Server       func() *redisproto.Server
+	Tasks        *tasks.Tasks
+	Log          *slog.Logger
 
 	loads loads
 }
@@ -43,8 +47,14 @@ type Commands struct {
 // All returns the commands to register with the Redis server.
 func (c *Commands) All() []redisproto.Command {
 	row, container := redisproto.AdminCommand, redisproto.AdminContainer
+	withClient := func(run func(*redisproto.Client, [][]byte) resp.Value, cmd redisproto.Command) redisproto.Command {
+		cmd.Run = run
+		return cmd
+	}
 	return []redisproto.Command{
 		container("phonon.backup", "Commands used by phononctl backup.",
+			withClient(c.beginBackup, row("phonon.backup|begin", -2, "O(N)", "[restore-id]",
+				"Opens snapshots of all available groups that hold each key once. Also returns the missing groups, the settings, and the users if the caller may list them.", nil)),
 			row("phonon.backup|open", -3, "O(1)", "region [restore-id]", "Opens an in-memory snapshot of a region's group. Returns a reader name and a summary of the snapshot.", c.open).ShowArgs(),
 			row("phonon.backup|read", 4, "O(N)", "reader number", "Returns a block of keys, numbered from 1, or nil after the last block.", c.read).AuditIfDenied(),
 			row("phonon.backup|close", 3, "O(1)", "reader", "Closes a reader and frees its snapshot.", c.close).AuditIfDenied(),
@@ -52,6 +62,8 @@ func (c *Commands) All() []redisproto.Command {
 		),
 		container("phonon.restore", "Commands used by phononctl restore.",
 			row("phonon.restore|begin", 4, "O(N)", "id token", "Shuts clients out of an empty cluster so that a backup can be loaded. Deletes any keys loaded by an unfinished restore.", c.beginRestore).ShowArgs(),
+			withClient(c.restoreRules, row("phonon.restore|rules", -5, "O(N)", "id prefix where [prefix where ...]",
+				"Adds placement rules before the keys are loaded. Returns for each why it does not fit, or an empty string.", nil)),
 			row("phonon.restore|load", 4, "O(N)", "id block", "Stores a block of a backup. Returns the number of keys.", c.loadBlock).AuditIfDenied(),
 			row("phonon.restore|end", 3, "O(1)", "id", "Finishes the restore and lets clients back in.", c.endRestore).ShowArgs(),
 			row("phonon.restore|state", 2, "O(1)", "", "Returns the id of the restore in progress (empty if none) and advice for the operator.", c.state).Unaudited(),
@@ -76,5 +88,5 @@ func (c *Commands) All() []redisproto.Command {
 
 // Handlers returns the RPC handlers of this package by method name.
 func (c *Commands) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"backup": c.handleRead} // reads a block of a backup, or closes its reader
+	return map[string]rpc.Handler{"backup": c.handleRead}
 }

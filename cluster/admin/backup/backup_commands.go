@@ -18,45 +18,61 @@ const lastBackupSetting = "backup"
 
 // OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
 func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
-	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken())
+	o := b.Ownership()
+	ownership, err := json.Marshal(o)
+	if err != nil {
+		return resp.ErrInternal
+	}
+	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken(),
+		"group", o.Group, "ownership", string(ownership))
 }
 
 // open implements PHONON.BACKUP OPEN region [restore-id].
-//
-// While a restore shuts clients out, a backup can be taken only with that restore's id.
 func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if id := c.currentRestore(); id != "" && (len(args) < 4 || string(args[3]) != id) {
-		return resp.Err("ERR the cluster's data is incomplete or about to be replaced, because a backup is being restored: see phononctl status")
+	if reply := c.checkNotRestoring(args[3:]); reply.IsError() {
+		return reply
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
 }
 
-// readRequest is the request of the "backup" RPC. It reads block Number, or closes the reader if Number is 0.
+// checkNotRestoring replies with an error while a restore shuts clients out, unless the optional argument is its id.
+func (c *Commands) checkNotRestoring(optional [][]byte) resp.Value {
+	if id := c.currentRestore(); id != "" && (len(optional) == 0 || string(optional[0]) != id) {
+		return resp.Err("ERR the cluster's data is incomplete or about to be replaced, because a backup is being restored: see phononctl status")
+	}
+	return resp.OK
+}
+
+// readRequest is the request of the "backup" RPC. With neither Number nor Cut, it closes the reader.
 type readRequest struct {
-	Reader string `json:"reader"`
-	Number int    `json:"number"`
+	Reader string          `json:"reader"`
+	Number int             `json:"number"`        // the block to read
+	Cut    []fsm.Ownership `json:"cut,omitempty"` // see [Readers.Restrict]
 }
 
 // handleRead returns a block, or an empty reply after the last block.
 func (c *Commands) handleRead(in []byte) ([]byte, error) {
 	var q readRequest
-	if err := json.Unmarshal(in, &q); err != nil {
+	switch err := json.Unmarshal(in, &q); {
+	case err != nil:
 		return nil, err
-	}
-	if q.Number == 0 {
+	case q.Cut != nil:
+		return nil, c.Readers.Restrict(q.Reader, q.Cut)
+	case q.Number == 0:
 		c.Readers.Close(q.Reader)
 		return nil, nil
 	}
 	return c.Readers.Read(q.Reader, q.Number)
 }
 
-// callReader sends a readRequest to the node that holds the reader.
-func (c *Commands) callReader(reader string, number int) resp.Value {
-	node, id, _ := strings.Cut(reader, "/")
-	in, err := json.Marshal(readRequest{id, number})
+// callReader sends a request to the node that holds the reader, whose name has the form node/id.
+func (c *Commands) callReader(q readRequest) resp.Value {
+	var node string
+	node, q.Reader, _ = strings.Cut(q.Reader, "/")
+	in, err := json.Marshal(q)
 	if err != nil {
 		return resp.ErrInternal
 	}
@@ -76,12 +92,12 @@ func (c *Commands) read(args [][]byte) resp.Value {
 	if err != nil || number < 1 {
 		return resp.ErrNotInteger
 	}
-	return c.callReader(string(args[2]), number)
+	return c.callReader(readRequest{Reader: string(args[2]), Number: number})
 }
 
 // close implements PHONON.BACKUP CLOSE reader.
 func (c *Commands) close(args [][]byte) resp.Value {
-	if reply := c.callReader(string(args[2]), 0); reply.IsError() {
+	if reply := c.callReader(readRequest{Reader: string(args[2])}); reply.IsError() {
 		return reply
 	}
 	return resp.OK

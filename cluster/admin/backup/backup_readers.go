@@ -45,6 +45,8 @@ type reader struct {
 	number int       // number of the last block read, counting from 1
 	last   fsm.Block // the last block read; nil at the end of the backup
 	idle   *time.Timer
+	group  string
+	owned  func(fsm.BackupItem) bool // selects the items to return; nil for all
 
 	served   int64     // the node's request count after the last block was encoded
 	servedAt time.Time // when served was sampled
@@ -63,16 +65,32 @@ func (r *Readers) Add(b fsm.Backup) string {
 	if r.byID == nil {
 		r.byID = map[string]*reader{}
 	}
-	r.byID[id] = &reader{next: next, stop: stop, idle: time.AfterFunc(IdleTimeout, func() { r.Close(id) })}
+	r.byID[id] = &reader{group: b.Ownership().Group, next: next, stop: stop, idle: time.AfterFunc(IdleTimeout, func() { r.Close(id) })}
 	return id
+}
+
+func (r *Readers) find(id string) *reader {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byID[id]
+}
+
+// Restrict limits a reader to the keys that its group owns, given the ownerships of all snapshots of the backup.
+func (r *Readers) Restrict(id string, cut []fsm.Ownership) (err error) {
+	b := r.find(id)
+	if b == nil {
+		return ErrClosed
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.owned, err = ownedBy(b.group, cut)
+	return err
 }
 
 // Read returns a copy of a block, or nil past the last block. Blocks are numbered from 1. number must be the
 // next block, or the previous one for a retry.
 func (r *Readers) Read(id string, number int) ([]byte, error) {
-	r.mu.Lock()
-	b := r.byID[id]
-	r.mu.Unlock()
+	b := r.find(id)
 	if b == nil {
 		return nil, ErrClosed
 	}
@@ -94,7 +112,11 @@ func (r *Readers) Read(id string, number int) ([]byte, error) {
 	default:
 		return nil, errors.New("block " + strconv.Itoa(number) + " does not follow block " + strconv.Itoa(b.number))
 	}
-	return bytes.Clone(b.last), nil
+	if b.owned == nil || b.last == nil {
+		return bytes.Clone(b.last), nil
+	}
+	block, _, err := b.last.Only(b.owned)
+	return block, err
 }
 
 // pause sleeps after a block if the node is busy, so that clients see about the same throughput as without a

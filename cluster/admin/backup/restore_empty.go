@@ -23,12 +23,16 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	if err != nil || id == "" {
 		return resp.ErrSyntax
 	}
+	c.refresh() // a rerun may reach a node that has not learned of the interrupted restore yet
 	if reply := c.checkLoad(token); reply.IsError() {
 		return reply
 	}
 	old, reply := c.stopEarlier()
 	if reply.IsError() {
 		return reply
+	}
+	if !c.awaitRules() {
+		return errAdoptingRules
 	}
 	if reply := c.setRestore(old, id); reply.IsError() {
 		return reply
@@ -53,7 +57,7 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
-	if s.Migration != nil {
+	if s.Migration != nil && s.Settings[RestoreSetting] == "" { // an interrupted restore may still be adding its rules
 		return errReply(errMoving)
 	}
 	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
@@ -125,6 +129,8 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 		switch {
 		case s.Settings[RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
 			return errEnded
+		case id != "" && s.Migration != nil:
+			return errMoving
 		case id == "":
 			delete(s.Settings, RestoreSetting)
 		default:
@@ -212,6 +218,9 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if reply := c.checkLoading(id); reply.IsError() {
 		return reply
 	}
+	if c.Table.Load().Migrating() {
+		return errAdoptingRules
+	}
 	items, err := fsm.Block(args[3]).Items()
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
@@ -284,6 +293,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if reply := c.stopRestore(id); reply.IsError() {
 		return reply
 	}
+	c.awaitRules() // groups reject FLUSHALL while slots are in transit
 	if reply := c.onAllGroups("flushall"); reply.IsError() {
 		return reply
 	}

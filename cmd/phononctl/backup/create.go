@@ -22,7 +22,14 @@ type Progress struct {
 
 // Job runs one backup, verification or restore. Its Progress method may be called concurrently.
 type Job struct {
-	Client   *client.Client
+	Client *client.Client
+	// Partial lets Create omit unavailable groups that own keys: see [Header.Missing].
+	Partial bool
+	// KeysOnly makes Restore ignore the backup's users, settings and placement rules.
+	KeysOnly bool
+	// WithUsers makes Replace restore the backup's users and settings too.
+	WithUsers bool
+
 	progress atomic.Pointer[Progress]
 	reached  atomic.Bool // a step has succeeded; until then errors are not retried, since the address may be wrong
 	closedBy string      // id of the restore that shuts clients out, with which this job may still take a backup
@@ -54,6 +61,8 @@ type Summary struct {
 	Libraries int   `json:"libraries"`
 	Bytes     int64 `json:"bytes"`
 	TookMs    int64 `json:"took_ms"`
+	MetadataCounts
+	metadata metadata
 }
 
 // GroupSummary describes the contents of one group in a backup.
@@ -79,52 +88,101 @@ type groupReader struct {
 
 var errUnexpected = errors.New("unexpected reply format from the node")
 
-var errMoving = errors.New("keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
+// ErrUnavailable is returned by [Job.Create] if a group that owns keys is unavailable, unless [Job.Partial] is set.
+var ErrUnavailable = errors.New("no leader can be reached")
 
-// Create writes a backup of the cluster to w.
+// keepAliveEvery is how often a backup touches the snapshots that await their turn. Nodes free them after a minute.
+const keepAliveEvery = 10 * time.Second
+
+// Create writes a backup of the cluster to w. It writes nothing until it knows which groups the backup will have.
 func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	began := time.Now()
-	admin := j.Client.Admin()
-	status, err := admin.Status(ctx)
+	status, err := j.Client.Admin().Status(ctx)
 	if err != nil {
 		return s, err
 	}
-	regions, err := admin.Regions(ctx)
-	if err != nil {
-		return s, err
-	}
-	places, err := admin.Places(ctx)
-	if err != nil {
-		return s, err
-	}
-	if !places.Still { // a migrating key could be missing from every region's snapshot
-		return s, errMoving
-	}
+	j.reached.Store(true)
 	s.Header = Header{Cluster: status.Cluster, ClusterID: status.ClusterID, Version: status.Version, TimeMs: began.UnixMilli()}
-	out, err := newWriter(w, s.Header)
+	v, err := j.retry(ctx, j.backupCommand("BEGIN"))
+	switch {
+	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
+		err = j.createV1(ctx, w, &s, "a node ran an older release")
+	case denied(err):
+		err = j.createV1(ctx, w, &s, "the user lacked the permission +phonon.backup|begin")
+	case err == nil:
+		err = j.create(ctx, w, &s, replyMap(v))
+	}
+	s.TookMs = time.Since(began).Milliseconds()
+	return s, err
+}
+
+// backupCommand returns a subcommand of PHONON.BACKUP that takes an optional restore id.
+func (j *Job) backupCommand(args ...any) []any {
+	if j.closedBy != "" {
+		args = append(args, j.closedBy)
+	}
+	return append([]any{"PHONON.BACKUP"}, args...)
+}
+
+// create writes the backup that a reply to PHONON.BACKUP BEGIN describes.
+func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[string]any) error {
+	var waiting []groupReader
+	for _, v := range replyList(reply["groups"]) {
+		waiting = append(waiting, parseReader(v))
+	}
+	defer func() { j.close(ctx, waiting...) }()
+	for _, v := range replyList(reply["missing"]) {
+		m := replyMap(v)
+		s.Missing = append(s.Missing, Missing{fmt.Sprint(m["group"]), stringList(m["keys"])})
+	}
+	switch {
+	case len(waiting) == 0:
+		return errUnexpected
+	case len(s.Missing) > 0 && !j.Partial:
+		return fmt.Errorf("%w for %s", ErrUnavailable, s.Lacks())
+	}
+	token, _ := reply["token"].(int64)
+	s.Token, s.Warnings = uint64(token), stringList(reply["warnings"])
+	m, err := j.readMetadata(ctx, reply)
 	if err != nil {
-		return s, err
+		return err
+	}
+	s.setMetadata(m)
+	touched := time.Now()
+	keepAlive := func() {
+		if time.Since(touched) > keepAliveEvery {
+			for _, g := range waiting[1:] {
+				<-j.fetch(ctx, g.Reader, 1) // a block can be read repeatedly; a lasting error shows in the group's turn
+			}
+			touched = time.Now()
+		}
+	}
+	return j.write(ctx, w, fileVersion, s, func(out *writer) error {
+		for ; len(waiting) > 0; waiting = waiting[1:] {
+			if err := j.copyGroup(ctx, out, s, waiting[0], keepAlive); err != nil {
+				return err
+			}
+			j.close(ctx, waiting[0])
+		}
+		return out.jsonPart(partMetadata, m)
+	})
+}
+
+// write writes the header, the functions, whatever body writes, and the end marker.
+func (j *Job) write(ctx context.Context, w io.Writer, version byte, s *Summary, body func(*writer) error) error {
+	out, err := newWriter(w, version, s.Header)
+	if err != nil {
+		return err
 	}
 	if s.Libraries, err = j.functions(ctx, out); err != nil {
-		return s, err
+		return err
 	}
-	for _, r := range regions {
-		g, err := j.group(ctx, out, r.Name)
-		if err != nil {
-			return s, err
-		}
-		s.Groups = append(s.Groups, g)
-	}
-	after, err := admin.Places(ctx)
-	if err != nil {
-		return s, err
-	}
-	if !after.Still || after.Move != places.Move || after.Slots != places.Slots {
-		return s, errMoving
+	if err := body(out); err != nil {
+		return err
 	}
 	err = out.end()
-	s.Bytes, s.TookMs = out.n, time.Since(began).Milliseconds()
-	return s, err
+	s.Bytes = out.n
+	return err
 }
 
 // functions copies the function libraries into the backup and returns their number.
@@ -144,88 +202,61 @@ func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err er
 	return len(codes), out.part(partFunctions, []byte(dump))
 }
 
-// Done records in the cluster that a backup has completed.
+// Done records in the cluster that a backup has completed. It ignores a partial backup.
 func (j *Job) Done(ctx context.Context, s Summary) error {
+	if len(s.Missing) > 0 {
+		return nil
+	}
 	_, err := j.Client.Do(ctx, "PHONON.BACKUP", "DONE", s.TimeMs)
 	return err
 }
 
-// group copies the content of a group into the backup.
-func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSummary, err error) {
-	err = j.read(ctx, name, func(g groupReader) error {
-		s.Group = g.Group
-		return out.group(g.Group)
-	}, func(g groupReader, b fsm.Block) error {
-		if err := b.Count(&s.BackupCounts); err != nil { // fail the backup now, because a restore would reject this block
-			return fmt.Errorf("region %s: %w", name, err)
-		}
-		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys})
-		return out.part(partBlock, b)
-	})
-	return s, err
-}
-
-// read opens a snapshot of a group and calls block for each of its blocks.
-func (j *Job) read(ctx context.Context, name string, begin func(groupReader) error, block func(groupReader, fsm.Block) error) error {
-	g, err := j.open(ctx, name)
-	if err != nil {
-		return fmt.Errorf("region %s: %w", name, err)
-	}
-	defer j.Client.Do(context.WithoutCancel(ctx), "PHONON.BACKUP", "CLOSE", g.Reader) // if this fails, the node frees the snapshot after a minute
-	if err := begin(g); err != nil {
+// copyGroup copies a snapshot into the backup, and adds it to s.
+func (j *Job) copyGroup(ctx context.Context, out *writer, s *Summary, g groupReader, afterBlock func()) error {
+	if err := out.jsonPart(partGroup, g.Group); err != nil {
 		return err
 	}
-	for next := j.fetch(ctx, g.Reader, 1); ; {
+	name, summary := g.Group.Group, GroupSummary{Group: g.Group}
+	for next := j.fetch(ctx, g.Reader, 1); ; afterBlock() {
 		got := <-next
 		switch {
 		case got.err != nil:
 			return fmt.Errorf("region %s: %w", name, got.err)
 		case got.block == nil:
+			s.Groups = append(s.Groups, summary)
 			return nil
 		}
 		next = j.fetch(ctx, g.Reader, got.number+1) // prefetch the next block
-		if err := block(g, got.block); err != nil {
+
+		if err := got.block.Count(&summary.BackupCounts); err != nil { // fail the backup now, because a restore would reject this block
+			return fmt.Errorf("region %s: %w", name, err)
+		}
+		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(summary.Keys), Total: g.Keys})
+		if err := out.part(partBlock, got.block); err != nil {
 			return err
 		}
 	}
 }
 
-func (j *Job) open(ctx context.Context, name string) (g groupReader, err error) {
-	args := []any{"PHONON.BACKUP", "OPEN", name}
-	if j.closedBy != "" {
-		args = append(args, j.closedBy)
+// close frees snapshots. If that fails, their nodes do it after a minute.
+func (j *Job) close(ctx context.Context, readers ...groupReader) {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer stop()
+	for _, g := range readers {
+		j.Client.Do(ctx, "PHONON.BACKUP", "CLOSE", g.Reader)
 	}
-	v, err := j.Client.Do(ctx, args...)
-	if err != nil {
-		return g, err
-	}
-	m := replyMap(v)
-	token, _ := m["token"].(int64)
-	g.Group.Group, g.Token = name, uint64(token)
-	g.TimeMs, _ = m["time-ms"].(int64)
-	g.Keys, _ = m["keys"].(int64)
-	if g.Reader, _ = m["reader"].(string); g.Reader == "" {
-		return g, errUnexpected
-	}
-	return g, nil
 }
 
-// replyMap converts a RESP map, or an array of alternating names and values, to a Go map.
-func replyMap(reply any) map[string]any {
-	m := map[string]any{}
-	switch v := reply.(type) {
-	case []any:
-		for i := 0; i+1 < len(v); i += 2 {
-			if name, ok := v[i].(string); ok {
-				m[name] = v[i+1]
-			}
-		}
-	case map[any]any:
-		for name, value := range v {
-			m[fmt.Sprint(name)] = value
-		}
-	}
-	return m
+// parseReader decodes a reply to PHONON.BACKUP OPEN.
+func parseReader(reply any) (g groupReader) {
+	m := replyMap(reply)
+	token, _ := m["token"].(int64)
+	g.Token = uint64(token)
+	g.Group.Group, _ = m["group"].(string)
+	g.TimeMs, _ = m["time-ms"].(int64)
+	g.Keys, _ = m["keys"].(int64)
+	g.Reader, _ = m["reader"].(string)
+	return g
 }
 
 type fetched struct {

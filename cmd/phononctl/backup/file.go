@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -18,8 +19,8 @@ import (
 
 const magic = "PHBK"
 
-// fileVersion is the format version that this release writes.
-const fileVersion = 1
+// fileVersion is the newest format version. Version 1 has no metadata, and is never partial.
+const fileVersion = 2
 
 // ErrFile is returned for a file that is truncated, corrupt or not a backup.
 var ErrFile = errors.New("not a usable backup")
@@ -33,6 +34,29 @@ type Header struct {
 	ClusterID string `json:"cluster_id"`
 	Version   string `json:"version"` // release of the responding node
 	TimeMs    int64  `json:"time_ms"` // when the backup began, in Unix ms
+	// Missing lists the groups with keys that the backup lacks. It is empty unless the backup is partial.
+	Missing []Missing `json:"missing,omitempty"`
+	// Token is the highest fencing token that any reachable replica knew. It is set if a group was unavailable.
+	Token uint64 `json:"token,omitempty"`
+	// Warnings tell what else the backup lacks.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Missing describes a group that owns keys, and was unavailable during a backup.
+type Missing struct {
+	Group string   `json:"group"`
+	Keys  []string `json:"keys"` // in words, one entry per placement rule
+}
+
+func (m Missing) String() string { return "group " + m.Group + " (" + strings.Join(m.Keys, ", ") + ")" }
+
+// Lacks names the missing groups and their keys.
+func (h Header) Lacks() string {
+	var list []string
+	for _, m := range h.Missing {
+		list = append(list, m.String())
+	}
+	return strings.Join(list, " and ")
 }
 
 // Group describes one group's point-in-time snapshot in a backup.
@@ -44,8 +68,9 @@ type Group struct {
 
 // The kinds of records that follow the header.
 const (
-	partGroup = 'g' // a Group as JSON; the following blocks belong to it
-	partBlock = 'b'
+	partGroup    = 'g' // a Group as JSON; the following blocks belong to it
+	partBlock    = 'b'
+	partMetadata = 'm' // a metadata as JSON
 	// partFunctions holds the output of FUNCTION DUMP. It is omitted if there are no libraries.
 	partFunctions = 'f'
 	partEnd       = 'e' // the checksum of all bytes before it
@@ -61,9 +86,9 @@ type writer struct {
 	n   int64
 }
 
-func newWriter(out io.Writer, h Header) (*writer, error) {
+func newWriter(out io.Writer, version byte, h Header) (*writer, error) {
 	w := &writer{w: bufio.NewWriterSize(out, 1<<20), sum: xxhash.New()}
-	if err := w.write(append([]byte(magic), fileVersion)); err != nil {
+	if err := w.write(append([]byte(magic), version)); err != nil {
 		return nil, err
 	}
 	return w, w.json(h)
@@ -91,11 +116,11 @@ func (w *writer) json(v any) error {
 	return w.string(b)
 }
 
-func (w *writer) group(g Group) error {
-	if err := w.write([]byte{partGroup}); err != nil {
+func (w *writer) jsonPart(kind byte, v any) error {
+	if err := w.write([]byte{kind}); err != nil {
 		return err
 	}
-	return w.json(g)
+	return w.json(v)
 }
 
 func (w *writer) part(kind byte, b []byte) error {
@@ -117,9 +142,10 @@ func (w *writer) end() error {
 
 // reader reads a backup.
 type reader struct {
-	r   *bufio.Reader
-	sum *xxhash.Digest
-	n   int64
+	r        *bufio.Reader
+	sum      *xxhash.Digest
+	n        int64
+	metadata metadata // set by each
 }
 
 // newReader reads the header.
@@ -137,8 +163,8 @@ func newReader(in io.Reader) (r *reader, h Header, err error) {
 		return nil, h, errors.New("it is an RDB file: use \"phononctl import --from FILE\"")
 	case err != nil || string(start[:len(magic)]) != magic:
 		return nil, h, fmt.Errorf("%w: unrecognized file header", ErrFile)
-	case start[len(magic)] != fileVersion:
-		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports %d: use a newer release", ErrVersion, start[len(magic)], fileVersion)
+	case start[len(magic)] < 1 || start[len(magic)] > fileVersion:
+		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports up to %d: use a newer release", ErrVersion, start[len(magic)], fileVersion)
 	}
 	return r, h, r.json(&h)
 }
@@ -210,6 +236,8 @@ func (r *reader) each(to parts) error {
 			} else if err == nil {
 				err = to.functions(b)
 			}
+		case partMetadata:
+			err = r.json(&r.metadata)
 		case partEnd:
 			return r.end()
 		default:

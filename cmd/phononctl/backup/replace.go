@@ -26,6 +26,8 @@ type Replacement struct {
 	Skipped []string `json:"skipped,omitempty"`
 	Saved   string   `json:"saved,omitempty"` // the file with the previous keys
 	TookMs  int64    `json:"took_ms"`
+	// Applied is set only with [Job.WithUsers].
+	Applied *Applied `json:"applied,omitempty"`
 }
 
 // ErrCommitted is wrapped by errors that occur after an in-place restore has committed. The cluster completes
@@ -34,6 +36,9 @@ var ErrCommitted = errors.New("the restore is committed")
 
 // ErrRecovered is returned if a group was recovered during an in-place restore, which may thus be incomplete.
 var ErrRecovered = errors.New("a group was recovered during the restore, and may have kept its old keys: run the restore again")
+
+// ErrUsers is wrapped by errors that occur after all keys have been replaced.
+var ErrUsers = errors.New("the keys are restored, but not all users and settings")
 
 // ErrRolledBack is returned if something other than this job aborted an in-place restore before its commit.
 var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, a group was recovered, or another restore has taken over")
@@ -57,13 +62,19 @@ type replacement struct {
 // that writes a backup of the cluster's previous keys. If dry is set, nothing changes and save is not called.
 //
 // If Replace returns an error, no key has changed unless pending is true. In that case the outcome is unknown,
-// or the error wraps [ErrCommitted] or [ErrRecovered]. The cluster always completes or rolls back the restore
-// unaided.
+// or the error wraps [ErrCommitted], [ErrRecovered] or [ErrUsers]. The cluster always completes or rolls back the
+// replacement of keys unaided.
 func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, pending bool, err error) {
 	began := time.Now()
 	r := &replacement{plan: j.newPlan(prefix, true), id: rand.Text(), file: file}
 	if err = r.check(ctx); err == nil && !dry {
 		pending, err = r.run(ctx, save)
+	}
+	if err == nil && !dry && j.WithUsers {
+		r.Applied = new(Applied)
+		if err = j.restoreUsersAndSettings(ctx, r.Summary.metadata, r.Applied); err != nil {
+			pending, err = true, fmt.Errorf("%w: %v", ErrUsers, err)
+		}
 	}
 	r.Skipped = slices.Sorted(maps.Keys(r.skipped))
 	r.Places, r.Kept, r.TookMs = r.sortedPlaces(), r.kept, time.Since(began).Milliseconds()
@@ -88,6 +99,10 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	if r.Summary, err = r.verify(ctx, r.file, r.addBlock); err != nil {
 		return err
 	}
+	if len(r.Summary.Missing) > 0 { // even with a prefix, since a hash tag can put any key into a missing group
+		return fmt.Errorf("the backup is partial, and --replace would delete what it lacks: %s\n"+
+			"Restore it into an empty cluster, and copy keys from there with \"phononctl import\"", r.Summary.Lacks())
+	}
 	s, err := r.State(ctx)
 	if err != nil {
 		return err
@@ -109,7 +124,7 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 		_, err = r.step(ctx, commit...)
 	}
 	if err != nil {
-		switch failed := r.cancel(ctx); {
+		switch failed := r.cancel(ctx, r.id); {
 		case redis.HasErrorPrefix(failed, errPrefixCommitted): // the commit succeeded, and only its reply was lost
 		case redis.HasErrorPrefix(err, errPrefixEnded):
 			return false, ErrRolledBack
@@ -172,11 +187,11 @@ func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	return stop
 }
 
-// cancel rolls the restore back, even if ctx is done.
-func (r *replacement) cancel(ctx context.Context) error {
+// cancel rolls a restore back, even if ctx is done.
+func (j *Job) cancel(ctx context.Context, id string) error {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer stop()
-	_, err := r.step(ctx, "CANCEL", r.id)
+	_, err := j.step(ctx, "CANCEL", id)
 	return err
 }
 

@@ -54,12 +54,16 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 			err = fmt.Errorf("the backup cannot be restored: %w", high)
 		}
 	}
+	s.setMetadata(r.metadata)
 	s.Bytes, s.TookMs = r.n, time.Since(began).Milliseconds()
 	return s, err
 }
 
 // token returns an upper bound on the fencing tokens that the source cluster can have issued by now.
 func (s Summary) token(now time.Time) (last uint64) {
+	if s.Token > 0 {
+		last = fsm.TokensSince(s.Token, now.Sub(time.UnixMilli(s.TimeMs)))
+	}
 	for _, g := range s.Groups {
 		last = max(last, fsm.TokensSince(g.Token, now.Sub(time.UnixMilli(g.TimeMs))))
 	}
@@ -69,23 +73,45 @@ func (s Summary) token(now time.Time) (last uint64) {
 // Restored is the result of a restore.
 type Restored struct {
 	Summary
-	Restored int64 `json:"restored"` // number of keys restored; the others in the backup have expired since
+	Restored int64   `json:"restored"` // number of keys restored; the others in the backup have expired since
+	Applied  Applied `json:"applied"`
 }
 
 // Restore verifies a backup and loads it into an empty cluster, which rejects clients until the restore
 // succeeds. On error, begun reports whether the cluster may still reject clients because of this restore. It is
 // false if the restore was canceled or superseded.
 func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begun bool, err error) {
-	if r.Summary, err = j.checkEmpty(ctx, file); err != nil {
+	var p *plan
+	if r.Summary, p, err = j.measure(ctx, file); err != nil {
+		return r, false, err
+	}
+	m := r.metadata
+	if j.KeysOnly {
+		m = metadata{}
+	}
+	rules, err := j.newRules(ctx, m.Rules, &r.Applied)
+	if err == nil && p != nil && len(rules) == 0 {
+		err = p.checkCapacity(ctx)
+	}
+	if err != nil {
 		return r, false, err
 	}
 	began, id := time.Now(), rand.Text()
 	if _, err := j.Client.Do(ctx, "PHONON.RESTORE", "BEGIN", id, r.token(began)); err != nil {
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
+	if len(rules) > 0 {
+		if err := j.placeAndCheck(ctx, file, id, rules, p, &r.Applied); err != nil {
+			ended := redis.HasErrorPrefix(err, errPrefixEnded) || redis.HasErrorPrefix(err, errPrefixNoCapacity) && j.cancel(ctx, id) == nil
+			return r, !ended, err
+		}
+	}
 	functions, err := j.load(ctx, file, id, &r)
 	if err == nil && functions != nil { // load functions after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
+	}
+	if err == nil {
+		err = j.restoreUsersAndSettings(ctx, m, &r.Applied)
 	}
 	if err == nil {
 		_, err = j.Client.Do(ctx, "PHONON.RESTORE", "END", id)
@@ -94,21 +120,34 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	return r, !redis.HasErrorPrefix(err, errPrefixEnded), err
 }
 
-// checkEmpty verifies a backup and checks that the empty cluster has capacity for it.
-func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
-	if _, err := j.step(ctx, "CAPACITY"); err != nil { // older releases lack CAPACITY; BEGIN reports any other error
-		return j.Verify(ctx, file)
+// measure verifies a backup and estimates the capacity that it needs. The plan is nil if capacity cannot be checked.
+func (j *Job) measure(ctx context.Context, file io.Reader) (s Summary, p *plan, err error) {
+	var state State
+	if _, err = j.step(ctx, "CAPACITY"); err == nil { // older releases lack CAPACITY; BEGIN reports any other error
+		state, err = j.State(ctx)
 	}
-	state, err := j.State(ctx)
-	if err != nil || state.ID != "" { // skip the capacity check: keys from an interrupted restore would count as used capacity
-		return j.Verify(ctx, file)
+	if err != nil || state.ID != "" { // keys from an interrupted restore would count as used capacity
+		s, err = j.Verify(ctx, file)
+		return s, nil, err
 	}
-	p := j.newPlan("", false)
-	s, err := j.verify(ctx, file, p.addBlock)
-	if err == nil {
-		err = p.checkCapacity(ctx)
+	p = j.newPlan("", false)
+	s, err = j.verify(ctx, file, p.addBlock)
+	return s, p, err
+}
+
+// placeAndCheck restores rules, and then checks the capacity, because they decide which regions need it. p is from [Job.measure].
+func (j *Job) placeAndCheck(ctx context.Context, file io.ReadSeeker, id string, rules []client.Place, p *plan, a *Applied) error {
+	added, err := j.restoreRules(ctx, id, rules, a)
+	if err != nil || p == nil {
+		return err
 	}
-	return s, err
+	if added {
+		p = j.newPlan("", false)
+		if _, err := eachBlock(file, func(b fsm.Block) error { return p.addBlock(ctx, b) }); err != nil {
+			return err
+		}
+	}
+	return p.checkCapacity(ctx)
 }
 
 // load sends a backup's keys, phonon's .nodelist keys last ([fsm.SplitNodelists]), and returns its functions.

@@ -11,11 +11,11 @@ import (
 func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer
-		out, err := newWriter(&file, Header{})
+		out, err := newWriter(&file, fileVersion, Header{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := out.group(Group{Group: "a", TimeMs: time.Now().UnixMilli(), Token: token}); err != nil {
+		if err := out.jsonPart(partGroup, Group{Group: "a", TimeMs: time.Now().UnixMilli(), Token: token}); err != nil {
 			t.Fatal(err)
 		}
 		if err := out.end(); err != nil {

@@ -13,10 +13,11 @@ import (
 
 // Prefixes of the error replies that a job distinguishes.
 const (
-	errPrefixEnded      = "this restore has ended"
-	errPrefixCommitted  = "the restore is committed"
-	errPrefixNoRestore  = "no restore is under way"
-	errPrefixNoCapacity = "not enough capacity"
+	errPrefixEnded       = "this restore has ended"
+	errPrefixCommitted   = "the restore is committed"
+	errPrefixNoRestore   = "no restore is under way"
+	errPrefixOlderLeader = "a leader runs an older release"
+	errPrefixNoCapacity  = "not enough capacity"
 )
 
 const (
@@ -27,9 +28,13 @@ const (
 	cleanupTimeout = 5 * time.Second
 )
 
-// step sends an idempotent subcommand of PHONON.RESTORE, and retries it while nodes or leaders are unavailable.
+// step sends an idempotent subcommand of PHONON.RESTORE.
 func (j *Job) step(ctx context.Context, args ...any) (any, error) {
-	args = append([]any{"PHONON.RESTORE"}, args...)
+	return j.retry(ctx, append([]any{"PHONON.RESTORE"}, args...))
+}
+
+// retry sends an idempotent command, and repeats it while nodes or leaders are unavailable.
+func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 	for deadline := time.Now().Add(retryFor); ; {
 		v, err := j.Client.Do(ctx, args...)
 		transient := errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) && !redis.HasErrorPrefix(err, "MISCONF")

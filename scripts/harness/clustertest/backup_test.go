@@ -317,8 +317,8 @@ func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 			client.Do("FLUSHALL")
 			c.Transfer("east", "east-2")
 		}}
-		if s, err := c.save("east-2", &file); err != nil || s.Groups[0].Keys == 0 || s.Groups[1].Keys != 0 {
-			t.Errorf("%+v, %v: want the keys of the first region as they were, and none of the second", s, err)
+		if s, err := c.save("east-2", &file); err != nil || s.Keys() != int64(keys) {
+			t.Errorf("%+v, %v: want the keys of all regions as they were at the start", s, err)
 		}
 		if keys != c.fill(client, 100_000) {
 			t.Fatal("fill wrote a different number of keys")

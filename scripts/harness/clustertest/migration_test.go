@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -189,15 +188,7 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 				t.Errorf("%s: %+v, want %s", args, v, says)
 			}
 		}
-		j, done := c.backupJob("east-1")
-		defer done()
-		if _, err := j.Create(t.Context(), io.Discard); err != nil {
-			t.Errorf("backup during a paused migration: %v", err)
-		}
 		admin.Do("PHONON.PLACE", "RESUME")
-		if _, err := j.Create(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "phononctl place --pause") {
-			t.Errorf("backup during a migration = %v, want advice to pause it", err)
-		}
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
 			t.Errorf("FLUSHALL = %+v, want OK", v)
 		}

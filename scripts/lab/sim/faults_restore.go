@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/cmd/phononctl/backup"
+	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
 
@@ -44,7 +45,7 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	}
 	defer r.restoring.Unlock()
 	m := &restoreScenario{r: r, rng: rng}
-	for _, step := range []func() error{m.fill, m.save} {
+	for _, step := range []func() error{m.fill, m.saveDuringMigration, m.save} {
 		for step() != nil {
 			if !r.nemesis.active() {
 				return false
@@ -130,7 +131,51 @@ func (m *restoreScenario) save() error {
 	defer cancel()
 	m.file.Reset()
 	_, err := j.Create(ctx, &m.file)
+	if err == nil {
+		m.checkFile()
+	}
 	return err
+}
+
+// saveDuringMigration migrates the keys, perhaps cancels that, and takes backups meanwhile. Any step may fail.
+func (m *restoreScenario) saveDuringMigration() error {
+	const backups = 10
+	regions := m.r.groups()[1:]
+	if _, err := m.send([][]string{{"PHONON.PLACE", "PREFIX", m.prefix, regions[m.rng.IntN(len(regions))]}}); err != nil {
+		return nil
+	}
+	cancelAt := m.rng.IntN(3 * backups)
+	for i := 0; i < backups && m.r.nemesis.active(); i++ {
+		if i == cancelAt {
+			m.send([][]string{{"PHONON.PLACE", "CANCEL"}})
+		}
+		m.r.nemesis.pause(between(m.rng, 0, 300*time.Millisecond))
+		m.save()
+	}
+	return nil
+}
+
+// checkFile checks that the backup has all keys with the prefix, and no key of any workload twice.
+func (m *restoreScenario) checkFile() {
+	seen, saved := map[fsm.KeyName]bool{}, 0
+	err := backup.Read(bytes.NewReader(m.file.Bytes()), func(backup.Group) {}, func(b fsm.Block) error {
+		items, err := b.Items()
+		for _, i := range items {
+			k := fsm.KeyName{DB: i.DB, Key: string(i.Key)}
+			if seen[k] && !i.More {
+				return fmt.Errorf("the key %q occurs twice", k.Key)
+			}
+			if seen[k] = true; strings.HasPrefix(k.Key, m.prefix+"key:") {
+				saved++
+			}
+		}
+		return err
+	})
+	if err != nil {
+		m.r.monitor.violation("a backup is invalid: %v", err)
+	} else if saved != 3*savedKeys {
+		m.r.monitor.violation("a backup has %d keys with the prefix %s, want %d", saved, m.prefix, 3*savedKeys)
+	}
 }
 
 // damage deletes, changes and adds keys. It also deletes the lock, and another owner acquires it.

@@ -1,0 +1,49 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+)
+
+var errMoving = errors.New("keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
+
+// createV1 backs up a cluster without PHONON.BACKUP BEGIN, in the format that its release reads. It opens one group after
+// the other, so it needs all of them, and no key may move meanwhile. why tells why BEGIN is unavailable.
+func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string) error {
+	admin := j.Client.Admin()
+	regions, err := admin.Regions(ctx)
+	if err != nil {
+		return err
+	}
+	places, err := admin.Places(ctx)
+	switch {
+	case err != nil:
+		return err
+	case len(places.Unreachable) > 0:
+		return fmt.Errorf("group %s has no reachable leader, and all groups are needed because %s", places.Unreachable[0], why)
+	case !places.Still:
+		return errMoving
+	}
+	s.Warnings = []string{"the backup has no users, settings or placement rules, because " + why}
+	return j.write(ctx, w, 1, s, func(out *writer) error {
+		for _, r := range regions {
+			v, err := j.Client.Do(ctx, j.backupCommand("OPEN", r.Name)...)
+			if err != nil {
+				return fmt.Errorf("region %s: %w", r.Name, err)
+			}
+			g := parseReader(v)
+			g.Group.Group = r.Name
+			err = j.copyGroup(ctx, out, s, g, func() {})
+			if j.close(ctx, g); err != nil {
+				return err
+			}
+		}
+		after, err := admin.Places(ctx)
+		if err == nil && (!after.Still || after.Move != places.Move || after.Slots != places.Slots) {
+			return errMoving
+		}
+		return err
+	})
+}

@@ -1,0 +1,154 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/client"
+)
+
+// metadata is the part of the cluster metadata that a backup carries. It has password hashes, so it is never printed.
+type metadata struct {
+	Users map[string]string `json:"users,omitempty"` // ACL rules by user name
+	// ConfiguredPasswords has the hashes of resp.password. They are compared, but never restored: a copy in the cluster
+	// would stay valid after the password file has changed.
+	ConfiguredPasswords []string          `json:"configured_passwords,omitempty"`
+	Settings            map[string]string `json:"settings,omitempty"`
+	Rules               []client.Place    `json:"rules,omitempty"` // has the default placement only if that is spread
+}
+
+// Targets of a rule other than a region.
+const (
+	spread     = "spread"
+	everywhere = "everywhere"
+)
+
+// MetadataCounts counts what a backup holds, or a restore has applied, besides keys and functions.
+type MetadataCounts struct {
+	Users    int `json:"users"`
+	Settings int `json:"settings"`
+	Rules    int `json:"rules"`
+}
+
+func (s *Summary) setMetadata(m metadata) {
+	s.metadata, s.MetadataCounts = m, MetadataCounts{len(m.Users), len(m.Settings), len(m.Rules)}
+}
+
+// Applied reports what a restore has done with a backup's users, settings and placement rules.
+type Applied struct {
+	MetadataCounts
+	Skipped []Skipped `json:"skipped,omitempty"`
+}
+
+// Skipped is a part of a backup that was not restored.
+type Skipped struct {
+	Kind   string `json:"kind"` // user, password, setting or rule
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
+}
+
+func (a *Applied) skip(kind, name, reason string) {
+	a.Skipped = append(a.Skipped, Skipped{kind, name, reason})
+}
+
+func (a *Applied) skipRule(r client.Place, reason string) {
+	if r.Prefix == "" {
+		r.Prefix = "default_placement"
+	}
+	a.skip("rule", r.Prefix+"="+r.Region, reason)
+}
+
+func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
+
+// readMetadata completes the metadata in a reply to PHONON.BACKUP BEGIN.
+func (j *Job) readMetadata(ctx context.Context, reply map[string]any) (m metadata, err error) {
+	m.Users, m.Settings = stringMap(reply["users"]), stringMap(reply["settings"])
+	users, err := j.users(ctx)
+	if err != nil && !denied(err) { // the reply has a warning about the denial
+		return m, fmt.Errorf("users: %w", err)
+	}
+	m.ConfiguredPasswords = without(users[defaultUser].hashes, parseUser(m.Users[defaultUser]).hashes)
+	m.Rules, err = j.rules(ctx)
+	return m, err
+}
+
+// rules returns the cluster's placement rules, as they will be after the current migration.
+func (j *Job) rules(ctx context.Context) ([]client.Place, error) {
+	places, err := j.Client.Admin().Places(ctx)
+	return slices.DeleteFunc(places.Rules, func(r client.Place) bool { return r.Prefix == "" && r.Region != spread }), err
+}
+
+// newRules returns the backup's rules for prefixes that have none in the cluster, and records the others in a.
+func (j *Job) newRules(ctx context.Context, rules []client.Place, a *Applied) (absent []client.Place, err error) {
+	if len(rules) == 0 {
+		return nil, nil
+	}
+	present, err := j.rules(ctx)
+	if err != nil && !denied(err) {
+		return nil, err
+	}
+	for _, r := range rules {
+		i := slices.IndexFunc(present, func(p client.Place) bool {
+			return p.Prefix == r.Prefix && (p.Region == everywhere) == (r.Region == everywhere)
+		})
+		switch {
+		case err != nil:
+			a.skipRule(r, err.Error())
+		case i < 0:
+			absent = append(absent, r)
+		case present[i] == r:
+			a.Rules++
+		default:
+			a.skipRule(r, "the cluster has its own rule for this prefix: "+present[i].Region)
+		}
+	}
+	return absent, nil
+}
+
+// restoreRules adds the rules that fit the cluster, and reports whether there were any.
+func (j *Job) restoreRules(ctx context.Context, id string, rules []client.Place, a *Applied) (added bool, err error) {
+	args := []any{"RULES", id}
+	for _, r := range rules {
+		args = append(args, r.Prefix, r.Region)
+	}
+	v, err := j.step(ctx, args...)
+	reasons := stringList(v)
+	switch {
+	case denied(err):
+		reasons = slices.Repeat([]string{err.Error()}, len(rules))
+	case unknownCommand(err):
+		reasons = slices.Repeat([]string{"the node runs an older release: use phononctl place"}, len(rules))
+	case err != nil:
+		return false, err
+	case len(reasons) != len(rules):
+		return false, errUnexpected
+	}
+	for i, reason := range reasons {
+		if reason != "" {
+			a.skipRule(rules[i], reason)
+		} else {
+			a.Rules++
+		}
+	}
+	return slices.Contains(reasons, ""), nil
+}
+
+// restoreUsersAndSettings uses ACL SETUSER and CONFIG SET, so their permissions, checks and audit records apply. It is
+// idempotent.
+func (j *Job) restoreUsersAndSettings(ctx context.Context, m metadata, a *Applied) error {
+	for _, name := range slices.Sorted(maps.Keys(m.Settings)) {
+		switch _, err := j.Client.Do(ctx, "CONFIG", "SET", name, m.Settings[name]); {
+		case denied(err) || redis.HasErrorPrefix(err, "Unknown option"):
+			a.skip("setting", name, err.Error())
+		case err != nil:
+			return fmt.Errorf("setting %s: %w", name, err)
+		default:
+			a.Settings++
+		}
+	}
+	return j.restoreUsers(ctx, m, a)
+}

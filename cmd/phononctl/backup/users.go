@@ -1,0 +1,117 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const defaultUser = "default"
+
+// user holds the ACL rules of a user, as in ACL LIST.
+type user struct {
+	hashes []string // each starts with #
+	nopass bool
+	access []string // on or off, and the permissions
+}
+
+func parseUser(rules string) (u user) {
+	for word := range strings.FieldsSeq(rules) {
+		switch {
+		case word[0] == '#':
+			u.hashes = append(u.hashes, word)
+		case word == "nopass":
+			u.nopass = true
+		default:
+			u.access = append(u.access, word)
+		}
+	}
+	return u
+}
+
+// users returns the cluster's users. The default user's hashes include those of resp.password.
+func (j *Job) users(ctx context.Context) (map[string]user, error) {
+	v, err := j.Client.Do(ctx, "ACL", "LIST")
+	users := map[string]user{}
+	for _, line := range stringList(v) {
+		name, rules, _ := strings.Cut(strings.TrimPrefix(line, "user "), " ")
+		users[name] = parseUser(rules)
+	}
+	return users, err
+}
+
+// restoreUsers creates or replaces the backup's users, and deletes none.
+func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
+	if len(m.Users)+len(m.ConfiguredPasswords) == 0 {
+		return nil
+	}
+	names := slices.Sorted(maps.Keys(m.Users))
+	var operator any
+	present, err := j.users(ctx)
+	if err == nil {
+		operator, err = j.Client.Do(ctx, "ACL", "WHOAMI")
+	}
+	if denied(err) {
+		for _, name := range names {
+			a.skip("user", name, err.Error())
+		}
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("users: %w", err)
+	}
+	for _, name := range names {
+		rules, reason := rulesToRestore(name, parseUser(m.Users[name]), present[name], operator == name)
+		if reason != "" {
+			a.skip("user", name, reason)
+			continue
+		}
+		args := []any{"ACL", "SETUSER", name}
+		for _, rule := range rules {
+			args = append(args, rule)
+		}
+		switch _, err := j.Client.Do(ctx, args...); {
+		case denied(err) || redis.HasErrorPrefix(err, "Error in ACL SETUSER"):
+			a.skip("user", name, err.Error())
+		case err != nil:
+			return fmt.Errorf("user %s: %w", name, err)
+		default:
+			a.Users++
+		}
+	}
+	if len(without(m.ConfiguredPasswords, present[defaultUser].hashes)) > 0 {
+		a.skip("password", defaultUser, "the old cluster had another resp.password. If clients use it, add it as a line of resp.password_file on all nodes")
+	}
+	return nil
+}
+
+// rulesToRestore returns the arguments of ACL SETUSER for a saved user, or the reason to skip it.
+//
+// The operator's own user loses no password and no permission. It gains the saved passwords only if they give the same
+// access as before.
+func rulesToRestore(name string, saved, present user, isOperator bool) (rules []string, reason string) {
+	const own = "it runs this restore, and could be locked out. In the backup it has "
+	switch {
+	case !isOperator:
+		rules = slices.Concat([]string{"reset"}, saved.hashes, saved.access)
+		if saved.nopass && (name != defaultUser || present.nopass) { // resp.password overrides the default user's nopass
+			rules = append(rules, "nopass")
+		}
+		return rules, ""
+	case !slices.Equal(saved.access, present.access):
+		return nil, own + "the rules: " + strings.Join(saved.access, " ")
+	case present.nopass && len(saved.hashes) > 0:
+		return nil, own + "a password, but here it needs none"
+	case saved.nopass && !present.nopass && name != defaultUser:
+		return nil, "it runs this restore, and keeps its password. In the backup it needs none"
+	}
+	return saved.hashes, ""
+}
+
+// without returns the elements of list that are not in other.
+func without(list, other []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(other, s) })
+}
