@@ -65,9 +65,11 @@ func (c Container) Command(ctx context.Context, args ...string) *exec.Cmd {
 	user, group, _ := strings.Cut(c.Image.Config.User, ":")
 	script += fmt.Sprintf(`mount -o remount,bind,ro %[1]q; cd %[1]q
 		exec setpriv --reuid=%s --regid=%s --clear-groups --inh-caps=+sys_chroot --ambient-caps=+sys_chroot --pdeathsig=keep "$@"`, root, user, group)
-	line := slices.Concat(c.Enter, []string{"unshare", "--mount", "sh", "-ec", script, "sh", "env", "-i", defaultPath},
+	line := slices.Concat(c.Enter, []string{"unshare", "--mount", "sh", "-ec", `eval "$SETUP"`, "sh", "env", "-i", defaultPath},
 		c.Image.Config.Env, c.Env, []string{"/usr/sbin/chroot", "."}, args)
-	return exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd.Env = append(os.Environ(), "SETUP="+script) // errors quote the arguments, which it would bury
+	return cmd
 }
 
 // Documented returns the commands that follow a regular expression in a file, up to the end of the line or of the

@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -32,6 +33,19 @@ func (s *statefulSet) checkDocumentedCommands() error {
 		}
 	}
 	return nil
+}
+
+// checkPipedBackup pipes a backup out of one pod and into another, which needs a writable temporary directory.
+func (s *statefulSet) checkPipedBackup() error {
+	var file, log bytes.Buffer
+	backup := s.pods[0].container.Command(s.ctx, "phononctl", "backup", "-")
+	backup.Stdout, backup.Stderr = &file, &log
+	if err := backup.Run(); err != nil {
+		return fmt.Errorf("backup: %w\n%s", err, &log)
+	}
+	restore := s.pods[1].container.Command(s.ctx, "phononctl", "restore", "--replace", "--dry-run", "--save", "/data/before.backup", "-")
+	restore.Stdin = &file
+	return proctest.Run(restore)
 }
 
 // checkCABundle checks that the image has public CAs, and that its programs use them: a CA that is added to the

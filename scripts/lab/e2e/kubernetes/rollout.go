@@ -93,7 +93,7 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 		}})
 	}
 	steps = append(steps, step{"checking the image and Sentinel", func() error {
-		return errors.Join(s.checkDocumentedCommands(), s.checkCABundle(), s.checkSentinel())
+		return errors.Join(s.checkDocumentedCommands(), s.checkPipedBackup(), s.checkCABundle(), s.checkSentinel())
 	}}, step{"an update while a pod is down, each pod with an empty disk", func() error {
 		s.loseDisks = true
 		defer func() { s.loseDisks = false }()
