@@ -22,9 +22,13 @@ import (
 func (a *app) backup() *cobra.Command {
 	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Args: argCount(1, 1)}
 	partial := c.Flags().Bool("partial", false, "omit the keys of unavailable groups instead of failing")
+	nightly := c.Flags().String("nightly", "", "run the nightly job with the settings in `FILE`: take a lock, write to a directory, upload, and retry")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
+		if c.Flags().Changed("nightly") {
+			return a.nightlyBackup(ctx, *nightly, args[0], *partial)
+		}
 		return a.makeBackup(ctx, args[0], *partial)
 	})
 	verify := &cobra.Command{Use: "verify FILE", Args: argCount(1, 1)}

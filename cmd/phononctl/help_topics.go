@@ -288,7 +288,7 @@ var topics = map[string]topic{
 	"backup": {
 		summary: "Back up the cluster to a file, or verify a backup",
 		about:   "Back up the whole cluster to a file, or to standard output if FILE is -.",
-		usage:   []string{"backup FILE", "backup COMMAND"},
+		usage:   []string{"backup FILE", "backup --nightly FILE DIRECTORY", "backup COMMAND"},
 		examples: []string{
 			"Write a backup", "phononctl backup monday.backup",
 			"Compress it on the way", "phononctl backup - | gzip > monday.backup.gz",
