@@ -107,6 +107,15 @@ deploy: lab ## Runs the commands of the deployment guide, and tests the units, i
 	scripts/package/build.sh
 	exec bin/lab deploy -package "$$(ls -t bin/phonond_*.deb | head -1)"
 
+.PHONY: drill
+drill: lab bin/s3/bin/weed ## Destroys such a cluster, and restores its nightly backup from an S3 bucket. Also needs micromamba.
+	@scripts/install-tools.sh deploy
+	scripts/package/build.sh
+	PATH='$(CURDIR)/bin/s3/bin':"$$PATH" exec bin/lab drill -package "$$(ls -t bin/phonond_*.deb | head -1)"
+
+bin/s3/bin/weed:
+	micromamba create -q -y -p '$(CURDIR)/bin/s3' -c conda-forge rclone seaweedfs
+
 # Example: PODS="-max-memory 1gb -limit 2560"
 .PHONY: pods
 pods: lab ## Checks that full nodes stay within the memory limit of the Kubernetes manifest.

@@ -41,6 +41,7 @@ var subcommands = []struct {
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults into merges, the database and the cluster, and checks that each update is stored once", updates},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
+	{"drill", "destroys a cluster, and restores its nightly backup from a bucket", deployguide.Drill},
 	{"compose", "runs the services of compose.yaml in the image", compose.Run},
 	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},

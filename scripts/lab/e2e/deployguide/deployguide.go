@@ -4,6 +4,8 @@
 // up a cluster, puts HAProxy in front of it, adds a node, renews the certificates, and tests the systemd unit.
 // "make deploy" runs it, as root on Debian.
 //
+// "make drill" follows the pages on backups in the same way.
+//
 // The package, apt, systemd and the network are real. The scripts in fakes replace ssh and scp.
 package deployguide
 
@@ -41,8 +43,17 @@ type deployment struct {
 }
 
 // Run runs the subcommand "deploy" with the given command-line arguments.
-func Run(ctx context.Context, args []string) (err error) {
-	fs := flag.NewFlagSet("deploy", flag.ContinueOnError)
+func Run(ctx context.Context, args []string) error {
+	return runSteps(ctx, "deploy", args, func(t *deployment) []step {
+		return []step{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew, t.checkUnit, t.checkPurge}
+	})
+}
+
+type step = func(context.Context) error
+
+// runSteps boots the machines, and runs a subcommand's steps on them.
+func runSteps(ctx context.Context, name string, args []string, steps func(*deployment) []step) (err error) {
+	fs := flag.NewFlagSet(name, flag.ContinueOnError)
 	deb := fs.String("package", "", "the Debian package `file`, built by scripts/package/build.sh")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -76,7 +87,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if _, err := t.run(ctx, "apt install -y ./phonond_*.deb"); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew, t.checkUnit, t.checkPurge} {
+	for _, step := range steps(&t) {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("%w\n%s", err, t.logs())
 		}

@@ -43,19 +43,14 @@ func readManual(path string) (m manual, err error) {
 		"Generate the files": &m.create, "Start the nodes": &m.start, "Check the cluster": &m.status, "Connect clients": &m.client,
 		"Add a node": &m.add, "Renew the certificates": &m.renew,
 	} {
-		_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n##")
-		match := block.FindStringSubmatch(section)
-		if match == nil {
-			return m, fmt.Errorf("%s has no section %q with shell commands", path, heading)
+		if *commands, err = commandsIn(page, heading); err != nil {
+			return m, fmt.Errorf("%s: %w", path, err)
 		}
-		for line := range strings.Lines(strings.ReplaceAll(match[1], "\\\n", "")) {
-			line = strings.TrimSpace(line)
+		for _, line := range *commands {
 			// The guide's steps are counted in lines, so a line must not chain commands or write a file.
 			if strings.ContainsAny(line, ";&|<>") || strings.Contains(line, "yaml") {
 				return m, fmt.Errorf("%s: %q is not one plain command", path, line)
 			}
-			*commands = append(*commands, line)
 		}
 	}
 	match := proxyBlock.FindSubmatch(page)
@@ -71,6 +66,20 @@ func readManual(path string) (m manual, err error) {
 		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", path, len(m.create), len(m.start))
 	}
 	return m, nil
+}
+
+// commandsIn returns the first block of shell commands under a heading.
+func commandsIn(page []byte, heading string) (commands []string, err error) {
+	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	match := block.FindStringSubmatch(section)
+	if match == nil {
+		return nil, fmt.Errorf("no section %q with shell commands", heading)
+	}
+	for line := range strings.Lines(strings.ReplaceAll(match[1], "\\\n", "")) {
+		commands = append(commands, strings.TrimSpace(line))
+	}
+	return commands, nil
 }
 
 var exampleHost = regexp.MustCompile(`([a-z0-9-]+)\.example\.com`)
