@@ -107,6 +107,7 @@ func (c *copier) nextCursor() cursor {
 		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
 		writer: c.mirror.cfg.Node, heartbeat: last.heartbeat + 1, selection: c.conn.selection,
 		generation: c.generation, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
+		origin: c.mirror.cfg.Layout.Restored().Origin, time: timestamp(),
 	}
 	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {
 		next.changed = strconv.FormatUint(next.heartbeat, 10)

@@ -39,6 +39,7 @@ type copier struct {
 	stopped chan struct{}      // closed when run has returned
 
 	resync atomic.Bool   // a full resync was requested and has not started
+	force  atomic.Bool   // a resync was requested while the target refused a restored cluster: see inherit
 	woken  chan struct{} // signalled when a resync is requested
 
 	// The fields from here to mu are owned by the run goroutine.
@@ -49,6 +50,7 @@ type copier struct {
 	takeoverTimeout time.Duration
 	mayReplace      bool // a resync was requested, so pre-existing keys in the target may be overwritten
 	outage          outage
+	succession      succession
 
 	// The next seven fields describe the target's contents. They are valid only while no other node has written
 	// to the target, that is, while its cursor equals c.written: see resume.
@@ -107,6 +109,9 @@ func (c *copier) serve(ctx context.Context) error {
 		c.resign(ctx)
 		c.conn.close()
 	}()
+	if err := c.inherit(ctx); err != nil {
+		return err
+	}
 	for { // check again who the writer is: takeOver may have switched to another Redis address
 		if err := c.checkCluster(); err != nil {
 			return err
@@ -138,10 +143,14 @@ func (c *copier) checkCluster() error {
 		c.mirror.ours.Store(true)
 	}
 	if at.exists() && at.cluster != c.mirror.cfg.Cluster {
-		return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): choose another prefix, or delete that key", errRefused,
-			at.cluster, c.cursorKey(), c.conn.cursorDB)
+		return c.errForeign(c.group, at)
 	}
 	return nil
+}
+
+func (c *copier) errForeign(group string, at cursor) error {
+	return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): restore its backup, choose another prefix, or delete that key", errRefused,
+		at.cluster, c.mirror.cursorKey(group), c.conn.cursorDB)
 }
 
 // standBy waits until the cursor names this node as the writer or this node can take over. A nil result means
@@ -327,5 +336,20 @@ func (c *copier) checkKeys(ctx context.Context) error {
 			from = next
 		}
 	}
-	return nil
+	return c.checkOtherGroups(ctx)
+}
+
+// checkOtherGroups returns an error if another cluster copies the same keys, under whichever group names.
+func (c *copier) checkOtherGroups(ctx context.Context) error {
+	groups, err := c.findGroups(ctx)
+	if err != nil {
+		return err
+	}
+	cursors, err := c.cursorsOf(ctx, c.conn, groups)
+	for _, group := range groups {
+		if at := cursors[group]; at.cluster != c.mirror.cfg.Cluster && at.selection == c.conn.selection {
+			return c.errForeign(group, at)
+		}
+	}
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 )
 
 // cursor records the progress of a group's copy and its current writer. It is stored in the target: see the
@@ -26,6 +27,11 @@ type cursor struct {
 	ownership  string // the keys that the group owns, according to the writer
 	changed    string // the value of heartbeat when the two fields above last changed, "" if never
 	basis      string // checksum of all groups' key ownership when the last full resync started
+
+	// The fields below are "" in cursors written by release 0.3.0 or older. See succession.go.
+
+	origin string // [Restore.Origin] of the cluster, "" if it was not restored
+	time   string // the writer's Unix time in ms, in decimal
 }
 
 // firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
@@ -34,13 +40,22 @@ const firstGeneration = "0"
 // cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
 
-var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis"}
+var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis", "origin", "time"}
 
 // errCursor is returned for a hash that is not a valid cursor.
 var errCursor = errors.New("is not a mirror cursor")
 
 // exists reports whether the target has a cursor.
 func (c cursor) exists() bool { return c.cluster != "" }
+
+// timestamp returns the current value for cursor.time.
+func timestamp() string { return strconv.FormatInt(time.Now().UnixMilli(), 10) }
+
+// writtenAfter reports whether the cursor is known to have been written after a Unix time in ms.
+func (c cursor) writtenAfter(ms int64) bool {
+	written, err := strconv.ParseInt(c.time, 10, 64)
+	return err == nil && written > ms
+}
 
 // compare orders the cursors found at two addresses, like [cmp.Compare]. It returns 1 if c's server was written
 // to more recently.
@@ -50,12 +65,14 @@ func (c cursor) compare(o cursor) int {
 
 // values returns the values in the order of cursorFields.
 func (c cursor) values() []any {
-	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection, c.generation, c.ownership, c.changed, c.basis}
+	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection, c.generation, c.ownership, c.changed, c.basis, c.origin, c.time}
 }
 
 // write returns the command that stores the cursor.
-func (c cursor) write(key string) []any {
-	args := []any{"HMSET", key}
+func (c cursor) write(key string) []any { return append([]any{"HMSET", key}, c.pairs()...) }
+
+// pairs returns the names and values of the fields.
+func (c cursor) pairs() (args []any) {
 	for i, v := range c.values() {
 		args = append(args, cursorFields[i], v)
 	}
@@ -90,6 +107,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	}
 	c.cluster, c.writer, c.selection = text[0], text[6], text[8]
 	c.generation, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
+	c.origin, c.time = text[13], text[14]
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
 		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
 			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])

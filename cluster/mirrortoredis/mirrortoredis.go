@@ -24,7 +24,7 @@
 // sweeps again if this one fails. A full resync sweeps every database and sends all keys.
 //
 // Migrations and recoveries change which group owns which keys. Every writer then does a full resync: see
-// ownership.go.
+// ownership.go. For restores, see restore.go (in place) and succession.go (into another cluster).
 //
 // For the rationale, see docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md; for the cursor's fields,
 // docs/formats.md.
@@ -128,6 +128,12 @@ type Layout interface {
 	Owner(key []byte) string
 	// Moving reports whether a key migration between groups is in progress.
 	Moving() bool
+	// Migrated reports whether a key migration has ever begun. It is at least as current as Owner.
+	Migrated() bool
+	// Restored returns the last completed restore of another cluster's backup, or the zero value.
+	Restored() Restore
+	// RestoredAt returns the position from which a group's replicas hold all keys of that restore.
+	RestoredAt(group string) (epoch, index uint64)
 }
 
 // Config configures a [Mirror].
@@ -158,7 +164,8 @@ type Mirror interface {
 	// Resync requests a full resync of one group, or of all groups if group is "". It takes effect only on the
 	// writer, or on a node that sees no writer.
 	//
-	// It also permits the mirror to replace and delete keys that were in the target before the first copy.
+	// It also permits the mirror to replace and delete keys that were in the target before the first copy, and a
+	// restored cluster to take over a target that it would not take over unasked.
 	Resync(group string) error
 	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
 	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
@@ -183,6 +190,8 @@ type mirror struct {
 	copiers     []*copier   // one copier per group, sorted by group name
 	ours        atomic.Bool // set once the target was found to hold a progress hash (cursor) of this cluster
 	credentials atomic.Pointer[credentials]
+
+	predecessorTimeout time.Duration
 }
 
 // credentials holds renewed credentials, which override those in Target.
@@ -213,7 +222,7 @@ func New(cfg Config) (Mirror, error) {
 		cfg.Target.Include = DefaultInclude
 	}
 	logging.Disable() // go-redis would duplicate the node's log on stderr
-	m := &mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}}
+	m := &mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}, predecessorTimeout: predecessorTimeout}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -269,6 +278,7 @@ func (m *mirror) Resync(group string) error {
 		if group == "" || c.group == group {
 			found = true
 			if c.isWriterOrVacant() {
+				c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
 				c.resync.Store(true)
 				c.wake()
 			}

@@ -79,7 +79,13 @@ func (c *copier) readOthers(ctx context.Context, conn *connection) (text string,
 
 // readCursors returns the cursors of this cluster by group.
 func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]cursor, error) {
-	groups := c.mirror.cfg.Layout.Groups()
+	cursors, err := c.cursorsOf(ctx, conn, c.mirror.cfg.Layout.Groups())
+	maps.DeleteFunc(cursors, func(_ string, at cursor) bool { return at.cluster != c.mirror.cfg.Cluster })
+	return cursors, err
+}
+
+// cursorsOf returns the cursors of the given groups, whichever cluster wrote them. A missing cursor is zero.
+func (c *copier) cursorsOf(ctx context.Context, conn *connection, groups []string) (map[string]cursor, error) {
 	p := conn.redis.Pipeline()
 	for _, group := range groups {
 		p.Do(ctx, readCursor(c.mirror.cursorKey(group))...)
@@ -94,7 +100,7 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 			return nil, classify(err)
 		}
 		// Skip an invalid cursor: its own group stops copying and reports it.
-		if at, err := parseCursor(reply.(*redis.Cmd).Val()); err == nil && at.cluster == c.mirror.cfg.Cluster {
+		if at, err := parseCursor(reply.(*redis.Cmd).Val()); err == nil {
 			cursors[groups[i]] = at
 		}
 	}
@@ -111,25 +117,33 @@ func basisOf(own, others string) string {
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
+// minFragment is a lower bound on the first fragment of a value that migrates in several log entries.
+const minFragment = fsm.BackupBlock / 8
+
 // ownsChange reports whether this group is responsible for copying a change. A migrated key is copied as soon as
-// it is stored, which is before the group serves it.
-func ownsChange(m fsm.State, ch *fsm.Change) bool {
+// it is stored, which is before the group serves it, unless it may be incomplete. The resync after the migration
+// copies it then.
+func (c *copier) ownsChange(m fsm.State, ch *fsm.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true
 	}
-	_, exists := m.Image(ch.DB, ch.Key)
+	i, exists := m.Image(ch.DB, ch.Key)
+	if exists && i.Bytes() >= minFragment {
+		c.changes.KeepOldValues(false) // the target may lack this value, so no delta can be based on it
+		return false
+	}
 	return exists && m.Receives([]byte(ch.Key))
 }
 
 // isExtra reports whether a target key belongs to this group and must be deleted. The replica decides
-// ownership, because the node's routing table may be older or newer. The table is used only if the group has
-// never seen a migration.
+// ownership, because the node's routing table may be older or newer. The table is used only if the cluster has
+// never had a migration: it may assign keys to this group that have not reached the replica yet.
 func (c *copier) isExtra(m fsm.State, db int, key string) bool {
 	if _, toCopy := payload(m, db, key); toCopy {
 		return false
 	}
 	if m.Migration().Number == 0 {
-		return c.mirror.cfg.Layout.Owner([]byte(key)) == c.group
+		return c.mirror.cfg.Layout.Owner([]byte(key)) == c.group && !c.mirror.cfg.Layout.Migrated()
 	}
 	return m.Serves([]byte(key))
 }

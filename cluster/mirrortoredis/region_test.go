@@ -1,6 +1,7 @@
 package mirrortoredis
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,9 +34,20 @@ func (p testPlan) Of(key []byte) (from, to string, slot int) {
 }
 
 // layout is a fake Layout with the groups east and west.
-type layout struct{ moving, moved atomic.Bool }
+type layout struct {
+	moving, moved atomic.Bool
+	only          string // if set, the only group instead
+	restored      atomic.Pointer[Restore]
+	restoredIndex uint64
+}
 
-func (l *layout) Groups() []string { return []string{"east", "west"} }
+func (l *layout) Groups() []string { return strings.Fields(cmp.Or(l.only, "east west")) }
+
+func (l *layout) Migrated() bool { return l.moved.Load() }
+
+func (l *layout) Restored() Restore { return *cmp.Or(l.restored.Load(), &Restore{}) }
+
+func (l *layout) RestoredAt(string) (epoch, index uint64) { return 1, l.restoredIndex }
 
 func (l *layout) Moving() bool { return l.moving.Load() }
 
@@ -43,7 +55,7 @@ func (l *layout) Owner(key []byte) string {
 	if l.moved.Load() && strings.HasPrefix(string(key), "moves.") {
 		return "west"
 	}
-	return "east"
+	return cmp.Or(l.only, "east")
 }
 
 // region is a node that copies the groups east and west to one target.
@@ -113,7 +125,7 @@ func migrate(number string, from, to *replica, end int) {
 		}
 		return true
 	})
-	for block := range state.MigrationBlocks(fsm.BackupBlock, keys) {
+	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		to.c.do(0, fsm.MoveLoad, number, string(block))
 	}
 	to.c.do(0, "move.open", number, from.Name(), slot)

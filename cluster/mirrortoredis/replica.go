@@ -29,6 +29,9 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 				// recovery, a replica is empty until its first snapshot.
 				behind = !c.later(mine, c.known) || m.Index() == 0
 			}
+			if at.selection == "" && at.epoch == m.Epoch() && m.Index() < at.index {
+				behind = true // nothing was copied since replaceCursors, and the replica lacks part of the backup
+			}
 			more = sameGeneration(at.generation, mine.generation) && at.epoch == m.Epoch() && c.changes.Done(at.version)
 		})
 	}

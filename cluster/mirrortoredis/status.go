@@ -48,6 +48,7 @@ type State string
 const (
 	OK          State = "ok"
 	Resync      State = "resync"      // the mirror is scanning whole databases for missed changes
+	Takeover    State = "takeover"    // after a restore, the mirror is checking that the previous cluster has stopped writing
 	Stale       State = "stale"       // the local replica is stale, so the target may be missing changes that this node has not seen
 	Unreachable State = "unreachable" // the target does not respond
 	Incomplete  State = "incomplete"  // a database is missing from the target; its keys are not copied

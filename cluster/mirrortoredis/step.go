@@ -37,16 +37,19 @@ func payload(m fsm.State, db int, key string) (i fsm.Image, toCopy bool) {
 func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var list []pendingChange
 	var end position
-	var newEpoch bool
+	var newEpoch, restoring bool
 	c.source.View(func(m fsm.State) {
 		if newEpoch = m.Epoch() != c.epoch; newEpoch {
 			return
 		}
+		restoring = replacing(m)
 		c.findGaps(m)
-		for _, ch := range c.changes.Take(pageSize) {
+		changes := c.changes.Take(pageSize)
+		more = len(changes) == pageSize
+		for _, ch := range changes {
 			s := pendingChange{change: ch}
-			if !ownsChange(m, &ch) {
-				continue // another group owns the key and copies it
+			if !c.ownsChange(m, &ch) || c.postpone(m, &ch) {
+				continue
 			}
 			if !ch.All {
 				s.image, s.toCopy = payload(m, ch.DB, ch.Key)
@@ -80,10 +83,12 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		}
 		return false, err
 	}
-	if len(c.sweeps) > 0 {
-		return true, c.sweep(ctx)
+	if len(c.sweeps) > 0 && !restoring {
+		if err := c.sweep(ctx); !errors.Is(err, errRestoring) {
+			return true, err
+		}
 	}
-	return len(list) == pageSize, nil
+	return more, nil
 }
 
 // endPosition returns how far the target is up to date once the changes taken from the list are copied.
@@ -154,7 +159,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 		c.source.View(func(m fsm.State) {
 			changes = c.changes.Take(pageSize)
 			for _, ch := range changes {
-				if !ownsChange(m, &ch) {
+				if !c.ownsChange(m, &ch) || c.postpone(m, &ch) {
 					continue
 				}
 				if _, toCopy := payload(m, ch.DB, ch.Key); ch.All || toCopy {

@@ -127,7 +127,7 @@ func (c *copier) sweep(ctx context.Context) error {
 // sendPage sends a page of the cluster's keys and returns the next scan position, or 0 at the end.
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
 	var list []item
-	c.source.View(func(m fsm.State) {
+	err = c.viewComplete(func(m fsm.State) {
 		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i fsm.Image) {
 			s.read++
 			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
@@ -135,6 +135,9 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 			}
 		})
 	})
+	if err != nil {
+		return 0, err
+	}
 	d := newBatch()
 	for _, f := range list {
 		if err := c.put(ctx, d, s.db, f.key, f.image, nil); err != nil {
@@ -163,13 +166,16 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	d := newBatch()
 	for len(keys) > 0 {
 		n := min(pageSize, len(keys))
-		c.source.View(func(m fsm.State) {
+		err := c.viewComplete(func(m fsm.State) {
 			for _, key := range keys[:n] {
 				if c.isExtra(m, s.db, key) {
 					d.remove(to, c.mirror.cfg.Target.Prefix+key)
 				}
 			}
 		})
+		if err != nil {
+			return err
+		}
 		keys = keys[n:]
 	}
 	if !d.empty() {

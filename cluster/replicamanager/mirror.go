@@ -6,6 +6,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
 )
@@ -29,6 +30,17 @@ type mirrorLayout struct {
 func (l mirrorLayout) Groups() []string        { return l.state.Load().RegionNames() }
 func (l mirrorLayout) Owner(key []byte) string { return l.table.Load().Region(key) }
 func (l mirrorLayout) Moving() bool            { return l.table.Load().Migrating() }
+func (l mirrorLayout) Migrated() bool          { return l.state.Load().LastMigration > 0 }
+
+func (l mirrorLayout) Restored() mirrortoredis.Restore {
+	r := metadata.LastRestored(l.state.Load())
+	return mirrortoredis.Restore{Cluster: r.Cluster, Origin: r.Origin, Partial: r.Partial, TimeMs: r.TimeMs}
+}
+
+func (l mirrorLayout) RestoredAt(group string) (epoch, index uint64) {
+	at := metadata.LastRestored(l.state.Load()).Positions[metadata.PositionKey(group)]
+	return at[0], at[1]
+}
 
 // mirrorSource implements [mirrortoredis.Source].
 type mirrorSource struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,6 +73,8 @@ const (
 	verifyPollInterval = 200 * time.Millisecond
 	// maxMirrorLag is the largest lag at which a mirror counts as caught up.
 	maxMirrorLag = time.Second
+	// takeoverTime is how long a mirror is in the state takeover. It does not count against --timeout.
+	takeoverTime = 15 * time.Second
 )
 
 // mirrorVerify compares the mirror with the cluster. It first waits for the mirror to catch up, so that queued
@@ -112,11 +115,14 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 // returns an error with the reasons.
 func waitForMirror(ctx context.Context, a *app, region string) error {
 	defer a.progress("")
-	for began := time.Now(); ; time.Sleep(verifyPollInterval) {
+	for began, limit := time.Now(), a.timeout; ; time.Sleep(verifyPollInterval) {
 		var late []string
 		err := a.withTimeout(ctx, func(ctx context.Context) error {
 			list, err := a.client.Admin().Mirror(ctx, region)
 			late = behind(list)
+			if slices.ContainsFunc(list, func(s client.MirrorStatus) bool { return s.State == "takeover" }) {
+				limit = a.timeout + takeoverTime
+			}
 			return err
 		})
 		switch {
@@ -124,7 +130,7 @@ func waitForMirror(ctx context.Context, a *app, region string) error {
 			return err
 		case late == nil:
 			return nil
-		case time.Since(began) > a.timeout:
+		case time.Since(began) > limit:
 			return fmt.Errorf("%w and has not caught up in %v (--timeout)\n%s", errBehind, a.timeout, strings.Join(late, "\n"))
 		}
 		a.progress("waiting for " + late[0])

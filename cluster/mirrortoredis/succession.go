@@ -1,0 +1,156 @@
+package mirrortoredis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A cluster that was restored from another cluster's backup inherits the target from its predecessor, provided that
+// the predecessor has stopped writing (ADR 48).
+
+// predecessorTimeout is how long a predecessor's cursors must stand still. A live writer is back sooner after an
+// outage of the target, even if its connection hangs.
+const predecessorTimeout = replyTimeout + maxRetryDelay + takeoverTimeout
+
+// Restore describes the completed restore of another cluster's backup.
+type Restore struct {
+	Cluster string // id of the backup's cluster
+	Origin  string // id of the first cluster in the chain of restores
+	Partial bool   // the backup lacked some groups
+	TimeMs  int64  // when the restore completed, in Unix ms
+}
+
+// succession is the outcome of a copier's last attempt to inherit the target, unless that succeeded.
+type succession struct {
+	restore Restore
+	refusal error // nil if there was no predecessor
+}
+
+// inherit takes the target over from a predecessor, if there is one. A refusal stands until an operator requests a
+// resync, so that a practice cluster does not seize the target when the live cluster has an outage.
+func (c *copier) inherit(ctx context.Context) error {
+	r, at, last := c.mirror.cfg.Layout.Restored(), c.conn.cursor, c.succession
+	forced := c.force.Swap(false)
+	switch {
+	case r == Restore{} || at.exists() && !c.isPredecessor(at, r):
+		c.succession = succession{}
+		return nil
+	case last.restore == r && !forced && (last.refusal != nil || !at.exists()):
+		return last.refusal
+	}
+	groups, err := c.findGroups(ctx)
+	if err != nil {
+		return err
+	}
+	first, err := c.cursorsOf(ctx, c.conn, groups)
+	if err != nil {
+		return err
+	}
+	for now, began := first, time.Now(); ; {
+		predecessor, refusal := c.checkPredecessor(r, first, now, forced)
+		if predecessor == "" || refusal != nil {
+			c.succession = succession{r, refusal}
+			return cmp.Or(refusal, c.conn.watch(ctx))
+		}
+		if time.Since(began) >= c.mirror.predecessorTimeout {
+			if err := c.replaceCursors(ctx, r, now); err == nil {
+				c.log.Info("took the mirror over after a restore", "target", c.conn.addr, "previous_cluster", predecessor)
+				return c.conn.watch(ctx)
+			} else if !errors.Is(err, errCursorChanged) {
+				return err
+			}
+		}
+		c.update(func(n *storedStatus) {
+			n.state, n.errAt = Takeover, time.Now()
+			n.err = fmt.Sprintf("waiting until cluster %s has not written for %v", predecessor, c.mirror.predecessorTimeout)
+		})
+		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
+			return err
+		}
+		if now, err = c.cursorsOf(ctx, c.conn, groups); err != nil {
+			return err
+		}
+	}
+}
+
+// isPredecessor reports whether a cursor belongs to the backup's cluster, or to another one of the same origin.
+func (c *copier) isPredecessor(at cursor, r Restore) bool {
+	return at.exists() && at.cluster != c.mirror.cfg.Cluster && (at.cluster == r.Cluster || at.cluster == r.Origin || at.origin == r.Origin)
+}
+
+// checkPredecessor compares two readings of the cursors. It returns the id of a predecessor, "" if there is none,
+// and an error if the target must be left to it.
+func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, forced bool) (id string, refusal error) {
+	for group, at := range now {
+		if !c.isPredecessor(at, r) {
+			continue
+		}
+		if id = at.cluster; at != first[group] || at.writtenAfter(r.TimeMs) && !forced {
+			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"", errRefused, id)
+		}
+	}
+	if id != "" && r.Partial && !forced {
+		return id, fmt.Errorf("%w: the restored backup is partial, so it may hold the only copy of some keys: save them, "+
+			"and then run \"phononctl mirror resync\", which deletes those that the cluster lacks", errRefused)
+	}
+	return id, nil
+}
+
+// findGroups returns this cluster's groups, and those of any cluster that has cursors in the target.
+func (c *copier) findGroups(ctx context.Context) ([]string, error) {
+	groups, prefix := slices.Clone(c.mirror.cfg.Layout.Groups()), c.mirror.cursorKey("")
+	for from := ""; from != "0"; {
+		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), prefix)
+		if err != nil {
+			return nil, err
+		}
+		for _, key := range keys {
+			groups = append(groups, strings.TrimPrefix(key, prefix))
+		}
+		from = next
+	}
+	return groups, nil
+}
+
+// replaceCursors atomically gives this cluster the predecessor's cursors and the missing ones, unless one has
+// changed. The cursors of groups that only the predecessor had stay in the target, to fence off their writers.
+func (c *copier) replaceCursors(ctx context.Context, r Restore, cursors map[string]cursor) error {
+	var keys, args []any
+	for _, group := range slices.Sorted(maps.Keys(cursors)) {
+		at := cursors[group]
+		if at.exists() && !c.isPredecessor(at, r) {
+			continue
+		}
+		next := cursor{cluster: c.mirror.cfg.Cluster, origin: r.Origin, heartbeat: at.heartbeat + 1, time: timestamp()}
+		next.epoch, next.index = c.mirror.cfg.Layout.RestoredAt(group)
+		keys = append(keys, c.mirror.cursorKey(group))
+		args = append(append(args, at.cluster, at.heartbeat), next.pairs()...)
+	}
+	err := c.conn.redis.Do(ctx, slices.Concat([]any{"EVAL", replaceScript, len(keys)}, keys, args)...).Err()
+	if errors.Is(err, redis.Nil) {
+		return errCursorChanged
+	}
+	return classify(err)
+}
+
+// replaceScript replaces the cursors in KEYS. For each, ARGV has the expected cluster and heartbeat, and then the new
+// fields. DEL comes first, so that the script also runs in a target that is out of memory.
+const replaceScript = `
+local n = #ARGV / #KEYS
+for i, key in ipairs(KEYS) do
+  local old = redis.call('HMGET', key, 'cluster', 'beat')
+  if (old[1] or '') ~= ARGV[(i-1)*n+1] or (old[2] or '0') ~= ARGV[(i-1)*n+2] then return false end
+end
+for i, key in ipairs(KEYS) do
+  redis.call('DEL', key .. ':part')
+  redis.call('HMSET', key, unpack(ARGV, (i-1)*n+3, i*n))
+end
+return 1`
