@@ -9,7 +9,7 @@ type MirrorStatus struct {
 	Group  string `json:"group"`
 	Target string `json:"target"` // host:port of the target Redis
 	Role   string `json:"role"`   // this node's role in the mirror: writer or standby
-	// State is ok, resync, stale, unreachable, incomplete, full, refused or error; off if the node has no
+	// State is ok, resync, takeover, stale, unreachable, incomplete, full, refused or error; off if the node has no
 	// mirror configured; or unknown if the node is unreachable, in which case only Region, Node and Error are
 	// set.
 	State      string `json:"state"`

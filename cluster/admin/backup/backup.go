@@ -66,6 +66,7 @@ func (c *Commands) All() []redisproto.Command {
 			withClient(c.restoreRules, row("phonon.restore|rules", -5, "O(N)", "id prefix where [prefix where ...]",
 				"Adds placement rules before the keys are loaded. Returns for each why it does not fit, or an empty string.", nil)),
 			row("phonon.restore|load", 4, "O(N)", "id block", "Stores a block of a backup. Returns the number of keys.", c.loadBlock).AuditIfDenied(),
+			row("phonon.restore|source", -5, "O(1)", "id cluster-id origin-id [PARTIAL]", "Names the backup's cluster, whose mirrors are taken over after the restore.", c.source).ShowArgs(),
 			row("phonon.restore|end", 3, "O(1)", "id", "Finishes the restore and lets clients back in.", c.endRestore).ShowArgs(),
 			row("phonon.restore|state", 2, "O(1)", "", "Returns the id of the restore in progress (empty if none) and advice for the operator.", c.state).Unaudited(),
 			row("phonon.restore|cancel", -2, "O(N)", "[id]", "Deletes the keys loaded so far, or rolls back an uncommitted in-place restore.", c.cancelRestore).ShowArgs(),

@@ -53,7 +53,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 	if !c.mayCall(client, "acl", "list") {
 		users, warnings = nil, append(warnings, fmt.Sprintf("the backup has no users, because user %q lacked the permission +acl|list", client.User()))
 	}
-	return resp.Fields("groups", resp.List(groups...), "missing", resp.List(missing...), "token", token,
+	return resp.Fields("groups", resp.List(groups...), "missing", resp.List(missing...), "token", token, "origin", origin(s),
 		"users", mapReply(users), "settings", mapReply(c.ConfigValues(s.Settings)), "warnings", resp.Strs(warnings...))
 }
 

@@ -255,15 +255,17 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 // reopen ends a restore and readmits clients, unless the restore was stopped. It returns the epoch of the
 // resulting metadata.
 func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
-	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
-	if reply := c.checkLoading(id); reply.IsError() {
-		return 0, reply
-	}
-	epoch, err := c.State.Set(c.Peers.Ctx, RestoreSetting, "")
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if !loading(s, id) {
+			return errEnded
+		}
+		delete(s.Settings, RestoreSetting)
+		return c.recordSource(s, id)
+	})
 	if err != nil {
-		return 0, route.ErrorReply(err)
+		return 0, errReply(err)
 	}
-	return epoch, resp.OK
+	return s.Epoch, resp.OK
 }
 
 // cancelRestore implements PHONON.RESTORE CANCEL [id].

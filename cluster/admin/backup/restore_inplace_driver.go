@@ -92,6 +92,9 @@ func (c *Commands) end(r inPlaceRestore, message string) {
 			return errEnded
 		}
 		clearInPlace(s.Settings, lastRecovery(s))
+		if r.Step == stepCommitted && doubtfulID(s.Settings) != r.ID {
+			return c.recordSource(s, r.ID)
+		}
 		return nil
 	})
 	switch {

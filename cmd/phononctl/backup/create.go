@@ -141,6 +141,7 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	case len(s.Missing) > 0 && !j.Partial:
 		return fmt.Errorf("%w for %s", ErrUnavailable, s.Lacks())
 	}
+	s.OriginID, _ = reply["origin"].(string)
 	token, _ := reply["token"].(int64)
 	s.Token, s.Warnings = uint64(token), stringList(reply["warnings"])
 	m, err := j.readMetadata(ctx, reply)

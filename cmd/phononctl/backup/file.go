@@ -34,6 +34,8 @@ type Header struct {
 	ClusterID string `json:"cluster_id"`
 	Version   string `json:"version"` // release of the responding node
 	TimeMs    int64  `json:"time_ms"` // when the backup began, in Unix ms
+	// OriginID is the id of the first cluster in the chain of restores that led to this one, if any.
+	OriginID string `json:"origin_id,omitempty"`
 	// Missing lists the groups with keys that the backup lacks. It is empty unless the backup is partial.
 	Missing []Missing `json:"missing,omitempty"`
 	// Token is the highest fencing token that any reachable replica knew. It is set if a group was unavailable.

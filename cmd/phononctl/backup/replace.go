@@ -160,6 +160,9 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 		_, err = r.step(ctx, "STAGE", r.id, number, []byte(b))
 		return err
 	})
+	if err == nil && r.prefix == "" {
+		err = r.sendSource(ctx, r.id, r.Summary.Header)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -107,6 +107,9 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		}
 	}
 	functions, err := j.load(ctx, file, id, &r)
+	if err == nil {
+		err = j.sendSource(ctx, id, r.Header)
+	}
 	if err == nil && functions != nil { // load functions after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
 	}
