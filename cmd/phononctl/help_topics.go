@@ -300,7 +300,7 @@ var topics = map[string]topic{
 	},
 	"restore": {
 		summary: "Restore a backup",
-		about:   "Restore a backup into an empty cluster, or replace the existing keys.",
+		about:   "Restore a backup into an empty cluster, or replace the existing keys. FILE may be gzipped, or - for standard input.",
 		usage:   []string{"restore FILE", "restore --replace [flags] FILE", "restore --cancel"},
 		examples: []string{
 			"Fill a new cluster", "phononctl restore monday.backup",
@@ -313,6 +313,7 @@ var topics = map[string]topic{
 		examples: []string{
 			"See what would be copied from a Redis", "phononctl import --from redis://10.0.0.5:6379 --dry-run",
 			"Copy database 1 of a file into database 0", "phononctl import --from dump.rdb --db 1:0",
+			"Copy from the master of a Sentinel", "phononctl import --from 'redis://10.0.0.5:26379?master_name=cache'",
 		},
 	},
 	"export": {

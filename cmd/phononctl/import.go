@@ -1,29 +1,20 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net"
-	"net/url"
-	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/redis/go-redis/v9/maintnotifications"
 	"phonond/client"
-	"phonond/cluster/config/input"
+	"phonond/cmd/phononctl/infile"
 	"phonond/cmd/phononctl/transfer"
-	"phonond/redisproto/externalredis"
 )
 
 // redisPassword is the environment variable that holds the Redis password for import and export.
@@ -41,7 +32,7 @@ type copyFlags struct {
 	exclude, dbs      []string
 	replace, skip     bool
 	dryRun, trust     bool
-	force             bool // --force, which only import has
+	force, partial    bool // --force and --allow-partial, which only import has
 	parallel          int
 }
 
@@ -62,9 +53,10 @@ func (m *copyFlags) flags(fs *pflag.FlagSet) {
 func (a *app) importKeys() *cobra.Command {
 	var m copyFlags
 	c := &cobra.Command{Use: "import --from URL|FILE", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "from", "", "an RDB file, or a Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
+	c.Flags().StringVar(&m.url, "from", "", "an RDB file, which may be gzipped, - for standard input, or the `URL` of a Redis or a Sentinel: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
+	c.Flags().BoolVar(&m.partial, "allow-partial", false, "accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is not synchronized")
 	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {
@@ -96,14 +88,19 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return exitCode{exitUsage, err.Error()}
 	}
 	var other transfer.Server
+	var address redisAddress
 	var db string
 	if verb == "import" && isFile(m.url) {
-		if o.File, err = openRDB(m.url); err == nil {
+		if o.File, err = openRDB(ctx, m.url, a.stdin); err == nil {
 			defer o.File.Close()
 			other.Name, m.url = o.File.Name(), o.File.Name()
+			if o.File.IsPipe() { // a name such as /dev/fd/63 means nothing to the next run
+				other.Name, m.url = "stdin", infile.Stdin
+			}
 		}
 	} else {
-		other, db, err = redisServer(m.url, o.Workers, a.dial)
+		address, db, err = redisServer(m.url, o.Workers, a.dial)
+		other.Name = address.name()
 	}
 	if err != nil {
 		return exitCode{exitUsage, map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error()}
@@ -123,16 +120,18 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if err != nil {
 		return err
 	}
-	o.Match = m.match
-	o.From, o.To = other, cluster
-	if verb == "export" {
-		o.From, o.To = cluster, other
-	}
 	show := newProgress(a.stderr)
 	o.Log = show.println
 	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.println}
+	if o.File == nil {
+		if other, err = address.resolve(ctx, o.Log); err != nil {
+			return copyError(err, o, transfer.Report{})
+		}
+	}
+	o.From, o.To = cluster, other
 	if verb == "import" {
-		o.Prepare = record.prepare
+		o.MustSelect = true
+		o.From, o.To, o.Prepare, o.CheckCapacity = other, cluster, record.prepare, record.checkEarly
 	}
 	c := transfer.New(o)
 	done := show.follow(c.Progress)
@@ -141,6 +140,23 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if verb == "import" {
 		record.finish(ctx, err)
 	}
+	if err != nil {
+		return copyError(err, o, r)
+	}
+	if err := a.out.view(r, nil, func() [][]string { return reportRows(r) }); err != nil {
+		return err
+	}
+	switch err := reportError(r, o); {
+	case err != nil || len(r.Gaps) == 0 || m.partial:
+		return err
+	case verb == "export":
+		return errors.New("the export is incomplete: see above")
+	}
+	return errors.New("the import is incomplete: see above; --allow-partial accepts that")
+}
+
+// copyError adds advice to the error that has ended a copy.
+func copyError(err error, o transfer.Options, r transfer.Report) error {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted" + resume(o, r))
@@ -150,7 +166,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return fmt.Errorf("%w; --replace overwrites such keys, and --skip leaves them as they are; use --replace if clients write to the source during the copy%s", err, resume(o, r))
 	case errors.Is(err, transfer.ErrLibrary):
 		return fmt.Errorf("%w; --replace overwrites such libraries, and --skip leaves them as they are", err)
-	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // the error is from the Redis: the cluster has already accepted our credentials
+	case isAuthError(err): // the error is from the Redis: the cluster has already accepted our credentials
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
@@ -158,13 +174,8 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return fmt.Errorf("%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://", err)
 	case errors.Is(err, transfer.ErrRestarted):
 		return fmt.Errorf("%w: run the same command again to start over", err)
-	case err != nil:
-		return fmt.Errorf("%w%s", err, resume(o, r))
 	}
-	if err := a.out.view(r, nil, func() [][]string { return reportRows(r) }); err != nil {
-		return err
-	}
-	return reportError(r, o)
+	return fmt.Errorf("%w%s", err, resume(o, r))
 }
 
 // resume returns a hint on how to resume an interrupted copy.
@@ -177,7 +188,7 @@ func resume(o transfer.Options, r transfer.Report) string {
 
 // options converts the flags to transfer options.
 func (m *copyFlags) options() (o transfer.Options, err error) {
-	o = transfer.Options{Exclude: m.exclude, DryRun: m.dryRun, NoVerify: m.trust, State: m.state, Workers: m.parallel}
+	o = transfer.Options{Match: m.match, Exclude: m.exclude, AllowStale: m.partial, DryRun: m.dryRun, NoVerify: m.trust, State: m.state, Workers: m.parallel}
 	switch {
 	case m.parallel < 1 || m.parallel > 100:
 		return o, errors.New("--parallel must be from 1 to 100")
@@ -242,70 +253,4 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 		Name: "cluster " + status.Cluster, ID: status.ClusterID,
 		Open: func(db int, _ transfer.ConnectHook) *redis.Client { return open(db).Redis() },
 	}, nil
-}
-
-// isFile reports whether the value of --from names a file rather than a server.
-func isFile(from string) bool { return from != "" && !strings.Contains(from, "://") }
-
-// openRDB opens a file by its absolute path, with which the import can be resumed from any directory.
-func openRDB(path string) (*os.File, error) {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist): // omit the path, which may be a mistyped URL with a password
-		return nil, errors.New("there is no such file; name an RDB file, or a Redis as redis://HOST:PORT")
-	case err != nil:
-		return nil, errors.Unwrap(err)
-	case info.IsDir():
-		return nil, fmt.Errorf("%s is a directory: name the RDB file, usually dump.rdb", path)
-	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a regular file: save it to one, because it is checked before it is copied", path)
-	}
-	if path, err = filepath.Abs(path); err != nil {
-		return nil, err
-	}
-	return os.Open(path)
-}
-
-// redisDial is the dial timeout for a Redis.
-const redisDial = 5 * time.Second
-
-// redisServer returns the transfer endpoint and the database named by a Redis URL. Errors omit the URL, which
-// may contain a password.
-func redisServer(address string, workers int, dial dialFunc) (s transfer.Server, db string, err error) {
-	u, err := url.Parse(address)
-	if err != nil || u.Hostname() == "" || u.Scheme != "redis" && u.Scheme != "rediss" || u.Fragment != "" {
-		return s, "", errors.New("name the Redis as redis://HOST:PORT, or rediss://HOST:PORT for TLS; percent-encode special characters in a password, such as / (%2F) and # (%23)")
-	}
-	parameters, err := url.ParseQuery(u.RawQuery) // u.Query() would silently drop malformed parameters
-	db = cmp.Or(strings.Trim(u.Path, "/"), parameters.Get("db"))
-	for name, values := range parameters {
-		if !slices.Contains([]string{"db", "client_name", "skip_verify"}, name) || len(values) > 1 || values[0] == "" || name == "db" && values[0] != db {
-			err = errors.New(name)
-		}
-	}
-	if err != nil {
-		return s, "", errors.New("the URL of the Redis may have one database, and the parameters db, client_name and skip_verify, each once and with a value")
-	}
-	parameters.Del("db")
-	u.Path, u.RawQuery = "", parameters.Encode()
-	o, err := redis.ParseURL(u.String())
-	if err != nil {
-		return s, "", errors.New("the Redis URL has a parameter with an invalid value")
-	}
-	if o.Password == "" {
-		o.Password = input.Getenv(redisPassword)
-	}
-	o.Protocol, o.MaxRetries, o.PoolSize = 2, -1, workers+1
-	o.ReadTimeout, o.ContextTimeoutEnabled = client.DefaultTimeout, true
-	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	host, port, _ := net.SplitHostPort(o.Addr)
-	return transfer.Server{Name: net.JoinHostPort(host, port), Open: func(db int, greet transfer.ConnectHook) *redis.Client {
-		o := *o
-		o.DB, o.OnConnect, o.DialTimeout = db, greet, redisDial
-		if o.Dialer = dial; dial == nil {
-			o.Dialer = redis.NewDialer(&o)
-		}
-		o.Dialer = externalredis.WithCloseReason(o.Dialer)
-		return redis.NewClient(&o)
-	}}, db, nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -26,13 +27,23 @@ type importRecord struct {
 
 // prepare is the [transfer.Options.Prepare] of an import.
 func (r *importRecord) prepare(ctx context.Context, growth []transfer.Growth) error {
-	if err := r.checkCapacity(ctx, growth); err != nil {
-		return err
+	if err := r.checkCapacity(ctx, growth); err != nil && r.flags.dryRun {
+		r.say("The import would be rejected: " + err.Error() + ".")
+	} else if err != nil {
+		return fmt.Errorf("nothing was copied: %w", err)
 	}
 	if !r.flags.dryRun {
 		r.store(ctx)
 	}
 	return nil
+}
+
+// checkEarly is the [transfer.Options.CheckCapacity] of an import. A dry run continues, to report all that is needed.
+func (r *importRecord) checkEarly(ctx context.Context, growth []transfer.Growth) error {
+	if r.flags.dryRun {
+		return nil
+	}
+	return r.checkCapacity(ctx, growth)
 }
 
 func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Growth) error {
@@ -45,11 +56,7 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 	}
 	switch err := r.do(ctx, args...); {
 	case redis.HasErrorPrefix(err, "OOM "):
-		why := strings.TrimPrefix(replyOf(err), "OOM ") + ". The sizes are estimated from a sample of the keys; --force imports anyway"
-		if !r.flags.dryRun {
-			return errors.New("nothing was copied: " + why)
-		}
-		r.say("The import would be rejected: " + why + ".")
+		return errors.New(strings.TrimPrefix(replyOf(err), "OOM ") + ". The sizes are estimated from a sample of the keys; --force imports anyway")
 	case err != nil && !redis.HasErrorPrefix(err, "unknown command"):
 		r.say("The capacity of the cluster was not checked: " + err.Error())
 	}
@@ -115,7 +122,7 @@ func (m *copyFlags) importArgs() string {
 	for _, f := range []struct {
 		name string
 		set  bool
-	}{{"--replace", m.replace}, {"--skip", m.skip}, {"--no-verify", m.trust}, {"--force", m.force}} {
+	}{{"--replace", m.replace}, {"--skip", m.skip}, {"--no-verify", m.trust}, {"--force", m.force}, {"--allow-partial", m.partial}} {
 		if f.set {
 			args = append(args, f.name)
 		}

@@ -40,6 +40,9 @@ func reportRows(r transfer.Report) (rows [][]string) {
 	}
 	add("not copied", r.Skipped)
 	add("incomplete", r.Incomplete)
+	for _, gap := range r.Gaps {
+		rows = append(rows, []string{"incomplete", gap})
+	}
 	add("differ", r.Differ)
 	if r.Compared > 0 && len(r.Differ) == 0 {
 		result := ": none differs"
@@ -65,15 +68,18 @@ func size(n int64) string {
 
 // reportError returns an error if any requested key or function was not copied completely, or differs.
 func reportError(r transfer.Report, o transfer.Options) error {
-	left, differ := int64(0), int64(0)
+	var left, kept, differ int64
 	for _, k := range r.Skipped {
 		if o.Existing == transfer.Skip && k.Reason == transfer.ErrExists.Error() {
-			differ -= k.Keys
+			kept += k.Keys
 			continue
 		}
 		left += k.Keys
 	}
 	for _, k := range r.Differ {
+		if k.Reason == transfer.ReasonValuesDiffer { // kept keys explain no other difference
+			k.Keys = max(k.Keys-kept, 0)
+		}
 		differ += k.Keys
 	}
 	refused := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool {

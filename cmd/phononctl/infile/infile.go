@@ -20,9 +20,6 @@ import (
 // Stdin is the name that stands for standard input.
 const Stdin = "-"
 
-// UnknownSize is the Size of a pipe or a gzip file.
-const UnknownSize = math.MaxInt64
-
 const gzipMagic = "\x1f\x8b"
 
 // File is the decompressed input. A pipe or a gzip file is consumed only as far as it is read, so a caller can refuse
@@ -108,7 +105,7 @@ func (f *File) stream(ctx context.Context, open func() (io.ReadCloser, error)) {
 		w.CloseWithError(err)
 	}()
 	f.spool = &spool{in: r}
-	f.SectionReader = io.NewSectionReader(f.spool, 0, UnknownSize)
+	f.SectionReader = io.NewSectionReader(f.spool, 0, math.MaxInt64)
 }
 
 // decompress copies in to w, decompressing it if it is gzipped.
@@ -147,6 +144,9 @@ func (f *File) Once() io.Reader {
 
 // SameFile reports whether info describes the file that f reads.
 func (f *File) SameFile(info fs.FileInfo) bool { return os.SameFile(f.info, info) }
+
+// Streamed reports whether the input is a pipe or a gzip file, whose Size is [math.MaxInt64].
+func (f *File) Streamed() bool { return f.spool != nil }
 
 // IsPipe reports whether the input cannot be read again by its name.
 func (f *File) IsPipe() bool { return f.file == nil }

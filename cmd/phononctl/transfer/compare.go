@@ -29,12 +29,15 @@ const compareTries = 3
 
 // comparePage compares the keys of a page.
 func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
-	var known Tally // discarded: the copy phase has already counted these keys
+	var known Tally // the copy phase has already counted these keys
 	items, err := c.selectKeys(ctx, p, &known)
 	if err != nil {
 		return t, err
 	}
 	t.Checked = known.Keys
+	t.Skipped = slices.DeleteFunc(known.Skipped, func(k Keys) bool { // a new reason means keys that were written since
+		return slices.ContainsFunc(c.state.Tally.Skipped, func(old Keys) bool { return old.Reason == k.Reason })
+	})
 	for _, batch := range batches(items) {
 		found, err := c.compare(ctx, p.from.DB, batch)
 		if err != nil {

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cmd/phononctl/infile"
 	"phonond/redisproto/externalredis"
 	"phonond/redisproto/glob"
 )
@@ -49,7 +49,7 @@ const (
 type Options struct {
 	From, To Server
 	// File, if not nil, is an RDB file that is the source. Of From, only the name is then used.
-	File *os.File
+	File *infile.File
 	// Databases maps source database numbers to target numbers. Nil copies all, under the same numbers.
 	Databases map[int]int
 	// Match and Exclude are patterns. A key is copied if it matches Match, or Match is empty, and no pattern of
@@ -59,12 +59,18 @@ type Options struct {
 	Existing Existing // applies to function libraries, too
 	DryRun   bool     // write nothing
 	NoVerify bool     // do not compare the keys after the copy
+	// AllowStale copies a source that may lack recent writes, and reports that as a gap.
+	AllowStale bool
+	// MustSelect reports it as a gap if Match or Databases leave none of the source's keys.
+	MustSelect bool
 	// State is the path of the checkpoint file. If it is empty, an interrupted copy restarts from the
 	// beginning.
 	State string
 	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate of what the
 	// copy adds. An error ends the copy.
 	Prepare func(context.Context, []Growth) error
+	// CheckCapacity, if not nil, is called with growing estimates while a streamed File is checked. An error ends the copy.
+	CheckCapacity func(context.Context, []Growth) error
 	// Log receives messages for the user.
 	Log func(string)
 	// Workers is the number of pages copied concurrently, each on its own connection. Default 8.
@@ -93,6 +99,7 @@ type Copier struct {
 	held    map[int][]string // by database: the locks that sessions hold in the source, sorted
 
 	libraries []Library
+	gaps      []string
 
 	mu         sync.Mutex
 	all        Tally // key counts of the SCAN pages that are done
@@ -142,7 +149,10 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 			t.Skipped[i].Reason = reportHeld
 		}
 	}
-	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Tally: t, TookMs: c.took()}, err
+	if filtered := c.o.Match != "" || c.o.Databases != nil; err == nil && filtered && c.o.MustSelect && t.Keys == t.Excluded && len(t.Skipped) == 0 {
+		c.addGap("the filters select no key of the source")
+	}
+	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Gaps: c.gaps, Tally: t, TookMs: c.took()}, err
 }
 
 func (c *Copier) runFromFile(ctx context.Context) error {
@@ -160,15 +170,18 @@ func (c *Copier) runFromServer(ctx context.Context) error {
 		return err
 	}
 	defer from.close()
-	if c.from = from; from.cluster {
-		c.o.Log(from.Name + " is a Redis Cluster node, so only its own keys are copied. Import from each master.")
-	}
-	if from.phonond {
-		c.cluster = from
-	} else if err := from.probeFieldTTLs(ctx, c.o.Log); err != nil {
+	if err := c.findServerGaps(ctx, from); err != nil {
 		return err
 	}
-	return c.run(ctx)
+	if c.from = from; from.phonond {
+		c.cluster = from
+	} else if err := from.probeMemberTTLs(ctx); err != nil {
+		return err
+	}
+	if err := c.run(ctx); err != nil {
+		return err
+	}
+	return c.findLateGaps(ctx, from)
 }
 
 func (c *Copier) run(ctx context.Context) error {
@@ -214,17 +227,20 @@ func (c *Copier) run(ctx context.Context) error {
 // survey finds the selected databases that exist in the target, and the session-held locks in them.
 func (c *Copier) survey(ctx context.Context) error {
 	counts, total := c.from.keyCounts(), int64(0)
+	if len(counts) == 0 {
+		c.o.Log("The source has no keys.")
+	}
 	for _, db := range slices.Sorted(maps.Keys(c.o.Databases)) {
 		if _, ok := counts[db]; !ok {
 			c.o.Log(fmt.Sprintf("The source has no keys in database %d.", db))
 		}
 	}
 	for _, db := range slices.Sorted(maps.Keys(counts)) {
-		if _, ok := c.o.Databases[db]; !ok && c.o.Databases != nil {
+		if !c.wantedDB(db) {
 			continue
 		}
 		err := c.to.db(c.target(db)).Ping(ctx).Err()
-		if externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
+		if noSuchDB(err) {
 			c.lost.skipAll("the target has no such database", db, counts[db])
 			continue
 		}
@@ -240,6 +256,17 @@ func (c *Copier) survey(ctx context.Context) error {
 	c.total = total
 	c.mu.Unlock()
 	return nil
+}
+
+// noSuchDB recognizes "DB index is out of range" and "invalid DB index".
+func noSuchDB(err error) bool {
+	return externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index")
+}
+
+// wantedDB reports whether a database is to be copied.
+func (c *Copier) wantedDB(db int) bool {
+	_, named := c.o.Databases[db]
+	return named || c.o.Databases == nil
 }
 
 // target returns the number that a database has in the target.
@@ -263,78 +290,4 @@ func name(db int, key string) string {
 		key = key[:most] + "..."
 	}
 	return "database " + strconv.Itoa(db) + " " + strconv.Quote(key)
-}
-
-// Growth is a sampled key that is missing in the target. Bytes is its size, scaled up to all the keys that it
-// represents.
-type Growth struct {
-	Key   string
-	Bytes int64
-}
-
-// sampleScans bounds the SCAN calls for the sample of a database, because a sparse table returns few keys for each.
-const sampleScans = 10
-
-// estimate extrapolates the target's growth from the first keys of each database. Keys
-// already in the target count as zero, so that a copy can be repeated without capacity for a duplicate.
-func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
-	counts := c.from.keyCounts()
-	for _, db := range c.dbs {
-		sample, err := c.sample(ctx, db)
-		if err != nil {
-			return nil, err
-		}
-		scale := max(float64(counts[db])/float64(max(len(sample), 1)), 1)
-		items, err := c.from.inspect(ctx, db, slices.DeleteFunc(sample, func(it item) bool { return !c.wanted(it.key) }))
-		if err != nil {
-			return nil, err
-		}
-		exists, err := c.exists(ctx, db, items)
-		if err != nil {
-			return nil, err
-		}
-		for i, it := range items {
-			switch n, err := exists[i].Result(); {
-			case keyIsLong(err) || n > 0 || it.kind == "":
-			case err != nil:
-				return nil, err
-			case it.size > largeBytes: // do not scale up a large key: one outlier would inflate the estimate
-				all = append(all, Growth{it.key, it.size})
-			default:
-				all = append(all, Growth{it.key, int64(float64(it.size) * scale)})
-			}
-		}
-	}
-	return all, nil
-}
-
-// sample returns about one page of the keys of a database.
-func (c *Copier) sample(ctx context.Context, db int) (keys []item, err error) {
-	at := scanPosition{DB: db}
-	for range sampleScans {
-		var page []item
-		if page, at.Cursor, err = c.from.page(ctx, at); err != nil {
-			return nil, err
-		}
-		if keys = append(keys, page...); at.Cursor == 0 || len(keys) >= pageKeys {
-			break
-		}
-	}
-	return keys, nil
-}
-
-// prepare calls Options.Prepare.
-func (c *Copier) prepare(ctx context.Context) error {
-	if c.o.Prepare == nil {
-		return nil
-	}
-	var growth []Growth
-	err := c.retry(ctx, func() (err error) {
-		growth, err = c.estimate(ctx)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return c.o.Prepare(ctx, growth)
 }

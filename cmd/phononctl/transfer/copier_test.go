@@ -202,3 +202,35 @@ func TestReplaceFlagRestartsInsteadOfResumingCopyThatSkippedKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestResumedComparisonStartsOver(t *testing.T) {
+	o := Options{State: filepath.Join(t.TempDir(), "state.json")}
+	for run := range int64(2) {
+		c := New(o)
+		c.from, c.to = new(endpoint), new(endpoint)
+		if err := c.open(); err != nil || len(c.state.Done) > 0 || c.all.Compared > 0 || c.all.Copied != run {
+			t.Fatalf("run %d starts with %+v, %v", run, c.state, err)
+		}
+		c.state.Phase, c.state.Tally = comparing, Tally{Copied: 1}
+		c.pageDone(page{to: scanPosition{Cursor: 1}, part: &c.parts[0]}, Tally{Compared: 1})
+		if err := c.save(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestSizeSampleKeepsTotalAndLargeKeys(t *testing.T) {
+	var s sizeSample
+	for i := range 100_000 {
+		if s.add(sampledKey{Growth: Growth{"small", 100}}); i == 50_000 {
+			s.add(sampledKey{Growth: Growth{"large", 1e7}})
+		}
+	}
+	bytes := map[string]int64{}
+	for _, k := range s.keys {
+		bytes[k.Key] += k.Bytes
+	}
+	if len(s.keys) > pageKeys || bytes["small"]+bytes["large"] != 2e7 || bytes["large"] < 1e7 || bytes["large"] > 1.01e7 {
+		t.Errorf("%d keys stand for %v", len(s.keys), bytes)
+	}
+}

@@ -23,7 +23,7 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 		return t, err
 	}
 	for _, batch := range batches(items) {
-		if err := c.noteFieldTTLs(ctx, p.from.DB, batch, &t); err != nil {
+		if err := c.noteMemberTTLs(ctx, p.from.DB, batch, &t); err != nil {
 			return t, err
 		}
 		switch {
@@ -172,7 +172,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		case keyIsLong(err):
 			t.skip(reasonKeyLong, db, items[i].key)
 		case values[i].kind == "stream" && externalredis.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
-			t.skip("the target has an older version, which cannot read this stream", db, items[i].key)
+			t.skip("the target cannot read this stream: it is invalid, or the target has an older version", db, items[i].key)
 		default:
 			return err
 		}

@@ -40,11 +40,12 @@ type endpoint struct {
 	run       atomic.Pointer[string] // the server's run_id, as read by the first connection
 	version   int                    // the server's Redis version: 7.0.15 is 70015
 	phonond   bool
-	cluster   bool          // the server is part of a Redis Cluster
-	sizes     bool          // the server has MEMORY USAGE
-	fieldTTLs bool          // the server has HPTTL; set only for a source
-	maxArg    int64         // the longest argument of a command
-	databases map[int]int64 // number of keys by database
+	cluster   bool              // the server is part of a Redis Cluster
+	sizes     bool              // the server has MEMORY USAGE
+	expiring  []string          // the types whose members can have TTLs; set only for a source
+	maxArg    int64             // the longest argument of a command
+	databases map[int]int64     // number of keys by database; nil if the server does not tell
+	info      map[string]string // the fields of INFO
 
 	mu      sync.Mutex
 	clients map[int]*redis.Client
@@ -54,30 +55,21 @@ type endpoint struct {
 
 // connect connects to a server and reads its properties.
 func connect(ctx context.Context, s Server) (*endpoint, error) {
-	m := &endpoint{Server: s, clients: map[int]*redis.Client{}, databases: map[int]int64{}}
-	text, err := m.db(0).Info(ctx).Result()
+	m := &endpoint{Server: s, clients: map[int]*redis.Client{}}
+	err := m.readInfo(ctx)
 	if late := net.Error(nil); errors.As(err, &late) && late.Timeout() {
 		return m, fmt.Errorf("%s %w", s.Name, ErrTimeout)
 	}
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", s.Name, err)
 	}
-	info := externalredis.Info(text)
+	info := m.info
 	m.id = cmp.Or(s.ID, info["run_id"])
 	_, m.phonond = info["phonond_version"]
-	m.cluster = info["cluster_enabled"] == "1"
+	m.cluster = info["cluster_enabled"] == "1" && !m.phonond // any phonond node serves all keys
 	for part := range strings.SplitSeq(cmp.Or(info["redis_version"], "0.0.0"), ".") {
 		n, _ := strconv.Atoi(part)
 		m.version = m.version*100 + n
-	}
-	for name, value := range info { // the keyspace lines look like db0:keys=1,expires=0,avg_ttl=0
-		db, err := strconv.Atoi(strings.TrimPrefix(name, "db"))
-		keys, ok := strings.CutPrefix(value, "keys=")
-		if err != nil || !ok {
-			continue
-		}
-		keys, _, _ = strings.Cut(keys, ",")
-		m.databases[db], _ = strconv.ParseInt(keys, 10, 64)
 	}
 	first := m.db(0)
 	err = first.MemoryUsage(ctx, "phononctl").Err()
@@ -93,6 +85,28 @@ func connect(ctx context.Context, s Server) (*endpoint, error) {
 		}
 	}
 	return m, nil
+}
+
+// readInfo sets info and databases.
+func (m *endpoint) readInfo(ctx context.Context) error {
+	text, err := m.db(0).Info(ctx).Result()
+	if err != nil {
+		return err
+	}
+	m.info, m.databases = externalredis.Info(text), map[int]int64{}
+	for name, value := range m.info { // the keyspace lines look like db0:keys=1,expires=0,avg_ttl=0
+		db, err := strconv.Atoi(strings.TrimPrefix(name, "db"))
+		keys, ok := strings.CutPrefix(value, "keys=")
+		if err != nil || !ok {
+			continue
+		}
+		keys, _, _ = strings.Cut(keys, ",")
+		m.databases[db], _ = strconv.ParseInt(keys, 10, 64)
+	}
+	if len(m.databases) == 0 && !strings.Contains(text, "# Keyspace") {
+		m.databases = nil
+	}
+	return nil
 }
 
 // restarted is an ErrRestarted with the server's name. It does not wrap ErrRestarted, because go-redis would return

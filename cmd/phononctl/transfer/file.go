@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/cmd/phononctl/infile"
 	"phonond/cmd/phononctl/transfer/rdbfile"
 )
 
@@ -19,47 +19,20 @@ var errFile = errors.New("cannot read the file")
 // fileSource is an RDB file. Its cursors are offsets.
 type fileSource struct {
 	*rdbfile.File
-	file    *os.File
-	checked os.FileInfo
-	target  *endpoint // keys expire by its clock, as they do in a Redis that loads the file
+	file   *infile.File
+	sizes  []sampledKey
+	target *endpoint // keys expire by its clock, as they do in a Redis that loads the file
 	// asOf is the Unix time, in ms, at which hash fields count as expired. It is constant, so that the copy and the
 	// comparison see the same fields.
 	asOf int64
 }
 
-// openFile checks the whole of Options.File.
-func (c *Copier) openFile(ctx context.Context) (*fileSource, error) {
-	f := &fileSource{file: c.o.File, target: c.to}
-	now, err := c.to.now(ctx)
-	if err != nil {
-		return nil, err
-	}
-	f.asOf = now.UnixMilli()
-	if f.checked, err = f.file.Stat(); err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	c.state.Phase = checking
-	c.mu.Unlock()
-	f.File, err = rdbfile.Open(ctx, f.file, f.checked.Size(), func() { c.parts[0].Add(1) })
-	c.parts[0].Store(0)
-	if err != nil {
-		return nil, fmt.Errorf("nothing was copied from %s: %w", f.file.Name(), err)
-	}
-	if f.Unverified {
-		c.o.Log("The file has no checksum, so damage inside a value cannot be detected.")
-	}
-	if f.AOFBase {
-		c.o.Log("The file is the base of an append-only file. Writes since its rewrite are in other files, and are not copied.")
-	}
-	if len(f.Modules) > 0 {
-		c.o.Log("The data that these module types keep outside of values is not copied: " + strings.Join(f.Modules, ", ") + ".")
-	}
-	return f, nil
-}
-
 func (f *fileSource) identity() (name, id string) {
-	return f.file.Name(), fmt.Sprintf("rdb-%d-%016x", f.checked.Size(), f.Checksum)
+	size := f.file.Size()
+	if f.file.Streamed() {
+		size = f.End
+	}
+	return f.file.Name(), fmt.Sprintf("rdb-%d-%016x", size, f.Checksum)
 }
 
 func (f *fileSource) keyCounts() map[int]int64 {
@@ -87,7 +60,7 @@ func (f *fileSource) libraries(context.Context) (list []redis.Library, _ error) 
 // result returns the error of a read, or an error if the file has been overwritten since it was checked. Redis itself
 // replaces the file by a rename, which does not affect an open one.
 func (f *fileSource) result(err error) error {
-	if now, err := f.file.Stat(); err == nil && (now.Size() != f.checked.Size() || !now.ModTime().Equal(f.checked.ModTime())) {
+	if f.file.Modified() {
 		return fmt.Errorf("%w %s: it was modified during the import", errFile, f.file.Name())
 	}
 	return err
@@ -213,11 +186,11 @@ func (f *fileSource) length(_ context.Context, _ int, it item) (int64, error) {
 	return it.entry.Length, nil
 }
 
-func (f *fileSource) withFieldTTLs(_ context.Context, _ int, hashes []item) (keys []string, _ error) {
-	for _, it := range hashes {
+func (f *fileSource) withMemberTTLs(_ context.Context, _ int, _ memberTTL, items []item) (found []item, _ error) {
+	for _, it := range items {
 		if it.entry.FieldsExpire {
-			keys = append(keys, it.key)
+			found = append(found, it)
 		}
 	}
-	return keys, nil
+	return found, nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/cmd/phononctl/infile"
 	"phonond/cmd/phononctl/transfer"
 	"phonond/scripts/harness/proctest"
 )
@@ -152,9 +153,9 @@ func TestImportFromFile(t *testing.T) {
 // fileOptions returns the options for copying a file with one worker. If midway is not nil, it is called when the
 // first key of the second page is sent.
 func fileOptions(t *testing.T, path, addr, state string, midway func()) transfer.Options {
-	file, err := os.Open(path)
+	file, err := infile.Open(t.Context(), path, nil)
 	must(t, err)
-	t.Cleanup(func() { file.Close() })
+	t.Cleanup(file.Close)
 	var restores atomic.Int64
 	return transfer.Options{File: file, State: state, Workers: 1, To: transfer.Server{ID: "cluster", Open: func(db int, _ transfer.ConnectHook) *redis.Client {
 		return redis.NewClient(&redis.Options{DB: db, Protocol: 2, ReadTimeout: proctest.Timeout, Dialer: func(context.Context, string, string) (net.Conn, error) {

@@ -43,6 +43,24 @@ func bySession(holders any) bool {
 	return slices.ContainsFunc(list, func(h any) bool { s, _ := record(h)["session"].(string); return s != "" })
 }
 
+// phonondDatabases is the number of databases in every cluster.
+const phonondDatabases = 16
+
+// countKeys sets databases from DBSIZE. The INFO of a cluster omits the keys of groups that are slow or down.
+func (m *endpoint) countKeys(ctx context.Context) error {
+	m.databases = map[int]int64{}
+	for db := range phonondDatabases {
+		n, err := m.db(db).DBSize(ctx).Result()
+		if err != nil {
+			return err
+		}
+		if n > 0 {
+			m.databases[db] = n
+		}
+	}
+	return nil
+}
+
 // heldLocks returns the locks and semaphores of a database that sessions hold, sorted. They must not be copied: the
 // sessions do not exist in the target, so nothing would release the locks there.
 func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err error) {

@@ -12,6 +12,8 @@ type Report struct {
 	Total     int64     `json:"total"`               // number of keys in the databases to copy when the run began
 	TookMs    int64     `json:"took_ms"`             // duration of the copy, including earlier runs
 	Libraries []Library `json:"libraries,omitempty"` // function libraries in the source
+	// Gaps describes missing data that cannot be counted in keys, such as the other shards of a Redis Cluster.
+	Gaps []string `json:"gaps,omitempty"`
 	Tally
 }
 
@@ -39,6 +41,9 @@ type Keys struct {
 	Examples []string `json:"examples"`
 }
 
+// ReasonValuesDiffer is the reason in Tally.Differ for keys that both sides have.
+const ReasonValuesDiffer = "the values differ"
+
 // maxExamples is the number of keys that are named for each reason.
 const maxExamples = 5
 
@@ -55,7 +60,7 @@ func (t *Tally) verdict(v verdict, db int, key string) {
 		t.Compared++
 	}
 	if text := map[verdict]string{
-		missing: "the target lacks the key", different: "the values differ", differentTTL: "the times to live differ",
+		missing: "the target lacks the key", different: ReasonValuesDiffer, differentTTL: "the times to live differ",
 	}[v]; text != "" {
 		t.Differ = count(t.Differ, Keys{text, 1, []string{name(db, key)}})
 	}

@@ -28,6 +28,6 @@ type source interface {
 	length(ctx context.Context, db int, it item) (int64, error)
 	// readTTL returns a value without its elements.
 	readTTL(ctx context.Context, db int, it item) (value, error)
-	// withFieldTTLs returns the keys of the hashes in which a field has a TTL.
-	withFieldTTLs(ctx context.Context, db int, hashes []item) ([]string, error)
+	// withMemberTTLs returns those of the items, which have the type of how, in which a member has a TTL.
+	withMemberTTLs(ctx context.Context, db int, how memberTTL, items []item) ([]item, error)
 }

@@ -119,6 +119,9 @@ func (c *Copier) loadState(fresh state) (state, error) {
 		if keys := old.sum().Keys; keys > 0 {
 			c.o.Log(fmt.Sprintf("Resuming the interrupted copy after %d keys.", keys))
 		}
+		if old.Phase == comparing { // either side may have changed since it was compared
+			old.Done = nil
+		}
 		return old, nil
 	}
 	c.o.Log("The copy starts from the beginning. It cannot continue from " + c.o.State + ", because " + why + ".")

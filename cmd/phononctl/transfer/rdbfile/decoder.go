@@ -27,9 +27,21 @@ type decoder struct {
 
 	entry *Entry             // the entry that is being read, or nil
 	visit func(string) error // receives the elements; if nil, they go to entry
+
+	progress func() error // if not nil, it is called after every progressBytes
+	reported int64        // the offset at its last call
+
+	repairing bool // patches are collected, for RepairStream
+	patches   []patch
 }
 
 const cutShort = "the file is cut short"
+
+const (
+	progressBytes = 1 << 20
+	// maxStreamed limits a string that is read whole from a stream, whose size does not. It is Redis's default limit.
+	maxStreamed = 512 << 20
+)
 
 func (f *File) decoder(from, end int64) *decoder {
 	in := bufio.NewReaderSize(io.NewSectionReader(f.r, from, end-from), int(min(end-from, 64<<10)))
@@ -38,14 +50,26 @@ func (f *File) decoder(from, end int64) *decoder {
 
 // fail records a defect of the current field, unless there was an error before.
 func (d *decoder) fail(format string, args ...any) {
-	if d.err != nil {
-		return
+	if d.err == nil {
+		d.err = d.defect(format, args...)
 	}
+}
+
+// reject is like fail for a defect after which reading can continue. In a value, it affects only that entry.
+func (d *decoder) reject(format string, args ...any) {
+	if d.entry == nil {
+		d.fail(format, args...)
+	} else if d.entry.Defect == nil {
+		d.entry.Defect = d.defect(format, args...)
+	}
+}
+
+func (d *decoder) defect(format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
 	if d.entry != nil {
 		reason += fmt.Sprintf(" (database %d, key %.80q)", d.db, d.entry.Key)
 	}
-	d.err = &Error{d.mark, reason}
+	return &Error{d.mark, reason}
 }
 
 // advance accounts for a read of n bytes.
@@ -55,12 +79,16 @@ func (d *decoder) advance(n int, err error) {
 		d.fail(cutShort)
 	} else if err != nil {
 		d.err = err
+	} else if d.progress != nil && d.offset-d.reported >= progressBytes {
+		d.reported, d.err = d.offset, d.progress()
 	}
 }
 
 // fits reports whether the rest of the file can hold n bytes or elements, and fails if not.
 func (d *decoder) fits(n uint64) bool {
-	if left := d.end - d.offset; n > uint64(left) {
+	if left := d.end - d.offset; n > uint64(left) && d.end == unknownSize {
+		d.fail("invalid length")
+	} else if n > uint64(left) {
 		d.fail("%s or damaged: a length is %d, but only %d bytes follow", cutShort, n, left)
 	}
 	return d.err == nil
@@ -89,14 +117,29 @@ func (d *decoder) bytes(n uint64) []byte {
 	if !d.fits(n) {
 		return nil
 	}
-	b := make([]byte, n)
-	d.advance(io.ReadFull(d.in, b))
+	step := n
+	if d.end == unknownSize { // allocate only as the data arrives
+		step = progressBytes
+		d.checkStreamed(n)
+	}
+	var b []byte
+	for at := 0; uint64(at) < n && d.err == nil; at = len(b) {
+		b = append(b, make([]byte, min(step, n-uint64(at)))...)
+		d.advance(io.ReadFull(d.in, b[at:]))
+	}
 	return b
 }
 
+// checkStreamed fails if a string of n bytes is too long to be read whole.
+func (d *decoder) checkStreamed(n uint64) {
+	if d.end == unknownSize && n > maxStreamed {
+		d.fail("a length is %d, beyond the limit of %d for a pipe or a gzip file: the data is damaged, or has to be unpacked into a file", n, maxStreamed)
+	}
+}
+
 func (d *decoder) skip(n uint64) {
-	if d.fits(n) {
-		d.advance(d.in.Discard(int(n)))
+	for ; n > 0 && d.fits(n); n -= min(n, progressBytes) {
+		d.advance(d.in.Discard(int(min(n, progressBytes))))
 	}
 }
 
@@ -184,10 +227,12 @@ func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 		if d.mark = start; whole > uint64(limit) {
 			r.Bad = d.skipLZF(packed) != whole
 		} else {
+			d.checkStreamed(whole)
 			b = r.LZF(d.bytes(packed), whole)
 		}
 		if r.Bad {
-			d.fail("invalid compressed string")
+			d.reject("invalid compressed string")
+			return nil, 0
 		}
 		return b, int64(whole)
 	}
@@ -216,13 +261,14 @@ func (d *decoder) skipLZF(n uint64) (whole uint64) {
 		if size == 7 {
 			size += d.uint(1)
 		}
-		if back := (c&31)<<8 | d.uint(1); back >= whole {
+		if back := (c&31)<<8 | d.uint(1); back >= whole && d.offset <= end {
+			d.skip(uint64(end - d.offset))
 			return 0
 		}
 		whole += size + 2
 	}
 	if d.offset != end {
-		return 0
+		d.fail("invalid compressed string")
 	}
 	return whole
 }

@@ -4,6 +4,7 @@ package rdbfile
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ const (
 	headerLen     = 9 // "REDIS0011" or "VALKEY080"
 	checksumSince = 5 // the first version that ends with a checksum
 	eofMarkLen    = 40
+	maxPadding    = 1 << 20
 )
 
 // Error is a defect of the file.
@@ -46,9 +48,14 @@ type File struct {
 	Unverified bool
 	// AOFBase is true if the file is the base of an append-only file, and so lacks the writes since its rewrite.
 	AOFBase bool
+	// Shard is true if a node of a Redis Cluster wrote the file. Older servers do not record that.
+	Shard bool
+	End   int64 // the offset after the RDB data
+	// Trailing is true if more than padding follows End. Redis ignores it.
+	Trailing bool
 
 	r         io.ReaderAt
-	size      int64
+	preamble  bool // the data begins the single append-only file of a Redis before 7.0
 	version   int
 	valkey    bool
 	templates map[uint64][]text // the field names that hashes share, by id
@@ -62,6 +69,7 @@ type Database struct {
 
 // Entry is a key with its value.
 type Entry struct {
+	DB      int
 	Key     string
 	Type    string // as the command TYPE replies
 	Expires int64  // Unix ms, or NoExpiry
@@ -72,8 +80,9 @@ type Entry struct {
 	// Elements are those of [File.Walk], or nil if Size exceeds maxInline.
 	Elements []string
 	End      int64 // the offset after the entry
+	// Defect is an [*Error] if the value is invalid, but its end is known. Only [Open] finds every defect.
+	Defect error
 
-	db      int
 	rdbType byte
 	value   int64 // the offset of the value
 	asOf    int64
@@ -85,27 +94,48 @@ const NoExpiry = -1
 // maxInline is the size of the largest entry that includes its elements.
 const maxInline = 512 << 10
 
-// Open reads and checks the whole file. It calls progress for each key. A defect is returned as an [*Error].
-func Open(ctx context.Context, r io.ReaderAt, size int64, progress func()) (*File, error) {
-	f := &File{r: r, size: size, Databases: map[int]Database{}, templates: map[uint64][]text{}}
+// Observer follows [Open]. An error from it ends the pass.
+type Observer struct {
+	// Entry is called for each key.
+	Entry func(*Entry) error
+	// Partial is called about once per MiB, with the unfinished entry, if any, and the size of what has been read since
+	// the last finished one.
+	Partial func(e *Entry, size int64) error
+}
+
+// unknownSize is the size of a stream.
+const unknownSize = math.MaxInt64
+
+// Open reads and checks the whole file, whose size is [math.MaxInt64] if it is not known. A defect is returned as an
+// [*Error], unless it is confined to a value: see Entry.Defect.
+func Open(ctx context.Context, r io.ReaderAt, size int64, o Observer) (*File, error) {
+	f := &File{r: r, Databases: map[int]Database{}, templates: map[uint64][]text{}}
 	if err := f.readHeader(); err != nil {
 		return nil, err
 	}
 	d := f.decoder(headerLen, size)
 	d.checking = true
+	finished := d.offset
+	d.progress = func() error {
+		size := d.offset - finished
+		if d.entry != nil {
+			size = max(size, d.entry.Size)
+		}
+		return cmp.Or(ctx.Err(), o.Partial(d.entry, size))
+	}
 	for ctx.Err() == nil {
 		e, ok := d.next()
 		if !ok {
 			break
 		}
-		db := f.Databases[e.db]
+		db := f.Databases[e.DB]
 		if db.Keys == 0 {
 			db.Start = d.selected
 		}
-		f.Databases[e.db] = Database{db.Keys + 1, db.Start, e.End}
-		progress()
+		f.Databases[e.DB] = Database{db.Keys + 1, db.Start, e.End}
+		finished, d.err = e.End, o.Entry(e)
 	}
-	if err := errors.Join(d.err, ctx.Err()); err != nil {
+	if err := cmp.Or(ctx.Err(), d.err); err != nil {
 		return nil, err
 	}
 	if err := f.checkTrailer(ctx, d); err != nil {
@@ -119,19 +149,21 @@ var otherFormats = []struct {
 	prefixes []string
 	advice   string
 }{
-	{[]string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zX", "BZh", "PK\x03\x04", "\x04\x22\x4d\x18"}, "it is compressed: unpack it first"},
-	{[]string{"*", "#TS:", "file "}, appendOnly},
+	{[]string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zX", "BZh", "PK\x03\x04", "\x04\x22\x4d\x18"}, "it is compressed: unpack it first, or into a pipe"},
+	{[]string{"*", "#TS:", "file "}, "it is an append-only file: " + AOFAdvice},
 	{[]string{"PHBK"}, `it is a backup of phonond: use "phononctl restore"`},
 }
 
-const appendOnly = "it is an append-only file: load it into a Redis, and import from that server or from the file that SAVE writes"
+// AOFAdvice says how to import an append-only file. Without the option, Redis ignores the file and starts empty.
+const AOFAdvice = `start "redis-server --appendonly yes --dir DIR" on a copy of the directory that contains appendonlydir or appendonly.aof, and import from that server`
 
 func (f *File) readHeader() error {
-	b := make([]byte, min(headerLen, f.size))
-	if n, err := f.r.ReadAt(b, 0); n < len(b) {
+	b := make([]byte, headerLen)
+	n, err := f.r.ReadAt(b, 0)
+	if err != nil && err != io.EOF {
 		return err
 	}
-	header := string(b)
+	header := string(b[:n])
 	for _, other := range otherFormats {
 		if slices.ContainsFunc(other.prefixes, func(p string) bool { return strings.HasPrefix(header, p) }) {
 			return &Error{0, other.advice}
@@ -145,7 +177,7 @@ func (f *File) readHeader() error {
 	version, err := strconv.ParseUint(digits, 10, 16)
 	switch f.version = int(version); {
 	case len(header) < headerLen && (ok || strings.HasPrefix(magic, header)):
-		return &Error{f.size, cutShort}
+		return &Error{int64(n), cutShort}
 	case !ok || err != nil || version == 0:
 		return &Error{0, fmt.Sprintf("it is not an RDB file: it begins with %q", header)}
 	case f.version > newest:
@@ -173,16 +205,13 @@ func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 	if f.Unverified = stored == 0; !f.Unverified && stored != f.Checksum {
 		return &Error{end, fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged", stored, f.Checksum)}
 	}
-	end, rest := d.offset, f.size-d.offset
-	switch {
-	case rest == 0:
-	case f.AOFBase:
-		return &Error{end, appendOnly}
-	case rest == eofMarkLen && len(bytes.Trim(d.bytes(eofMarkLen), "0123456789abcdef")) == 0: // "redis-cli --rdb -" leaves the delimiter of a diskless transfer
-	default:
-		return &Error{end, fmt.Sprintf("%d bytes follow the end of the data", rest)}
-	}
-	return d.err
+	f.End = d.offset
+	rest, err := io.ReadAll(io.LimitReader(d.in, maxPadding+1))
+	text := bytes.Trim(rest, "\x00 \t\r\n")
+	eofMark := len(text) == eofMarkLen && len(bytes.Trim(text, "0123456789abcdef")) == 0 // "redis-cli --rdb -" leaves the delimiter of a diskless transfer
+	f.Trailing = len(rest) > maxPadding || len(text) > 0 && !eofMark
+	f.AOFBase = f.AOFBase || f.preamble && f.Trailing
+	return err
 }
 
 // Scan calls visit for the keys of a database, until it returns false. It begins at from, which is the database's
@@ -192,7 +221,7 @@ func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
 	d := f.decoder(from, end)
 	d.db, d.asOf = db, asOf
 	for d.offset < end {
-		if e, ok := d.next(); !ok || e.db == db && !visit(e) {
+		if e, ok := d.next(); !ok || e.DB == db && !visit(e) {
 			break
 		}
 	}
@@ -204,7 +233,7 @@ func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
 // each entry. Other types have none.
 func (f *File) Walk(e *Entry, visit func(string) error) error {
 	d := f.decoder(e.value, e.End)
-	d.entry, d.db, d.asOf, d.visit = &Entry{Key: e.Key}, e.db, e.asOf, visit
+	d.entry, d.db, d.asOf, d.visit = &Entry{Key: e.Key}, e.DB, e.asOf, visit
 	d.readValue(e.rdbType)
 	return d.err
 }
@@ -273,7 +302,9 @@ func (d *decoder) readRecord(op byte) {
 	case opResizeDB:
 		d.skipLengths(2)
 	case opSlotInfo:
-		d.skipLengths(3)
+		if d.skipLengths(3); d.checking {
+			d.f.Shard = true
+		}
 	case opIdle:
 		d.skipLengths(1)
 	case opFrequency:
@@ -281,8 +312,14 @@ func (d *decoder) readRecord(op byte) {
 	case opAux:
 		const longest = 32
 		name, value := d.textUpTo(longest).s, d.textUpTo(longest).s
-		if d.checking && (name == "aof-preamble" || name == "aof-base") {
+		switch {
+		case !d.checking:
+		case name == "aof-base":
 			d.f.AOFBase = value == "1"
+		case name == "aof-preamble":
+			d.f.preamble = value == "1"
+		case name == "slot-info": // Valkey's form of opSlotInfo
+			d.f.Shard = true
 		}
 	case rdb.Function:
 		if code := d.text(); d.checking {

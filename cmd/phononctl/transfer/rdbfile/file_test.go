@@ -2,6 +2,7 @@ package rdbfile
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,8 +18,16 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-func open(data []byte) (*File, error) {
-	return Open(context.Background(), bytes.NewReader(data), int64(len(data)), func() {})
+func open(data []byte) (*File, error) { return openSized(data, int64(len(data))) }
+
+// openSized also fails if a value has a defect.
+func openSized(data []byte, size int64) (*File, error) {
+	var defect error
+	f, err := Open(context.Background(), bytes.NewReader(data), size, Observer{
+		Entry:   func(e *Entry) error { defect = cmp.Or(defect, e.Defect); return nil },
+		Partial: func(*Entry, int64) error { return nil },
+	})
+	return f, cmp.Or(err, defect)
 }
 
 // sealed returns a file that has the given header and records, and a checksum.
@@ -229,9 +238,10 @@ func TestTrailers(t *testing.T) {
 		string(sealed("REDIS0011")):                            false,
 		string(sealed("REDIS0011")) + strings.Repeat("0f", 20): false,
 		"REDIS0011\xff" + le64(0):                              true,
+		string(sealed("REDIS0011")) + "\r\n\x00\x00":           false,
 		"REDIS0004\xff":                                        true,
 	} {
-		if f, err := open([]byte(data)); err != nil || f.Unverified != unverified {
+		if f, err := open([]byte(data)); err != nil || f.Unverified != unverified || f.Trailing {
 			t.Errorf("%q: %+v, %v", data, f, err)
 		}
 	}
@@ -249,12 +259,10 @@ func TestDefects(t *testing.T) {
 		"\x1f\x8b\x08":                           "offset 0: it is compressed",
 		"PHBK\x01":                               "offset 0: it is a backup of phonond",
 		"*2\r\n$6\r\nSELECT":                     "offset 0: it is an append-only file",
-		string(records) + "*1\r\n":               fmt.Sprintf("offset %d: it is an append-only file", len(records)),
 		"REDIS0016":                              "offset 5: RDB version 16 is newer",
 		"VALKEY099":                              "offset 6: RDB version 99 is newer",
 		"VALKEY080\xf3":                          "offset 9: the file was saved during a slot migration",
 		"VALKEY080\x18\x01k":                     "offset 9: unknown type 24",
-		file() + "\n":                            "offset 18: 1 bytes follow",
 		header + "\xff" + le64(1):                "offset 10: the checksum is 0000000000000001",
 		file("\x63\x01k"):                        `offset 9: unknown type 99: the file is damaged, or needs a newer phononctl (database 0, key "k")`,
 		file("\xfe\x81", le64(-1)):               "offset 10: invalid database number",
@@ -270,7 +278,6 @@ func TestDefects(t *testing.T) {
 		file("\x11\x01k", pack("a", "nan")):                        "offset 12: a score is not a number",
 		file("\x14\x01k", pack("a", "a")):                          `offset 9: the member "a" occurs twice`,
 		file("\x20\x01k\x07"):                                      "offset 12: unknown hash template 7",
-		file("\x0f\x01k\x00\x01\x00\x00\x00"):                      "offset 13: a stream of length 1 has 0 entries",
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -293,7 +300,7 @@ func TestEveryCutAndChangedByteIsDetected(t *testing.T) {
 			changed := slices.Clone(data)
 			changed[i] ^= 1 << (i % 8)
 			for _, bad := range [][]byte{data[:i], changed} {
-				_, err := open(bad)
+				_, err := openSized(bad, []int64{int64(len(bad)), unknownSize}[i%2])
 				if defect, ok := errors.AsType[*Error](err); !ok || defect.Offset > int64(len(bad)) {
 					t.Fatalf("%s, with %d bytes and a defect at %d: %v", path, len(bad), i, err)
 				}
@@ -312,6 +319,9 @@ func FuzzFile(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		file, err := open(data)
+		if _, streamed := openSized(data, unknownSize); (err == nil) != (streamed == nil) {
+			t.Fatalf("as a file: %v; as a stream: %v", err, streamed)
+		}
 		if err != nil {
 			if defect, ok := errors.AsType[*Error](err); !ok || defect.Offset < 0 || defect.Offset > int64(len(data)) {
 				t.Fatal(err)
@@ -333,7 +343,7 @@ func FuzzFile(f *testing.F) {
 				if err := errors.Join(err, err2); err != nil || e.Size <= maxInline && !slices.Equal(walked, e.Elements) {
 					t.Fatalf("%+v: walked %q, %v", e, walked, err)
 				}
-				if e.Type == "stream" && rdb.OlderStream(dump)[0] > rdb.Stream3 {
+				if e.Type == "stream" && RepairStream(rdb.OlderStream(dump))[0] > rdb.Stream3 {
 					t.Fatalf("%+v: the stream is not converted", e)
 				}
 			}

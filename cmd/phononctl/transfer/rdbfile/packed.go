@@ -32,7 +32,7 @@ func (d *decoder) unpack(p packing, n int, visit func([]string)) {
 		}
 	})
 	if !valid || len(group) > 0 {
-		d.fail("invalid %s", p.name)
+		d.reject("invalid %s", p.name)
 	}
 }
 

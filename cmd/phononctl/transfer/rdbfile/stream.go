@@ -21,30 +21,49 @@ func (d *decoder) rawID() streamID {
 	return streamID{bits.ReverseBytes64(d.uint(8)), bits.ReverseBytes64(d.uint(8))}
 }
 
-// readStream emits the entries of a stream, and checks its consumer groups.
+// readStream emits the entries of a stream, and checks its consumer groups. It tolerates what [RepairStream] corrects.
 func (d *decoder) readStream(rdbType byte) {
-	var last streamID
-	d.repeat(func() {
-		master := d.blob()
-		if len(master) != 16 {
-			d.fail("invalid stream id")
-			return
-		}
-		last = d.readStreamNode(streamID{binary.BigEndian.Uint64(master), binary.BigEndian.Uint64(master[8:])}, last)
-	})
-	if n := d.length(); n != uint64(d.entry.Length) {
-		d.fail("a stream of length %d has %d entries", n, d.entry.Length)
+	last := d.readStreamNodes()
+	from, length := d.offset, uint64(d.entry.Length)
+	if d.length() != length {
+		d.patch(span{from, d.offset}, lengths(length))
 	}
-	if (streamID{d.length(), d.length()}).before(last) {
-		d.fail("the last id of a stream precedes its entries")
+	if from = d.offset; (streamID{d.length(), d.length()}).before(last) {
+		d.patch(span{from, d.offset}, lengths(last.ms, last.seq))
 	}
 	if rdbType >= rdb.Stream2 {
-		d.skipLengths(5) // the first id, the highest deleted id, and the count of entries ever added
+		d.skipLengths(4)                          // the first id and the highest deleted id
+		if from = d.offset; d.length() < length { // the count of entries ever added
+			d.patch(span{from, d.offset}, lengths(length))
+		}
 	}
 	d.repeat(func() { d.checkGroup(rdbType) })
 	if rdbType >= rdb.Stream4 {
 		d.skipProducers()
 	}
+}
+
+// readStreamNodes emits the entries of a stream, and returns the last id.
+func (d *decoder) readStreamNodes() (last streamID) {
+	nodes, count := d.countAt()
+	kept := nodes
+	for n := nodes; n > 0 && d.err == nil; n-- {
+		from, before := d.offset, d.entry.Length
+		master := d.blob()
+		if len(master) != 16 {
+			d.reject("invalid stream id")
+			master = make([]byte, 16)
+		}
+		last = d.readStreamNode(streamID{binary.BigEndian.Uint64(master), binary.BigEndian.Uint64(master[8:])}, last)
+		if d.entry.Length == before {
+			d.patch(span{from, d.offset}, nil)
+			kept--
+		}
+	}
+	if kept < nodes {
+		d.patch(count, lengths(kept))
+	}
+	return last
 }
 
 // Flags of a stream entry.
@@ -60,7 +79,8 @@ func (d *decoder) readStreamNode(master, last streamID) streamID {
 	d.unpack(listpack, 1, func(s []string) { elems = append(elems, s[0]) })
 	take := func(n int64) []string {
 		if n < 0 || n > int64(len(elems)) {
-			d.fail("invalid stream entry")
+			d.reject("invalid stream entry")
+			elems = nil
 			return nil
 		}
 		taken := elems[:n]
@@ -88,7 +108,7 @@ func (d *decoder) readStreamNode(master, last streamID) streamID {
 			continue
 		}
 		if !last.before(id) {
-			d.fail("the ids of a stream do not increase")
+			d.reject("the ids of a stream do not increase")
 		}
 		last = id
 		d.emitMember(textOf(id.String()))
@@ -102,7 +122,7 @@ func (d *decoder) readStreamNode(master, last streamID) streamID {
 	return last
 }
 
-// checkGroup reads a consumer group. Each of its pending entries must have one owner.
+// checkGroup reads a consumer group. Each of its pending entries may have one owner.
 func (d *decoder) checkGroup(rdbType byte) {
 	d.bytesUpTo(0)
 	d.skipLengths(2) // the last delivered id
@@ -118,24 +138,46 @@ func (d *decoder) checkGroup(rdbType byte) {
 	claim := func() {
 		id := d.rawID()
 		if !pending[id] {
-			d.fail("a consumer has the entry %v, which is not pending", id)
+			d.reject("a consumer has the entry %v, which is not pending", id)
 		}
 		delete(pending, id)
 	}
-	d.repeat(func() {
+	times := uint64(8) // the seen time
+	if rdbType >= rdb.Stream3 {
+		times += 8 // the active time
+	}
+	// Entries without an owner go to the first consumer, as in [rdb.OlderStream]. They are inserted after its count
+	// of entries, or with a new consumer after the count of consumers.
+	consumers, insertion := d.countAt()
+	owned := uint64(0)
+	for i := uint64(0); i < consumers && d.err == nil; i++ {
 		d.bytesUpTo(0)
-		d.uint(8) // the seen time
-		if rdbType >= rdb.Stream3 {
-			d.uint(8) // the active time
+		d.skip(times)
+		n, count := d.countAt()
+		if i == 0 {
+			owned, insertion = n, count
 		}
-		d.repeat(claim)
-	})
+		for ; n > 0 && d.err == nil; n-- {
+			claim()
+		}
+	}
 	if rdbType >= rdb.Stream5 {
 		d.repeat(claim) // the entries that XNACK has released
 	}
-	if len(pending) > 0 {
-		d.fail("a pending entry has no consumer")
+	if len(pending) == 0 {
+		return
 	}
+	var w rdb.Writer
+	if consumers == 0 {
+		w.Length(1)
+		w.Text("nobody")
+		w.B = append(w.B, make([]byte, times)...)
+	}
+	w.Length(owned + uint64(len(pending)))
+	for id := range pending {
+		w.B = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(w.B, id.ms), id.seq)
+	}
+	d.patch(insertion, w.B)
 }
 
 // skipProducers skips the state of XADD ... IDMP: two settings, the ids by producer, and two counters.

@@ -36,7 +36,7 @@ const (
 
 func (d *decoder) readEntry(rdbType byte, expires int64) *Entry {
 	start := d.mark
-	e := &Entry{Key: d.text(), Expires: expires, db: d.db, rdbType: rdbType, asOf: d.asOf}
+	e := &Entry{Key: d.text(), Expires: expires, DB: d.db, rdbType: rdbType, asOf: d.asOf}
 	e.Size, e.value = keyOverhead+int64(len(e.Key)), d.offset
 	d.entry, d.mark = e, start
 	d.readValue(rdbType)
@@ -60,7 +60,7 @@ func (d *decoder) checkDistinct(e *Entry) {
 	for i := 0; i < len(e.Elements); i += step {
 		member := e.Elements[i]
 		if seen[member] {
-			d.fail("the member %.80q occurs twice", member)
+			d.reject("the member %.80q occurs twice", member)
 		}
 		seen[member] = true
 	}
@@ -228,7 +228,7 @@ func parseScore(s string) float64 {
 
 func (d *decoder) emitScored(member text, score float64) {
 	if math.IsNaN(score) {
-		d.fail("a score is not a number")
+		d.reject("a score is not a number")
 	}
 	d.emitMember(member, textOf(strconv.FormatFloat(score+0, 'g', -1, 64))) // +0 turns -0 into 0
 }
@@ -305,7 +305,7 @@ func (d *decoder) readTemplateHash(rdbType byte) {
 		values++
 	})
 	if values != len(fields) {
-		d.fail("a hash does not match its template")
+		d.reject("a hash does not match its template")
 	}
 }
 
@@ -313,7 +313,7 @@ func (d *decoder) readTemplateHash(rdbType byte) {
 func (d *decoder) integer(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		d.fail("%.40q is not an integer", s)
+		d.reject("%.40q is not an integer", s)
 	}
 	return n
 }
