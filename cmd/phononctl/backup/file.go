@@ -160,7 +160,7 @@ func newReader(in io.Reader) (r *reader, h Header, err error) {
 	case r.n == 0:
 		return nil, h, fmt.Errorf("%w: it is empty", ErrFile)
 	case bytes.HasPrefix(start, []byte{0x1f, 0x8b}), bytes.HasPrefix(start, []byte{0x28, 0xb5, 0x2f, 0xfd}), bytes.HasPrefix(start, []byte("\xfd7zX")), bytes.HasPrefix(start, []byte("BZh")):
-		return nil, h, errors.New("it is compressed: unpack it first")
+		return nil, h, errors.New("it is compressed: unpack it first, or into a pipe")
 	case bytes.HasPrefix(start, []byte("REDIS")), bytes.HasPrefix(start, []byte("VALKE")):
 		return nil, h, errors.New("it is an RDB file: use \"phononctl import --from FILE\"")
 	case err != nil || string(start[:len(magic)]) != magic:
@@ -260,8 +260,10 @@ func (r *reader) end() error {
 	if binary.BigEndian.Uint64(b) != sum {
 		return fmt.Errorf("%w: checksum mismatch", ErrFile)
 	}
-	if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
+	if _, err := r.r.ReadByte(); err == nil {
 		return fmt.Errorf("%w: trailing data after the end marker", ErrFile)
+	} else if !errors.Is(err, io.EOF) {
+		return err
 	}
 	return nil
 }

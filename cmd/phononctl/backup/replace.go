@@ -96,7 +96,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if r.Summary, err = r.verify(ctx, r.file, r.addBlock); err != nil {
+	if r.Summary, err = r.verify(ctx, r.file, r.counter(r.file)); err != nil {
 		return err
 	}
 	if len(r.Summary.Missing) > 0 { // even with a prefix, since a hash tag can put any key into a missing group

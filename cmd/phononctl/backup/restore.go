@@ -134,7 +134,7 @@ func (j *Job) measure(ctx context.Context, file io.Reader) (s Summary, p *plan, 
 		return s, nil, err
 	}
 	p = j.newPlan("", false)
-	s, err = j.verify(ctx, file, p.addBlock)
+	s, err = j.verify(ctx, file, p.counter(file))
 	return s, p, err
 }
 
