@@ -118,10 +118,7 @@ func decompress(w io.Writer, in *bufio.Reader) error {
 		_, err = io.Copy(w, in)
 		return err
 	}
-	z, err := gzip.NewReader(in)
-	if err == nil {
-		_, err = io.Copy(w, z)
-	}
+	err = gunzip(w, in)
 	switch _, corrupt := errors.AsType[flate.CorruptInputError](err); {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the gzip data is cut short")
@@ -129,6 +126,29 @@ func decompress(w io.Writer, in *bufio.Reader) error {
 		return fmt.Errorf("the gzip data is damaged: %w", err)
 	}
 	return err
+}
+
+// gunzip decompresses all members of a gzip stream. Unlike package gzip, it ignores padding after a member.
+func gunzip(w io.Writer, in *bufio.Reader) error {
+	var z gzip.Reader
+	for {
+		switch b, err := in.ReadByte(); {
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		case b == 0 || b == '\r' || b == '\n':
+			continue
+		}
+		in.UnreadByte()
+		if err := z.Reset(in); err != nil {
+			return err
+		}
+		z.Multistream(false)
+		if _, err := io.Copy(w, &z); err != nil {
+			return err
+		}
+	}
 }
 
 // Name returns the name for messages.

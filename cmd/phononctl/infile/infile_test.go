@@ -73,7 +73,7 @@ func readTwice(t *testing.T, f *File, want []byte) {
 func TestEveryKindOfInputCanBeReadTwice(t *testing.T) {
 	for _, n := range []int{0, 1, blockSize - 1, blockSize, blockSize + 1} {
 		want := sample(n)
-		for _, data := range [][]byte{want, gzipped(want), append(gzipped(want[:n/2]), gzipped(want[n/2:])...)} {
+		for _, data := range [][]byte{want, gzipped(want), slices.Concat(gzipped(want[:n/2]), gzipped(want[n/2:]), []byte("\n\x00"))} {
 			for _, kind := range []string{"file", "fifo", "stdin"} {
 				readTwice(t, open(t, kind, data), want)
 			}
