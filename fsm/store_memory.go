@@ -72,6 +72,32 @@ func (s set) bytes() int64  { return setBytes + s.dict.bytes }
 func (z zset) bytes() int64 { return zsetBytes + z.scores.bytes }
 func (l list) bytes() int64 { return listBytes + l.listElems.bytes }
 
+// EstimateMemory approximates the MEMORY USAGE of a key that is not stored yet. kind is as TYPE replies. The value has
+// length members, whose strings have content bytes in total. Consumer groups are not counted.
+func EstimateMemory(key, kind string, length, content int64, expires bool) int64 {
+	const (
+		padding          = 4 // what textBytes adds on average
+		streamEntryBytes = 4 // the id, the field count and a share of the block
+	)
+	n := stringBytes + textBytes(key) + content
+	if expires {
+		n += extrasBytes + deadlineBytes
+	}
+	switch kind {
+	case "hash":
+		return n + hashBytes + length*(fieldBytes+2*padding)
+	case "set":
+		return n + setBytes + length*(memberBytes+padding)
+	case "list":
+		return n + listBytes + length*(elementBytes+padding)
+	case "zset":
+		return n + zsetBytes + length*(scoredBytes+padding)
+	case "stream":
+		return n + streamBytes + length*streamEntryBytes
+	}
+	return n + padding
+}
+
 func (m *machine) Bytes() int64 {
 	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes + m.restoring.bytes()
 	for i := range m.ks {

@@ -183,6 +183,12 @@ func (s scenario) appendOnly() {
 	preamble := rdbOf("\xfa\x0caof-preamble\xc0\x01")
 	s.write("longer.aof", preamble+"*2\r\n$3\r\nDEL\r\n$1\r\na\r\n")
 	s.expect(nil, "import --from longer.aof", 1, "--appendonly yes", "")
+	// These bases lack the mark: one that Redis 7 has adopted in an upgrade, and a snapshot that was made the base.
+	s.write("upgraded.aof", preamble)
+	s.write("upgraded.aof.manifest", "file upgraded.aof seq 1 type b\n")
+	s.expect(nil, "import --from upgraded.aof", 1, "--appendonly yes", "")
+	s.write("seeded.aof.2.base.rdb.gz", gzipped(rdbOf("")))
+	s.expect(nil, "import --from seeded.aof.2.base.rdb.gz", 1, "--appendonly yes", "")
 
 	advised := s.TempDir()
 	must(s.T, os.CopyFS(advised, os.DirFS(s.dir)))
@@ -232,6 +238,7 @@ func (s scenario) selection() {
 	s.expect(nil, "import --from dump.rdb --db 1", 1, "select no key", "")
 	s.expect(nil, "import --from dump.rdb --db 1 --allow-partial", 0, "0 keys", "")
 	s.expect(nil, "import --from dump.rdb --exclude *", 0, "excluded", "")
+	s.expect(nil, "import --from redis://"+proctest.RunRedis(s)+"/0", 0, "The source has no keys", "")
 }
 
 // memberTTLs uses a fake with the SPTTL of Redis 8.12. It is in cluster mode, which is read without transactions.
@@ -292,15 +299,16 @@ func (s scenario) badKey() {
 	s.expect(nil, "import --from dump.rdb --exclude bad*", 0, "2 keys", "a z")
 }
 
+func serverAt(addr string) transfer.Server {
+	return transfer.Server{ID: addr, Open: func(db int, _ transfer.ConnectHook) *redis.Client {
+		return redis.NewClient(&redis.Options{Addr: addr, DB: db, Protocol: 2, ReadTimeout: proctest.Timeout})
+	}}
+}
+
 // lateChanges changes the source after its databases were listed.
 func (s scenario) lateChanges() {
 	source, master := proctest.RunRedis(s), startRejectingServer(s.T, "-ERR not now\r\n")
-	server := func(addr string) transfer.Server {
-		return transfer.Server{ID: addr, Open: func(db int, _ transfer.ConnectHook) *redis.Client {
-			return redis.NewClient(&redis.Options{Addr: addr, DB: db, Protocol: 2, ReadTimeout: proctest.Timeout})
-		}}
-	}
-	r, err := transfer.New(transfer.Options{From: server(source), To: server(s.cluster), Prepare: func(context.Context, []transfer.Growth) error {
+	r, err := transfer.New(transfer.Options{From: serverAt(source), To: serverAt(s.cluster), Prepare: func(context.Context, []transfer.Growth) error {
 		s.do(source, "select 2", "set a 1", "replicaof "+strings.Replace(master, ":", " ", 1))
 		return nil
 	}}).Run(s.Context())

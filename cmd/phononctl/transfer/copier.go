@@ -149,7 +149,8 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 			t.Skipped[i].Reason = reportHeld
 		}
 	}
-	if filtered := c.o.Match != "" || c.o.Databases != nil; err == nil && filtered && c.o.MustSelect && t.Keys == t.Excluded && len(t.Skipped) == 0 {
+	filtered := c.o.Match != "" || c.o.Databases != nil
+	if none := t.Keys == t.Excluded && len(t.Skipped) == 0; err == nil && c.o.MustSelect && filtered && none && len(c.from.keyCounts()) > 0 {
 		c.addGap("the filters select no key of the source")
 	}
 	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Gaps: c.gaps, Tally: t, TookMs: c.took()}, err

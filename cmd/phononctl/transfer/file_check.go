@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"regexp"
 	"strings"
 	"time"
 
 	"phonond/cmd/phononctl/transfer/rdbfile"
+	"phonond/fsm"
 )
 
 // firstEarlyCheck is the amount of data in a stream after which the target's capacity is first checked. It is checked
@@ -59,7 +62,7 @@ func (c *Copier) findFileGaps(f *rdbfile.File) error {
 		c.addGap("the file is from one shard of a Redis Cluster: also import the files of the other shards")
 	}
 	switch {
-	case f.AOFBase:
+	case f.AOFBase || namesAOFBase(c.o.File.Name()):
 		return c.refuseStale("the RDB data is the base of an append-only file, and lacks the writes since its last rewrite", rdbfile.AOFAdvice)
 	case f.Trailing:
 		return c.refuseStale(fmt.Sprintf("other data follows the RDB data at offset %d", f.End), "check that it is a single RDB file")
@@ -67,9 +70,25 @@ func (c *Copier) findFileGaps(f *rdbfile.File) error {
 	return nil
 }
 
+// namesAOFBase recognizes a base whose contents do not say so: a snapshot that was made the base, or the append-only
+// file of an older Redis, which keeps its name when Redis 7 adopts it.
+func namesAOFBase(path string) bool {
+	path = strings.TrimSuffix(path, ".gz")
+	_, err := os.Stat(path + ".manifest")
+	return err == nil && strings.HasSuffix(path, ".aof") || aofBaseName.MatchString(path)
+}
+
+var aofBaseName = regexp.MustCompile(`\.aof\.\d+\.base\.rdb$`)
+
 // copies reports whether an entry is selected and has not expired.
 func (c *fileCheck) copies(e *rdbfile.Entry) bool {
 	return c.wantedDB(e.DB) && c.wanted(e.Key) && (e.Expires == rdbfile.NoExpiry || e.Expires > c.now.UnixMilli())
+}
+
+// sampleOf returns the memory that an entry takes in the cluster, but no less than atLeast.
+func sampleOf(e *rdbfile.Entry, atLeast int64) sampledKey {
+	size := max(fsm.EstimateMemory(e.Key, e.Type, e.Length, e.Content, e.Expires != rdbfile.NoExpiry), atLeast)
+	return sampledKey{db: e.DB, own: size, Growth: Growth{e.Key, size}}
 }
 
 func (c *fileCheck) add(e *rdbfile.Entry) {
@@ -77,7 +96,7 @@ func (c *fileCheck) add(e *rdbfile.Entry) {
 	if !c.copies(e) {
 		return
 	}
-	c.sizes.add(sampledKey{e.DB, Growth{e.Key, e.Size}})
+	c.sizes.add(sampleOf(e, 0))
 	if e.Defect != nil {
 		if c.invalid++; c.invalid <= maxExamples {
 			c.defects = append(c.defects, e.Defect)
@@ -88,21 +107,22 @@ func (c *fileCheck) add(e *rdbfile.Entry) {
 // capacity refuses a stream, whose end may be arbitrarily far, once the target cannot hold what has been read: the
 // keys so far, and size bytes of the unfinished entry e, or of other records if e is nil.
 func (c *fileCheck) capacity(ctx context.Context, e *rdbfile.Entry, size int64) error {
-	total := c.sizes.total + size
+	const maxShrink = 4 // an entry of a stream can take several times more in the file than in memory
+	unfinished := sampledKey{Growth: Growth{Bytes: size}}
+	if e != nil {
+		unfinished = sampleOf(e, size/maxShrink)
+	}
+	total := c.sizes.total + unfinished.Bytes
 	if total < c.nextCheck || c.o.CheckCapacity == nil || !c.o.File.Streamed() || e != nil && !c.copies(e) {
 		return nil
 	}
 	c.nextCheck = 2 * total
-	unfinished := sampledKey{Growth: Growth{Bytes: size}}
-	if e != nil {
-		unfinished.db, unfinished.Key = e.DB, e.Key
-	}
-	growth, err := c.missing(ctx, append([]sampledKey{unfinished}, c.sizes.keys...))
+	growth, err := c.growth(ctx, append([]sampledKey{unfinished}, c.sizes.keys...))
 	if err != nil {
 		return err
 	}
 	if err := c.o.CheckCapacity(ctx, growth); err != nil {
-		return fmt.Errorf("its first %d MiB are already too much: %w", total>>20, err)
+		return fmt.Errorf("its first keys are already too much: %w", err)
 	}
 	return nil
 }

@@ -2,17 +2,24 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/fsm"
+	"phonond/redisproto/externalredis"
 )
 
-// Growth is a sampled key. Bytes is its size, scaled up to all the keys that it represents.
+// Growth is a sampled key. Bytes is the memory that it adds to a cluster, scaled up to all the keys that it represents.
 type Growth struct {
 	Key   string
 	Bytes int64
 }
 
 type sampledKey struct {
-	db int
+	db  int
+	own int64 // the memory of this key alone, or 0 if the estimate is too rough to compare with an existing value
 	Growth
 }
 
@@ -51,7 +58,7 @@ func (c *Copier) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	growth, err := c.missing(ctx, keys)
+	growth, err := c.growth(ctx, keys)
 	if err != nil {
 		return err
 	}
@@ -74,45 +81,85 @@ func (c *Copier) estimate(ctx context.Context) (keys []sampledKey, err error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, it := range items {
+		sizes, err := c.from.(*endpoint).memoryInCluster(ctx, db, items)
+		if err != nil {
+			return nil, err
+		}
+		for i, it := range items {
 			if it.size <= largeBytes { // do not scale up a large key: one outlier would inflate the estimate
-				it.size = int64(float64(it.size) * scale)
+				sizes[i] = int64(float64(sizes[i]) * scale)
 			}
-			keys = append(keys, sampledKey{db, Growth{it.key, it.size}})
+			keys = append(keys, sampledKey{db: db, Growth: Growth{it.key, sizes[i]}})
 		}
 	}
 	return keys, nil
 }
 
-// missing returns the keys that the target lacks, so that a copy can be repeated without capacity for a duplicate.
-func (c *Copier) missing(ctx context.Context, keys []sampledKey) (growth []Growth, err error) {
-	byDB := map[int][]item{}
-	for _, k := range keys {
-		byDB[k.db] = append(byDB[k.db], item{key: k.Key, size: k.Bytes})
-	}
-	err = c.retry(ctx, func() error {
-		growth = nil
-		for db, items := range byDB {
-			if noSuchDB(c.to.db(c.target(db)).Ping(ctx).Err()) {
-				continue
-			}
-			exists, err := c.exists(ctx, db, items)
-			if err != nil {
-				return err
-			}
-			for i, it := range items {
-				switch n, err := exists[i].Result(); {
-				case keyIsLong(err) || n > 0:
-				case err != nil:
-					return err
-				default:
-					growth = append(growth, Growth{it.key, it.size})
-				}
-			}
+// memoryInCluster estimates the memory that inspected items take in a cluster: what they take in this server, or, for
+// the compact encodings of Redis, the overhead of their members.
+func (m *endpoint) memoryInCluster(ctx context.Context, db int, items []item) ([]int64, error) {
+	p, lengths := m.db(db).Pipeline(), map[int]*redis.Cmd{}
+	for i, it := range items {
+		if how, ok := externalredis.Types[it.kind]; ok {
+			lengths[i] = p.Do(ctx, how.Length, it.key)
 		}
-		return nil
-	})
-	return growth, err
+	}
+	sizes, err := make([]int64, len(items)), send(ctx, p)
+	for i, reply := range lengths {
+		length, _ := reply.Int64() // without it, the size in this server counts
+		sizes[i] = max(items[i].size, fsm.EstimateMemory(items[i].key, items[i].kind, length, 0, false))
+	}
+	return sizes, err
+}
+
+// growth returns what the keys add to the target, so that a copy can be repeated without capacity for a duplicate.
+func (c *Copier) growth(ctx context.Context, keys []sampledKey) (all []Growth, err error) {
+	byDB := map[int][]sampledKey{}
+	for _, k := range keys {
+		byDB[k.db] = append(byDB[k.db], k)
+	}
+	for db, keys := range byDB {
+		var growth []Growth
+		err := c.retry(ctx, func() (err error) {
+			growth, err = c.growthIn(ctx, c.to.db(c.target(db)), keys)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, growth...)
+	}
+	return all, nil
+}
+
+func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledKey) (growth []Growth, _ error) {
+	if noSuchDB(db.Ping(ctx).Err()) {
+		return nil, nil
+	}
+	p, replies := db.Pipeline(), make([]*redis.IntCmd, len(keys))
+	measure := c.o.Existing == Replace && c.to.sizes
+	for i, k := range keys {
+		if measure {
+			replies[i] = p.MemoryUsage(ctx, k.Key)
+		} else {
+			replies[i] = p.Exists(ctx, k.Key)
+		}
+	}
+	if err := send(ctx, p); err != nil {
+		return nil, err
+	}
+	for i, k := range keys {
+		switch n, err := replies[i].Result(); {
+		case keyIsLong(err):
+		case err != nil && !errors.Is(err, redis.Nil):
+			return nil, err
+		case n == 0:
+			growth = append(growth, k.Growth)
+		case measure && k.own > n+n/8: // a smaller difference may be an error of the estimate
+			growth = append(growth, Growth{k.Key, int64(float64(k.Bytes) / float64(k.own) * float64(k.own-n))})
+		}
+	}
+	return growth, nil
 }
 
 // sampleScans bounds the SCAN calls for the sample of a database, because a sparse table returns few keys for each.

@@ -31,6 +31,11 @@ func TestImportAndRestoreReadPipes(t *testing.T) {
 				s.refusesEarly("import --from -", "REDIS0010"+start, strings.Repeat(more, 64), "not enough capacity")
 			}
 			s.refusesEarly("import --from -", "", strings.Repeat(element, 64), "not an RDB file")
+
+			s.do(s.cluster, "set k small")
+			const million = "\x80\x00\x10\x00\x00"
+			list := gzipped(rdbOf("\x01\x01k" + million + strings.Repeat("\x01v", 1<<20)))
+			s.expect(strings.NewReader(list), "import --replace --from -", 1, "not enough capacity", "k")
 		},
 		"restore beyond capacity": func(s scenario) {
 			backup := s.backup("setrange a 900000 v")

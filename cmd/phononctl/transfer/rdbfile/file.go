@@ -74,7 +74,8 @@ type Entry struct {
 	Type    string // as the command TYPE replies
 	Expires int64  // Unix ms, or NoExpiry
 	Length  int64  // as STRLEN, LLEN, SCARD, HLEN, ZCARD or XLEN replies
-	Size    int64  // the approximate memory that the key and its elements take, in bytes
+	Size    int64  // the approximate memory that the key and its elements take in this process, in bytes
+	Content int64  // the bytes of the elements, without scores, stream ids and the field names that stream entries share
 	// FieldsExpire is true for a hash in which some field has an expiry time.
 	FieldsExpire bool
 	// Elements are those of [File.Walk], or nil if Size exceeds maxInline.
@@ -116,13 +117,7 @@ func Open(ctx context.Context, r io.ReaderAt, size int64, o Observer) (*File, er
 	d := f.decoder(headerLen, size)
 	d.checking = true
 	finished := d.offset
-	d.progress = func() error {
-		size := d.offset - finished
-		if d.entry != nil {
-			size = max(size, d.entry.Size)
-		}
-		return cmp.Or(ctx.Err(), o.Partial(d.entry, size))
-	}
+	d.progress = func() error { return cmp.Or(ctx.Err(), o.Partial(d.entry, d.offset-finished)) }
 	for ctx.Err() == nil {
 		e, ok := d.next()
 		if !ok {

@@ -111,11 +111,13 @@ func (d *decoder) readStreamNode(master, last streamID) streamID {
 			d.reject("the ids of a stream do not increase")
 		}
 		last = id
-		d.emitMember(textOf(id.String()))
+		d.entry.Length++
+		d.emit(textOf(id.String()))
 		for i, s := range texts {
 			if flags&entrySameFields != 0 {
 				d.emit(textOf(fields[i]))
 			}
+			d.entry.Content += int64(len(s)) + 1 // with its length
 			d.emit(textOf(s))
 		}
 	}

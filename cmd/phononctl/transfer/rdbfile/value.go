@@ -92,6 +92,7 @@ func (d *decoder) emit(t text) {
 func (d *decoder) emitMember(parts ...text) {
 	d.entry.Length++
 	for _, t := range parts {
+		d.entry.Content += t.n
 		d.emit(t)
 	}
 }
@@ -113,7 +114,7 @@ func (d *decoder) readValue(rdbType byte) {
 	switch rdbType {
 	case rdb.String:
 		t := d.element()
-		e.Type, e.Length = "string", t.n
+		e.Type, e.Length, e.Content = "string", t.n, t.n
 		d.emit(t)
 	case rdb.List, typeListZiplist, typeQuicklistZiplist, rdb.Quicklist:
 		e.Type = "list"
@@ -230,7 +231,8 @@ func (d *decoder) emitScored(member text, score float64) {
 	if math.IsNaN(score) {
 		d.reject("a score is not a number")
 	}
-	d.emitMember(member, textOf(strconv.FormatFloat(score+0, 'g', -1, 64))) // +0 turns -0 into 0
+	d.emitMember(member)
+	d.emit(textOf(strconv.FormatFloat(score+0, 'g', -1, 64))) // +0 turns -0 into 0
 }
 
 func (d *decoder) readHash(rdbType byte) {
