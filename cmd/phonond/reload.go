@@ -5,8 +5,6 @@ import (
 	"crypto/sha256"
 	"log/slog"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"phonond/cluster/config"
@@ -24,10 +22,7 @@ type reloader struct {
 
 // run reloads the configuration on SIGHUP, and whenever a certificate or secret file changes, until ctx is
 // done. Of the other settings, only log.level takes effect.
-func (r reloader) run(ctx context.Context, conf *config.Config) {
-	sighup := make(chan os.Signal, 1)
-	signal.Notify(sighup, syscall.SIGHUP)
-	defer signal.Stop(sighup)
+func (r reloader) run(ctx context.Context, conf *config.Config, sighup <-chan os.Signal) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	used, failure := fingerprint(conf), ""

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
@@ -63,6 +64,9 @@ var serverHelp = cli.Page{
 
 // runServer runs one node.
 func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
+	sighup := make(chan os.Signal, 1)
+	signal.Notify(sighup, syscall.SIGHUP) // first, or a reload during the start would kill the node
+	defer signal.Stop(sighup)
 	args, profileFile := cutHiddenFlag(args, "cpuprofile")
 	args, wallFile := cutHiddenFlag(args, "wall-file")
 	conf, err := config.Load(args, environ)
@@ -141,7 +145,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 	}()
 	go scavenge(ctx, log, node.Clients)
-	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf)
+	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf, sighup)
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()
