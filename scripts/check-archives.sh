@@ -8,7 +8,7 @@ set -euo pipefail
 limit() {
 	case $1 in
 	*/fsm) echo 40 ;; # the B-trees
-	*/client | */cluster/httpserver/console | */cluster/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/phononctl/transfer)
+	*/client | */cluster/httpserver/console | */cluster/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/phononctl/nightly | */cmd/phononctl/transfer)
 		echo 22 # go-redis
 		;;
 	*/docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
