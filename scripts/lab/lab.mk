@@ -224,7 +224,7 @@ backups: tools lab ## Measures the cost of a backup, against that of BGSAVE in r
 
 # DEBIAN is a directory with a clean Debian root file system. By default, debootstrap creates one.
 .PHONY: try-packages
-try-packages: build packages ## Installs and upgrades the packages on a clean Debian, and runs the archive and image. Needs root.
+try-packages: build packages ## Installs and upgrades the packages on a clean Debian, and runs the archive. Needs root.
 	@scripts/install-tools.sh try-packages
 	scripts/package/try.sh $(DEBIAN)
 	scripts/package/try-python.sh

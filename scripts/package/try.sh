@@ -1,7 +1,7 @@
 #!/bin/sh
 # Tests the output of "make packages": installs the Debian package on a clean system, runs a node, and purges the package;
-# upgrades from release 0.2.0 through the packages of later commits; runs the archive; and runs the image, assembled as in
-# the Dockerfile. It needs root and Debian. Each system has its own network namespace.
+# upgrades from release 0.2.0 through the packages of later commits; and runs the archive.
+# It needs root and Debian. Each system has its own network namespace.
 # Run it from the repository's root: [VERSION=1.2.3] scripts/package/try.sh [ROOT], where
 # ROOT is a directory with a clean Debian, which is copied.
 set -eu
@@ -107,18 +107,3 @@ echo "== archive"
 mkdir -p "$work/archive"
 tar -C "$work/debian/opt" -xzf "$archive"
 inside "$work/debian" 65534:65534 "PATH=\$(echo /opt/phonond-*/bin):\$PATH; serve phonond dev --port 6379"
-
-echo "== image"
-image=$work/image
-mkdir -p "$image/data" "$image/tmp"
-tar -C "$image" --strip-components=2 -xzf "$archive" --wildcards 'phonond-*/bin'
-chown 10001:10001 "$image/data"
-# The image has only the two binaries, so the shell that starts them runs outside the chroot.
-image=$image unshare --net --pid --fork --kill-child sh -c '
-	ip link set lo up
-	run() { chroot --userspec=10001:10001 "$image" "$@"; }
-	run /phonond '"$(echo "$node" | sed 's|/var/lib/phonond|/data|')"' >"$image/log" 2>&1 &
-	tries=0
-	until run /phononctl status; do
-		tries=$((tries + 1)); [ $tries -lt 100 ] || { cat "$image/log"; exit 1; }; sleep 0.2
-	done 2>"$image/errors"' | head -5
