@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/config/input"
 	"phonond/cluster/transport"
 )
 
@@ -64,7 +65,15 @@ func Open(path, name string, v Validity) (a *Authority, made bool, err error) {
 }
 
 func load(path string) (*Authority, error) {
-	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
+	certPEM, err := os.ReadFile(path + ".crt")
+	if err != nil {
+		return nil, err
+	}
+	keyPEM, err := os.ReadFile(path + ".key")
+	if err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(input.Text(certPEM), input.Text(keyPEM))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -98,7 +107,7 @@ func Renew(path string, end time.Time) error {
 	if err != nil {
 		return err
 	}
-	_, others := pem.Decode(old)
+	_, others := pem.Decode(input.Text(old))
 	return os.WriteFile(path+".crt", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), others...), 0o644)
 }
 

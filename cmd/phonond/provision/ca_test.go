@@ -1,7 +1,10 @@
 package provision
 
 import (
+	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -74,4 +77,59 @@ func TestCAKeysCanBeReplacedWithoutDowntime(t *testing.T) {
 		t.Error("a certificate of the retired CA was installed")
 	}
 	s.want("cluster-ca.crt", next["cluster-ca.crt"])
+}
+
+func TestCAFilesMayStartWithByteOrderMark(t *testing.T) {
+	s := newSite(t)
+	old, next := tree(t, s.dir), mustInit(t, t.TempDir(), "east=a")
+	s.edit("cluster-ca.crt", "\ufeff"+old["cluster-ca.crt"]+next["cluster-ca.crt"])
+	s.edit("cluster-ca.key", "\ufeff"+old["cluster-ca.key"])
+	s.renew("")
+	s.renew("--renew-ca")
+	if got := tree(t, s.in.to)["cluster-ca.crt"]; !strings.HasSuffix(got, next["cluster-ca.crt"]) {
+		t.Errorf("the second CA is lost: %s", got)
+	}
+}
+
+func TestInstallRenewsOperatorsOwnCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, other := newSite(t), t.TempDir()
+		first := mustInit(t, other, "east=a.example.com")
+		time.Sleep(day)
+		second := mustInit(t, other, "")
+		for _, step := range []struct{ offered, want map[string]string }{{first, first}, {second, second}, {first, second}} {
+			for _, name := range []string{"nodes/a/resp.crt", "nodes/a/resp.key"} {
+				s.edit(name, step.offered[name])
+			}
+			_, err := s.install()
+			s.must(err)
+			s.want("resp.key", step.want["nodes/a/resp.key"])
+		}
+	})
+}
+
+func TestCertificateOfIntermediateIsFromSameCluster(t *testing.T) {
+	s := newSite(t)
+	ca := filepath.Join(s.dir, "cluster-ca")
+	root, err := tls.LoadX509KeyPair(ca+".crt", ca+".key")
+	s.must(err)
+	template := *root.Leaf
+	template.RawSubject, template.Subject.CommonName = nil, "intermediate"
+	der, err := x509.CreateCertificate(rand.Reader, &template, root.Leaf, root.Leaf.PublicKey, root.PrivateKey)
+	s.must(err)
+	intermediate := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	issuer := s.copyOf(s.dir)
+	write(t, filepath.Join(issuer, "cluster-ca.crt"), intermediate)
+	issued := mustInit(t, issuer, "")
+	for name, text := range map[string]string{"node.crt": issued["nodes/a/node.crt"] + intermediate, "node.key": issued["nodes/a/node.key"]} {
+		s.edit("nodes/a/"+name, text)
+		s.editOnNode(name, text)
+	}
+	s.downgrade()
+	s.editOnNode("password", "new\n")
+	for _, s.in.force = range []bool{true, false} {
+		_, err := s.install()
+		s.must(err)
+		s.want("password", "new\n")
+	}
 }

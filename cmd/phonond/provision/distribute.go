@@ -81,6 +81,12 @@ func (m *certGenerator) inferHistory(name, source string) error {
 // distribute copies the originals to the directories of the nodes and clients.
 func (m *certGenerator) distribute(nodes []node) error {
 	sources, err := m.sources()
+	extras, _ := filesIn(m.extra) // sources reports the error
+	for _, name := range extras {
+		if path := filepath.Join(m.extra, name); sources[name] != path {
+			m.warnings = append(m.warnings, fmt.Sprintf("ignored %s, because init writes its own %s", path, name))
+		}
+	}
 	for name, source := range sources { // this run may have created or renewed some
 		err = errors.Join(err, m.history.observe(name, source))
 	}
@@ -116,7 +122,9 @@ func (m *certGenerator) updateNodeDir(dir string, sources map[string]string) err
 	names, err := secretsIn(dir)
 	for _, name := range names {
 		if m.history[name] == nil { // the operator gave it to this node alone
-			err = errors.Join(err, h.observe(name, filepath.Join(dir, name)))
+			if _, err := h.observeCopy(name, filepath.Join(dir, name)); err != nil {
+				return err
+			}
 		}
 	}
 	return errors.Join(err, h.write(dir))

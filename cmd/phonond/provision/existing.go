@@ -2,7 +2,6 @@ package provision
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/config/input"
 	"phonond/cluster/transport"
 )
 
@@ -126,14 +126,17 @@ func canonicalHost(host string) string {
 // readCertificate returns the first certificate in a file, or nil if the file is missing or corrupt and thus
 // safe to replace.
 func readCertificate(path string) (*x509.Certificate, error) {
+	list, err := readCertificates(path)
+	if len(list) == 0 {
+		return nil, err
+	}
+	return list[0], nil
+}
+
+func readCertificates(path string) ([]*x509.Certificate, error) {
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if block, _ := pem.Decode(text); block != nil {
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
-			return cert, nil
-		}
-	}
-	return nil, nil
+	return transport.ParseCertificates(input.Text(text)), nil
 }

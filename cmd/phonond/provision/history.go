@@ -73,6 +73,17 @@ func (h history) observe(name, path string) error {
 	return err
 }
 
+// observeCopy is observe for a node's directory. There, an earlier version is a stale file and not an undone
+// rotation, so it is not recorded. It returns the versions up to that of the file.
+func (h history) observeCopy(name, path string) ([]string, error) {
+	digest, err := digestOf(path)
+	if at := slices.Index(h[name], digest); at >= 0 && digest != h.latest(name) {
+		return h[name][:at+1], err
+	}
+	err = h.observe(name, path)
+	return h[name], err
+}
+
 func (h history) latest(name string) string {
 	if len(h[name]) == 0 {
 		return ""

@@ -114,7 +114,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	kept, warnings, err := in.keepNewer(s.dir)
+	warnings, err := in.keepNewer(s.dir)
 	if err != nil {
 		return err
 	}
@@ -127,9 +127,11 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		// A kept file is installed again to correct its permissions, unless it is a link to another tool's file.
+		// An unchanged file is installed again to correct its permissions, unless it is a link to another tool's file.
 		_, err := os.Readlink(filepath.Join(in.to, name))
-		return name == historyFile || err == nil && slices.Contains(kept, name)
+		was, _ := digestOf(filepath.Join(in.to, name))
+		is, _ := digestOf(filepath.Join(s.dir, name))
+		return name == historyFile || err == nil && was == is
 	})
 	// The history goes last, so that a rerun after a crash still takes the remaining files for newer.
 	if err := s.commit(append(in.withNewDirs(names), historyFile)...); err != nil {

@@ -112,12 +112,14 @@ func TestRenewalKeepsRotatedSecrets(t *testing.T) {
 
 func TestRenewalKeepsLinkToRotatedSecret(t *testing.T) {
 	s, vault := newSite(t), filepath.Join(t.TempDir(), "password")
-	write(t, vault, "new\n")
+	write(t, vault, "old\n")
 	s.must(os.Remove(filepath.Join(s.in.to, "password")))
 	s.must(os.Symlink(vault, filepath.Join(s.in.to, "password")))
-	s.renew("")
-	write(t, vault, "newer\n")
-	s.want("password", "newer\n")
+	for _, text := range []string{"new\n", "newer\n"} {
+		s.renew("")
+		write(t, vault, text)
+		s.want("password", text)
+	}
 }
 
 func TestRenewalFromOutdatedDirectoryKeepsPassword(t *testing.T) {
@@ -255,5 +257,33 @@ func TestHistoryMatchesVersion1Format(t *testing.T) {
 		if code, out := runInit(s.dir, "east=a"); code != 1 || !strings.Contains(out, "is damaged") {
 			t.Errorf("%q: exit code %d, %s", text, code, out)
 		}
+	}
+}
+
+// Copying a directory of release 0.3.0 over a later one leaves the later history beside the earlier secrets.
+func TestRetiredSecretInNodeDirectoryIsNotInstalled(t *testing.T) {
+	for source, name := range map[string]string{"password": "password", "nodes/a/token": "token"} {
+		s := newSite(t)
+		for _, text := range []string{"old\n", "new\n"} {
+			s.edit(source, text)
+			s.renew("")
+		}
+		s.edit("nodes/a/"+name, "old\n")
+		if out := s.renew(""); !strings.Contains(out, "--replace "+name) {
+			t.Errorf("the output is %s", out)
+		}
+		s.want(name, "new\n")
+		s.in.replace = []string{name}
+		s.renew("")
+		s.want(name, "old\n")
+	}
+}
+
+func TestInitWarnsOfExtraFileThatItIgnores(t *testing.T) {
+	s := newSite(t)
+	s.edit("extra/password", "mine")
+	s.edit("extra/resp.crt", "mine")
+	if out := s.renew(""); strings.Count(out, "warning: ignored") != 2 {
+		t.Errorf("the output is %s", out)
 	}
 }
