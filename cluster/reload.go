@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,7 +63,9 @@ func (n *Node) Renew(conf *config.Config) error {
 			return err
 		}
 	}
-	if n.replicas.Mirror != nil && mirrorConf != nil {
+	// The addresses change only with a restart. Until then, the old Redis must not get another one's credentials.
+	inUse := func(addr string) bool { return slices.Contains(n.mirrorTarget.Addresses, addr) }
+	if n.replicas.Mirror != nil && mirrorConf != nil && slices.ContainsFunc(mirrorConf.Addresses, inUse) {
 		n.replicas.Mirror.Renew(mirrorConf.Username, mirrorConf.Password.Reveal(), mirrorTLS)
 	}
 	return nil

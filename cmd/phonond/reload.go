@@ -21,11 +21,11 @@ type reloader struct {
 }
 
 // run reloads the configuration on SIGHUP, and whenever a certificate or secret file changes, until ctx is
-// done. Of the other settings, only log.level takes effect.
-func (r reloader) run(ctx context.Context, conf *config.Config, sighup <-chan os.Signal) {
+// done. Of the other settings, only log.level takes effect. used is the fingerprint from before the node started.
+func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Size]byte, sighup <-chan os.Signal) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
-	used, failure := fingerprint(conf), ""
+	failure := ""
 	for last := used; ; {
 		select {
 		case <-ctx.Done():
@@ -35,7 +35,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config, sighup <-chan os
 			now := fingerprint(conf)
 			stable := now == last // wait until the files stop changing: during a replacement, a certificate may not match its key
 			last = now
-			if now == used || !stable {
+			if now == used && failure == "" || !stable {
 				continue
 			}
 		}

@@ -81,6 +81,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		fmt.Fprintf(stderr, "phonond: invalid configuration:\n%v\n", err)
 		return exitCode(err)
 	}
+	secrets := fingerprint(conf)
 	log := logger(conf.Log, stderr)
 	configureGC(log)
 	for _, w := range conf.Warnings() {
@@ -145,7 +146,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 	}()
 	go scavenge(ctx, log, node.Clients)
-	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf, sighup)
+	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf, secrets, sighup)
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()
