@@ -21,10 +21,11 @@ say() {
 }
 
 # try ARGUMENT... runs kubectl, and keeps its output in $why. A missing permission, program or subcommand ends the script.
+# Exit code 126 does not, because Docker also returns it for a container that is stopping.
 try() {
 	why=$(kubectl "$@" 2>&1) && return
 	case $?:$why in
-	2:* | 126:* | 127:* | *"(Forbidden)"* | *"executable file"*"not found"* | *"/phononctl: no such file"* | *"more than one PodDisruptionBudget"*)
+	2:* | 127:* | *"(Forbidden)"* | *"executable file"*"not found"* | *"/phononctl: no such file"* | *"more than one PodDisruptionBudget"*)
 		fail "kubectl $*: $why"
 		;;
 	esac

@@ -38,6 +38,7 @@ func TestUpdateScriptFailsInsteadOfWaitingForEver(t *testing.T) {
 		{"eviction is forbidden", "create", "1", "Error from server (Forbidden): pods/eviction", "", atOnce},
 		{"two budgets", "create", "1", "This pod has more than one PodDisruptionBudget", "", atOnce},
 		{"unsafe restart", "exec", "1", "no: phonond-1 does not answer", "", atTimeout},
+		{"stopping container, Docker", "exec", "126", "OCI runtime exec failed: cannot exec in a stopped container", "", atTimeout},
 		{"dead worker", "exec", "1", "error dialing backend", "", atTimeout},
 		{"password not reloaded yet", "exec", "3", "WRONGPASS", "", atTimeout},
 		{"exhausted budget", "create", "1", "Error from server (TooManyRequests)", "UPDATE_TIMEOUT=120", "exit 1 after 120 s"},
