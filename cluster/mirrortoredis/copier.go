@@ -26,6 +26,8 @@ const (
 	maxTakeoverTimeout = time.Minute
 	// maxRetryDelay is the maximum backoff after an error.
 	maxRetryDelay = 2 * time.Second
+	// findGroupsInterval is how often a refused node searches the target for cursors, which scans all of its keys.
+	findGroupsInterval = time.Minute
 )
 
 // copier copies the keys of one group while this node is the writer, and stands by otherwise.
@@ -51,6 +53,8 @@ type copier struct {
 	mayReplace      bool // a resync was requested, so pre-existing keys in the target may be overwritten
 	outage          outage
 	succession      succession
+	foundGroups     []string // the result of findGroups at foundAt
+	foundAt         time.Time
 
 	// The next seven fields describe the target's contents. They are valid only while no other node has written
 	// to the target, that is, while its cursor equals c.written: see resume.
@@ -316,8 +320,12 @@ func (c *copier) wake() {
 // called before this group's first copy, and inspects the keys of all groups. If another group of this cluster
 // has a cursor (progress hash) in the target, the keys are the mirror's.
 func (c *copier) checkKeys(ctx context.Context) error {
-	if c.mayReplace || c.mirror.ours.Load() || c.resync.Load() {
+	if c.mayReplace || c.mirror.ours.Load() {
 		return nil
+	}
+	// A resync does not override this check: a new cluster that awaits its restore would empty the target.
+	if err := c.checkOtherGroups(ctx); err != nil || c.resync.Load() {
+		return err
 	}
 	for db := range fsm.Databases {
 		to, ok := c.database(db)
@@ -336,17 +344,20 @@ func (c *copier) checkKeys(ctx context.Context) error {
 			from = next
 		}
 	}
-	return c.checkOtherGroups(ctx)
+	return nil
 }
 
 // checkOtherGroups returns an error if another cluster copies the same keys, under whichever group names.
 func (c *copier) checkOtherGroups(ctx context.Context) error {
-	groups, err := c.findGroups(ctx)
-	if err != nil {
-		return err
+	if time.Since(c.foundAt) >= findGroupsInterval {
+		groups, err := c.findGroups(ctx)
+		if err != nil {
+			return err
+		}
+		c.foundGroups, c.foundAt = groups, time.Now()
 	}
-	cursors, err := c.cursorsOf(ctx, c.conn, groups)
-	for _, group := range groups {
+	cursors, err := c.cursorsOf(ctx, c.conn, c.foundGroups)
+	for _, group := range c.foundGroups {
 		if at := cursors[group]; at.cluster != c.mirror.cfg.Cluster && at.selection == c.conn.selection {
 			return c.errForeign(group, at)
 		}

@@ -130,7 +130,8 @@ func TestRestoredClusterDoesNotInheritUnrelatedTarget(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	r.mirror.Close()
-	for group, refusal := range map[string]string{"east": "already mirrors", "north": "has not written, such as"} {
+	const refusal = "cluster c1 already mirrors"
+	for _, group := range []string{"east", "north"} {
 		s := startSuccessor(t, r.addr, "c2", group)
 		s.completeRestore(Restore{Cluster: "other", Origin: "other"})
 		s.awaitState(Refused, refusal)
@@ -145,4 +146,19 @@ func TestClusterWithOtherRegionsIsRefusedByTargetWithoutKeys(t *testing.T) {
 	m, _ := newCluster(t).start("a", Target{Addresses: []string{addr}})
 	await(t, "the first copy", func() bool { return m.Status()[0].Resyncs > 0 })
 	startSuccessor(t, addr, "c2", "north").awaitState(Refused, "cluster c1 already mirrors")
+}
+
+func TestResyncBeforeRestoreLeavesTargetAlone(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	r.mirror.Close()
+	s := startSuccessor(t, r.addr, "c2", "north")
+	s.Resync("")
+	for range 2 { // the first attempt may have begun before the request
+		s.awaitState(Refused, "")
+	}
+	r.expectUntouched()
+
+	r.target.Del(t.Context(), cursorKey+"east", cursorKey+"west")
+	expectEqual(t, s.replica, r.addr, "")
 }
