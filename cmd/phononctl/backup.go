@@ -179,7 +179,7 @@ func (a *app) restore() *cobra.Command {
 	c.Flags().BoolVar(&keysOnly, "keys-only", false, "do not restore users, settings and placement rules")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: replace only keys that start with `TEXT`")
-	c.Flags().BoolVar(&inPlace.users, "with-users", false, "with --replace: also restore users and cluster-wide settings")
+	c.Flags().BoolVar(&inPlace.users, "with-users", false, "restore users and cluster-wide settings even with --replace, or into the backup's own cluster")
 	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: only validate, and report what would be deleted and stored")
 	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` in which to back up the existing keys first, or none (default: a file in the current directory)")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
@@ -188,7 +188,8 @@ func (a *app) restore() *cobra.Command {
 		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // an empty --prefix is probably an unset shell variable
 			return usageError{errors.New("--prefix is empty, so nothing was done: omit it to restore all keys")}
 		}
-		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) || keysOnly && (cancel || inPlace.users) {
+		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{users: inPlace.users}) ||
+			cancel && (keysOnly || inPlace.users) || keysOnly && inPlace.users {
 			return usageOf(c, args)
 		}
 		switch {
@@ -198,19 +199,19 @@ func (a *app) restore() *cobra.Command {
 		case inPlace.wanted:
 			return a.replaceKeys(ctx, args[0], inPlace)
 		}
-		return a.restoreBackup(ctx, args[0], keysOnly)
+		return a.restoreBackup(ctx, args[0], keysOnly, inPlace.users)
 	})
 	return c
 }
 
-func (a *app) restoreBackup(ctx context.Context, name string, keysOnly bool) error {
+func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUsers bool) error {
 	in, err := infile.Open(ctx, name, a.stdin)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
 	j, done := a.job()
-	j.KeysOnly = keysOnly
+	j.KeysOnly, j.WithUsers = keysOnly, withUsers
 	r, begun, err := j.Restore(ctx, in)
 	done()
 	if err != nil {

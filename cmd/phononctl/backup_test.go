@@ -375,11 +375,11 @@ func (r *backupHarness) prefixes() {
 	r.ctl(exitOK, "", "restore", "good")
 }
 
-// users checks which kinds of restore bring users back, and that no output has a password hash.
+// users checks which kinds of restore bring back the cluster's own deleted users, and that no output has a password hash.
 func (r *backupHarness) users() {
 	r.do("ACL", "SETUSER", "app", "on", ">pw")
 	r.ctl(exitOK, "", "backup", "users")
-	for flags, want := range map[string]int{"": 2, "--keys-only": 1, "--replace --save none": 1, "--replace --save none --with-users": 2} {
+	for flags, want := range map[string]int{"": 1, "--with-users": 2, "--keys-only": 1, "--replace --save none": 1, "--replace --save none --with-users": 2} {
 		r.do("ACL", "DELUSER", "app")
 		r.do("FLUSHALL")
 		code, stdout, stderr := run(append([]string{"--addr", r.addr, "-o", "json", "restore", "users"}, strings.Fields(flags)...)...)
@@ -387,6 +387,11 @@ func (r *backupHarness) users() {
 			r.Errorf("restore %s: exit code %d, users %q, want %d\n%s%s", flags, code, got, want, stdout, stderr)
 		}
 	}
+	r.do("ACL", "SETUSER", "app", "on", "resetpass", ">rotated")
+	r.do("FLUSHALL")
+	r.ctl(exitOK, `skipped user "app": the backup is of this cluster`, "restore", "users")
+	r.do("AUTH", "app", "rotated")
+	r.do("AUTH", "default", backupPassword)
 	r.do("ACL", "DELUSER", "app")
 }
 
@@ -395,8 +400,13 @@ func (r *backupHarness) goldenFiles() {
 	const partial = `the backup is partial: it lacks group west (keys with the prefix "eu:")`
 	r.ctl(exitOK, partial, "backup", "verify", "v2.backup")
 	r.ctl(exitFailed, "--replace would delete what it lacks", "restore", "--replace", "v2.backup")
+	r.do("FLUSHALL")
+	r.ctl(exitOK, partial, "restore", "--keys-only", "v2.backup")
+	if got := r.do("ACL", "USERS"); len(got) != 1 {
+		r.Errorf("users after --keys-only = %q", got)
+	}
 	for _, tt := range []struct{ file, says string }{
-		{"v1.backup", ""}, {"v2.backup", partial}, {"v2.backup", `skipped rule "eu:=west"`}, {"v2.backup", "the old cluster had another resp.password"},
+		{"v1.backup", "has no users"}, {"v2.backup", partial}, {"v2.backup", `skipped rule "eu:=west"`}, {"v2.backup", "the old cluster had another resp.password"},
 	} {
 		r.do("FLUSHALL")
 		r.ctl(exitOK, tt.says, "restore", tt.file)

@@ -27,7 +27,8 @@ type Job struct {
 	Partial bool
 	// KeysOnly makes Restore ignore the backup's users, settings and placement rules.
 	KeysOnly bool
-	// WithUsers makes Replace restore the backup's users and settings too.
+	// WithUsers makes Replace restore the backup's users and settings too. Restore needs it for the metadata of the
+	// cluster's own backup.
 	WithUsers bool
 
 	progress atomic.Pointer[Progress]

@@ -168,7 +168,10 @@ func newReader(in io.Reader) (r *reader, h Header, err error) {
 	case start[len(magic)] < 1 || start[len(magic)] > fileVersion:
 		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports up to %d: use a newer release", ErrVersion, start[len(magic)], fileVersion)
 	}
-	return r, h, r.json(&h)
+	if err = r.json(&h); start[len(magic)] == 1 && len(h.Warnings) == 0 {
+		h.Warnings = []string{"the backup has no users, settings or placement rules, because an older phononctl wrote it"}
+	}
+	return r, h, err
 }
 
 func (r *reader) read(b []byte) error {

@@ -76,6 +76,34 @@ func (j *Job) readMetadata(ctx context.Context, reply map[string]any) (m metadat
 	return m, err
 }
 
+// metadataToRestore returns the metadata that a restore into an empty cluster applies. If that is the backup's own
+// cluster, as after FLUSHALL, its metadata is newer: the backup would bring back retired passwords and deleted users.
+func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (metadata, error) {
+	switch {
+	case j.KeysOnly:
+		return metadata{}, nil
+	case j.WithUsers || s.MetadataCounts == MetadataCounts{}:
+		return s.metadata, nil
+	}
+	switch status, err := j.Client.Admin().Status(ctx); {
+	case err != nil && !denied(err):
+		return metadata{}, err
+	case status.ClusterID != s.ClusterID:
+		return s.metadata, nil
+	}
+	const reason = "the backup is of this cluster, which keeps its own unless you add --with-users"
+	for _, r := range s.metadata.Rules {
+		a.skipRule(r, reason)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.metadata.Settings)) {
+		a.skip("setting", name, reason)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.metadata.Users)) {
+		a.skip("user", name, reason)
+	}
+	return metadata{}, nil
+}
+
 // rules returns the cluster's placement rules, as they will be after the current migration.
 func (j *Job) rules(ctx context.Context) ([]client.Place, error) {
 	places, err := j.Client.Admin().Places(ctx)

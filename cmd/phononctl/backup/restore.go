@@ -85,9 +85,9 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	if r.Summary, p, err = j.measure(ctx, file); err != nil {
 		return r, false, err
 	}
-	m := r.metadata
-	if j.KeysOnly {
-		m = metadata{}
+	m, err := j.metadataToRestore(ctx, r.Summary, &r.Applied)
+	if err != nil {
+		return r, false, err
 	}
 	rules, err := j.newRules(ctx, m.Rules, &r.Applied)
 	if err == nil && p != nil && len(rules) == 0 {

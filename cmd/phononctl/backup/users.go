@@ -33,6 +33,15 @@ func parseUser(rules string) (u user) {
 	return u
 }
 
+// user returns a saved user. The default user's rules may say nopass although resp.password has protected it.
+func (m metadata) user(name string) user {
+	u := parseUser(m.Users[name])
+	if name == defaultUser && len(m.ConfiguredPasswords) > 0 {
+		u.nopass = false
+	}
+	return u
+}
+
 // users returns the cluster's users. The default user's hashes include those of resp.password.
 func (j *Job) users(ctx context.Context) (map[string]user, error) {
 	v, err := j.Client.Do(ctx, "ACL", "LIST")
@@ -64,7 +73,7 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 		return fmt.Errorf("users: %w", err)
 	}
 	for _, name := range names {
-		rules, reason := rulesToRestore(name, parseUser(m.Users[name]), present[name], operator == name)
+		rules, reason := rulesToRestore(name, m.user(name), present[name], operator == name)
 		if reason != "" {
 			a.skip("user", name, reason)
 			continue
@@ -82,7 +91,18 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 			a.Users++
 		}
 	}
-	if len(without(m.ConfiguredPasswords, present[defaultUser].hashes)) > 0 {
+	return j.checkDefaultLogin(ctx, m, a)
+}
+
+// checkDefaultLogin records in a if clients cannot log in as the default user in the way that they did before.
+func (j *Job) checkDefaultLogin(ctx context.Context, m metadata, a *Applied) error {
+	switch users, err := j.users(ctx); {
+	case err != nil:
+		return fmt.Errorf("users: %w", err)
+	case !slices.Contains(users[defaultUser].access, "on"):
+	case m.user(defaultUser).nopass && !users[defaultUser].nopass:
+		a.skip("password", defaultUser, "in the backup it needs no password, but this cluster requires one")
+	case len(without(m.ConfiguredPasswords, users[defaultUser].hashes)) > 0:
 		a.skip("password", defaultUser, "the old cluster had another resp.password. If clients use it, add it as a line of resp.password_file on all nodes")
 	}
 	return nil
@@ -97,7 +117,7 @@ func rulesToRestore(name string, saved, present user, isOperator bool) (rules []
 	switch {
 	case !isOperator:
 		rules = slices.Concat([]string{"reset"}, saved.hashes, saved.access)
-		if saved.nopass && (name != defaultUser || present.nopass) { // resp.password overrides the default user's nopass
+		if saved.nopass && (name != defaultUser || present.nopass) { // a cluster that requires a password keeps doing so
 			rules = append(rules, "nopass")
 		}
 		return rules, ""

@@ -164,14 +164,19 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, begun, err := (&backup.Job{Client: cl}).Restore(ctx, bytes.NewReader(file))
+			_, begun, err := (&backup.Job{Client: cl, WithUsers: true}).Restore(ctx, bytes.NewReader(file))
 			if cl.Close(); !begun || err == nil {
 				t.Fatalf("%+v: Restore = %v, want an interruption", tt, err)
 			}
 			if tt.cancel {
 				r.admin.mustRun("PHONON.RESTORE CANCEL")
 			}
-			r.mustRestore("west-1", file)
+			j, done := r.backupJob("west-1")
+			j.WithUsers = true
+			_, _, err = j.Restore(t.Context(), bytes.NewReader(file))
+			if done(); err != nil {
+				t.Fatalf("%+v: %v", tt, err)
+			}
 			if r.must("GET", "eu:1").Str != "x" || r.keysIn(r.admin, "west") != 1 || len(r.must("ACL", "USERS").Elems) != 2 {
 				t.Errorf("%+v: the key, its rule or the user is missing", tt)
 			}
