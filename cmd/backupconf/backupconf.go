@@ -58,8 +58,13 @@ func Read(path string) (Settings, error) {
 
 // Set changes a setting, and returns its canonical name, or "" if there is no such setting. An error never quotes
 // the input, which may contain credentials.
-func (s *Settings) Set(name, value string) (canonical string, err error) {
-	name, value = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "-", "_"), strings.TrimSpace(value)
+func (s *Settings) Set(name, text string) (canonical string, err error) {
+	name, text = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "-", "_"), strings.TrimSpace(text)
+	value := text
+	if name != "upload" { // only the shell can tell where a command's comment begins
+		value = comment.ReplaceAllString(value, "")
+	}
+	value = quoted.ReplaceAllString(value, "$1$2")
 	switch name {
 	case "enabled":
 		s.Enabled, err = parseBool(value)
@@ -78,7 +83,7 @@ func (s *Settings) Set(name, value string) (canonical string, err error) {
 	default:
 		return "", errors.New("unknown backup setting: want enabled, upload, keep, attempts, timeout, min_interval or partial")
 	}
-	if strings.ContainsAny(value, "\r\n\x00") {
+	if strings.ContainsAny(text, "\r\n\x00") {
 		err = errors.New("must be a single line")
 	}
 	if err != nil {
@@ -87,12 +92,19 @@ func (s *Settings) Set(name, value string) (canonical string, err error) {
 	return name, err
 }
 
-var fileArgument = regexp.MustCompile(`\$\{?[1@]`)
+var (
+	comment      = regexp.MustCompile(`\s+#.*`)
+	quoted       = regexp.MustCompile(`^(?:"([^"]*)"|'([^']*)')$`)
+	fileArgument = regexp.MustCompile(`\$\{?[1@]`)
+)
 
-// checkUpload rejects a command that ignores the file, and so could succeed without uploading it.
+// checkUpload rejects a command that would succeed without having uploaded the file.
 func checkUpload(command string) error {
 	if !fileArgument.MatchString(command) || command[0] == '#' {
 		return errors.New(`must be a command that names the backup file as "$1"; on a command line, put it in single quotes`)
+	}
+	if strings.HasSuffix(command, "&") {
+		return errors.New("must not run in the background: remove the final &")
 	}
 	return nil
 }

@@ -28,6 +28,14 @@ func TestReadAcceptsOrdinaryVariants(t *testing.T) {
 	}
 }
 
+func TestReadAcceptsQuotesAndCommentsAsInEnvironmentFiles(t *testing.T) {
+	for text, want := range map[string]string{`'put "$1"'`: `put "$1"`, `"put $1"`: `put $1`, `"my put" "$1"`: `"my put" "$1"`} {
+		if got, err := read(t, "keep=\"14\" # two weeks\nupload="+text); err != nil || got.Keep != 14 || got.Upload != want {
+			t.Errorf("%s: got %+v, %v; want 14 files and %s", text, got, err, want)
+		}
+	}
+}
+
 func TestReadNamesTheBadLineWithoutQuotingIt(t *testing.T) {
 	for text, want := range map[string]string{
 		"keep=0":                   ":1: keep must be a number",
@@ -35,6 +43,7 @@ func TestReadNamesTheBadLineWithoutQuotingIt(t *testing.T) {
 		"timeout=60":               "timeout must be a duration",
 		"enabled":                  "enabled must be true or false",
 		"hunter2":                  "unknown backup setting",
+		`upload=put "$1" &`:        "background",
 		"upload=":                  `"$1"`,
 		`upload=#put "$1"`:         `"$1"`,
 		"upload=put --key hunter2": `"$1"`,
