@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +30,20 @@ const (
 	maxImports    = 16
 	maxImportArgs = 2048
 )
+
+// importWord matches a flag with its shell-quoted key pattern, or any other word.
+var importWord = regexp.MustCompile(`--(?:match|exclude) (?:'[^']*'|\\.|\S)+|\S+`)
+
+// redactImport removes the passwords from the arguments of an import. A key pattern may look like a URL, but must not
+// change, or the resumed import would copy other keys.
+func redactImport(line string) string {
+	return importWord.ReplaceAllStringFunc(line, func(word string) string {
+		if strings.Contains(word, " ") { // a flag and its pattern
+			return word
+		}
+		return string(command.RedactURLs([]byte(word)))
+	})
+}
 
 func importName(source []byte) string {
 	sum := sha256.Sum256(source)
@@ -62,7 +77,7 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 
 // beginImport implements PHONON.IMPORT BEGIN source arguments.
 func (c *Commands) beginImport(args [][]byte) resp.Value {
-	name, line := importName(args[2]), string(command.RedactURLs(args[3]))
+	name, line := importName(args[2]), redactImport(string(args[3]))
 	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
 		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
 	}
@@ -119,7 +134,7 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 		when = "when there is enough capacity"
 	}
 	for _, name := range names {
-		line := command.RedactURLs([]byte(state.Settings[name])) // an older release may have stored a password
+		line := redactImport(state.Settings[name]) // an older release may have stored a password
 		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
 		if systemHasLeader(groups) {
 			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
