@@ -80,7 +80,7 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	}
 	work, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
-	if j.written.File == "" {
+	if _, gone := os.Stat(j.written.File); gone != nil { // not written yet, or consumed by a command such as gzip
 		j.written, err = j.write(work, partial)
 	}
 	if err == nil {
@@ -127,7 +127,7 @@ func (j *Job) lock(ctx context.Context) (*client.Process, error) {
 // doneElsewhere reports whether a nightly backup has finished since MinInterval before this job began. When in doubt,
 // it reports false.
 func (j *Job) doneElsewhere(ctx context.Context) bool {
-	reply, _ := j.Client.Do(ctx, "PHONON.BACKUP", "NIGHTLY")
+	reply, _ := j.Client.Do(ctx, j.recordCommand()...)
 	ms, known := reply.(int64)
 	age := (time.Duration(ms) * time.Millisecond).Abs() // a node with a wrong clock may have recorded a future time
 	if !known || age > j.MinInterval+time.Since(j.began) {
@@ -142,8 +142,17 @@ func (j *Job) record(ctx context.Context) error {
 	if err := (&backup.Job{Client: j.Client}).Done(ctx, j.written.Summary); err != nil {
 		return err
 	}
-	_, err := j.Client.Do(ctx, "PHONON.BACKUP", "NIGHTLY", "DONE")
+	_, err := j.Client.Do(ctx, append(j.recordCommand(), "DONE")...)
 	return err
+}
+
+// recordCommand returns the command that reads the jobs' record. Jobs without an upload have their own, or one such
+// machine could keep all others from uploading.
+func (j *Job) recordCommand() []any {
+	if j.Upload == "" {
+		return []any{"PHONON.BACKUP", "NIGHTLY", "LOCAL"}
+	}
+	return []any{"PHONON.BACKUP", "NIGHTLY"}
 }
 
 // sleep returns false if ctx is done first.

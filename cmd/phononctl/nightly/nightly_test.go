@@ -164,6 +164,30 @@ func TestFailedUploadIsAFailedBackup(t *testing.T) {
 	})
 }
 
+func TestBackupWithoutUploadDoesNotStandInForAnUpload(t *testing.T) {
+	withSite(t, nil, func(s *site) {
+		a, b := s.job("a"), s.job("b")
+		a.Upload, b.Upload = "", ""
+		s.must(run(a, b))
+		if files := append(names(t, a.Dir), names(t, b.Dir)...); len(files) != 1 {
+			t.Errorf("the machines have written %q, want one file", files)
+		}
+		s.must(run(s.job("c")))
+		s.expect(1, true)
+	})
+}
+
+func TestRetryReplacesAFileThatTheUploadHasConsumed(t *testing.T) {
+	withSite(t, nil, func(s *site) {
+		j := s.job("a")
+		working := j.Upload
+		j.Upload = `rm "$1"; false`
+		after(j, "attempt", func() { j.Upload = working })
+		s.must(run(j))
+		s.expect(1, true)
+	})
+}
+
 func TestWaitingMachineTakesOverFromADeadHolder(t *testing.T) {
 	withSite(t, nil, func(s *site) {
 		dying, waiting := s.job("a"), s.job("b")
