@@ -192,9 +192,10 @@ func (r *reader) ReadByte() (byte, error) {
 }
 
 func (r *reader) string() ([]byte, error) {
+	start := r.n
 	n, err := binary.ReadUvarint(r)
 	switch {
-	case errors.Is(err, ErrFile):
+	case err != nil && r.n-start < binary.MaxVarintLen64: // not an overflow, so the read failed
 		return nil, err
 	case err != nil || n > maxPart:
 		return nil, fmt.Errorf("%w: corrupt near byte %d", ErrFile, r.n)
