@@ -7,10 +7,10 @@ func Err(text string) Value { return Value{Kind: Error, Str: text} }
 
 // Outage returns an error reply that means that the data cannot be reached at all, where Redis would be down. The mark
 // is not encoded, so neither a script nor another node can produce it.
-func Outage(text string) Value { return Value{Kind: Error, Int: 1, Str: text} }
+func Outage(text string) Value { return Value{Kind: Error, outage: true, Str: text} }
 
 // IsOutage reports whether v was made by [Outage].
-func (v Value) IsOutage() bool { return v.Kind == Error && v.Int == 1 }
+func (v Value) IsOutage() bool { return v.outage }
 
 var lineEnds = strings.NewReplacer("\r", " ", "\n", " ")
 

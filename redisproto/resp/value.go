@@ -35,10 +35,11 @@ const (
 // Value is an immutable reply. Replicas store replies to deduplicate retries, and strings are shared with the
 // state machine.
 type Value struct {
-	Kind  Kind
-	Int   int64
-	Str   string
-	Elems []Value
+	Kind   Kind
+	outage bool // see [Outage]
+	Int    int64
+	Str    string
+	Elems  []Value
 }
 
 // OK is the reply of a command that succeeds and has no result.
