@@ -160,7 +160,7 @@ func (r *pageRunner) shiftPorts(text string) string {
 func (r *pageRunner) startDev(command string) []string {
 	var log strings.Builder
 	for range 5 { // it exits if one of its ports is taken
-		r.port = 23000 + rand.IntN(7000)
+		r.port = 3000 + rand.IntN(3000) // Sentinel's ports, 20000 higher, must lie below the ephemeral ones
 		cmd := r.shell(fmt.Sprint("exec ", command, " --port ", r.port))
 		cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
