@@ -3,6 +3,7 @@ package proctest
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
@@ -48,10 +49,20 @@ func Dial(addr string) (*Conn, error) {
 }
 
 // DialAs is like [Dial], and authenticates unless password is empty.
-func DialAs(addr, password string) (*Conn, error) {
+func DialAs(addr, password string) (*Conn, error) { return DialTLS(addr, password, nil) }
+
+// DialTLS is like [DialAs], and uses TLS unless config is nil.
+func DialTLS(addr, password string, config *tls.Config) (*Conn, error) {
 	c, err := Dial(addr)
-	if err != nil || password == "" {
-		return c, err
+	if err != nil {
+		return nil, err
+	}
+	if config != nil {
+		c.c = tls.Client(c.c, config)
+		c.r.Reset(c.c)
+	}
+	if password == "" {
+		return c, nil
 	}
 	if _, err := c.Must("AUTH", password); err != nil {
 		c.Close()
@@ -66,7 +77,7 @@ func (c *Conn) Close() error { return c.c.Close() }
 // HangUp half-closes the connection. A reply that is already in flight can still be read.
 func (c *Conn) HangUp() {
 	c.c.SetReadDeadline(time.Now().Add(2 * time.Second))
-	c.c.(*net.TCPConn).CloseWrite()
+	c.c.(interface{ CloseWrite() error }).CloseWrite()
 }
 
 // Do sends a command and returns its reply, which may be an error reply. It returns an error only if the

@@ -175,7 +175,9 @@ func (n *Node) Addr() string {
 
 // Dial connects to the node's client port, and authenticates with the cluster's password. It is safe for use
 // concurrently with [Cluster.Move].
-func (n *Node) Dial() (*Conn, error) { return DialAs(n.Addr(), n.cluster.opts.Password) }
+func (n *Node) Dial() (*Conn, error) {
+	return DialTLS(n.Addr(), n.cluster.opts.Password, n.cluster.opts.TLS)
+}
 
 // Call sends one command over a new connection. See [Conn.Must].
 func (n *Node) Call(args ...string) (resp.Value, error) {

@@ -8,6 +8,7 @@ package proctest
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -36,6 +37,8 @@ type Options struct {
 	Host func(node, region string) (Host, error)
 	// Password is the password with which [Node.Dial] authenticates, if any.
 	Password string
+	// TLS is the configuration with which [Node.Dial] connects, if the client ports have TLS.
+	TLS *tls.Config
 }
 
 // Host describes where a node runs, such as a network namespace with its own file system. The zero value means
