@@ -7,7 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +16,7 @@ import (
 // connection is one benchmark client. A single goroutine drives all clients: with a goroutine each, they would
 // use more CPU than the servers.
 type connection struct {
-	fd       int
+	*wire
 	requests []request
 	each     int // requests per operation
 	next     int
@@ -26,8 +26,8 @@ type connection struct {
 }
 
 // drive runs a workload against a server for d.
-func drive(ctx context.Context, addr string, pids []int, w work, clients int, d time.Duration) (result, error) {
-	c, err := newClientPool(addr, w, clients)
+func drive(ctx context.Context, to endpoint, pids []int, w work, clients int, d time.Duration) (result, error) {
+	c, err := newClientPool(to, w, clients)
 	if err != nil {
 		return result{}, err
 	}
@@ -55,14 +55,15 @@ type clientPool struct {
 	done  []operation // completed operations
 }
 
-func newClientPool(addr string, w work, clients int) (c *clientPool, err error) {
+func newClientPool(to endpoint, w work, clients int) (c *clientPool, err error) {
 	c = &clientPool{done: make([]operation, 0, 2<<20)} // preallocated, because growing it would stall the clients
 	if c.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, err
 	}
 	for i := range clients {
-		one, err := connect(addr)
+		conn, err := to.connect(i)
 		if err == nil {
+			one := &connection{wire: conn}
 			one.requests, one.each = w.prepare(i)
 			c.all = append(c.all, one)
 			err = unix.EpollCtl(c.epoll, unix.EPOLL_CTL_ADD, one.fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(i)})
@@ -98,12 +99,8 @@ func (c *clientPool) work(ctx context.Context, began time.Time, d time.Duration)
 		}
 		for _, e := range events[:max(n, 0)] {
 			one := c.all[e.Fd]
-			replied, err := one.receive()
-			if err != nil {
+			if err := one.receive(); err != nil {
 				return nil, err
-			}
-			if !replied {
-				continue
 			}
 			if one.next%one.each == 0 {
 				c.done = append(c.done, operation{one.began.Sub(began), time.Since(began)})
@@ -120,26 +117,6 @@ func (c *clientPool) work(ctx context.Context, began time.Time, d time.Duration)
 	return c.done, ctx.Err()
 }
 
-func connect(addr string) (*connection, error) {
-	to, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	err = unix.Connect(fd, &unix.SockaddrInet4{Port: int(to.Port()), Addr: to.Addr().As4()})
-	if err == nil {
-		err = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
-	}
-	if err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("%s: %w", addr, err)
-	}
-	return &connection{fd: fd}, nil
-}
-
 func (c *connection) send() error {
 	if c.next%c.each == 0 {
 		c.began = time.Now()
@@ -149,24 +126,23 @@ func (c *connection) send() error {
 		c.sent = r.build(c.reply)
 	}
 	c.reply = c.reply[:0]
-	_, err := unix.Write(c.fd, c.sent)
+	_, err := c.stream.Write(c.sent)
 	return err
 }
 
-// receive reads a part of the reply, and reports whether it is complete.
-func (c *connection) receive() (replied bool, err error) {
-	var b [4096]byte
-	n, err := unix.Read(c.fd, b[:])
-	if n <= 0 {
-		return false, errors.Join(errors.New("the server has closed a connection"), err)
-	}
-	c.reply = append(c.reply, b[:n]...)
-	if replyLength(c.reply) == 0 {
-		return false, nil
+// receive reads a whole reply. It must not leave a part for later: epoll cannot see what TLS has buffered.
+func (c *connection) receive() error {
+	for replyLength(c.reply) == 0 {
+		c.reply = slices.Grow(c.reply, 4096)
+		n, err := c.stream.Read(c.reply[len(c.reply):cap(c.reply)])
+		if err != nil {
+			return fmt.Errorf("read the reply to %.80q: %w", c.sent, err)
+		}
+		c.reply = c.reply[:len(c.reply)+n]
 	}
 	if !bytes.HasPrefix(c.reply, []byte(c.requests[c.next%len(c.requests)].reply)) {
-		return false, fmt.Errorf("unexpected reply to %q: %q", c.sent, c.reply)
+		return fmt.Errorf("unexpected reply to %.80q: %q", c.sent, c.reply)
 	}
 	c.next++
-	return true, nil
+	return nil
 }

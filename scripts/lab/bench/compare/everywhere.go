@@ -106,7 +106,7 @@ func printReads(ctx context.Context, cluster *proctest.Dev, d time.Duration) (me
 			get := func(int) []request { return []request{newRequest("$1\r\nv", "GET", prefix+"read")} }
 			var slowest result
 			for node := range nodesOfRegion {
-				r, err := drive(ctx, cluster.Addr(i*nodesOfRegion+node), nil, get, 1, d)
+				r, err := drive(ctx, plainAt(cluster.Addr(i*nodesOfRegion+node)), nil, get, 1, d)
 				if err != nil {
 					return 0, err
 				}
@@ -222,7 +222,7 @@ func driveWithWriter(ctx context.Context, addr, key string, w work, clients int,
 		}
 		done <- err
 	}()
-	r, err = drive(ctx, addr, nil, w, clients, d)
+	r, err = drive(ctx, plainAt(addr), nil, w, clients, d)
 	stop()
 	err = errors.Join(err, <-done)
 	return r, writer, err

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce"
 )
 
@@ -39,7 +38,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	}
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	old, err := startCluster(starting, o.release, program, "", filepath.Join(s.dir, "released-cluster"), "")
+	old, err := startCluster(starting, build{o.release, program, ""}, plain, filepath.Join(s.dir, "released-cluster"), "")
 	if err != nil {
 		return err
 	}
@@ -77,11 +76,4 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	}
 	fmt.Println()
 	return nil
-}
-
-// currentLeader returns the leader of the data group, which an earlier workload may have changed.
-func (t *testCluster) currentLeader(ctx context.Context) (*proctest.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	return t.leader.Leader(ctx, region, nil)
 }

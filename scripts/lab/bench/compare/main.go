@@ -4,6 +4,11 @@
 // always, and a three-member etcd cluster, all on this machine. It measures them in interleaved rounds, and
 // prints Markdown tables with the medians and the ratios to redis-server. "make bench" runs it.
 //
+// The workloads whose names start with "tls-" come first. They measure what users run: a cluster configured by
+// "phonond init", with TLS for clients and peers, and clients spread over all nodes. etcd is set up likewise, and
+// redis-server has TLS too. A single client connects to a follower. Without the prefix there is no TLS, and
+// phonond's clients connect to the leader.
+//
 // Streams and HyperLogLogs are measured only if -work names them, preferably with their baseline: -work
 // incr,xadd,xreadgroup,pfadd.
 //
@@ -43,13 +48,25 @@ func main() {
 // options holds the command-line flags.
 type options struct {
 	program, config, profile string
-	release                  string
+	release, rowProfiles     string
 	beside                   []string
 	rounds                   int
 	each                     time.Duration
 	clients                  []int
 	workloads                []string
 	wan                      wanOptions
+}
+
+// build is a phonond binary under test, with settings in YAML.
+type build struct{ name, program, config string }
+
+// builds returns the binary to measure, and then those to compare it with.
+func (o options) builds() []build {
+	all := []build{{"phonond", o.program, o.config}}
+	for _, program := range o.beside {
+		all = append(all, build{program, program, ""})
+	}
+	return all
 }
 
 func parse(args []string) (o options, err error) {
@@ -62,15 +79,17 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.release, "release", "", "the `commit or directory` with which the workloads flush (default b77a793) and keys (default 8da3d6e7) compare")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
+	fs.StringVar(&o.rowProfiles, "profile-rows", "", "`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
-	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,keys,memory,snapshots", `comma-separated workloads: acquire and release private locks (pair),
+	work := fs.String("work", "tls-pair,tls-incr,tls-get,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
 SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), HyperLogLogs (pfadd),
-and replication across regions (wan)`)
+and replication across regions (wan).
+"tls-" before pair, incr, get, cycle, set, xadd, xreadgroup or pfadd measures with TLS and through all nodes`)
 	o.wan.register(fs)
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -98,12 +117,15 @@ and replication across regions (wan)`)
 	}
 	o.workloads = strings.Split(*work, ",")
 	for _, name := range o.workloads {
-		if workloads[name] == nil && customWorkloads[name] == nil {
+		if workloads[strings.TrimPrefix(name, tlsPrefix)] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: unknown workload %q", name)
 		}
 	}
 	if len(o.workloads) > 1 && slices.Contains(o.workloads, wan) {
 		return o, fmt.Errorf("-work: %s must run alone, because the servers of other workloads would disturb it", wan)
+	}
+	if o.profile != "" && o.rowProfiles != "" {
+		return o, fmt.Errorf("-profile and -profile-rows exclude each other, because a node takes one CPU profile at a time")
 	}
 	if o.rounds < 1 || o.each <= 0 {
 		return o, fmt.Errorf("-rounds and -time must be above 0")
@@ -121,13 +143,42 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	s, err := startServers(ctx, o, dir)
+	fmt.Printf("load %s\n\n", load())
+	var r report
+	for rest := o.workloads; len(rest) > 0; {
+		// Only the servers of one setup run at a time, so that the others do not disturb them.
+		n := 1
+		for n < len(rest) && setupOf(rest[n]) == setupOf(rest[0]) {
+			n++
+		}
+		if err := r.measure(ctx, o, dir, rest[:n]); err != nil {
+			return err
+		}
+		rest = rest[n:]
+	}
+	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) {
+		fmt.Print(ratioTable(o.clients, r.lines))
+	}
+	fmt.Printf("\ntook %s\nload %s\n", strings.Join(r.took, ", "), load())
+	return nil
+}
+
+// report collects what is printed at the end of a run.
+type report struct {
+	lines []line   // the results of [servers.compareWork] without TLS
+	took  []string // the duration of each workload
+}
+
+// measure runs workloads that have the same setup.
+func (r *report) measure(ctx context.Context, o options, dir string, names []string) error {
+	began := time.Now()
+	s, err := startServers(ctx, o, dir, setupOf(names[0]))
 	if err != nil {
 		return err
 	}
 	defer s.stop()
-	fmt.Printf("load %s\n\n", load())
-	for _, name := range o.workloads {
+	s.report = r
+	for _, name := range names {
 		compare := customWorkloads[name]
 		if compare == nil {
 			compare = func(s *servers, ctx context.Context, o options) error { return s.compareWork(ctx, o, name) }
@@ -135,17 +186,14 @@ func run(ctx context.Context, args []string) error {
 		if err := compare(s, ctx, o); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		r.took, began = append(r.took, fmt.Sprint(name, " ", time.Since(began).Round(time.Second))), time.Now()
 	}
-	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) {
-		fmt.Print(ratioTable(o.clients, s.lines))
-	}
-	fmt.Printf("\nload %s\n", load())
 	return nil
 }
 
 // compareWork prints the table for one workload, with a row for each number of clients.
 func (s *servers) compareWork(ctx context.Context, o options, name string) error {
-	all := s.workers(name)
+	all := s.workers(o, strings.TrimPrefix(name, tlsPrefix))
 	lines := make([]line, len(all))
 	fmt.Printf("| %s, clients |", name)
 	for i, w := range all {
@@ -171,7 +219,9 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		fmt.Println()
 	}
 	fmt.Println()
-	s.lines = append(s.lines, lines[1:]...) // omit redis-server, the reference for the ratios
+	if s.setup == plain {
+		s.report.lines = append(s.report.lines, lines[1:]...) // omit redis-server, the reference for the ratios
+	}
 	return nil
 }
 

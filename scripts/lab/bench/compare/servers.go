@@ -5,29 +5,53 @@ package main
 import (
 	"context"
 	"crypto/sha1"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
 )
 
-// servers holds the servers that the benchmark compares.
-type servers struct {
-	dir      string // directory for the servers' logs
-	redis    *proctest.Redis
-	clusters []*testCluster
-	etcd     members
-	lines    []line // the results of [servers.compareWork]
+// setup is how the servers of a workload are configured and reached.
+type setup string
+
+const (
+	// plain has no TLS and no password, and phonond's clients connect to the leader.
+	plain setup = "plain"
+	// secured has TLS for clients and peers, and clients spread over all nodes. phonond is configured by its
+	// init command.
+	secured setup = "tls"
+	// standalone has no servers: the workload starts its own.
+	standalone setup = "standalone"
+)
+
+// tlsPrefix before the name of one of the [workloads] selects the setup [secured].
+const tlsPrefix = "tls-"
+
+func setupOf(work string) setup {
+	switch {
+	case strings.HasPrefix(work, tlsPrefix):
+		return secured
+	case slices.Contains([]string{regions, everywhere, wan}, work):
+		return standalone
+	}
+	return plain
 }
 
-// testCluster is a phonond cluster of three nodes in one region.
-type testCluster struct {
-	name    string
-	cluster *proctest.Cluster
-	leader  *proctest.Node // leader of the data group
+// servers holds the servers that the benchmark compares.
+type servers struct {
+	setup    setup
+	dir      string // directory for the servers' data and logs
+	redis    *proctest.Redis
+	redisAt  endpoint
+	clusters []*testCluster
+	etcd     members
+	report   *report
 }
 
 const (
@@ -36,80 +60,73 @@ const (
 	byLease      = "`reads: lease`" // label of the cluster with lease-based reads, on which only GET is measured
 )
 
-func startServers(ctx context.Context, o options, dir string) (s *servers, err error) {
+// startServers starts the servers of a setup in a new directory below parent.
+func startServers(ctx context.Context, o options, parent string, how setup) (_ *servers, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	s = &servers{dir: dir}
+	s := &servers{setup: how}
+	if s.dir, err = os.MkdirTemp(parent, ""); err != nil || how == standalone {
+		return s, err
+	}
 	defer func() {
 		if err != nil {
 			s.stop()
 		}
 	}()
-	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere && name != wan }) {
-		return s, nil // the multi-region workloads start their own clusters
+	builds := o.builds()
+	if how == plain && slices.Contains(o.workloads, "get") {
+		builds = slices.Insert(builds, 1, build{byLease, o.program, o.config + "\nreads: lease"})
 	}
-	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
-		return s, err
-	}
-	type cluster struct{ name, program, config string }
-	all := []cluster{{"phonond", o.program, o.config}}
-	if slices.Contains(o.workloads, "get") {
-		all = append(all, cluster{byLease, o.program, o.config + "\nreads: lease"})
-	}
-	for _, program := range o.beside {
-		all = append(all, cluster{program, program, ""})
-	}
-	for _, t := range all {
-		started, err := startCluster(ctx, t.name, t.program, t.config, filepath.Join(dir, fmt.Sprint("cluster-", len(s.clusters))), o.profile)
+	for i, b := range builds {
+		name := fmt.Sprint("cluster-", i)
+		if how == secured {
+			name = tlsPrefix + name
+		}
+		t, err := startCluster(ctx, b, how, filepath.Join(s.dir, name), o.profile)
+		if errors.Is(err, errNoInit) && i > 0 {
+			fmt.Fprintf(os.Stderr, "%s is not measured with TLS: %v\n", b.name, err)
+			continue
+		}
 		if err != nil {
-			return s, fmt.Errorf("%s: %w", t.name, err)
+			return nil, fmt.Errorf("%s: %w", b.name, err)
 		}
-		s.clusters = append(s.clusters, started)
+		s.clusters = append(s.clusters, t)
 	}
-	for _, addr := range s.addrs() {
-		if err := load100k(ctx, addr); err != nil {
-			return s, fmt.Errorf("%s: %w", addr, err)
-		}
-		if slices.Contains(o.workloads, streamGroup) {
-			if _, err := proctest.Call(addr, "XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"); err != nil {
-				return s, fmt.Errorf("%s: %w", addr, err)
-			}
+	secrets := s.clusters[0].secrets
+	if s.redis, s.redisAt, err = startRedis(ctx, s.dir, secrets); err != nil {
+		return nil, err
+	}
+	all := []endpoint{s.redisAt}
+	for _, t := range s.clusters {
+		all = append(all, t.at(t.leader))
+	}
+	for _, to := range all {
+		if err := prepare(ctx, o, to); err != nil {
+			return nil, fmt.Errorf("%s: %w", to.addrs[0], err)
 		}
 	}
-	s.etcd, err = startEtcd(ctx, dir)
+	s.etcd, err = startEtcd(ctx, s.dir, secrets)
 	return s, err
 }
 
-func startCluster(ctx context.Context, name, program, config, dir, profiles string) (_ *testCluster, err error) {
-	if program, err = absolute(program); err != nil {
-		return nil, err
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return nil, err
-	}
-	o := proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: config + "\n"}
-	if profiles != "" {
-		o.Host = func(node, _ string) (proctest.Host, error) {
-			return proctest.Host{Flags: []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+node+".pprof")}}, nil
+// startRedis starts a redis-server that syncs every write. With credentials, the endpoint has TLS.
+func startRedis(ctx context.Context, dir string, secrets *credentials) (*proctest.Redis, endpoint, error) {
+	flags := []string{"--appendonly", "yes", "--appendfsync", "always"}
+	if secrets == nil {
+		r, err := proctest.StartRedis(ctx, dir, flags...)
+		if err != nil {
+			return nil, endpoint{}, err
 		}
+		return r, plainAt(r.Addr), nil
 	}
-	t := &testCluster{name: name}
-	if t.cluster, err = proctest.Start(ctx, o); err != nil {
-		return nil, err
+	addr, err := proctest.FreeAddr()
+	if err != nil {
+		return nil, endpoint{}, err
 	}
-	if t.leader, err = t.cluster.Nodes()[0].Leader(ctx, region, nil); err != nil {
-		t.cluster.Close()
-	}
-	return t, err
-}
-
-// addrs returns the addresses of the redis-server and of the leaders.
-func (s *servers) addrs() []string {
-	list := []string{s.redis.Addr}
-	for _, t := range s.clusters {
-		list = append(list, t.leader.RESP)
-	}
-	return list
+	_, port, _ := net.SplitHostPort(addr)
+	cert, key := secrets.server()
+	r, err := proctest.StartRedis(ctx, dir, append(flags, "--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no")...)
+	return r, endpoint{addrs: []string{addr}, tls: secrets.tls}, err
 }
 
 // release is the standard Redis lock release script, as libraries send it.
@@ -119,42 +136,33 @@ var releaseSHA = scriptSHA(release)
 
 func scriptSHA(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
 
-// load100k stores the script and the keys that the clients use.
-func load100k(ctx context.Context, addr string) error {
-	if v, err := proctest.Call(addr, "SCRIPT", "LOAD", release); err != nil || v.Str != releaseSHA {
-		return fmt.Errorf("SCRIPT LOAD: %q, %w", v.Str, err)
+// prepare stores the script and the keys that the clients use.
+func prepare(ctx context.Context, o options, to endpoint) error {
+	c, err := to.dial()
+	if err != nil {
+		return err
 	}
-	return fill(ctx, addr, keys, "n%d", "0")
+	defer c.Close()
+	commands := [][]string{{"SCRIPT", "LOAD", release}}
+	if slices.Contains(o.workloads, streamGroup) || slices.Contains(o.workloads, tlsPrefix+streamGroup) {
+		commands = append(commands, []string{"XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"})
+	}
+	if err := pipe(c, commands); err != nil {
+		return err
+	}
+	return fill(ctx, to, keys, "n%d", "0")
 }
 
+// stop stops the servers, and removes their data.
 func (s *servers) stop() {
 	s.etcd.stop()
 	if s.redis != nil {
 		s.redis.Kill()
 	}
 	for _, t := range s.clusters {
-		terminate(t.cluster)
-		t.cluster.Close()
+		t.stop()
 	}
-}
-
-// terminate stops the running nodes gracefully, so that they write their CPU profiles.
-func terminate(c *proctest.Cluster) {
-	for _, n := range c.Nodes() {
-		if n.Running() {
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			_, _, _ = n.Terminate(ctx)
-			cancel()
-		}
-	}
-}
-
-// pids returns the ids of the nodes' processes.
-func (t *testCluster) pids() (list []int) {
-	for _, n := range t.cluster.Nodes() {
-		list = append(list, n.Pid())
-	}
-	return list
+	os.RemoveAll(s.dir)
 }
 
 // clustersFor returns the clusters on which a workload is measured.
@@ -177,15 +185,16 @@ type worker struct {
 }
 
 // workers binds a workload to every server under test, redis-server first.
-func (s *servers) workers(name string) []worker {
-	on := func(title, addr string, pids ...int) worker {
-		return worker{title, func(ctx context.Context, clients int, d time.Duration) (result, error) {
-			return drive(ctx, addr, pids, workloads[name], clients, d)
-		}}
-	}
-	list := []worker{on("redis-server", s.redis.Addr, s.redis.Pid())}
+func (s *servers) workers(o options, name string) []worker {
+	list := []worker{{"redis-server", func(ctx context.Context, clients int, d time.Duration) (result, error) {
+		return drive(ctx, s.redisAt, []int{s.redis.Pid()}, workloads[name], clients, d)
+	}}}
 	for _, t := range s.clustersFor(name) {
-		list = append(list, on(t.name, t.leader.RESP, t.pids()...))
+		to := t.at(t.leader)
+		if s.setup == secured {
+			to = t.everyNode()
+		}
+		list = append(list, worker{t.name, t.measurement(to, name, name, o.rowProfiles)})
 	}
 	if does := etcdWorkloads[name]; does != nil {
 		list = append(list, worker{"etcd", func(ctx context.Context, clients int, d time.Duration) (result, error) {

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"phonond/scripts/harness/proctest"
 )
@@ -136,7 +135,7 @@ func (t *topology) bootstrap(ctx context.Context, l *links, c *proctest.Cluster)
 }
 
 func (t *topology) startEtcd(ctx context.Context, l *links, dir string) (w wanCluster, err error) {
-	m, err := startMembers(dir, len(t.voters), func(i int, peer string) (string, error) { return l.route(peer, t.voters[i]) })
+	m, err := startMembers(dir, len(t.voters), nil, func(i int, peer string) (string, error) { return l.route(peer, t.voters[i]) })
 	w.stop = m.stop
 	for i, e := range m {
 		err = errors.Join(err, l.place(e.Pid(), t.voters[i]))
@@ -147,7 +146,7 @@ func (t *topology) startEtcd(ctx context.Context, l *links, dir string) (w wanCl
 	if err := proctest.Until(ctx, func() error { return m.electFirst(ctx) }); err != nil {
 		return w, err
 	}
-	cli, err := clientv3.New(clientv3.Config{Endpoints: []string{m[0].client}, Logger: zap.NewNop()})
+	cli, err := m[0].dial()
 	if err != nil {
 		return w, err
 	}

@@ -43,7 +43,7 @@ const (
 )
 
 func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
-	all := s.workers("set")
+	all := s.workers(o, "set")
 	results, err := interleave(ctx, o, all, manyClients)
 	if err != nil {
 		return err
@@ -167,8 +167,8 @@ func number(text, place string) float64 {
 }
 
 // fill stores the given number of keys. Key i is named fmt.Sprintf(format, i).
-func fill(ctx context.Context, addr string, keys int, format, value string) error {
-	c, err := proctest.Dial(addr)
+func fill(ctx context.Context, to endpoint, keys int, format, value string) error {
+	c, err := to.dial()
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (t *testCluster) kill(ctx context.Context, round int) (time.Duration, error
 func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 	fmt.Printf("| `SET` with %d keys, %d clients | p50 ms | p99 ms | longest ms |\n|---|--:|--:|--:|\n", snapshotKeys, contenders)
 	for _, t := range s.clustersFor(snapshots) {
-		if err := fill(ctx, t.leader.RESP, snapshotKeys, small, "0123456789abcdef"); err != nil {
+		if err := fill(ctx, t.at(t.leader), snapshotKeys, small, "0123456789abcdef"); err != nil {
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
 		if err := t.snapshots(ctx); err != nil {
@@ -259,7 +259,7 @@ func (t *testCluster) snapshots(ctx context.Context) error {
 	defer stop()
 	found := make(chan []interval, 1)
 	go func() { found <- t.watchSnapshots(watching) }()
-	c, err := newClientPool(t.leader.RESP, workloads["set"], contenders)
+	c, err := newClientPool(t.at(t.leader), workloads["set"], contenders)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,121 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// testCluster is a phonond cluster of three nodes in one region.
+type testCluster struct {
+	name    string
+	cluster *proctest.Cluster
+	leader  *proctest.Node // leader of the data group
+	secrets *credentials   // nil in the setup [plain]
+}
+
+// startCluster starts a cluster in the new directory dir. If profiles is not empty, the nodes write CPU profiles
+// to that directory when they stop.
+func startCluster(ctx context.Context, b build, how setup, dir, profiles string) (_ *testCluster, err error) {
+	if b.program, err = absolute(b.program); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	o := proctest.Options{Program: b.program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: b.config + "\n"}
+	if profiles != "" {
+		o.Host = func(node, _ string) (proctest.Host, error) {
+			return proctest.Host{Flags: []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+node+".pprof")}}, nil
+		}
+	}
+	t := &testCluster{name: b.name}
+	if how == secured {
+		t.cluster, t.secrets, err = newInitCluster(ctx, o)
+	} else {
+		t.cluster, err = proctest.New(o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err = t.cluster.Start(ctx); err == nil {
+		t.leader, err = t.cluster.Nodes()[0].Leader(ctx, region, nil)
+	}
+	if err != nil {
+		t.cluster.Close()
+		return nil, fmt.Errorf("%w\n%s", err, t.cluster.Logs())
+	}
+	return t, nil
+}
+
+func (t *testCluster) stop() {
+	terminate(t.cluster)
+	t.cluster.Close()
+}
+
+// terminate stops the running nodes gracefully, so that they write their CPU profiles.
+func terminate(c *proctest.Cluster) {
+	for _, n := range c.Nodes() {
+		if n.Running() {
+			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			_, _, _ = n.Terminate(ctx)
+			cancel()
+		}
+	}
+}
+
+// pids returns the ids of the nodes' processes.
+func (t *testCluster) pids() (list []int) {
+	for _, n := range t.cluster.Nodes() {
+		list = append(list, n.Pid())
+	}
+	return list
+}
+
+// currentLeader returns the leader of the data group, which an earlier workload may have changed.
+func (t *testCluster) currentLeader(ctx context.Context) (*proctest.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	return t.leader.Leader(ctx, region, nil)
+}
+
+// at returns an endpoint that spreads clients over the given nodes.
+func (t *testCluster) at(nodes ...*proctest.Node) endpoint {
+	e := endpoint{addrs: proctest.Addrs(nodes)}
+	if t.secrets != nil {
+		e.password, e.tls = t.secrets.password, t.secrets.tls
+	}
+	return e
+}
+
+// everyNode spreads clients over all nodes. The leader is last, so a single client reaches a follower, as most do.
+func (t *testCluster) everyNode() endpoint {
+	return t.at(append(t.cluster.Others(t.leader), t.leader)...)
+}
+
+// measurement binds one of the [workloads] to an endpoint of the cluster. If profiles is not empty, each
+// measurement leaves the nodes' CPU profiles in that directory, with row in their names.
+func (t *testCluster) measurement(to endpoint, work, row, profiles string) measurement {
+	rounds := map[int]int{} // by number of clients
+	return func(ctx context.Context, clients int, d time.Duration) (r result, err error) {
+		measure := func() (err error) {
+			r, err = drive(ctx, to, t.pids(), workloads[work], clients, d)
+			return err
+		}
+		if profiles == "" {
+			err = measure()
+			return r, err
+		}
+		rounds[clients]++
+		err = t.saveProfiles(ctx, d, measure, func(role string) string {
+			return filepath.Join(profiles, fmt.Sprintf("%s-%s-%d-%s-%d.pprof", filepath.Base(t.cluster.Dir()), row, clients, role, rounds[clients]))
+		})
+		return r, err
+	}
+}

@@ -1,0 +1,65 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// cpuProfile returns a node's CPU profile of the next d, rounded up to seconds.
+func (t *testCluster) cpuProfile(ctx context.Context, n *proctest.Node, d time.Duration) ([]byte, error) {
+	to, scheme := t.at(n), "http"
+	if to.tls != nil {
+		scheme = "https"
+	}
+	url := fmt.Sprintf("%s://%s/debug/pprof/profile?seconds=%.0f", scheme, n.HTTP, math.Ceil(d.Seconds()))
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	if to.password != "" {
+		req.SetBasicAuth("default", to.password)
+	}
+	reply, err := (&http.Transport{TLSClientConfig: to.tls, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer reply.Body.Close()
+	body, err := io.ReadAll(reply.Body)
+	if err == nil && reply.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", url, reply.Status, body)
+	}
+	return body, err
+}
+
+// saveProfiles profiles all nodes while work runs for d. file names the profile of the node with a role:
+// leader, follower1 or follower2.
+func (t *testCluster) saveProfiles(ctx context.Context, d time.Duration, work func() error, file func(role string) string) error {
+	nodes := append([]*proctest.Node{t.leader}, t.cluster.Others(t.leader)...)
+	return proctest.Parallel(len(nodes)+1, func(i int) error {
+		if i == len(nodes) {
+			return work()
+		}
+		path := file("leader")
+		if i > 0 {
+			path = file(fmt.Sprint("follower", i))
+		}
+		profile, err := t.cpuProfile(ctx, nodes[i], d)
+		if err != nil {
+			return err
+		}
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return err
+		}
+		return os.WriteFile(path, profile, 0o644)
+	})
+}
