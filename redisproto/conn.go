@@ -149,7 +149,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 		in: respcodec.Reader{Limits: respcodec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
 	}
 	if config != nil {
-		c.wire.tls = tls.Server(out, config)
+		c.wire.tls = newSecureConn(out, config)
 		c.wire.Conn = c.wire.tls
 	}
 	c.lastActive.Store(c.created.UnixMilli())

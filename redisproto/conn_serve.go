@@ -29,6 +29,9 @@ func (c *Client) readLoop() (looped bool) {
 				continue
 			}
 		}
+		if !c.quit && err == nil && c.pending() > 0 && c.wire.fillNow() {
+			continue
+		}
 		if c.out.commands > 0 {
 			c.replyToPending()
 		}

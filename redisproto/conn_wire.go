@@ -1,8 +1,6 @@
 package redisproto
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -31,30 +29,27 @@ type wire struct {
 	net.Conn         // the replyQueue, or TLS over it
 	out              *replyQueue
 	client           *Client
-	tls              *tls.Conn // nil on a plain connection
+	tls              *secureConn // nil on a plain connection
 	in               respcodec.Reader
 	stats            *Stats
 	tune             *tunables
 	handshakeTimeout time.Duration // timeout of the TLS handshake
 
-	held          atomic.Int64 // size of the read buffer, as counted in Server.buffers
-	handshakeDone bool
-	timed         bool         // the current read deadline comes from the idle timeout
-	ahead         []byte       // bytes received while a command was blocked; see readAhead
-	drainBy       atomic.Int64 // the read deadline set by drain, in Unix nanoseconds; 0 if unset
+	held       atomic.Int64 // size of the read buffer, as counted in Server.buffers
+	unanswered int          // bytes read since the last blocking read began; see fillNow
+	timed      bool         // the current read deadline comes from the idle timeout
+	ahead      []byte       // bytes received while a command was blocked; see readAhead
+	drainBy    atomic.Int64 // the read deadline set by drain, in Unix nanoseconds; 0 if unset
 }
 
 // fill waits for bytes from the client and reads them.
 func (w *wire) fill() error {
-	if w.tls != nil && !w.handshakeDone {
-		ctx, cancel := context.WithTimeout(context.Background(), w.handshakeTimeout)
-		err := w.tls.HandshakeContext(ctx)
-		cancel()
-		if err != nil {
+	if w.tls != nil {
+		if err := w.tls.handshake(w.handshakeTimeout); err != nil {
 			return err
 		}
-		w.handshakeDone = true
 	}
+	w.unanswered = 0
 	w.limitIdle()
 	if len(w.ahead) > 0 {
 		n := copy(w.in.ReadBuffer(), w.ahead) // ReadBuffer never returns an empty slice, so this makes progress
@@ -84,9 +79,57 @@ func (w *wire) fill() error {
 		}
 		return err
 	}
+	w.advance(n)
+	return nil // an error that came with bytes is returned again by the next Read
+}
+
+// advance records that n bytes were read into the read buffer.
+func (w *wire) advance(n int) {
 	w.stats.InputBytes.Add(int64(n))
 	w.in.Advance(n)
-	return nil // an error that came with bytes is returned again by the next Read
+	w.unanswered += n
+}
+
+// A client that has sent minPipeline bytes is probably writing a pipeline, so a further read is worth its system call.
+// maxPipeline fills a log entry, and bounds the input that pending calls retain.
+const (
+	minPipeline = 2 << 10
+	maxPipeline = 256 << 10
+)
+
+// fillNow reads more of a pipeline if it has already arrived, and reports whether it did. Each part that is executed
+// separately costs a commit, and so a round trip to the quorum. Any error is left for fill to meet again.
+func (w *wire) fillNow() bool {
+	if w.unanswered < minPipeline || w.unanswered >= maxPipeline || len(w.ahead) > 0 || w.drainBy.Load() != 0 {
+		return false
+	}
+	room, size := w.in.ReadBuffer(), int64(w.in.Size())
+	if !w.client.srv.buffers.take(size, size-w.held.Load(), 0) {
+		return false
+	}
+	w.held.Store(size)
+	n, _, _ := w.readNow(room)
+	if n > 0 {
+		w.advance(n)
+	}
+	return n > 0
+}
+
+// readNow reads without blocking, and returns [errWouldBlock] if no input has arrived. more is set if further input
+// may be waiting.
+func (w *wire) readNow(b []byte) (n int, more bool, err error) {
+	socket, _ := w.out.Conn.(*socket)
+	if w.tls == nil {
+		n, err = socket.readNow(b)
+		return n, n == len(b), err
+	}
+	n, err = w.tls.readFrom(socket.readNow, b)
+	return n, w.tls.buffered || w.tls.filled, err
+}
+
+// buffered reports whether the wire holds input that has not been parsed.
+func (w *wire) buffered() bool {
+	return !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil && w.tls.buffered
 }
 
 // plain returns the underlying socket, or nil with TLS, where readable bytes need not be a command.

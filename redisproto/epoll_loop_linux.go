@@ -18,8 +18,8 @@ import (
 // reads from all ready clients, passes their commands to the backend in batches, and writes the replies. That
 // needs far fewer wake-ups than a goroutine per client, and yields larger log entries.
 //
-// A client gets its own goroutine if it uses TLS, subscribes, blocks, is in a transaction, sends long pipelines
-// or does not read its replies. The event loop never blocks on a client.
+// A client gets its own goroutine if it subscribes, blocks, is in a transaction, sends long pipelines or does not
+// read its replies, and for its TLS handshake. The event loop never blocks on a client.
 //
 // The event loop owns a client while loopState.idle is true. Whoever swaps idle to false takes ownership.
 type eventLoop struct {
@@ -127,7 +127,7 @@ func (l *eventLoop) close() {
 // goroutine must stop using c.
 func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
-	if m.needsGoroutine || !w.in.Empty() || len(w.ahead) > 0 || w.tls != nil || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
+	if m.needsGoroutine || w.buffered() || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
 		m.needsGoroutine, m.simplePipelines = false, 0
 		return false
 	}
@@ -421,8 +421,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	if len(l.input) < maxLoopRead {
 		l.input = make([]byte, inputSize)
 	}
-	n, err := c.inLoop.socket.readNow(l.input[:maxLoopRead])
-	if err == unix.EAGAIN {
+	n, more, err := c.wire.readNow(l.input[:maxLoopRead])
+	if err == errWouldBlock {
 		l.release(c)
 		return batchKey, false
 	}
@@ -435,8 +435,9 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	l.input = l.input[n:]
 	var buf [8][][]byte
 	commands, simple := c.simple(buf[:0])
-	if !simple || n == maxLoopRead {
+	if !simple || more {
 		c.wire.in.Rewind()
+		c.wire.unanswered = n
 		l.handOff(c)
 		return batchKey, false
 	}

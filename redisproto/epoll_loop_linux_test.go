@@ -19,7 +19,12 @@ import (
 // looped connects a client and waits until the event loop has adopted it.
 func looped(t testing.TB, srv *Server, addr string) peer {
 	t.Helper()
-	p := dial(t, addr)
+	return adopted(t, srv, dial(t, addr))
+}
+
+// adopted sends simple commands, and waits until the event loop has adopted the client.
+func adopted(t testing.TB, srv *Server, p peer) peer {
+	t.Helper()
 	for range adoptAfter {
 		p.exchange(cmd("PING"), "+PONG\r\n")
 	}
@@ -84,11 +89,14 @@ func TestEventLoopDoesNotWaitForSlowBatches(t *testing.T) {
 
 // Commands that arrive while the backend is busy share a batch.
 func TestEventLoopBatchesCommandsAcrossClients(t *testing.T) {
-	m := newMemBackend()
-	srv, addr := start(t, DefaultConfig(), m)
+	overPlainAndTLS(t, DefaultConfig(), testBatchesAcrossClients)
+}
+
+func testBatchesAcrossClients(t *testing.T, srv *Server, dial func(testing.TB) peer) {
+	m := srv.backend.(*memBackend)
 	var peers []peer
 	for range 20 {
-		peers = append(peers, looped(t, srv, addr))
+		peers = append(peers, adopted(t, srv, dial(t)))
 	}
 	eventually(t, "a batch with several clients", func() bool {
 		for _, p := range peers {
@@ -133,7 +141,10 @@ func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 
 // Each client does something that the event loop cannot serve, and then returns to simple commands.
 func TestClientsMoveFromEventLoopToGoroutineAndBack(t *testing.T) {
-	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	overPlainAndTLS(t, DefaultConfig(), testMovesToGoroutineAndBack)
+}
+
+func testMovesToGoroutineAndBack(t *testing.T, srv *Server, dial func(testing.TB) peer) {
 	big := strings.Repeat("x", 200_000)
 	for what, ask := range map[string][2]string{
 		"a transaction":       {cmd("MULTI") + cmd("SET", "k", "v") + cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n"},
@@ -151,7 +162,7 @@ func TestClientsMoveFromEventLoopToGoroutineAndBack(t *testing.T) {
 		"a command in pieces": {cmd("COUNT", "a", "b"), ":3\r\n"},
 	} {
 		t.Run(what, func(t *testing.T) {
-			p := looped(t, srv, addr)
+			p := adopted(t, srv, dial(t))
 			if what == "a command in pieces" {
 				for _, b := range []byte(ask[0]) {
 					before := srv.Stats().InputBytes.Load()
@@ -222,14 +233,17 @@ func TestEventLoopRemovesClosedConnections(t *testing.T) {
 
 // Clients mix simple commands with ones that need a goroutine, and must always get the right replies.
 func TestClientsSwitchBetweenEventLoopAndGoroutines(t *testing.T) {
-	m, cfg := newMemBackend(), DefaultConfig()
+	cfg := DefaultConfig()
 	cfg.loops = 3
-	srv, addr := start(t, cfg, m)
+	overPlainAndTLS(t, cfg, testSwitchesBetweenEventLoopAndGoroutines)
+}
+
+func testSwitchesBetweenEventLoopAndGoroutines(t *testing.T, srv *Server, dial func(testing.TB) peer) {
 	var clients sync.WaitGroup
 	for n := range 16 {
 		clients.Go(func() {
 			rng := rand.New(rand.NewPCG(1, uint64(n)))
-			p, key, last := dial(t, addr), fmt.Sprint("k", n), ""
+			p, key, last := dial(t), fmt.Sprint("k", n), ""
 			for range 1500 {
 				switch rng.IntN(40) {
 				case 0:

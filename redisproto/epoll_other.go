@@ -24,6 +24,8 @@ func (*socket) unread() bool { return false }
 
 func (*socket) await() bool { return false }
 
+func (*socket) readNow([]byte) (int, error) { return 0, errWouldBlock }
+
 func (*socket) writeNow([]byte) (int, error) { return 0, nil }
 
 func detachable(conn net.Conn) net.Conn { return conn }

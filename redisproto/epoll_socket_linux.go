@@ -184,8 +184,18 @@ func (s *socket) rearm() {
 	}
 }
 
-// readNow reads from a detached socket without blocking.
-func (s *socket) readNow(b []byte) (int, error) { return s.call(unix.SYS_READ, b) }
+// readNow reads without blocking, and returns [errWouldBlock] if no bytes have arrived. s may be nil.
+func (s *socket) readNow(b []byte) (int, error) {
+	if s == nil {
+		return 0, errWouldBlock
+	}
+	if n, err := s.call(unix.SYS_READ, b); err != net.ErrClosed {
+		return n, err
+	}
+	n, err := 0, net.ErrClosed
+	s.control(func(fd uintptr) { n, err = unix.Read(int(fd), b) }) // the socket is not detached
+	return max(n, 0), err
+}
 
 // writeNow writes to a detached socket without blocking. A short write returns [os.ErrDeadlineExceeded].
 func (s *socket) writeNow(b []byte) (int, error) {

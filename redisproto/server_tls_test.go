@@ -64,7 +64,7 @@ func startTLS(t *testing.T, cfg Config, config *tls.Config) (*Server, string) {
 	return srv, ln.Addr().String()
 }
 
-func dialTLS(t *testing.T, addr string, config *tls.Config) peer {
+func dialTLS(t testing.TB, addr string, config *tls.Config) peer {
 	t.Helper()
 	conn, err := tls.Dial("tcp", addr, config)
 	if err != nil {
@@ -73,6 +73,19 @@ func dialTLS(t *testing.T, addr string, config *tls.Config) peer {
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	return peer{conn, bufio.NewReader(conn), t}
+}
+
+// overPlainAndTLS runs test with a plain server, and with one that has TLS.
+func overPlainAndTLS(t *testing.T, cfg Config, test func(t *testing.T, srv *Server, dial func(testing.TB) peer)) {
+	t.Run("plain", func(t *testing.T) {
+		srv, addr := start(t, cfg, newMemBackend())
+		test(t, srv, func(t testing.TB) peer { return dial(t, addr) })
+	})
+	t.Run("TLS", func(t *testing.T) {
+		server, client := certificate(t)
+		srv, addr := startTLS(t, cfg, server)
+		test(t, srv, func(t testing.TB) peer { return dialTLS(t, addr, client) })
+	})
 }
 
 func TestTLSServesCommandsAndQueuedReplies(t *testing.T) {
