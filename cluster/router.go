@@ -28,8 +28,8 @@ func (n *Node) newRouter() *route.Router {
 		Replicas:   n.leaderCandidates,
 		Voters:     n.votersOf,
 		Generation: n.generationOf,
-		Commands:   dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
-		MayWait: n.localReads.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
+		Commands:   dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript, FailScript: n.scripts.FailScript,
+		Supports: n.state.Supports, MayWait: n.localReads.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = r.Run
 	r.Sessions = sessionlease.New(sessionlease.Config{

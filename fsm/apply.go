@@ -22,6 +22,10 @@ const (
 	maxReadReplyBytes = 256 << 10
 	// maxExecReplyBytes is the corresponding limit for a transaction, which cannot be split.
 	maxExecReplyBytes = 16 << 20
+	// writeReplyFactor times the limit for reads, 16 MiB, is the limit for the write replies in one request. Execution
+	// stops after the first reply over it. Otherwise the pops of many clients could together exceed what a node can
+	// forward, and their elements would be lost.
+	writeReplyFactor = 64
 )
 
 // errExecReplyTooLong is the reply to a read that exceeds maxExecReplyBytes.
@@ -141,7 +145,7 @@ func (a *applying) execute(r *Request) Outcome {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
 	replies, wrote := make([]resp.Value, len(r.Calls)), false
-	budget := a.cfg.ReadReplyBytes
+	budget, writeBudget := a.cfg.ReadReplyBytes, writeReplyFactor*a.cfg.ReadReplyBytes
 	if r.Kind != Run && r.Kind != FromLeader {
 		budget = maxExecReplyBytes
 	}
@@ -170,8 +174,14 @@ func (a *applying) execute(r *Request) Outcome {
 			}
 		}
 		replies[i] = reply
-		if r.Kind == Run {
-			a.serve()
+		if r.Kind != Run {
+			continue
+		}
+		a.serve()
+		if writes && a.level >= command.LevelJobs {
+			if writeBudget -= reply.Size(); writeBudget < 0 {
+				break
+			}
 		}
 	}
 	a.serve()

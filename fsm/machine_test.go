@@ -381,6 +381,21 @@ func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 	}
 }
 
+// The write that exceeds the limit keeps its reply. Older releases have no limit, so it depends on the log's level.
+func TestPipelineStopsAfterWriteReplyLimit(t *testing.T) {
+	for level, want := range map[int]int{0: 3, command.LevelJobs: 2} {
+		r := newHarness(t)
+		r.m.cfg.ReadReplyBytes, r.m.level = 1000, level
+		element := strings.Repeat("v", writeReplyFactor*1000/2)
+		r.do("RPUSH", "list", element, element, element)
+		replies, _ := CompletedReplies(r.run(callOf(0, "LPOP", "list"), callOf(0, "LPOP", "list"), callOf(0, "LPOP", "list")), false)
+		if len(replies) != want || replies[want-1].Str != element {
+			t.Errorf("level %d: %d pops have replies, want %d", level, len(replies), want)
+		}
+		wantReply(t, r.do("LLEN", "list"), resp.Int(3-want))
+	}
+}
+
 // Calls after the read that exceeds the reply limit, including writes, must not be executed.
 func TestPipelineStopsAtReadReplyLimit(t *testing.T) {
 	r := newHarness(t)

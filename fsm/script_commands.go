@@ -9,13 +9,25 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// EvalAs and EvalSHAAs are EVAL and EVALSHA for a script that is equivalent to a built-in one, whose SHA1 is the last
+// argument. They use the script cache like the client's own call, but run the built-in script. Equivalence depends only
+// on the text, so any node may rewrite a call, however stale its replica is.
+const (
+	EvalAs    = "eval.as"
+	EvalSHAAs = "evalsha.as"
+)
+
 var scriptCommands = group("scripting",
 	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and adds it to the script cache.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(evalGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(scriptGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
 		scripting(command.RunText).complexity("depends on the script"),
 	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(scriptGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
 		scripting(command.RunSHA).complexity("depends on the script"),
+	write(EvalAs, -4, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]] builtin", "Caches a script, and runs its built-in equivalent.").
+		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalNoOp).grows(scriptGrows).scripting(command.RunText),
+	write(EvalSHAAs, -4, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]] builtin", "Runs the built-in equivalent of a cached script.").
+		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalshaNoOp).grows(scriptGrows).scripting(command.RunSHA),
 	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only Lua script.").
 		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
 		scripting(command.RunText).complexity("depends on the script"),
@@ -54,11 +66,17 @@ func IsSpeculative(c command.Call) bool {
 
 // lockScriptOf returns the built-in script that an EVAL or EVALSHA call runs, or nil.
 func lockScriptOf(args [][]byte) *lockScript {
-	if is(args[0], "EVAL") {
+	switch {
+	case namesBuiltin(args):
+		return lockScripts[string(args[len(args)-1])]
+	case is(args[0], "EVAL"):
 		return lockScripts[shaOf(args[1])]
 	}
 	return lockScripts[string(appendLower(nil, args[1]))]
 }
+
+// namesBuiltin reports whether args is a call of [EvalAs] or [EvalSHAAs].
+func namesBuiltin(args [][]byte) bool { return is(args[0], "EVAL.AS") || is(args[0], "EVALSHA.AS") }
 
 // lockScriptCalls returns the commands that a built-in script may execute, for ACL checks. For other scripts,
 // the leader checks each command as it runs.
@@ -121,22 +139,25 @@ func evalCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	sha := shaOf(args[1])
-	s := lockScripts[sha]
+	s := lockScriptOf(args)
 	if s == nil {
 		return speculativeCmd(t, args)
 	}
-	t.loadScript(sha, args[1])
+	t.loadScript(shaOf(args[1]), args[1])
 	return s.run(t, keys, argv)
 }
 
 // evalNoOp is like [evalshaNoOp], but applies only if the script is already cached.
 func evalNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
-	sha := shaOf(args[1])
-	if lockScripts[sha] == nil || !v.hasScript(sha) {
+	s := lockScriptOf(args)
+	if s == nil || !v.hasScript(shaOf(args[1])) {
 		return reply, false
 	}
-	return scriptNoOp(v, sha, args)
+	keys, argv, errReply := ScriptArgs(args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return s.noOp(v, keys, argv)
 }
 
 func evalshaCmd(t *txn, args [][]byte) resp.Value {
@@ -157,7 +178,7 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 	}
 	sha := string(appendLower(nil, args[1]))
 	v.pin() // the cache has no version, and the log executes this call again
-	if s = lockScripts[sha]; s == nil || !v.hasScript(sha) {
+	if s = lockScriptOf(args); s == nil || !v.hasScript(sha) {
 		return nil, nil, nil, resp.ErrNoScript
 	}
 	return s, keys, argv, errReply
@@ -166,22 +187,18 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 // evalshaNoOp replies to an EVALSHA that fails, or whose script would change nothing, for
 // instance because the lock is held or the token does not match.
 func evalshaNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if _, _, _, errReply := v.evalsha(args); errReply.IsError() {
-		return errReply, true
-	}
-	return scriptNoOp(v, string(appendLower(nil, args[1])), args)
-}
-
-func scriptNoOp(v *view, sha string, args [][]byte) (reply resp.Value, ok bool) {
-	keys, argv, errReply := ScriptArgs(args)
+	s, keys, argv, errReply := v.evalsha(args)
 	if errReply.IsError() {
 		return errReply, true
 	}
-	return lockScripts[sha].noOp(v, keys, argv)
+	return s.noOp(v, keys, argv)
 }
 
 // ScriptArgs returns the keys and the other arguments of a call of EVAL or a similar command.
 func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
+	if namesBuiltin(args) {
+		args = args[:len(args)-1]
+	}
 	n, ok := parseInt(args[2])
 	switch rest := args[3:]; {
 	case !ok:

@@ -174,16 +174,10 @@ func (m *machine) Grows(c command.Call) (grows bool) {
 	return cmd.Grows(&view{untracked: m, db: c.DB}, c.Args)
 }
 
-// evalGrows and evalshaGrows report whether a script would create a key. EVAL also stores the
-// script, but scripts are few and small.
-func evalGrows(v *view, args [][]byte) bool { return scriptGrows(v, shaOf(args[1]), args) }
-
-func evalshaGrows(v *view, args [][]byte) bool {
-	return scriptGrows(v, string(appendLower(nil, args[1])), args)
-}
-
-func scriptGrows(v *view, sha string, args [][]byte) bool {
-	s := lockScripts[sha]
+// scriptGrows reports whether a built-in script would create a key. EVAL also stores the script, but scripts are few
+// and small.
+func scriptGrows(v *view, args [][]byte) bool {
+	s := lockScriptOf(args)
 	keys, argv, errReply := ScriptArgs(args)
 	if s == nil || errReply.IsError() {
 		return false

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"context"
 	"crypto/sha1"
 	"encoding/hex"
 	"strings"
@@ -63,16 +62,6 @@ func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool)
 	defer g.mu.RUnlock()
 	text, known = g.machine.Script([]byte(sha))
 	return sha, text, known
-}
-
-// FailScript returns the reply of a cached script if all of its commands return errReply. It accesses no key. The reply
-// is zero if the script is not cached.
-func (g *Group) FailScript(c command.Call, errReply resp.Value) (reply resp.Value) {
-	if sha, text, known := g.Script(c, true); known {
-		keys, argv, _ := fsm.ScriptArgs(c.Args)
-		reply, _ = g.cfg.Scripts.Run(context.Background(), "", func([][]byte) resp.Value { return errReply }, sha, text, keys, argv)
-	}
-	return reply
 }
 
 // try returns the script's reply on the current state, whether it would change anything, and the versions of

@@ -3,6 +3,7 @@ package route
 import (
 	"strings"
 
+	"phonond/fsm"
 	"phonond/redisproto/command"
 )
 
@@ -31,7 +32,7 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	for i := range calls {
 		c := &calls[i]
 		name, whole := "", false
-		if c.Spec.Scatter != command.AllGroups && c.Spec.Scripting == command.NoScripting {
+		if c.Spec.Scatter != command.AllGroups && (c.Spec.Scripting == command.NoScripting || r.runsBuiltin(c)) {
 			name, whole = r.owner(table, c)
 		}
 		k := r.kindOf(c, name)
@@ -43,16 +44,24 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	return group, kind
 }
 
+// runsBuiltin reports whether c runs a built-in lock script that need not be loaded into other groups first.
+func (r *Router) runsBuiltin(c *command.Call) bool {
+	return c.Spec.RunsScript() && !fsm.IsSpeculative(*c) && (c.Spec.Scripting == command.RunSHA || r.scriptLoaded(c.Args[1]))
+}
+
 // kindOf returns the kind of c, whose keys the given group owns.
 func (r *Router) kindOf(c *command.Call, group string) Kind {
 	switch {
 	case c.Spec.Has(command.Write):
-		// A remote leader drops replies that exceed [rpc.MaxReply]. For a write that returns data, such as
-		// LPOP, that would lose the data.
-		if g := r.peers.Groups()[group]; returnsData(c) && (g == nil || !g.IsLeader()) {
-			return Unbatched
+		// A remote leader drops replies that are too large. For a write that returns data, such as LPOP, that would
+		// lose the data. From this feature level on, the state machine ends a request before its replies add up to that.
+		if r.cfg.Supports(command.LevelJobs) || !returnsData(c) {
+			return Writes
 		}
-		return Writes
+		if g := r.peers.Groups()[group]; g != nil && g.IsLeader() {
+			return Writes
+		}
+		return Unbatched
 	case !c.Spec.Has(command.Fast) && !quickReads[c.Spec.Name]:
 		return Unbatched
 	case c.Spec.Has(command.Clock):

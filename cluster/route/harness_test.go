@@ -124,6 +124,7 @@ func (r *harness) config(name string, groups map[string]*group.Group) Config {
 		Regions:    func() []string { return []string{"east", "west"} },
 		Generation: func(string) uint64 { return 0 },
 		Commands:   dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
+		Supports: func(int) bool { return true },
 	}
 }
 

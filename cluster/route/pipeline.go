@@ -50,6 +50,7 @@ func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls []comman
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	p := pipeline{Router: r, ctx: ctx, calls: calls}
+	r.learnLockScripts(calls)
 	if known := r.withBuiltins(calls); known != nil {
 		p.calls, p.original = known, calls
 	}

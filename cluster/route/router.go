@@ -39,6 +39,10 @@ type Config struct {
 	Compile func(sha, text string) resp.Value
 	// LockScript returns the built-in lock script that is equivalent to a script, or "".
 	LockScript func(sha, text string) string
+	// FailScript returns the reply of a script if all of its commands return errReply.
+	FailScript func(sha, text string, keys, argv [][]byte, errReply resp.Value) resp.Value
+	// Supports reports whether the cluster has reached a feature level.
+	Supports func(level int) bool
 	// MayWait, if non-nil, reports whether a write may wait for replicas to stop reading its keys locally.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
@@ -72,8 +76,9 @@ type Router struct {
 	scripts atomic.Pointer[map[string]bool] // SHA1s of the scripts loaded into all groups
 	// scriptsAfter is the Unix time in ms until which EVAL skips loading its script into the other groups.
 	scriptsAfter atomic.Int64
-	builtinEval  *command.Spec // the spec of EVAL for built-in scripts, which need not be loaded into all groups
-	nextReplica  atomic.Uint64 // round-robin counter, used while the leader is unknown
+	lockScripts  lockScripts
+	runAs        map[command.Scripting]command.Call // the commands that replace EVAL and EVALSHA of a lock script, without arguments
+	nextReplica  atomic.Uint64                      // round-robin counter, used while the leader is unknown
 }
 
 // New returns a router and registers its RPC handlers.
@@ -82,8 +87,7 @@ func New(cfg Config) *Router {
 		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64(), byGroup: map[string]*groupWaitIDs{}},
 		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{}, terms: map[string]uint64{},
 	}
-	eval := *cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil})
-	eval.Scripting, r.builtinEval = command.NoScripting, &eval
+	r.runAs = map[command.Scripting]command.Call{command.RunText: cfg.Commands.Call(fsm.EvalAs), command.RunSHA: cfg.Commands.Call(fsm.EvalSHAAs)}
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())
 	return r

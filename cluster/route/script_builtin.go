@@ -1,18 +1,125 @@
 package route
 
 import (
+	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// This file replaces clients' lock scripts by equivalent built-in scripts. The leader need not interpret those,
-// so the scripts of many clients can share a log entry. A built-in script that fails changes nothing, whereas the
-// client's own keeps its earlier writes. So only calls are replaced that cannot fail after a write. A failed script is
-// never sent again, because it would then run after the later calls of its pipeline.
+// This file rewrites calls of clients' lock scripts to [fsm.EvalAs] and [fsm.EvalSHAAs], which run equivalent built-in
+// scripts. The leader need not interpret those, so the scripts of many clients can share a request. A built-in script
+// that fails changes nothing, whereas the client's own keeps its earlier writes. So only calls are replaced that cannot
+// fail after a write. A failed script is never sent again, because it would then run after the later calls of its
+// pipeline.
+
+// Limits of [lockScripts]. The leader still recognizes scripts beyond them, one call per request.
+const (
+	maxLockScripts     = 1024
+	maxLockScriptBytes = 4 << 10
+)
+
+// lockScript is a client's script that is equivalent to a built-in one.
+type lockScript struct {
+	sha, text string
+	builtin   []byte // the SHA1 of the built-in script
+}
+
+// lockScripts holds the lock scripts that this node has seen. It says nothing about a group's script cache, which the
+// log checks, so its entries never become stale.
+type lockScripts struct {
+	mu    sync.Mutex // serializes writers
+	known atomic.Pointer[lockScriptIndex]
+}
+
+type lockScriptIndex struct{ bySHA, byText map[string]*lockScript }
+
+// find returns the script that c names, or nil if it is not known as a lock script.
+func (l *lockScripts) find(c *command.Call) *lockScript {
+	switch known := l.known.Load(); {
+	case known == nil:
+		return nil
+	case c.Spec.Scripting == command.RunSHA:
+		return known.bySHA[strings.ToLower(string(c.Args[1]))]
+	default:
+		return known.byText[string(scriptText(c))] // a function has no text, and no lock script is empty
+	}
+}
+
+func (l *lockScripts) add(s *lockScript) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next := lockScriptIndex{map[string]*lockScript{s.sha: s}, map[string]*lockScript{s.text: s}}
+	if known := l.known.Load(); known != nil {
+		if len(known.bySHA) >= maxLockScripts {
+			return
+		}
+		maps.Copy(next.bySHA, known.bySHA)
+		maps.Copy(next.byText, known.byText)
+	}
+	l.known.Store(&next)
+}
+
+// learnLockScripts records the lock scripts that calls run or load. It may compile them.
+func (r *Router) learnLockScripts(calls []command.Call) {
+	for i := range calls {
+		c := &calls[i]
+		if r.cfg.LockScript == nil || !fsm.IsSpeculative(*c) && c.Spec.Scripting != command.LoadScript || r.lockScripts.find(c) != nil {
+			continue
+		}
+		sha, text := r.sourceOf(c)
+		if text == "" || len(text) > maxLockScriptBytes || strings.Contains(text, "pcall") { // with pcall, the script goes on where the built-in one fails
+			continue
+		}
+		if builtin := r.cfg.LockScript(sha, text); builtin != "" && builtin != text {
+			r.lockScripts.add(&lockScript{sha, text, []byte(shaOf([]byte(builtin)))})
+		}
+	}
+}
+
+// sourceOf returns the script that c runs or loads. The text is "" if neither c nor a local replica has it.
+func (r *Router) sourceOf(c *command.Call) (sha, text string) {
+	if source := scriptText(c); source != nil {
+		return shaOf(source), string(source)
+	}
+	owner, _ := r.owner(r.cfg.Table(), c)
+	if g := r.peers.Groups()[owner]; g != nil {
+		sha, text, _ = g.Script(*c, false)
+	}
+	return sha, text
+}
+
+// withBuiltins returns a copy of calls with known lock scripts replaced by built-in ones, or nil if none can be
+// replaced.
+func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
+	for i := range calls {
+		if like, ok := r.builtinCall(&calls[i]); ok {
+			if known == nil {
+				known = slices.Clone(calls)
+			}
+			known[i] = like
+		}
+	}
+	return known
+}
+
+// builtinCall returns an equivalent call to a built-in lock script, if there is one.
+func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
+	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" { // only the client's own script enforces read-only mode and ACLs
+		return like, false
+	}
+	s, as := r.lockScripts.find(c), r.runAs[c.Spec.Scripting]
+	if s == nil || !r.cfg.Supports(as.Spec.Level(as.Args)) {
+		return like, false
+	}
+	args := slices.Concat(as.Args, c.Args[1:], [][]byte{s.builtin})
+	return command.Call{Spec: as.Spec, DB: c.DB, Args: args, Client: c.Client}, fsm.LockScriptAccepts(args)
+}
 
 // replaced reports whether call i was replaced by a built-in script.
 func (p *pipeline) replaced(i int) bool {
@@ -25,55 +132,12 @@ func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], a
 // ownError returns the error that the client's own script gives where the built-in one has given errReply, so that it
 // names the right script and line. Every lock script that can meet a key of the wrong type does so in its first command.
 func (r *Router) ownError(own command.Call, errReply resp.Value) resp.Value {
-	owner, _ := r.owner(r.cfg.Table(), &own)
-	if g := r.peers.Groups()[owner]; g != nil && strings.HasPrefix(errReply.Str, resp.ErrWrongType.Str) {
-		if v := g.FailScript(own, resp.ErrWrongType); v.IsError() {
+	if strings.HasPrefix(errReply.Str, resp.ErrWrongType.Str) {
+		s := r.lockScripts.find(&own)
+		keys, argv, _ := fsm.ScriptArgs(own.Args)
+		if v := r.cfg.FailScript(s.sha, s.text, keys, argv, resp.ErrWrongType); v.IsError() {
 			return v
 		}
 	}
 	return errReply
-}
-
-// withBuiltins returns a copy of calls with lock scripts replaced by built-in ones, or nil if none can be
-// replaced.
-func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
-	for i := range calls {
-		c := &calls[i]
-		if c.Spec.Scripting == command.ForgetScripts {
-			return nil // SCRIPT FLUSH may delete the client's scripts before they would run
-		}
-		if r.cfg.LockScript == nil || !c.Spec.RunsScript() {
-			continue
-		}
-		if like, ok := r.builtinCall(c); ok {
-			if known == nil {
-				known = slices.Clone(calls)
-			}
-			known[i] = like
-		}
-	}
-	return known
-}
-
-// builtinCall returns an equivalent call to a built-in lock script, if there is one. The group must already
-// have the client's script, because clients switch to EVALSHA after the first EVAL.
-func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
-	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" || !fsm.IsSpeculative(*c) {
-		return like, false
-	}
-	owner, _ := r.owner(r.cfg.Table(), c)
-	g := r.peers.Groups()[owner]
-	if g == nil || !g.IsLeader() { // a follower may still have scripts deleted by SCRIPT FLUSH
-		return like, false
-	}
-	sha, text, ok := g.Script(*c, false)
-	if !ok {
-		return like, false
-	}
-	same := r.cfg.LockScript(sha, text)
-	if same == "" || strings.Contains(text, "pcall") { // with pcall, the script goes on where the built-in one fails
-		return like, false
-	}
-	args := append([][]byte{[]byte("EVAL"), []byte(same)}, c.Args[2:]...)
-	return command.Call{Spec: r.builtinEval, DB: c.DB, Args: args, Client: c.Client}, fsm.LockScriptAccepts(args)
 }

@@ -101,14 +101,14 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 			}
 			return ""
 		}
-		for _, text := range []string{take, release, take} { // a built-in script is used only once the group has cached the client's own
+		for _, text := range []string{take, release, take} {
 			if v := n.do("EVAL", text, "1", held, "v", "100000"); v.IsError() {
 				t.Fatalf("EVAL %s = %+v, want success", text, v)
 			}
 		}
 		r.level.Store(uint32(storage.SpaceLow))
 		todo := calls([]string{"EVAL", take, "1", free, "v", "100000"}, []string{"EVAL", release, "1", held, "v"})
-		if known := n.withBuiltins(todo); known == nil || known[0].Spec != n.builtinEval || known[1].Spec != n.builtinEval {
+		if known := n.withBuiltins(todo); known == nil || known[0].Spec.Name != fsm.EvalAs || known[1].Spec.Name != fsm.EvalAs {
 			t.Fatal("scripts were not replaced by built-in ones")
 		}
 		if replies := n.Do(context.Background(), todo); !replies[0].IsError() || replies[1].Int != 1 {

@@ -61,6 +61,12 @@ func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.
 	return s.Engine.Run(ctx, host{s, user, call}, sha, text, keys, argv)
 }
 
+// FailScript returns the reply of a script if all of its commands return errReply. It accesses no key.
+func (s Scripts) FailScript(sha, text string, keys, argv [][]byte, errReply resp.Value) resp.Value {
+	reply, _ := s.Run(context.Background(), "", func([][]byte) resp.Value { return errReply }, sha, text, keys, argv)
+	return reply
+}
+
 // host is the environment in which the Lua engine runs one script.
 type host struct {
 	scripts Scripts

@@ -2,9 +2,11 @@ package clustertest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
 
@@ -12,10 +14,18 @@ import (
 // scripts share a log entry with other commands, and reply as if each had been evaluated.
 func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 	t.Parallel()
+	t.Run("leader", func(t *testing.T) { testLockScriptsAreBatched(t, true) })
+	t.Run("follower", func(t *testing.T) { testLockScriptsAreBatched(t, false) })
+}
+
+func testLockScriptsAreBatched(t *testing.T, atLeader bool) {
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1]  then return redis.call("del",KEYS[1]) else return 0 end`
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		client := c.Client(c.Leader("eu"))
+		leader, names := c.Leader("eu"), c.Names()
+		at := slices.IndexFunc(names, func(name string) bool { return (name == leader) == atLeader })
+		client, other := c.Client(names[at]), c.Client(names[(at+1)%len(names)])
 		defer client.Close()
+		defer other.Close()
 		client.Do("SET", "a", "me")
 		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // the first EVAL caches the script in the group
 			t.Fatalf("EVAL = %+v, want 1", v)
@@ -68,9 +78,25 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 		if v := client.Do("EVALSHA", sha, "1", "a", "me"); v.IsError() || v.Int != 0 {
 			t.Errorf("EVALSHA = %+v", v)
 		}
-		// The group caches the client's script and the equivalent built-in script.
-		if info := client.Do("INFO", "memory").Str; !strings.Contains(info, "\r\nnumber_of_cached_scripts:2\r\n") {
+		// A node that knows the script as a lock script must not overlook a flush through another node.
+		other.Do("SCRIPT", "FLUSH")
+		client.Do("SET", "a", "me")
+		for _, owner := range []string{"me", "you"} {
+			if v := client.Do("EVALSHA", sha, "1", "a", owner); !strings.HasPrefix(v.Str, "NOSCRIPT ") {
+				t.Errorf("EVALSHA for %s after a flush through another node = %+v, want NOSCRIPT", owner, v)
+			}
+		}
+		if v := client.Do("EVAL", release, "1", "a", "you"); v.IsError() || v.Int != 0 {
+			t.Errorf("EVAL for another owner = %+v, want 0", v)
+		}
+		if info := client.Do("INFO", "memory").Str; atLeader && !strings.Contains(info, "\r\nnumber_of_cached_scripts:1\r\n") { // a follower's count may lag
 			t.Error(info)
+		}
+		if v := other.Do("EVALSHA", strings.ToUpper(sha), "1", "a", "me"); v.Int != 1 {
+			t.Errorf("EVALSHA after an EVAL that changed no key = %+v, want 1", v)
+		}
+		if v := client.Do(fsm.EvalSHAAs, sha, "1", "a", "me", sha); !strings.HasPrefix(v.Str, "ERR unknown command") {
+			t.Errorf("%s from a client = %+v, want an unknown command", fsm.EvalSHAAs, v)
 		}
 	}, Region{Name: "eu", Nodes: 3})
 }

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"phonond/cluster/route"
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -64,7 +65,8 @@ func identity(group string, calls ...command.Call) (id string) {
 	for _, c := range calls {
 		switch {
 		case c.Spec.RunsScript():
-			c.Args = c.Args[2:]
+			keys, argv, _ := fsm.ScriptArgs(c.Args)
+			c.Args = slices.Concat(c.Args[2:3], keys, argv)
 		case c.Spec.Scatter == command.AllGroups:
 			id += group
 		case c.Spec.Strict != nil && c.Spec.Strict(true) != "":

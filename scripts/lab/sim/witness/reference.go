@@ -84,8 +84,8 @@ func (r *reference) countsFromRecovery(v resp.Value) bool {
 // script runs a script in the interpreter. If it calls more than a lock script does, it must return all replies.
 func (r *reference) script(c command.Call, got resp.Value) resp.Value {
 	keys, argv, _ := fsm.ScriptArgs(c.Args)
-	if _, cached := r.state.Script(c.Args[1]); !cached && c.Spec.Scripting == command.RunSHA && got.Str == resp.ErrNoScript.Str {
-		return got
+	if _, cached := r.state.Script(c.Args[1]); !cached && c.Spec.Scripting == command.RunSHA && (got.Str == resp.ErrNoScript.Str || c.Spec.Name == fsm.EvalSHAAs) {
+		return resp.ErrNoScript
 	}
 	text := cmp.Or(r.Scripts[string(c.Args[1])], string(c.Args[1]))
 	if c.Spec.Scripting == command.RunText {

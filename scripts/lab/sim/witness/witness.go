@@ -124,7 +124,7 @@ func (w *Witness) Replica(c *group.Config, silence func() time.Duration) *Replic
 	r := &Replica{w, g, c.Replica, nil, c.Limits.EntryBytes > 0, fsm.Config{
 		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
 		Executing: func(r *fsm.Request, i int, s fsm.Fork) {
-			if r.Kind == fsm.Run && slices.Contains([]string{"eval", "evalsha"}, table.Lookup(r.Calls[i].Args).Name) || i == 0 && (r.Kind == fsm.Exec || r.Kind == fsm.Effects) {
+			if r.Kind == fsm.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == fsm.Exec || r.Kind == fsm.Effects) {
 				g.steps = append(g.steps, step{r, i, s.Copy()})
 			}
 		},
