@@ -461,6 +461,7 @@ func (t *txn) commit() {
 			continue
 		}
 		c.record.revision = c.record.revision.at(m.version)
+		c.record.value = c.record.compact(m.cfg.PackedElements)
 		shared = shared || !c.record.isString() && t.shares(c)
 		d.put(c.key, c.old, c.record)
 		m.sum.stored(c.db, c.key, &c.record)

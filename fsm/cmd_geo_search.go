@@ -118,13 +118,13 @@ func (t *txn) storeFound(q *geoSearch, event string) resp.Value {
 }
 
 func (q *geoSearch) find() []geoResult {
-	if q.z.zsetElems == nil {
+	if !q.z.exists() {
 		return nil
 	}
 	var found []geoResult
 	full := func() bool { return q.any && int64(len(found)) == q.count }
 	for _, scores := range q.area.Ranges() {
-		q.z.order.Ascend(zmember{score: scores.Low}, func(m zmember) bool {
+		q.z.eachFrom(scores.Low, func(m zmember) bool {
 			if full() || m.score >= scores.High {
 				return false
 			}
@@ -173,7 +173,7 @@ func (v *view) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, e
 	if q.z, ok = get[zset](v, args[1]); !ok {
 		return q, resp.ErrWrongType
 	}
-	if q.z.zsetElems != nil {
+	if q.z.exists() {
 		if q.area.Center, ok = q.z.point(args[2]); !ok {
 			return q, errGeoMember
 		}
@@ -221,7 +221,7 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 		switch a, left := args[0], len(args)-1; {
 		case used > 0:
 		case is(a, "FROMMEMBER") && left >= 1 && !point:
-			if q.area.Center, ok = q.z.point(args[1]); !ok && q.z.zsetElems != nil {
+			if q.area.Center, ok = q.z.point(args[1]); !ok && q.z.exists() {
 				return q, errGeoMember
 			}
 			member, used = true, 2

@@ -39,27 +39,19 @@ var hashCommands = group("hash",
 		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 )
 
-// hash is the Redis hash type: a dict from field to value.
-type hash struct{ *dict[string] }
+// hash is the Redis hash type: a map from field to value.
+type hash struct{ elements[string] }
 
 func (hash) kind() kind { return kindHash }
 
-func newHash(h hasher) hash { return hash{newElements(h, fieldWeight)} }
+func newHash(h hasher) hash { return hash{newElements[string](h)} }
 
 // edit returns a writable copy of the hash: see [collection].
 func (h hash) edit(t *txn) hash {
-	if h.dict == nil {
-		return editing(t, newHash(t.hasher()))
-	}
-	return editing(t, hash{h.dict.edit(t.canEditInPlace(h))})
+	return editing(t, hash{h.elements.edit(t.hasher(), t.canEditInPlace(h))})
 }
 
-func (h hash) field(name []byte) (string, bool) {
-	if n := h.get(name); n != nil {
-		return n.val, true
-	}
-	return "", false
-}
+func (h hash) field(name []byte) (string, bool) { return h.get(name) }
 
 func hsetCmd(t *txn, args [][]byte) resp.Value {
 	added, errReply := t.setFields("hset", args)
@@ -154,7 +146,7 @@ func (h hash) fields(k resp.Kind, emit func(elems []resp.Value, name, value stri
 		}
 	case h.len() > 0:
 		for _, n := range h.listed(byName) {
-			reply.Elems = emit(reply.Elems, n.key, n.val)
+			reply.Elems = emit(reply.Elems, n.name, n.val)
 		}
 	}
 	return reply
@@ -177,7 +169,7 @@ func hscanCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return scanWrongType(args)
 	}
-	return scanElements(h.dict, args, h.dict != nil && h.encoding(&DefaultEncodingLimits) == "listpack", byName, func(elems []resp.Value, name, value string) []resp.Value {
+	return scanElements(v, h.elements, args, h.encoding(&DefaultEncodingLimits) == "listpack", byName, func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	})
 }
@@ -275,7 +267,7 @@ func hrandfieldCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return randomElements(v, h.dict, randomOptions, func(value string) resp.Value { return resp.Str(value) })
+	return randomElements(v, h.elements, randomOptions, func(value string) resp.Value { return resp.Str(value) })
 }
 
 // randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
@@ -315,9 +307,9 @@ var (
 	errRandomTooMany = resp.Err("ERR value is out of range, the reply would be too large")
 )
 
-// randomElements replies with random elements of a dict, which is nil if the key does not exist.
-func randomElements[V any](v *view, d *dict[V], want randomOptions, value func(V) resp.Value) resp.Value {
-	if d == nil {
+// randomElements replies with random elements of a collection.
+func randomElements[V any](v *view, d elements[V], want randomOptions, value func(V) resp.Value) resp.Value {
+	if !d.exists() {
 		if want.one {
 			return resp.Null
 		}
@@ -325,13 +317,13 @@ func randomElements[V any](v *view, d *dict[V], want randomOptions, value func(V
 	}
 	r := v.random()
 	if want.one {
-		return resp.Str(d.at(r.next()).key)
+		return resp.Str(d.at(r.next()).name)
 	}
 	var elems []resp.Value
 	bytes := 0
-	add := func(n *item[V]) {
-		elems = append(elems, resp.Str(n.key))
-		bytes += len(n.key)
+	add := func(n element[V]) {
+		elems = append(elems, resp.Str(n.name))
+		bytes += len(n.name)
 		if want.values {
 			val := value(n.val)
 			elems = append(elems, val)
@@ -356,26 +348,4 @@ func randomElements[V any](v *view, d *dict[V], want randomOptions, value func(V
 		return resp.TupleList(elems...)
 	}
 	return resp.List(elems...)
-}
-
-// sample returns count different random items, or all if there are fewer.
-func (d *dict[V]) sample(r *random, count int) []*item[V] {
-	if d.tree.Len() != d.n || count == d.n {
-		// Either all items are wanted, or hash collisions keep random tree positions from reaching every item.
-		// Sample from a list of all items instead.
-		nodes := d.listed(nil)
-		if count == d.n {
-			return nodes
-		}
-		for i, j := range r.sample(len(nodes), count) {
-			nodes[i], nodes[j] = nodes[j], nodes[i]
-		}
-		return nodes[:count]
-	}
-	nodes := make([]*item[V], 0, count)
-	for _, i := range r.sample(d.n, count) {
-		_, n, _ := d.tree.GetAt(i)
-		nodes = append(nodes, n)
-	}
-	return nodes
 }

@@ -119,8 +119,9 @@ func TestDictHandlesHashCollisions(t *testing.T) {
 	if got := strings.Join(names, ""); got != "abc" {
 		t.Fatalf("iteration order = %q, want abc", got)
 	}
+	large := largeData(d)
 	for count := range 4 {
-		if n := len(d.sample(&random{7}, count)); n != count {
+		if n := len(large.elements().sample(&random{7}, count)); n != count {
 			t.Fatalf("sample returned %d items, want %d", n, count)
 		}
 	}

@@ -37,39 +37,6 @@ var listCommands = group("list",
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 
-// list is the Redis list type, stored as a B-tree with consecutive integer keys that may be negative. LPUSH
-// takes the next lower key and RPUSH the next higher, so every access is O(log N).
-type list struct{ *listElems }
-
-type listElems struct {
-	head  int64 // tree key of the first element
-	bytes int64 // memory of the elements
-	tree  treeMap[int64, string]
-}
-
-func (list) kind() kind { return kindList }
-
-func (l list) len() int {
-	if l.listElems == nil {
-		return 0
-	}
-	return l.tree.Len()
-}
-
-func newList() list { return list{&listElems{tree: newTreeMap[int64, string](elementsDegree)}} }
-
-// edit returns a writable copy of the list: see [collection].
-func (l list) edit(t *txn) list {
-	if l.listElems == nil {
-		return editing(t, newList())
-	}
-	c := *l.listElems
-	c.tree = l.tree.edit(t.canEditInPlace(l))
-	return editing(t, list{&c})
-}
-
-func (l list) finishEdit(keep bool) { l.tree.finishEdit(keep, nil) }
-
 // end selects the left or right end of a list.
 type end bool
 
@@ -92,66 +59,6 @@ func (e end) popped() string {
 		return "lpop"
 	}
 	return "rpop"
-}
-
-func (l list) push(at end, element string) {
-	if at == right {
-		l.append(element)
-		return
-	}
-	l.head--
-	l.tree.Set(l.head, element)
-	l.listElems.bytes += elementWeight(element)
-}
-
-func (l list) append(element string) {
-	l.tree.Load(l.head+int64(l.tree.Len()), element)
-	l.listElems.bytes += elementWeight(element)
-}
-
-// set replaces the element at a position, which must exist.
-func (l list) set(i int64, element string) {
-	old, _ := l.tree.Set(l.head+i, element)
-	l.listElems.bytes += elementWeight(element) - elementWeight(old)
-}
-
-// pop removes an element from an end of a list that is not empty.
-func (l list) pop(at end) (element string) {
-	if at == left {
-		_, element, _ = l.tree.PopMin()
-		l.head++
-	} else {
-		_, element, _ = l.tree.PopMax()
-	}
-	l.listElems.bytes -= elementWeight(element)
-	return element
-}
-
-// at returns the element at a position. Negative positions count from the end.
-func (l list) at(i int64) (string, bool) {
-	if i < 0 {
-		i += int64(l.len())
-	}
-	if i < 0 || i >= int64(l.len()) {
-		return "", false
-	}
-	return l.tree.Get(l.head + i)
-}
-
-// each calls f for the elements from a position onward until f returns false.
-func (l list) each(from int, f func(i int, element string) bool) {
-	if l.listElems == nil {
-		return
-	}
-	l.tree.Ascend(l.head+int64(from), func(n int64, element string) bool { return f(int(n-l.head), element) })
-}
-
-// eachBack calls f for the elements from a position back to the first until f returns false.
-func (l list) eachBack(from int, f func(i int, element string) bool) {
-	if l.listElems == nil {
-		return
-	}
-	l.tree.Descend(l.head+int64(from), func(n int64, element string) bool { return f(int(n-l.head), element) })
 }
 
 func (list) encoding(*EncodingLimits) string { return "quicklist" }

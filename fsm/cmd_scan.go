@@ -120,16 +120,16 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Va
 	return o, resp.Value{}
 }
 
-// scanElements implements HSCAN, SSCAN and ZSCAN. d is nil if the key does not exist. If packed is true, Redis
-// would use a compact encoding, and the first call returns the whole collection regardless of COUNT. A
-// collection returned whole is sorted by order: see [dict.listed]. emit appends one element to the reply.
-func scanElements[V any](d *dict[V], args [][]byte, packed bool, order func(a, b *item[V]) int,
+// scanElements implements HSCAN, SSCAN and ZSCAN. If whole is true, Redis would use a compact encoding, and the
+// first call returns the whole collection regardless of COUNT. A collection returned whole is sorted by order: see
+// [elements.listed]. emit appends one element to the reply.
+func scanElements[V any](v *view, d elements[V], args [][]byte, whole bool, order func(a, b element[V]) int,
 	emit func(elems []resp.Value, name string, val V) []resp.Value) resp.Value {
 	cursor, ok := ParseCursor(args[2])
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
-	if d == nil {
+	if !d.exists() {
 		return scanReply(0, nil)
 	}
 	o, errReply := parseScanOptions(args[3:], false)
@@ -142,13 +142,13 @@ func scanElements[V any](d *dict[V], args [][]byte, packed bool, order func(a, b
 			elems = emit(elems, name, val)
 		}
 	}
-	if cursor == 0 && (packed || d.len() <= o.count) {
+	if cursor == 0 && (whole || d.len() <= o.count) {
 		for _, n := range d.listed(order) {
-			show(n.key, n.val)
+			show(n.name, n.val)
 		}
 		return scanReply(0, elems)
 	}
-	return scanReply(d.scan(cursor, o.count, show), elems)
+	return scanReply(d.scan(v.hasher(), cursor, o.count, show), elems)
 }
 
 // scanWrongType returns the reply of HSCAN, SSCAN and ZSCAN to a key of another type.

@@ -45,26 +45,23 @@ var setCommands = group("set",
 	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a set with a cursor.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
 )
 
-// set is the Redis set type: a dict of members.
-type set struct{ *dict[struct{}] }
+// set is the Redis set type.
+type set struct{ elements[struct{}] }
 
 func (set) kind() kind { return kindSet }
 
-func newSet(h hasher) set { return set{newElements(h, memberWeight)} }
+func newSet(h hasher) set { return set{newElements[struct{}](h)} }
 
 // edit returns a writable copy of the set: see [collection].
 func (s set) edit(t *txn) set {
-	if s.dict == nil {
-		return editing(t, newSet(t.hasher()))
-	}
-	return editing(t, set{s.dict.edit(t.canEditInPlace(s))})
+	return editing(t, set{s.elements.edit(t.hasher(), t.canEditInPlace(s))})
 }
 
 func (s set) add(member string) bool { return s.set(member, struct{}{}) }
 
 // each calls f for every member in order until f returns false.
 func (s set) each(f func(member string) bool) {
-	s.dict.each(func(member string, _ struct{}) bool { return f(member) })
+	s.elements.each(func(member string, _ struct{}) bool { return f(member) })
 }
 
 func saddCmd(t *txn, s set, args [][]byte) resp.Value {
@@ -88,7 +85,7 @@ func (s set) reply() resp.Value {
 	elems := make([]resp.Value, 0, s.len())
 	if order := s.order(); order != nil {
 		for _, n := range s.listed(order) {
-			elems = append(elems, resp.Str(n.key))
+			elems = append(elems, resp.Str(n.name))
 		}
 	} else {
 		for member := range s.each {
@@ -100,13 +97,13 @@ func (s set) reply() resp.Value {
 
 // order returns the order in which members are listed: by value for a set of integers, nil (by
 // hash) for other sets.
-func (s set) order() func(a, b *item[struct{}]) int {
-	if s.dict == nil || s.encoding(&DefaultEncodingLimits) != "intset" {
+func (s set) order() func(a, b element[struct{}]) int {
+	if !s.exists() || s.encoding(&DefaultEncodingLimits) != "intset" {
 		return nil
 	}
-	return func(a, b *item[struct{}]) int {
-		m, _ := parseInt(a.key)
-		n, _ := parseInt(b.key)
+	return func(a, b element[struct{}]) int {
+		m, _ := parseInt(a.name)
+		n, _ := parseInt(b.name)
 		return cmp.Compare(m, n)
 	}
 }
@@ -160,8 +157,8 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 	s = s.edit(t)
 	elems := make([]resp.Value, len(nodes))
 	for i, n := range nodes {
-		elems[i] = resp.Str(n.key)
-		s.delete([]byte(n.key))
+		elems[i] = resp.Str(n.name)
+		s.delete([]byte(n.name))
 	}
 	t.setObject(args[1], s, "spop")
 	if len(args) == 2 {
@@ -179,12 +176,12 @@ func srandmemberCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return randomElements(v, s.dict, options, func(struct{}) resp.Value { return resp.Null })
+	return randomElements(v, s.elements, options, func(struct{}) resp.Value { return resp.Null })
 }
 
 func smoveCmd(t *txn, args [][]byte) resp.Value {
 	from, ok := get[set](&t.view, args[1])
-	if ok && from.dict == nil {
+	if ok && !from.exists() {
 		return resp.Int(0)
 	}
 	to, ok2 := get[set](&t.view, args[2])
@@ -214,7 +211,7 @@ func sscanCmd(v *view, args [][]byte) resp.Value {
 		return scanWrongType(args)
 	}
 	order := s.order() // nil unless Redis would use the intset encoding
-	return scanElements(s.dict, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
+	return scanElements(v, s.elements, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
 		return append(elems, resp.Str(member))
 	})
 }

@@ -1,13 +1,16 @@
 package fsm
 
 import (
+	"cmp"
+	"math"
 	"slices"
+	"strings"
 
 	"phonond/redisproto/resp"
 )
 
-// setOp computes a set from several sets. The dict of a set is nil if its key does not exist.
-type setOp func(sets []set) set
+// setOp computes a set from several sets. A missing key counts as an empty set.
+type setOp func(sets []set, h hasher) set
 
 func sunionCmd(v *view, args [][]byte) resp.Value { return v.combine(union, args[1:]) }
 func sinterCmd(v *view, args [][]byte) resp.Value { return v.combine(intersect, args[1:]) }
@@ -18,7 +21,7 @@ func (v *view) combine(op setOp, keys [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return op(sets).reply()
+	return op(sets, v.hasher()).reply()
 }
 
 func sunionstoreCmd(t *txn, args [][]byte) resp.Value {
@@ -36,7 +39,7 @@ func (t *txn) combineStore(op setOp, args [][]byte, event string) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	result := op(sets)
+	result := op(sets, t.hasher())
 	t.replaceObject(args[1], result, event)
 	return resp.Int(result.len())
 }
@@ -52,52 +55,74 @@ func (v *view) sets(keys [][]byte) (sets []set, ok bool) {
 	return sets, true
 }
 
-func union(sets []set) set {
+func union(sets []set, h hasher) set {
 	var result set
 	for _, s := range sets {
 		if s.len() > result.len() {
-			result, s = s.fork(), result
+			result, s = s.fork(h), result
 		}
 		switch {
 		case s.len() == 0:
 		case result.muchLarger(s):
 			for member := range s.each {
-				result.add(member)
+				result.add(strings.Clone(member)) // or each member of the union could keep another pack in memory
 			}
 		default:
-			result = set{result.combine(s.dict, parts{first: true, both: true, second: true})}
+			result = result.combine(s, parts{first: true, both: true, second: true}, h)
 		}
 	}
 	return result
 }
 
-func intersect(sets []set) set {
+func intersect(sets []set, h hasher) set {
 	sets = bySize(sets)
-	result := sets[0].fork()
+	result := sets[0].fork(h)
 	for _, s := range sets[1:] {
-		result = result.filter(s, true)
+		result = result.filter(s, true, h)
 	}
 	return result
 }
 
-func subtract(sets []set) set {
-	result := sets[0].fork()
+func subtract(sets []set, h hasher) set {
+	result := sets[0].fork(h)
 	for _, s := range sets[1:] {
-		result = result.filter(s, false)
+		result = result.filter(s, false, h)
 	}
 	return result
 }
 
 // fork returns a writable copy that may be stored under another key.
-func (s set) fork() set {
-	if s.len() == 0 {
-		return set{}
+func (s set) fork(h hasher) set { return set{s.elements.edit(h, false)} }
+
+// combine is like [dict.combine].
+func (s set) combine(other set, keep parts, h hasher) set {
+	if s.large() || other.large() {
+		d := largeData(s.tree(h).combine(other.tree(h), keep))
+		return set{d.elements()}
 	}
-	return set{s.dict.edit(false)}
+	result := newSet(h)
+	take := func(wanted bool, from *[]element[struct{}]) {
+		if wanted {
+			result.add((*from)[0].name)
+		}
+		*from = (*from)[1:]
+	}
+	for a, b := s.listed(nil), other.listed(nil); len(a)+len(b) > 0; {
+		switch {
+		case len(a) > 0 && len(b) > 0 && a[0].name == b[0].name:
+			take(keep.both, &a)
+			take(false, &b)
+		case len(b) == 0 || len(a) > 0 && h.compare(a[0].name, b[0].name) < 0:
+			take(keep.first, &a)
+		default:
+			take(keep.second, &b)
+		}
+	}
+	return result
 }
 
 // filter returns the intersection of s and other if both == true, else their difference. It may modify s.
-func (s set) filter(other set, both bool) set {
+func (s set) filter(other set, both bool, h hasher) set {
 	switch {
 	case s.len() == 0 || other.len() == 0 && !both:
 		return s
@@ -109,7 +134,7 @@ func (s set) filter(other set, both bool) set {
 		}
 		return s
 	case other.muchLarger(s):
-		result := newSet(s.hash)
+		result := newSet(h)
 		for member := range s.each {
 			if other.has([]byte(member)) == both {
 				result.add(member)
@@ -117,7 +142,7 @@ func (s set) filter(other set, both bool) set {
 		}
 		return result
 	}
-	return set{s.combine(other.dict, parts{first: !both, both: both})}
+	return s.combine(other, parts{first: !both, both: both}, h)
 }
 
 // muchLarger reports whether s is so much larger than other that a lookup per member of other beats merging the
@@ -154,6 +179,9 @@ func sintercardCmd(v *view, args [][]byte) resp.Value {
 	sets, ok := v.sets(keys)
 	if !ok {
 		return resp.ErrWrongType
+	}
+	if !slices.ContainsFunc(sets, set.large) { // merging packs is faster than a lookup per member
+		return resp.Int64(min(int64(intersect(sets, v.hasher()).len()), cmp.Or(limit, math.MaxInt64)))
 	}
 	n := int64(0)
 	eachCommon(sets, func(string) bool {

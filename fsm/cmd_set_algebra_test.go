@@ -47,10 +47,10 @@ func TestSetUnionInterDiffMatchMapModel(t *testing.T) {
 			result := r.m.ks[0].keys.get([]byte("result")).val.obj().(set)
 			bytes := int64(0)
 			for _, n := range result.listed(nil) {
-				bytes += result.weight(n)
+				bytes += weighElement(n.name, n.val)
 			}
-			if result.len() != len(want) || result.dict.bytes != bytes {
-				t.Fatalf("%s: got %d members in %d bytes, want %d in %d", op, result.len(), result.dict.bytes, len(want), bytes)
+			if result.len() != len(want) || result.weight() != bytes {
+				t.Fatalf("%s: got %d members in %d bytes, want %d in %d", op, result.len(), result.weight(), len(want), bytes)
 			}
 		}
 		for i, name := range names {

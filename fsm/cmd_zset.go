@@ -1,13 +1,7 @@
 package fsm
 
 import (
-	"cmp"
 	"math"
-	"slices"
-	"sort"
-	"strings"
-
-	"github.com/tidwall/btree"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -83,149 +77,6 @@ var zsetCommands = group("sorted-set",
 		numKeys(1).since("7.0.0").complexity("O(N*log(N))"),
 )
 
-// zset is the Redis sorted set type. Its members are indexed both by name and by score.
-type zset struct{ *zsetElems }
-
-type zsetElems struct {
-	scores *dict[float64]
-	order  *btree.BTreeG[zmember]
-}
-
-// zmember is a member with its score. The score is never NaN or -0.
-type zmember struct {
-	score float64
-	name  string
-}
-
-func (a zmember) before(b zmember) bool {
-	if a.score != b.score {
-		return a.score < b.score
-	}
-	return a.name < b.name
-}
-
-// scoreOrder orders dict items by score and then by name, like zmember.before.
-func scoreOrder(a, b *item[float64]) int {
-	return cmp.Or(cmp.Compare(a.val, b.val), strings.Compare(a.key, b.key))
-}
-
-func (zset) kind() kind { return kindZSet }
-
-func (z zset) len() int {
-	if z.zsetElems == nil {
-		return 0
-	}
-	return z.scores.len()
-}
-
-func newZSet(h hasher) zset {
-	return zset{&zsetElems{
-		scores: newElements(h, scoredWeight),
-		order:  newTree(zmember.before),
-	}}
-}
-
-// zsetOf builds a sorted set from scores, none of which may be NaN or -0. Sorting and bulk loading is much
-// faster than inserting one by one.
-func zsetOf(scores *dict[float64]) zset {
-	members := make([]zmember, 0, scores.len())
-	for name, score := range scores.each {
-		members = append(members, zmember{score, name})
-	}
-	slices.SortFunc(members, func(a, b zmember) int { return cmp.Or(cmp.Compare(a.score, b.score), strings.Compare(a.name, b.name)) })
-	z := newZSet(scores.hash)
-	z.scores = scores
-	for _, m := range members {
-		z.order.Load(m)
-	}
-	return z
-}
-
-// edit returns a writable copy of the sorted set: see [collection].
-func (z zset) edit(t *txn) zset {
-	if z.zsetElems == nil {
-		return editing(t, newZSet(t.hasher()))
-	}
-	take, order := t.canEditInPlace(z), z.order
-	if !take {
-		order = editTree(order)
-	}
-	return editing(t, zset{&zsetElems{z.scores.edit(take), order}})
-}
-
-func (z zset) finishEdit(keep bool) {
-	z.scores.tree.finishEdit(keep, func(from, to *item[float64]) {
-		for ; from != nil; from = from.next {
-			z.order.Delete(zmember{from.val, from.key})
-		}
-		for ; to != nil; to = to.next {
-			z.order.Set(zmember{to.val, to.key})
-		}
-	})
-}
-
-func (z zset) score(name []byte) (float64, bool) {
-	if z.zsetElems == nil {
-		return 0, false
-	}
-	if n := z.scores.get(name); n != nil {
-		return n.val, true
-	}
-	return 0, false
-}
-
-// set stores a member with its score.
-func (z zset) set(name string, score float64) {
-	old, found := z.score([]byte(name))
-	z.replace(name, old, found, score)
-}
-
-// replace is like set for a caller that has already looked up the member's old score.
-func (z zset) replace(name string, old float64, found bool, score float64) {
-	if score == 0 {
-		score = 0 // normalize -0, which equals 0 but is printed differently
-	}
-	if found {
-		z.order.Delete(zmember{old, name})
-	}
-	z.scores.set(name, score)
-	z.order.Set(zmember{score, name})
-}
-
-// delete removes a member and reports whether it existed.
-func (z zset) delete(name []byte) bool {
-	old, ok := z.score(name)
-	if ok {
-		z.scores.delete(name)
-		z.order.Delete(zmember{old, string(name)})
-	}
-	return ok
-}
-
-// each calls f for every member, in order, until f returns false.
-func (z zset) each(f func(m zmember) bool) {
-	if z.zsetElems != nil {
-		z.order.Scan(f)
-	}
-}
-
-// at returns the member at the given rank, which must exist.
-func (z zset) at(rank int) zmember {
-	m, _ := z.order.GetAt(rank)
-	return m
-}
-
-// first returns the lowest rank whose member satisfies f, or the number of members if none does. f must be
-// monotonic, as in [sort.Search]. It takes O(log² N).
-func (z zset) first(f func(m zmember) bool) int {
-	return sort.Search(z.len(), func(i int) bool { return f(z.at(i)) })
-}
-
-// rank returns the rank of a member, which must exist.
-func (z zset) rank(m zmember) int {
-	return z.first(func(o zmember) bool { return !o.before(m) })
-}
-
 // ranks is an inclusive range of ranks. It is empty if from > to.
 type ranks struct{ from, to int }
 
@@ -260,9 +111,9 @@ func (z zset) members(r ranks, reverse bool) []zmember {
 		return len(list) < n
 	}
 	if reverse {
-		z.order.Descend(z.at(r.to), add)
+		z.walk(r.to, true, add)
 	} else {
-		z.order.Ascend(z.at(r.from), add)
+		z.walk(r.from, false, add)
 	}
 	return list
 }
@@ -300,8 +151,8 @@ func decodeZSet(d *snapshotReader, n uint64, h hasher) object {
 		if d.ordered(z.scores.load(name, score), "member"); d.err != nil {
 			return nil
 		}
-		z.order.Set(zmember{score, name})
 	}
+	z.index()
 	return z
 }
 

@@ -146,13 +146,10 @@ func zscanCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return scanWrongType(args)
 	}
-	if z.zsetElems == nil {
-		return scanElements[float64](nil, args, false, nil, nil)
-	}
 	// In the listpack encoding, Redis prints whole numbers as integers.
-	packed := z.encoding(&DefaultEncodingLimits) == "listpack"
-	return scanElements(z.scores, args, packed, scoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
-		if packed {
+	listpack := z.encoding(&DefaultEncodingLimits) == "listpack"
+	return scanElements(v, z.scores, args, listpack, scoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
+		if listpack {
 			return append(elems, resp.Str(name), resp.Str(formatNumber(f)))
 		}
 		return append(elems, resp.Str(name), resp.Str(formatScore(f)))
@@ -167,9 +164,6 @@ func zrandmemberCmd(v *view, args [][]byte) resp.Value {
 	z, ok := get[zset](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
-	}
-	if z.zsetElems == nil {
-		return randomElements[float64](v, nil, options, score)
 	}
 	return randomElements(v, z.scores, options, score)
 }

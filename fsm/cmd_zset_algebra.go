@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"phonond/redisproto/resp"
 )
@@ -23,7 +24,7 @@ func (src *zsource) each(f func(m zmember) bool) {
 }
 
 func (src *zsource) score(name string) (float64, bool) {
-	if src.s.dict != nil {
+	if src.s.exists() {
 		return 1, src.s.has([]byte(name))
 	}
 	return src.z.score([]byte(name))
@@ -132,9 +133,13 @@ func (c *zcombination) bySize() []zsource {
 type zop func(c *zcombination, h hasher) zset
 
 func zunite(c *zcombination, h hasher) zset {
-	sums := newElements(h, scoredWeight)
+	sums := newElementsDict[float64](h)
 	for _, src := range c.bySize() {
+		small := !src.z.scores.large() && !src.s.large()
 		for m := range src.each {
+			if small {
+				m.name = strings.Clone(m.name) // or each member of the union could keep another pack in memory
+			}
 			f := src.weigh(m.score)
 			if old := sums.get([]byte(m.name)); old != nil {
 				f = c.aggregate(old.val, f)
@@ -142,7 +147,7 @@ func zunite(c *zcombination, h hasher) zset {
 			sums.set(m.name, f+0) // f+0 turns a score of -0 into 0
 		}
 	}
-	return zsetOf(sums)
+	return zsetOf(largeData(sums))
 }
 
 func zintersect(c *zcombination, h hasher) zset {

@@ -187,7 +187,7 @@ func (m *machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 }
 
 // newDraining returns an empty map from the id of an ended session that still has grants to why it ended.
-func newDraining(h hasher) *dict[string] { return newDict(h, fieldWeight) }
+func newDraining(h hasher) *dict[string] { return newDict(h, itemWeight[string]) }
 
 // drainChange records that an ended session has started or finished releasing its grants.
 type drainChange struct {

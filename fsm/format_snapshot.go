@@ -149,7 +149,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	d.audits(m)
 	for db := range m.ks {
 		for range d.count() {
-			d.record(m.ks, db)
+			d.record(m, db)
 			if d.err != nil {
 				return nil, d.err
 			}
@@ -382,8 +382,8 @@ func (d *snapshotReader) proposers(m *machine) {
 }
 
 // record reads a key of a database.
-func (d *snapshotReader) record(ks *keyspace, number int) {
-	db := &ks[number]
+func (d *snapshotReader) record(m *machine, number int) {
+	db := &m.ks[number]
 	if old := d.unchanged(number); old != nil {
 		d.add(db, old)
 		return
@@ -415,6 +415,7 @@ func (d *snapshotReader) record(ks *keyspace, number int) {
 			return
 		}
 		e.value = objectValue(o)
+		e.value = e.compact(m.cfg.PackedElements)
 	}
 	d.add(db, &item[record]{key: key, val: e})
 }

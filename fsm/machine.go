@@ -30,6 +30,7 @@ import (
 	"fmt"
 	"sync"
 
+	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -84,6 +85,9 @@ type Config struct {
 	// replicas.
 	Expiries       int
 	ReadReplyBytes int64
+	// PackedElements, unless 0, lowers the number of elements up to which a collection is packed. If it is negative,
+	// none is. Replicas may differ in it.
+	PackedElements int
 	// Executing is called before call i of a logged request, other than a [Wait], or with 0 if it has no calls. Only
 	// a copy of state may be changed or kept.
 	Executing func(r *Request, i int, state Fork)
@@ -160,6 +164,7 @@ func New(cfg Config) Machine { return newMachine(cfg) }
 func newMachine(cfg Config) *machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
 	cfg.Expiries, cfg.ReadReplyBytes = cmp.Or(cfg.Expiries, maxExpiries), cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
+	cfg.PackedElements = cmp.Or(cfg.PackedElements, packed.MaxEntries)
 	return &machine{
 		cfg: cfg, table: cfg.Table.(*table), ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),

@@ -134,9 +134,9 @@ func (c *copier) compare() {
 		c.m.Images(db, 0, 1<<30, func(key string, i Image) {
 			keys++
 			got, ok := c.target.m.Image(db, key)
-			if !ok || elements(got) != elements(i) || c.at[dbKey{db, key}] != held(i) {
+			if !ok || formatValue(got) != formatValue(i) || c.at[dbKey{db, key}] != held(i) {
 				c.t.Fatalf("database %d, key %q: the copy has %s %s, the machine %s %s", db, key,
-					elements(got), c.at[dbKey{db, key}], elements(i), held(i))
+					formatValue(got), c.at[dbKey{db, key}], formatValue(i), held(i))
 			}
 		})
 		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.len()-c.m.ks[db].expiries.countExpired(c.m.instant()) {
@@ -148,8 +148,8 @@ func (c *copier) compare() {
 	}
 }
 
-// elements formats a value.
-func elements(i Image) string {
+// formatValue formats a value.
+func formatValue(i Image) string {
 	if i == nil {
 		return "nothing"
 	}

@@ -22,7 +22,7 @@ const minPatchedTTL = 60_000
 
 func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was, _ := c.atTarget.(*record)
-	if was == nil || was.kind() != i.kind() ||
+	if was == nil || was.kind() != i.kind() || was.packed() || i.packed() || // a pack is smaller than minPatched
 		was.expiry() != 0 && was.expiry() != i.expiry() && i.taken.clockOf(was.expiry()) < i.taken.clock+minPatchedTTL {
 		return nil, false
 	}
@@ -40,9 +40,9 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	case list:
 		p.list(was.obj().(list), now)
 	case set:
-		difference(&p, was.obj().(set).dict, now.dict, "SREM", func(n *item[struct{}]) { p.add("SADD", n.key) })
+		difference(&p, was.obj().(set).elements, now.elements, "SREM", func(n *item[struct{}]) { p.add("SADD", n.key) })
 	case hash:
-		difference(&p, was.obj().(hash).dict, now.dict, "HDEL", func(n *item[string]) { p.add("HSET", n.key, n.val) })
+		difference(&p, was.obj().(hash).elements, now.elements, "HDEL", func(n *item[string]) { p.add("HSET", n.key, n.val) })
 	case stream:
 		p.stream(was.obj().(stream), now)
 	case zset:
@@ -72,10 +72,10 @@ func (p *patch) addCommand(command ...any) {
 	p.yield(command)
 }
 
-// difference adds the commands that turn the old dict (was) into the new one (now). It calls set for each new
-// or changed element, and only then deletes the missing ones with the command remove, so that the key never
+// difference adds the commands that turn the old elements (was) into the new ones (now), both large. It calls set for
+// each new or changed element, and only then deletes the missing ones with the command remove, so that the key never
 // becomes empty and disappears. Unchanged elements share their items in both dicts.
-func difference[V comparable](p *patch, was, now *dict[V], remove string, set func(*item[V])) {
+func difference[V comparable](p *patch, was, now elements[V], remove string, set func(*item[V])) {
 	if was == now {
 		return
 	}
@@ -94,8 +94,9 @@ func difference[V comparable](p *patch, was, now *dict[V], remove string, set fu
 			}
 		}
 	}
-	a, b := was.tree.Iter(), now.tree.Iter()
-	for _, in := range diffSpans(&was.tree.Map, &now.tree.Map) {
+	before, after := &was.data().dict.tree, &now.data().dict.tree
+	a, b := before.Iter(), after.Iter()
+	for _, in := range diffSpans(&before.Map, &after.Map) {
 		old, more := a.Seek(in.from) && a.Key() <= in.to, b.Seek(in.from) && b.Key() <= in.to
 		for (old || more) && p.left >= 0 {
 			at, with := !more || old && a.Key() <= b.Key(), !old || more && b.Key() <= a.Key()
@@ -126,17 +127,18 @@ func (p *patch) list(was, now list) {
 	if was == now {
 		return
 	}
-	from := max(was.head, now.head)
-	to := min(was.head+int64(was.len()), now.head+int64(now.len()))
+	before, after := was.data(), now.data()
+	from := max(before.head, after.head)
+	to := min(before.head+int64(was.len()), after.head+int64(now.len()))
 	if p.left -= now.len() - int(to-from); to <= from || p.left < 0 {
 		p.left = -1
 		return
 	}
 	if int(to-from) < was.len() {
-		p.addCommand("LTRIM", p.key, strconv.FormatInt(from-was.head, 10), strconv.FormatInt(to-was.head-1, 10))
+		p.addCommand("LTRIM", p.key, strconv.FormatInt(from-before.head, 10), strconv.FormatInt(to-before.head-1, 10))
 	}
-	a, b := was.tree.Iter(), now.tree.Iter()
-	for _, in := range diffSpans(&was.tree.Map, &now.tree.Map) {
+	a, b := before.tree.Iter(), after.tree.Iter()
+	for _, in := range diffSpans(&before.tree.Map, &after.tree.Map) {
 		at := max(in.from, from)
 		for more := at < to && a.Seek(at) && b.Seek(at); more && at < min(in.to+1, to) && p.left >= 0; at++ {
 			if a.Value() != b.Value() {
@@ -149,11 +151,11 @@ func (p *patch) list(was, now list) {
 	if p.left < 0 {
 		return
 	}
-	now.each(int(to-now.head), func(_ int, element string) bool {
+	now.each(int(to-after.head), func(_ int, element string) bool {
 		p.add("RPUSH", element)
 		return true
 	})
-	now.eachBack(int(from-now.head)-1, func(_ int, element string) bool {
+	now.eachBack(int(from-after.head)-1, func(_ int, element string) bool {
 		p.add("LPUSH", element)
 		return true
 	})

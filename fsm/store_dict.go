@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"slices"
-	"strings"
+	"cmp"
+	"unsafe"
 
 	"github.com/dchest/siphash"
 )
@@ -19,8 +19,17 @@ func (h hasher) sum(key []byte) uint64 {
 	return siphash.Hash(h.k0, h.k1, key) >> (64 - CursorBits)
 }
 
-// dict is a string map ordered by key hash. It holds the keys of a database, the fields of a hash or the
-// members of a set. Scans are stateless, because the cursor is the next hash, and have the same order on every
+func (h hasher) sumString(key string) uint64 {
+	return h.sum(unsafe.Slice(unsafe.StringData(key), len(key)))
+}
+
+// compare orders keys as a [dict] does.
+func (h hasher) compare(a, b string) int {
+	return cmp.Or(cmp.Compare(h.sumString(a), h.sumString(b)), cmp.Compare(a, b))
+}
+
+// dict is a string map ordered by key hash. It holds the keys of a database, or the [elements] of a large
+// collection. Scans are stateless, because the cursor is the next hash, and have the same order on every
 // replica.
 //
 // A dict is copy-on-write: [dict.clone] costs O(1), and one goroutine may modify a dict while others read its
@@ -45,9 +54,9 @@ func newDict[V any](h hasher, weight func(*item[V]) int64) *dict[V] {
 	return &dict[V]{hash: h, weight: weight}
 }
 
-// newElements returns an empty dict for the elements of a collection.
-func newElements[V any](h hasher, weight func(*item[V]) int64) *dict[V] {
-	return &dict[V]{hash: h, weight: weight, tree: newTreeMap[uint64, *item[V]](elementsDegree)}
+// newElementsDict returns an empty dict for the elements of a large collection.
+func newElementsDict[V any](h hasher) *dict[V] {
+	return &dict[V]{hash: h, weight: itemWeight[V], tree: newTreeMap[uint64, *item[V]](elementsDegree)}
 }
 
 // elementsDegree is the B-tree degree of collections. The first write in each log entry copies one node per
@@ -103,7 +112,7 @@ func (d *dict[V]) has(key []byte) bool { return d.get(key) != nil }
 
 // set stores val under key and reports whether the key is new.
 func (d *dict[V]) set(key string, val V) bool {
-	h := d.hash.sum([]byte(key))
+	h := d.hash.sumString(key)
 	n := &item[V]{key: key, val: val}
 	prev, _ := d.tree.Set(h, n)
 	old := prev.find(key)
@@ -131,7 +140,7 @@ func insert[V any](n *item[V], key string, val V) *item[V] {
 
 // drop removes a key that must exist. It saves the lookup that delete needs.
 func (d *dict[V]) drop(key string) {
-	h := d.hash.sum([]byte(key))
+	h := d.hash.sumString(key)
 	head, _ := d.tree.Delete(h)
 	old := head.find(key)
 	if chain := remove(head, old); chain != nil {
@@ -183,24 +192,6 @@ func visit[V any](n *item[V], f func(string, V) bool) bool {
 	return true
 }
 
-// listed returns all items sorted by order, or by hash if order is nil. Redis returns small collections in a
-// predictable order, such as integers by value, and clients may rely on it.
-func (d *dict[V]) listed(order func(a, b *item[V]) int) []*item[V] {
-	list := make([]*item[V], 0, d.n)
-	for _, n := range d.tree.Scan {
-		for ; n != nil; n = n.next {
-			list = append(list, n)
-		}
-	}
-	if order != nil {
-		slices.SortFunc(list, order)
-	}
-	return list
-}
-
-// byName orders items by key.
-func byName[V any](a, b *item[V]) int { return strings.Compare(a.key, b.key) }
-
 // scan calls f for at least count items, or all that remain, starting at cursor. It returns the next cursor, or
 // 0 at the end. A full scan visits every key that exists throughout it: colliding items are always visited in
 // the same call.
@@ -233,7 +224,7 @@ func (d *dict[V]) load(key string, val V) bool { return d.loadItem(&item[V]{key:
 
 // loadItem is like load, but the item may be shared with another dict.
 func (d *dict[V]) loadItem(n *item[V]) bool {
-	h := d.hash.sum([]byte(n.key))
+	h := d.hash.sumString(n.key)
 	last, head, some := d.tree.Max()
 	switch {
 	case !some || h > last:
@@ -266,7 +257,7 @@ type parts struct{ first, both, second bool }
 // combine returns the union, intersection or difference of two dicts, as selected by keep. It merges them in
 // hash order, which is much faster than a lookup per key. Items in both take their value from d.
 func (d *dict[V]) combine(o *dict[V], keep parts) *dict[V] {
-	result := newElements(d.hash, d.weight)
+	result := newElementsDict[V](d.hash)
 	common, bytes := 0, int64(0)
 	load := func(hash uint64, chain *item[V]) {
 		if chain != nil {

@@ -107,7 +107,7 @@ func (tr *treeMap[K, V]) PopMax() (key K, old V, found bool) {
 }
 
 // collection is a hash, list, set or sorted set. A command modifies the result of the edit method, which shares
-// tree nodes with the original and copies each node on first write.
+// the pack or the tree nodes of the original, and copies each on first write.
 //
 // Copying nodes for every call would dominate a long transaction, so edit works in place when only the key can
 // reach the nodes. That is the case if the key was stored after Machine.sharedVersion. Anything that may share
@@ -121,6 +121,8 @@ type collection interface {
 	object
 	// finishEdit ends an edit. If keep is false, the original is rolled back.
 	finishEdit(keep bool)
+	// compact implements [value.compact] for a collection that is not a sealed pack.
+	compact(limit int) handle
 }
 
 // owns reports whether no clone or other key shares the tree nodes of e's collection.
@@ -164,7 +166,7 @@ func (t *txn) edited(c collection) bool {
 // shares reports whether another key or a clone may share tree nodes with the collection staged in k.
 func (t *txn) shares(k *stagedKey) bool {
 	c, ok := k.record.obj().(collection)
-	if !ok {
+	if !ok || k.record.packed() {
 		return false
 	}
 	kept := k.old != nil && k.old.val.obj() == c && t.untracked.owns(&k.old.val) // the command stored the same collection again, as EXPIRE does

@@ -149,6 +149,7 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg.Table = newTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
 		[]commandDef{write("spoil", 3, 1, editWithoutStoring, "", "")})
 	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: newMachine(cfg)}
+	cfg.PackedElements = []int{-1, 4, 0}[seed%3]
 	r.m = newMachine(cfg)
 	for _, m := range []*machine{r.m, r.copies} {
 		changes, n := NewChanges(func(int, string) bool { return true }, 1000), 0

@@ -262,13 +262,13 @@ func objectValue(o object) value {
 	size := ^int(o.kind())
 	switch o := o.(type) {
 	case list:
-		return value{unsafe.Pointer(o.listElems), size}
+		return value{o.p, size}
 	case set:
-		return value{unsafe.Pointer(o.dict), size}
+		return value{o.p, size}
 	case zset:
-		return value{unsafe.Pointer(o.zsetElems), size}
+		return value{o.scores.p, size}
 	case hash:
-		return value{unsafe.Pointer(o.dict), size}
+		return value{o.p, size}
 	case stream:
 		return value{unsafe.Pointer(o.streamData), size}
 	}
@@ -296,13 +296,13 @@ func (v *value) str() string {
 func (v *value) obj() object {
 	switch v.kind() {
 	case kindList:
-		return list{(*listElems)(v.data)}
+		return list{handle{v.data}}
 	case kindSet:
-		return set{(*dict[struct{}])(v.data)}
+		return set{elements[struct{}]{handle{v.data}}}
 	case kindZSet:
-		return zset{(*zsetElems)(v.data)}
+		return zset{elements[float64]{handle{v.data}}}
 	case kindHash:
-		return hash{(*dict[string])(v.data)}
+		return hash{elements[string]{handle{v.data}}}
 	case kindStream:
 		return stream{(*streamData)(v.data)}
 	}

@@ -6,7 +6,8 @@ import (
 )
 
 // Heap overhead in bytes on 64-bit platforms, excluding string contents. The figures include the items, their
-// share of partly filled tree nodes, and the trees themselves.
+// share of partly filled tree nodes, and the trees themselves. A packed collection takes much less, but is charged
+// the same: the estimates decide where a logged command stops, so all replicas and releases must agree on them.
 const (
 	stringBytes         = 80 // overhead of a key with a string value
 	extrasBytes         = 24
@@ -34,14 +35,23 @@ func textBytes(s string) int64 { return int64(len(s)+7) &^ 7 }
 
 // The weight functions estimate the memory of one item of a dict or list.
 
-func keyWeight(n *item[record]) int64      { return n.val.bytes(n.key) }
-func fieldWeight(n *item[string]) int64    { return fieldBytes + textBytes(n.key) + textBytes(n.val) }
-func memberWeight(n *item[struct{}]) int64 { return memberBytes + textBytes(n.key) }
-func scoredWeight(n *item[float64]) int64  { return scoredBytes + textBytes(n.key) }
+func keyWeight(n *item[record]) int64    { return n.val.bytes(n.key) }
+func itemWeight[V any](n *item[V]) int64 { return weighElement(n.key, n.val) }
 func scriptWeight(n *item[savedScript]) int64 {
 	return scriptBytes + textBytes(n.key) + textBytes(n.val.text)
 }
 func elementWeight(element string) int64 { return elementBytes + textBytes(element) }
+
+// weighElement estimates the memory of a field of a hash, or a member of a set or sorted set: see [elements].
+func weighElement[V any](name string, val V) int64 {
+	switch val := any(&val).(type) {
+	case *string:
+		return fieldBytes + textBytes(name) + textBytes(*val)
+	case *float64:
+		return scoredBytes + textBytes(name)
+	}
+	return memberBytes + textBytes(name)
+}
 
 // bytes estimates the memory of the record, with its key.
 func (e *record) bytes(key string) int64 {
@@ -67,10 +77,10 @@ func (e *record) bytes(key string) int64 {
 	return n + e.obj().bytes()
 }
 
-func (h hash) bytes() int64 { return hashBytes + h.dict.bytes }
-func (s set) bytes() int64  { return setBytes + s.dict.bytes }
-func (z zset) bytes() int64 { return zsetBytes + z.scores.bytes }
-func (l list) bytes() int64 { return listBytes + l.listElems.bytes }
+func (h hash) bytes() int64 { return hashBytes + h.weight() }
+func (s set) bytes() int64  { return setBytes + s.weight() }
+func (z zset) bytes() int64 { return zsetBytes + z.scores.weight() }
+func (l list) bytes() int64 { return listBytes + l.weight() }
 
 // EstimateMemory approximates the MEMORY USAGE of a key that is not stored yet. kind is as TYPE replies. The value has
 // length members, whose strings have content bytes in total. Consumer groups are not counted.

@@ -97,6 +97,7 @@ func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 				continue
 			}
 			r := newHarness(t)
+			r.m.cfg.PackedElements = -1 // the estimates describe B-trees
 			r.do("PERSIST", "nosuch")
 			before := heapBytes()
 			for key := range 20_000 / elements {
