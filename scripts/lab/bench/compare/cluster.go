@@ -4,9 +4,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -54,9 +56,37 @@ func startCluster(ctx context.Context, b build, how setup, dir, profiles string)
 	return t, nil
 }
 
-func (t *testCluster) stop() {
-	terminate(t.cluster)
-	t.cluster.Close()
+// startClusters starts a cluster of each build in a directory below parent. It leaves out a build of -beside that
+// cannot be set up with init.
+func startClusters(ctx context.Context, o options, builds []build, how setup, parent string) (all []*testCluster, err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for i, b := range builds {
+		name := fmt.Sprint("cluster-", i)
+		if how == secured {
+			name = tlsPrefix + name
+		}
+		t, err := startCluster(ctx, b, how, filepath.Join(parent, name), o.profile)
+		if errors.Is(err, errNoInit) && i > 0 {
+			fmt.Fprintf(os.Stderr, "%s is not measured with TLS: %v\n", b.name, err)
+			continue
+		}
+		if err != nil {
+			stopClusters(all)
+			return nil, fmt.Errorf("%s: %w", b.name, err)
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+// stopClusters stops clusters, and removes their data.
+func stopClusters(all []*testCluster) {
+	for _, t := range all {
+		terminate(t.cluster)
+		t.cluster.Close()
+		os.RemoveAll(t.cluster.Dir())
+	}
 }
 
 // terminate stops the running nodes gracefully, so that they write their CPU profiles.
@@ -83,6 +113,14 @@ func (t *testCluster) currentLeader(ctx context.Context) (*proctest.Node, error)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	return t.leader.Leader(ctx, region, nil)
+}
+
+// groupInfo returns the data group's line in a node's INFO.
+func groupInfo(n *proctest.Node) (string, error) {
+	v, err := n.Call("INFO", "phonond")
+	_, line, _ := strings.Cut(v.Str, "\ngroup_"+region+":")
+	line, _, _ = strings.Cut(line, "\r")
+	return line, err
 }
 
 // at returns an endpoint that spreads clients over the given nodes.

@@ -9,6 +9,9 @@
 // redis-server has TLS too. A single client connects to a follower. Without the prefix there is no TLS, and
 // phonond's clients connect to the leader.
 //
+// -work targets prints the project's performance targets in one table, with a column for each build of -beside.
+// -work ceiling splits the leader's CPU time into its serial part and the rest.
+//
 // Streams and HyperLogLogs are measured only if -work names them, preferably with their baseline: -work
 // incr,xadd,xreadgroup,pfadd.
 //
@@ -34,12 +37,9 @@ import (
 )
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == memberCommand {
-		proctest.Main(memberCommand, os.Args[2:], runMember)
-		return
-	}
-	if len(os.Args) > 1 && os.Args[1] == relayCommand {
-		proctest.Main(relayCommand, os.Args[2:], runRelay)
+	helpers := map[string]func(context.Context, []string) error{memberCommand: runMember, relayCommand: runRelay, idleCommand: runIdle}
+	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
+		proctest.Main(os.Args[1], os.Args[2:], helpers[os.Args[1]])
 		return
 	}
 	proctest.Main("bench", os.Args[1:], run)
@@ -81,15 +81,17 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
 	fs.StringVar(&o.rowProfiles, "profile-rows", "", "`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
-	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
+	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes; with targets, 1s unless this is set")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
 	work := fs.String("work", "tls-pair,tls-incr,tls-get,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
-SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), HyperLogLogs (pfadd),
-and replication across regions (wan).
-"tls-" before pair, incr, get, cycle, set, xadd, xreadgroup or pfadd measures with TLS and through all nodes`)
+SET during snapshots (snapshots); also SET (set), a small script (script), streams (xadd, xreadgroup),
+HyperLogLogs (pfadd), replication across regions (wan), and the leader's serial CPU time (ceiling).
+"tls-" before pair, incr, get, cycle, set, script, xadd, xreadgroup or pfadd measures with TLS and through all nodes.
+"targets" stands for: commits of a pipeline (pipeline), CPU time through a follower (follower), lock pairs beside
+etcd (etcd), memory of small collections (shapes), peak memory (peak), a move between regions (move), idle packets (idle)`)
 	o.wan.register(fs)
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -104,8 +106,11 @@ and replication across regions (wan).
 		}
 		o.clients = append(o.clients, n)
 	}
+	timed := false
 	fs.Visit(func(f *flag.Flag) {
 		switch f.Name {
+		case "time":
+			timed = true
 		case "clients":
 			o.wan.clients = o.clients
 		case "rounds":
@@ -116,6 +121,12 @@ and replication across regions (wan).
 		return o, fmt.Errorf("-pause must not be negative")
 	}
 	o.workloads = strings.Split(*work, ",")
+	if i := slices.Index(o.workloads, allTargets); i >= 0 {
+		o.workloads = slices.Replace(o.workloads, i, i+1, targetWorkloads...)
+		if !timed {
+			o.each = time.Second
+		}
+	}
 	for _, name := range o.workloads {
 		if workloads[strings.TrimPrefix(name, tlsPrefix)] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: unknown workload %q", name)
@@ -159,14 +170,16 @@ func run(ctx context.Context, args []string) error {
 	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) {
 		fmt.Print(ratioTable(o.clients, r.lines))
 	}
+	fmt.Print(targetTable(o.builds(), r.targets))
 	fmt.Printf("\ntook %s\nload %s\n", strings.Join(r.took, ", "), load())
 	return nil
 }
 
 // report collects what is printed at the end of a run.
 type report struct {
-	lines []line   // the results of [servers.compareWork] without TLS
-	took  []string // the duration of each workload
+	lines   []line // the results of [servers.compareWork] without TLS
+	targets []*target
+	took    []string // the duration of each workload
 }
 
 // measure runs workloads that have the same setup.

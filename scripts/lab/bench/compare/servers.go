@@ -5,11 +5,9 @@ package main
 import (
 	"context"
 	"crypto/sha1"
-	"errors"
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -25,7 +23,7 @@ const (
 	plain setup = "plain"
 	// secured has TLS for clients and peers, and clients spread over all nodes. phonond is configured by its
 	// init command.
-	secured setup = "tls"
+	secured setup = "TLS"
 	// standalone has no servers: the workload starts its own.
 	standalone setup = "standalone"
 )
@@ -35,9 +33,9 @@ const tlsPrefix = "tls-"
 
 func setupOf(work string) setup {
 	switch {
-	case strings.HasPrefix(work, tlsPrefix):
+	case strings.HasPrefix(work, tlsPrefix), work == toEtcd, work == ceiling:
 		return secured
-	case slices.Contains([]string{regions, everywhere, wan}, work):
+	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling}, work):
 		return standalone
 	}
 	return plain
@@ -77,20 +75,8 @@ func startServers(ctx context.Context, o options, parent string, how setup) (_ *
 	if how == plain && slices.Contains(o.workloads, "get") {
 		builds = slices.Insert(builds, 1, build{byLease, o.program, o.config + "\nreads: lease"})
 	}
-	for i, b := range builds {
-		name := fmt.Sprint("cluster-", i)
-		if how == secured {
-			name = tlsPrefix + name
-		}
-		t, err := startCluster(ctx, b, how, filepath.Join(s.dir, name), o.profile)
-		if errors.Is(err, errNoInit) && i > 0 {
-			fmt.Fprintf(os.Stderr, "%s is not measured with TLS: %v\n", b.name, err)
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", b.name, err)
-		}
-		s.clusters = append(s.clusters, t)
+	if s.clusters, err = startClusters(ctx, o, builds, how, s.dir); err != nil {
+		return nil, err
 	}
 	secrets := s.clusters[0].secrets
 	if s.redis, s.redisAt, err = startRedis(ctx, s.dir, secrets); err != nil {
@@ -132,7 +118,10 @@ func startRedis(ctx context.Context, dir string, secrets *credentials) (*proctes
 // release is the standard Redis lock release script, as libraries send it.
 const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 
-var releaseSHA = scriptSHA(release)
+// smallScript reads a key and writes it. phonond has no built-in equivalent, so it runs as Lua.
+const smallScript = `local n = tonumber(redis.call("get", KEYS[1])) + 1 redis.call("set", KEYS[1], n) return n`
+
+var releaseSHA, smallScriptSHA = scriptSHA(release), scriptSHA(smallScript)
 
 func scriptSHA(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
 
@@ -143,7 +132,7 @@ func prepare(ctx context.Context, o options, to endpoint) error {
 		return err
 	}
 	defer c.Close()
-	commands := [][]string{{"SCRIPT", "LOAD", release}}
+	commands := [][]string{{"SCRIPT", "LOAD", release}, {"SCRIPT", "LOAD", smallScript}}
 	if slices.Contains(o.workloads, streamGroup) || slices.Contains(o.workloads, tlsPrefix+streamGroup) {
 		commands = append(commands, []string{"XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"})
 	}
@@ -159,9 +148,7 @@ func (s *servers) stop() {
 	if s.redis != nil {
 		s.redis.Kill()
 	}
-	for _, t := range s.clusters {
-		t.stop()
-	}
+	stopClusters(s.clusters)
 	os.RemoveAll(s.dir)
 }
 

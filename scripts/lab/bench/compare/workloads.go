@@ -36,9 +36,10 @@ var workloads = map[string]work{
 		key, token := fmt.Sprint("lock:", client), fmt.Sprint("token-", client)
 		return []request{newRequest("+OK", "SET", key, token, "NX", "PX", "30000"), newRequest(":1", "EVALSHA", releaseSHA, "1", key, token)}
 	},
-	"incr": func(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} },
-	"set":  func(int) []request { return []request{newRequest("+OK", "SET", someKey("s"), "0123456789abcdef")} },
-	"get":  func(int) []request { return []request{newRequest("$", "GET", someKey("n"))} },
+	"incr":   func(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} },
+	"set":    func(int) []request { return []request{newRequest("+OK", "SET", someKey("s"), "0123456789abcdef")} },
+	"get":    func(int) []request { return []request{newRequest("$", "GET", someKey("n"))} },
+	"script": func(int) []request { return []request{newRequest(":", "EVALSHA", smallScriptSHA, "1", someKey("n"))} },
 	// The commands with which a phonon client takes a reference, lists all references, and drops its own.
 	"cycle": func(client int) []request {
 		key, process := fmt.Sprint("nodelist:", client), fmt.Sprint("process-", client)

@@ -28,7 +28,9 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	contended:       (*servers).compareLocks,
 	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
 	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
-	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys,
+	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys, ceiling: (*servers).compareCeilings,
+	pipelined: (*servers).comparePipelines, forwarded: (*servers).compareForwarding, toEtcd: (*servers).compareToEtcd,
+	shapes: (*servers).compareShapes, peak: (*servers).comparePeaks, moving: (*servers).compareMoves, idling: (*servers).compareIdle,
 }
 
 const (
@@ -114,14 +116,19 @@ func bytesPerItem(ctx context.Context, addr string, number int, command func(i i
 	if err != nil {
 		return 0, err
 	}
-	const connections = 50 // many connections, because each opens its sessions sequentially
-	if err := proctest.Parallel(connections, func(i int) error {
-		return pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections)
-	}); err != nil {
+	if err := sendAll(ctx, addr, number, command); err != nil {
 		return 0, err
 	}
 	after, err := proctest.LiveMemory(addr)
 	return (after - before) / float64(number), err
+}
+
+// sendAll sends command(0) to command(number-1), in no particular order.
+func sendAll(ctx context.Context, addr string, number int, command func(i int) []string) error {
+	const connections = 50 // many connections, because each opens its sessions sequentially
+	return proctest.Parallel(connections, func(i int) error {
+		return pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections)
+	})
 }
 
 // pipeline sends commands in pipelines of a hundred, small enough that a busy cluster answers all connections
@@ -293,16 +300,13 @@ func (t *testCluster) snapshots(ctx context.Context) error {
 // watchSnapshots polls the nodes until ctx is done, and returns the periods in which they wrote snapshots.
 func (t *testCluster) watchSnapshots(ctx context.Context) (found []interval) {
 	const look = 100 * time.Millisecond
-	group := "\ngroup_" + region + ":"
 	seen := map[string]float64{}
 	for ctx.Err() == nil {
 		for _, n := range t.cluster.Nodes() {
-			v, err := proctest.Call(n.RESP, "INFO", "phonond")
+			line, err := groupInfo(n)
 			if err != nil {
 				continue
 			}
-			_, line, _ := strings.Cut(v.Str, group)
-			line, _, _ = strings.Cut(line, "\r")
 			count, took := number(line, ",snapshots="), number(line, ",snapshot_ms=")
 			if before, ok := seen[n.ID]; ok && count > before {
 				now := time.Now()
