@@ -183,6 +183,9 @@ func (n *Node) RESPAddr() string { return n.self.RESPAddr }
 // Clients returns how many clients are connected.
 func (n *Node) Clients() int { return n.resp.ClientCount() }
 
+// MaxMemory returns the current value of max_memory in bytes, or 0 if there is no limit.
+func (n *Node) MaxMemory() int64 { return n.memory.Limit.Load() }
+
 // isRunning reports whether the node has joined its cluster and opened its replicas.
 func (n *Node) isRunning() bool { return n.router.Load() != nil }
 

@@ -14,10 +14,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"phonond/cluster"
 	"phonond/cluster/config"
@@ -32,25 +31,6 @@ const stopTimeout = 9 * time.Second
 
 // killTimeout is when the process exits even if the stop has not finished, for example because the disk hangs.
 const killTimeout = stopTimeout + 500*time.Millisecond
-
-// gcPercent is the default for GOGC. It is twice Go's default because the live heap is mostly keys, and
-// scanning them costs more than the extra memory.
-const gcPercent = 200
-
-// memoryLimitRatio is the default GOMEMLIMIT, as a fraction of the machine's or cgroup's memory. The limit
-// keeps uncollected garbage from getting the process OOM-killed.
-const memoryLimitRatio = 0.75
-
-// configureGC sets the defaults for GOGC and GOMEMLIMIT.
-func configureGC(log *slog.Logger) {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-	memory := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)
-	if _, err := memlimit.Set(memlimit.WithRatio(memoryLimitRatio), memlimit.WithProvider(memory)); err != nil {
-		log.Warn("cannot determine the available memory, so the heap has no limit; set GOMEMLIMIT", "error", err)
-	}
-}
 
 var serverHelp = cli.Page{
 	Usage: []string{"phonond server --config FILE [flags]"},
@@ -83,7 +63,14 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}
 	secrets := fingerprint(conf)
 	log := logger(conf.Log, stderr)
-	configureGC(log)
+	limitHeap(log)
+	var started atomic.Pointer[cluster.Node]
+	tuneGC(ctx, func() int64 {
+		if node := started.Load(); node != nil {
+			return node.MaxMemory()
+		}
+		return int64(conf.MaxMemory) // the node is loading its snapshots
+	}, debug.SetGCPercent)
 	for _, w := range conf.Warnings() {
 		log.Warn(w)
 	}
@@ -128,6 +115,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		log.Error("failed to start node", "error", err)
 		return exitCode(err)
 	}
+	started.Store(node)
 	supervisor := newSupervisor(log)
 	// Send READY before the node is ready: "systemctl start" waits for it, and the first nodes of a new cluster wait
 	// for the others.
