@@ -34,6 +34,9 @@ type result struct {
 	fairness  float64       // most acquisitions by any client, divided by the fewest
 }
 
+// cpus returns how many CPUs the servers kept busy.
+func (r result) cpus() float64 { return r.cpu.Seconds() * r.perSecond }
+
 // openAll opens the lockers of a number of clients.
 func openAll(ctx context.Context, open opener, n int, name func(i int) string) ([]locker, func(), error) {
 	var all []locker

@@ -91,7 +91,7 @@ func runIdle(ctx context.Context, args []string) error {
 	if err := errors.Join(err1, err2, err3, err4, ctx.Err()); err != nil {
 		return err
 	}
-	fmt.Println(r.perSecond, r.cpu.Seconds()*r.perSecond/float64(len(pids)))
+	fmt.Println(r.perSecond, r.cpus()/float64(len(pids)))
 	return nil
 }
 

@@ -32,8 +32,8 @@ const (
 func (s *servers) compareMoves(ctx context.Context, o options) error {
 	rates := s.report.target(fmt.Sprintf("move at %d ms, idle cluster, MB/s", moveRTT.Milliseconds()), 5, 20)
 	shares := s.report.target("throughput that other clients keep during a move", 0.9, 0)
-	fmt.Printf("| move of %.0f MB, %s, %v | idle, MB/s | after its first progress | beside %d writers, MB/s | their ops/s | in pauses of the move | ratio |\n|---%s|\n",
-		moveMB, goalRegion.title, moveRTT, targetClients, strings.Repeat("|--:", 6))
+	fmt.Printf("| move of %.0f MB, %s, %v | idle, MB/s | after its first progress | CPUs busy | beside %d writers, MB/s | their ops/s | in pauses of the move | ratio |\n|---%s|\n",
+		moveMB, goalRegion.title, moveRTT, targetClients, strings.Repeat("|--:", 7))
 	for _, b := range o.builds() {
 		r, err := measureMoves(ctx, o, b, s.dir)
 		if err != nil {
@@ -41,7 +41,7 @@ func (s *servers) compareMoves(ctx context.Context, o options) error {
 		}
 		mid := func(rounds []float64) float64 { return proctest.Quantile(rounds, 0.5) }
 		rates[b.name], shares[b.name] = mid(r.idle), mid(r.during)/mid(r.paused)
-		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.0f | %.0f | %.2f |\n", b.name, rates[b.name], mid(r.steady), mid(r.loaded), mid(r.during), mid(r.paused), shares[b.name])
+		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.2f | %.0f | %.0f | %.2f |\n", b.name, rates[b.name], mid(r.steady), mid(r.cpus), mid(r.loaded), mid(r.during), mid(r.paused), shares[b.name])
 	}
 	fmt.Println()
 	return nil
@@ -50,6 +50,7 @@ func (s *servers) compareMoves(ctx context.Context, o options) error {
 // moveResults holds a figure for each round.
 type moveResults struct {
 	idle, steady, loaded []float64 // MB/s
+	cpus                 []float64 // kept busy by the nodes and the relay, which shows whether the machine is the limit
 	during, paused       []float64 // operations per second of the other clients
 }
 
@@ -78,10 +79,13 @@ func measureMoves(ctx context.Context, o options, b build, parent string) (r mov
 	m := &mover{addr: w.leader, regions: [2]string{home, away}, last: progress{done: true}}
 	rounds := min(o.rounds, moveRounds)
 	for range rounds {
-		points, err := m.watch(ctx, moveWatch)
-		if err != nil {
+		meter, err1 := startMeter(append(w.pids, l.relay.Pid()))
+		points, err2 := m.watch(ctx, moveWatch)
+		used, err3 := meter.result(1, nil)
+		if err := errors.Join(err1, err2, err3); err != nil {
 			return r, err
 		}
+		r.cpus = append(r.cpus, used.cpus())
 		r.idle, r.steady = append(r.idle, rate(points)), append(r.steady, rate(points[min(1, len(points)-2):]))
 	}
 	for range rounds {
