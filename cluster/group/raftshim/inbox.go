@@ -230,7 +230,7 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 // network may do as well, and acknowledges no entry.
 func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || lastIndexOf(req) > 0 || req.LeaderCommitIndex > 0 {
+	if !ok || !isHeartbeat(req) {
 		return false
 	}
 	_, leader := b.raft.LeaderWithID()

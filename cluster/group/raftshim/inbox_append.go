@@ -131,3 +131,8 @@ func entryAfter(req *raft.AppendEntriesRequest, n int) entryID {
 func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 	return entryAfter(req, len(req.Entries)).index
 }
+
+// isHeartbeat reports whether req tells only the leader and its term.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return lastIndexOf(req) == 0 && req.LeaderCommitIndex == 0
+}

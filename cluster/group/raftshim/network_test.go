@@ -31,7 +31,7 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 	must(t, err)
 	r := New(Config{Storage: storage.Memory(), Uptime: func() time.Duration { return 0 }})
 	ours := transport{
-		network: newNetwork(tcpStream{l}, time.Minute, nil), store: r.asyncLog, log: r.retentionLog, grants: &r.grants, failingWrites: new(sync.Map),
+		network: newNetwork(tcpStream{l}, time.Minute, nil), store: r.asyncLog, log: r.retentionLog, grants: &r.grants, failingWrites: new(sync.Map), idle: newIdleFollowers(new(raft.Config)),
 		space: func(string) storage.Space { return storage.Space{} },
 	}
 	defer ours.Close()

@@ -43,6 +43,7 @@ type pipeline struct {
 	mu       sync.Mutex
 	inFlight []*message // the unacknowledged messages, oldest first
 	bytes    int        // the size of their entries
+	notice   notice     // the last commit notice that the follower has accepted
 }
 
 // message is a pipelined request. Raft sees it only once it has its response.
@@ -139,14 +140,14 @@ func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 }
 
 // sendCommitIndex sends a request without entries once the pipeline is empty, unless new entries come first.
-// Dropping it is then safe, because they carry the commit index too.
+// Dropping it is then safe, because they carry the commit index too. It also drops a [pipeline.redundant] one.
 func (p *pipeline) sendCommitIndex(args *raft.AppendEntriesRequest) error {
 	idle := false
 	err := p.await(p.log.appendedAfter(args.PrevLogEntry), func() bool {
 		idle = len(p.inFlight) == 0
 		return idle
 	})
-	if err == nil && idle {
+	if err == nil && idle && !p.redundant(args) {
 		_, err = p.send(*args)
 	}
 	return err
@@ -210,7 +211,7 @@ func (p *pipeline) receive() error {
 		if err := p.conn.readResponse(&response); err != nil {
 			return err
 		}
-		m, err := p.acknowledge()
+		m, err := p.acknowledge(response.Success)
 		if err != nil {
 			return err
 		}
@@ -228,7 +229,7 @@ func (p *pipeline) receive() error {
 }
 
 // acknowledge removes the oldest message from the pipeline.
-func (p *pipeline) acknowledge() (*message, error) {
+func (p *pipeline) acknowledge(accepted bool) (*message, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.inFlight) == 0 {
@@ -236,6 +237,9 @@ func (p *pipeline) acknowledge() (*message, error) {
 	}
 	m := p.inFlight[0]
 	p.inFlight[0], p.inFlight, p.bytes = nil, p.inFlight[1:], p.bytes-m.bytes
+	if accepted && len(m.request.Entries) == 0 {
+		p.notice = notice{m.request.PrevLogEntry, m.request.LeaderCommitIndex, m.start}
+	}
 	select {
 	case p.acked <- struct{}{}:
 	default:

@@ -92,7 +92,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	path, logs, network := r.cfg.Storage.Path, r.retentionLog.stubLog, newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
-		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
+		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog, idle: newIdleFollowers(conf),
 		space: r.cfg.PeerSpace, members: r.members, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(), limits: r.cfg.Pipeline,
 	}
 	defer func() {

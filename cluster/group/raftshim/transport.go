@@ -27,6 +27,7 @@ import (
 //   - A voter does not campaign while its lease grant is in force: see [leaseGrants].
 //   - A voter learns of its demotion or removal only after the change is committed.
 //   - Message size is limited, so that a message arrives in time and fits into the follower's memory.
+//   - An idle follower gets few messages: see [pipeline.redundant] and [transport.spaceHeartbeat].
 type transport struct {
 	network *network
 	inbox   *inbox
@@ -35,6 +36,7 @@ type transport struct {
 	space   func(node string) storage.Space
 	members func() raft.Configuration // returns the latest configuration in this replica's log
 	grants  *leaseGrants
+	idle    *idleFollowers
 	limits  PipelineLimits
 	// failingWrites is the set of followers that could not store the last entries sent to them.
 	failingWrites *sync.Map
@@ -66,11 +68,15 @@ const resendDelay = time.Second
 // makes raft resend the same entries. That is safe because raft takes the match index from args.Entries, so it counts
 // nothing as stored, and the follower has responded in the leader's term.
 func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(args) {
+		t.spaceHeartbeat(id)
+	}
+	sent := time.Now()
 	bytes, err := t.prepare(id, args)
 	if err == nil {
 		err = t.network.call(id, rpcAppendEntries, args, resp, bytes)
 	}
-	if err != nil {
+	if t.idle.note(id, sent, err == nil && resp.Success); err != nil {
 		return err
 	}
 	if t.noteResponse(id, args, resp); resp.Success {
@@ -83,14 +89,22 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 		return nil
 	}
 	t.failingWrites.Store(id, true)
-	pause := time.NewTimer(resendDelay)
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-		args.Entries, resp.Success = nil, true
-		return nil
-	case <-t.stopped: // raft outlives the stop signal; an error makes it back off instead of spinning
+	if !t.pause(resendDelay) { // raft outlives the stop signal; an error makes it back off instead of spinning
 		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
+	}
+	args.Entries, resp.Success = nil, true
+	return nil
+}
+
+// pause sleeps for d. It returns false if the group stops.
+func (t transport) pause(d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-t.stopped:
+		return false
 	}
 }
 
@@ -176,12 +190,7 @@ func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRe
 		return
 	}
 	if args.Entries = args.Entries[:i]; i == 0 {
-		pause := time.NewTimer(withholdDelay)
-		defer pause.Stop()
-		select {
-		case <-pause.C:
-		case <-t.stopped:
-		}
+		t.pause(withholdDelay)
 	}
 }
 

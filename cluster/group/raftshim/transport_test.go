@@ -127,7 +127,7 @@ func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.Appen
 
 func newLoopback(t *testing.T) transport {
 	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
-	trans := transport{network: newNetwork(make(pipeStream), time.Second, nil), store: r.asyncLog, log: r.retentionLog, failingWrites: new(sync.Map)}
+	trans := transport{network: newNetwork(make(pipeStream), time.Second, nil), store: r.asyncLog, log: r.retentionLog, failingWrites: new(sync.Map), idle: newIdleFollowers(new(raft.Config))}
 	trans.store.term.Store(7)
 	t.Cleanup(func() { trans.Close() })
 	return trans
