@@ -12,9 +12,9 @@ import (
 // Limits of a peer connection.
 const (
 	DialTimeout = 3 * time.Second
-	// A peer with unanswered frames is pinged every pingInterval. Either end closes the connection after
-	// deadTimeout without activity, because TCP detects neither a partition nor a hung process. Requests can
-	// then go to another node, and locks and elements to waiters on healthy nodes.
+	// A peer with unanswered frames is pinged every pingInterval, unless other frames flow both ways. Either end
+	// closes the connection after deadTimeout without activity, because TCP detects neither a partition nor a hung
+	// process. Requests can then go to another node, and locks and elements to waiters on healthy nodes.
 	pingInterval = time.Second
 	deadTimeout  = 3 * time.Second
 	// chunkSize is the minimum number of bytes that a peer must accept per deadTimeout to count as alive.
@@ -126,7 +126,7 @@ func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
 
 // flushLocked writes the queued frames. The caller holds l.mu, which is released during the write.
 func (l *Peer) flushLocked(c *clientConn) {
-	c.sending = true
+	c.sending, l.spoke = true, time.Now()
 	err := l.flush(&l.mu, c, c.noteActivity)
 	c.sending, c.broken = err != nil, err != nil
 	if c.broken || len(l.out) > 0 {
@@ -215,18 +215,21 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 
 // write is the writer goroutine of c. It writes the queued frames in batches, pings, and detects a dead peer.
 func (l *Peer) write(c *clientConn) {
-	ping := time.NewTicker(pingInterval)
+	check, ping := time.NewTicker(pingInterval), time.NewTimer(pingInterval)
+	defer check.Stop()
 	defer ping.Stop()
 	for {
-		due := false
+		due, pingDue := false, false
 		select {
 		case <-c.gone:
 			return
 		case <-c.wake:
 		case conn := <-c.successor:
 			l.replace(c, conn)
-		case <-ping.C:
+		case <-check.C:
 			due = true
+		case <-ping.C:
+			pingDue = true
 		}
 		l.mu.Lock()
 		if l.conn != c {
@@ -239,8 +242,8 @@ func (l *Peer) write(c *clientConn) {
 			finish()
 			return
 		}
-		if due && len(l.pending) > 0 { // ping even while replies arrive: the peer checks our liveness too
-			l.add(framePing, controlID, noPayload)
+		if pingDue {
+			ping.Reset(l.pingIfQuiet())
 		}
 		if due && !c.replacing && c.superseded() {
 			c.replacing = true

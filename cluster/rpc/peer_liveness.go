@@ -5,6 +5,7 @@ import "time"
 // liveness tracks whether a peer is reachable. Peer.mu guards it.
 type liveness struct {
 	heard   time.Time // when data last arrived
+	spoke   time.Time // when frames were last written
 	silent  time.Time // since when a frame has gone without any data arriving from the peer; zero if none
 	failed  time.Time // when the last dial failed
 	probing bool      // a Probe ping is in flight
@@ -14,6 +15,23 @@ func (r *liveness) expectReply() {
 	if r.silent.IsZero() {
 		r.silent = time.Now()
 	}
+}
+
+// recentTraffic is how long frames in both directions stand in for a ping. It leaves the ping's reply time to arrive
+// before [Peer.Alive] turns false.
+const recentTraffic = pingInterval * 3 / 4
+
+// pingIfQuiet queues a ping if frames are unanswered, unless each end has just heard from the other. Replies alone are
+// not enough, because the peer checks this node's liveness too. It returns when to call it again. The caller holds l.mu.
+func (l *Peer) pingIfQuiet() (again time.Duration) {
+	if len(l.pending) == 0 {
+		return pingInterval
+	}
+	if quiet := max(time.Since(l.heard), time.Since(l.spoke)); quiet < recentTraffic {
+		return recentTraffic - quiet
+	}
+	l.add(framePing, controlID, noPayload)
+	return pingInterval
 }
 
 // failedRecently is how long a failed dial marks a peer as unreachable. It outlasts the next dial, including

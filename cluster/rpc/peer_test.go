@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -173,4 +174,42 @@ func TestCallsBeyondConcurrencyLimitComplete(t *testing.T) {
 		}
 		wg.Wait()
 	})
+}
+
+// A call stays unanswered while the test adds other traffic, five times a second.
+func TestPingsAreSentUnlessFramesFlowBothWays(t *testing.T) {
+	for traffic, want := range map[string]bool{"none": true, "requests": true, "replies": true, "both": false} {
+		bubble(t, func(r *harness) {
+			var pings atomic.Int64
+			release := make(chan struct{})
+			defer close(release)
+			r.fake("p", func(f frame) ([]byte, bool) {
+				switch text := string(f.payload); {
+				case f.kind == framePing:
+					pings.Add(1)
+				case text == "replies":
+					<-release
+				case text != "both":
+					return nil, true
+				}
+				return echo(f), true
+			})
+			const steps = 50
+			held := sendCall(r.x, "p", "held")
+			for i := 0; i < steps && traffic == "replies"; i++ {
+				sendCall(r.x, "p", traffic)
+			}
+			for range steps {
+				switch time.Sleep(pingInterval / 5); traffic {
+				case "requests", "both":
+					sendCall(r.x, "p", traffic)
+				case "replies":
+					release <- struct{}{}
+				}
+			}
+			if n := pings.Load(); len(held) > 0 || want && n < 9 || !want && n > 0 {
+				t.Errorf("traffic %s: %d pings in 10 s, and the held call has %d replies", traffic, n, len(held))
+			}
+		})
+	}
 }
