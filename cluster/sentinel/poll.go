@@ -13,6 +13,7 @@ import (
 
 // A node with a Sentinel port long-polls every node, itself included, for the groups that it leads. So it learns of a
 // new leader within half a round trip, also without a replica of the group, and names only leaders that it can reach.
+// While all leaders are known, it polls the other nodes less often: see [claims].
 
 const (
 	methodPoll = "sentinel.poll"
@@ -139,6 +140,7 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 	for ctx.Err() == nil {
 		p := poll{Known: last.Leads, From: s.Peers.Self, Reached: s.probes.resultsFor(node, last.Substitute != ""), Referred: s.sent.take(node)}
 		r, held, err := s.fetch(ctx, node, p)
+		s.claims.set(node, r.Leads)
 		if last, r.node = r, node; err != nil {
 			s.probes.forget(node)
 			s.sent.add(node, p.Referred...)
@@ -153,8 +155,15 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 		}
 		if !held {
 			s.Tasks.Pause(pollRetry, false)
+		} else if s.mayRest(r) && s.claims.rest(ctx, s.State.Load().Groups) {
+			last.Leads = nil // the node need not hold the next poll
 		}
 	}
+}
+
+// mayRest reports whether the next poll of a report's sender can wait while all leaders are known: see [claims].
+func (s *Sentinel) mayRest(r report) bool {
+	return len(r.Leads) == 0 && r.node != s.Peers.Self && s.Settings.Raft.ElectionTimeout >= minRestElection
 }
 
 // fetch polls a node once. held is false if the next poll must be delayed, because the node would not hold it.

@@ -64,6 +64,7 @@ type Sentinel struct {
 	port, clients *redisproto.Server // the servers of the Sentinel port and the client port; nil until Open
 
 	probes         probes
+	claims         claims
 	substitution   substitution
 	sent, received referrals // of clients to masters: by this sentinel, and by any sentinel to this node
 	dismissing     periods   // only Run uses it
@@ -75,6 +76,7 @@ func New(cfg Config) *Sentinel {
 	s := &Sentinel{Config: cfg}
 	s.probes.byNode, s.substitution.results = map[string]*probe{}, map[string]results{}
 	s.sent.groups, s.received.groups = map[string][]string{}, map[string][]string{}
+	s.claims.byGroup = map[string]claim{}
 	s.view.Store(&view{cutOff: true})
 	return s
 }
