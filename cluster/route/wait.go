@@ -35,7 +35,8 @@ func (w *wait) stopped() <-chan struct{} {
 type waitIDs struct {
 	proposer uint64
 	mu       sync.Mutex
-	next     uint64
+	next     uint64 // counts calls that are sent for the first time
+	repeated uint64 // counts the others
 	byGroup  map[string]*groupWaitIDs
 }
 
@@ -56,11 +57,22 @@ func (ws *waitIDs) of(name string) *groupWaitIDs {
 	return b
 }
 
+// firstWaitSeq divides the sequence numbers of blocking calls. A leader never counts a call as older than one with a
+// lower number. So new calls count up from here, and a call that is repeated under a new number, as after a redirect,
+// counts down, which keeps its place in the queue.
+const firstWaitSeq = 1 << 40
+
 // begin returns the request for a blocking call. client is canceled when the client stops waiting.
-func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *request {
+func (ws *waitIDs) begin(client context.Context, name string, c command.Call, repeated bool) *request {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.next++
+	seq := firstWaitSeq + ws.next
+	if repeated {
+		ws.repeated++
+		seq = firstWaitSeq - ws.repeated
+	} else {
+		ws.next++
+	}
 	b := ws.of(name)
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
@@ -69,8 +81,8 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	}
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
-	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
-	w := &wait{Wait: group.Wait{ProposerID: ws.proposer, Seq: ws.next, Done: done, Call: call}, client: client}
+	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: seq, Done: done, Calls: []command.Call{c}}
+	w := &wait{Wait: group.Wait{ProposerID: ws.proposer, Seq: seq, Done: done, Call: call}, client: client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
@@ -108,15 +120,15 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 		}
 		c = fsm.WithLatestIDs(c, ids)
 	}
-	calls := []command.Call{c}
+	calls, repeated := []command.Call{c}, false
 	q, reply, err := r.doUnit(withGrace, unit{calls: calls, request: func(name string) (*request, resp.Value) {
 		if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
 			return nil, errReply
 		}
 		// Send the first attempt even if ctx is done, so that a call with a very short timeout still gets an
 		// available element or lock.
-		q := r.waitIDs.begin(ctx, name, c)
-		q.wait.Since, q.wait.stalled = since, stalled
+		q := r.waitIDs.begin(ctx, name, c, repeated)
+		q.wait.Since, q.wait.stalled, repeated = since, stalled, true
 		return q, resp.Value{}
 	}})
 	switch {
