@@ -29,6 +29,9 @@ type Backup interface {
 	// size estimates the key's memory. A missing key phonon_R.nodelist is included if R has REF.MERGE receipts,
 	// which migrate with it: see [Backup.ReceiptChunks].
 	EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool)
+	// Size returns a key's size as in EachOutgoing, or 0 if it is missing. A key is never split into blocks that are
+	// larger than that.
+	Size(k KeyName) int64
 	// OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
 	// group. It inspects at most the given number of keys per database: the first ones, which are a random sample
 	// because keys are in keyed-hash order.

@@ -195,6 +195,13 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 	b.m.receiptsWithoutKey()(visit)
 }
 
+func (b *backup) Size(k KeyName) int64 {
+	if n := b.m.ks[k.DB].keys.get([]byte(k.Key)); n != nil {
+		return n.val.size() + int64(len(k.Key))
+	}
+	return 0
+}
+
 func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int64 {
 	total := map[string]int64{}
 	var buf []byte
@@ -238,6 +245,9 @@ func (b *backup) OrphanedKeys(limit int) (list []KeyName) {
 // MoveLoad is the command that loads a block from [Backup.MigrationBlocks].
 const MoveLoad = "move.load"
 
+// MovePart is [MoveLoad] for a value that spans several blocks. It requires feature level 6.
+const MovePart = "move.part"
+
 // The migration commands are version-gated: the first release does not support them.
 var migrationCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
@@ -246,8 +256,11 @@ var migrationCommands = group("server",
 	write("move.room", 1, 0, func(*txn, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
 		flags(command.Internal|command.DenyOOM),
 	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys migrated from another group.").flags(command.Internal),
+	write(MovePart, -5, 0, movePartCmd, "number database key block [version]", "Stores a part of a migrated key, unless the key has changed since the previous part. Replies with its new version.").
+		flags(command.Internal),
 	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores REF.MERGE receipts migrated from another group.").flags(command.Internal),
-	write("move.open", 4, 0, moveOpenCmd, "number group slot", "Opens the keys incoming from a group, in all slots below the given one.").flags(command.Internal),
+	write("move.open", -4, 0, moveOpenCmd, "number group slot [database key version ...]", "Opens the keys incoming from a group, in all slots below the given one, unless a listed key has changed.").
+		flags(command.Internal),
 	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes migrated keys. A nonzero slot declares that none remain in the slots below it.").
 		flags(command.Internal),
 	write("move.settle", 3, 0, moveSettleCmd, "number places", "Finishes a migration in a group that missed part of it. Keys owned by other groups must then be deleted.").flags(command.Internal),
@@ -278,6 +291,11 @@ func (m *machine) parsePlan(text string) (MigrationPlan, error) {
 func parseSlot(arg []byte) (slot int, ok bool) {
 	n, ok := parseInt(arg)
 	return int(n), ok && n >= 0 && n <= AllSlots
+}
+
+func parseDatabase(arg []byte) (db int, ok bool) {
+	n, ok := parseInt(arg)
+	return int(n), ok && n >= 0 && n < Databases
 }
 
 // AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
@@ -363,8 +381,15 @@ func moveCloseCmd(t *txn, args [][]byte) resp.Value {
 func moveOpenCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[3])
-	if !ok || !valid {
+	if !ok || !valid || (len(args)-4)%3 != 0 {
 		return errMigration
+	}
+	for last := range slices.Chunk(args[4:], 3) {
+		if db, known := parseDatabase(last[0]); !known {
+			return errMigration
+		} else if t.overwritten(&s, db, last[1], last[2]) {
+			return errOverwritten
+		}
 	}
 	from := string(args[2])
 	if slot > s.openedFrom(from) {
@@ -391,20 +416,47 @@ func moveLoadCmd(t *txn, args [][]byte) resp.Value {
 	return t.load(items, func(key string) bool { return !s.has(t.machine().cfg.Group, []byte(key)) }, true)
 }
 
+var errOverwritten = resp.Err("ERR another leader is sending the same key")
+
+// movePartCmd keeps the parts of a deposed leader and those of its successor apart. Both may be sending the same
+// value, and a first part replaces it while later parts append to it. So each later part, and finally move.open,
+// names the version that its sender's previous part has left.
+func movePartCmd(t *txn, args [][]byte) resp.Value {
+	s, ok := t.currentMigration(args)
+	db, known := parseDatabase(args[2])
+	if !ok || !known || len(args) > 6 {
+		return errMigration
+	}
+	if len(args) == 6 && t.overwritten(&s, db, args[3], args[5]) {
+		return errOverwritten
+	}
+	if reply := moveLoadCmd(t, [][]byte{args[0], args[1], args[4]}); reply.IsError() {
+		return reply
+	}
+	return resp.Int64(int64(t.machine().version) + int64(len(t.keys))) // each staged key takes the next version
+}
+
+// overwritten reports whether an incoming key that is not open yet has another version than the given one. A
+// missing key has expired or been flushed, and later parts do not bring it back.
+func (t *txn) overwritten(s *migration, db int, key, version []byte) bool {
+	e := t.findIn(db, key)
+	return e != nil && !s.has(t.machine().cfg.Group, key) && strconv.FormatUint(e.revision.version(), 10) != string(version)
+}
+
 // moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
 // group.
 func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
-	db, known := parseInt(args[3])
-	if !ok || !valid || slot > s.closed || !known || db < 0 || db >= Databases {
+	db, known := parseDatabase(args[3])
+	if !ok || !valid || slot > s.closed || !known {
 		return errMigration
 	}
 	t.quiet = true
 	t.expect(len(args) - 4)
 	for _, key := range args[4:] {
-		if !s.has(t.machine().cfg.Group, key) && t.findIn(int(db), key) != nil {
-			t.stage(int(db), key, true, record{})
+		if !s.has(t.machine().cfg.Group, key) && t.findIn(db, key) != nil {
+			t.stage(db, key, true, record{})
 		}
 	}
 	if slot > s.cleared {

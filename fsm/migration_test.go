@@ -295,3 +295,41 @@ func TestWaiterOfMigratedKeyGetsNoErrorFromItsFormerGroup(t *testing.T) {
 		t.Errorf("after the migration: %+v, want the call to be ready for its redirect", v)
 	}
 }
+
+// A deposed leader and its successor send the same value in parts. Whatever their order, the slots open only with all of it.
+func TestInterleavedPartsCannotCorruptAMigratingValue(t *testing.T) {
+	const value = "aaaabbbbcccc"
+	from := migratingHarness(t, "eu")
+	from.do("SET", "mine", value)
+	var parts []string
+	for block := range from.m.Backup().MigrationBlocks(4, []KeyName{{0, "mine"}}) {
+		parts = append(parts, string(block))
+	}
+	steps := len(parts) + 1
+	for order := range 1 << (2 * steps) { // each bit selects the sender of the next step
+		to := migratingHarness(t, "us")
+		var next [2]int
+		var version [2][]string
+		for i := range 2 * steps {
+			sender, reply := order>>i&1, resp.OK
+			if next[sender] >= steps {
+				sender = 1 - sender
+			}
+			if n := next[sender]; n < len(parts) {
+				reply = to.do(append([]string{MovePart, "1", "0", "mine", parts[n]}, version[sender]...)...)
+				version[sender] = []string{fmt.Sprint(reply.Int)}
+			} else if n == len(parts) {
+				reply = to.do("MOVE.OPEN", "1", "eu", "10", "0", "mine", version[sender][0])
+			}
+			if next[sender]++; reply.IsError() {
+				wantReply(t, reply, errOverwritten)
+				next[sender] = steps
+			}
+		}
+		switch got := to.do("GET", "mine"); {
+		case got.IsError() && order != 0: // both have given up, and the leader starts over
+		case got.Str != value:
+			t.Fatalf("order %08b: GET = %+v, want %s", order, got, value)
+		}
+	}
+}
