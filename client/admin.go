@@ -112,6 +112,13 @@ type Places struct {
 	Cancelled bool `json:"cancelled"`
 	// Unreachable lists the groups that did not report their migration progress.
 	Unreachable []string `json:"unreachable"`
+	// RateLimit is the limit for all migrations in bytes per second, or 0 if there is none.
+	RateLimit int64 `json:"rate_limit"`
+	// BytesLeft, BytesPerSecond and SecondsLeft are estimates for the current migration. They are 0 if unknown, as
+	// while it starts, is paused or is stalled.
+	BytesLeft      int64 `json:"bytes_left"`
+	BytesPerSecond int64 `json:"bytes_per_second"`
+	SecondsLeft    int64 `json:"seconds_left"`
 }
 
 // Place is a placement rule for the keys with a prefix.

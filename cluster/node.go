@@ -79,6 +79,8 @@ type Config struct {
 	Storage func(group string) (*storage.Storage, error)
 	// Limits lets tests override a group's limits after they are derived from Config.
 	Limits func(*group.Limits)
+	// Migration lets tests override the limits of key migrations.
+	Migration func(*rebalance.Limits)
 	// Instrument lets the simulation change the configuration of a replica just before it is opened.
 	Instrument func(*group.Config)
 	// Space returns the free and total bytes of the disk. Default: the data directory's file system, or an

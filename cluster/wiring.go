@@ -96,7 +96,10 @@ func (n *Node) wireServices() {
 	n.backup.Readers.Served = n.requestsServed
 	n.migrator = rebalance.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
-		OnFinish: n.admin.AnnounceMigration,
+		OnFinish: n.admin.AnnounceMigration, KeyCommands: func() int64 { return n.resp.KeyCommands() }, Limits: rebalance.DefaultLimits(),
+	}
+	if n.cfg.Migration != nil {
+		n.cfg.Migration(&n.migrator.Limits)
 	}
 	n.libraries = scripting.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.localGroups,

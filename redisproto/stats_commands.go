@@ -183,6 +183,16 @@ func (m *meter) reset() {
 	m.mu.Unlock()
 }
 
+// KeyCommands returns how many commands on keys this node's clients have run. CONFIG RESETSTAT resets it.
+func (s *Server) KeyCommands() (n int64) {
+	for spec, stats := range s.meter.commands {
+		if spec.HasKeys() {
+			n += stats.calls.Load()
+		}
+	}
+	return n
+}
+
 // namedCommandStats is the name of a command with its counters.
 type namedCommandStats struct {
 	name string

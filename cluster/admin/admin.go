@@ -106,6 +106,7 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Changes the placement of keys without a rule, and migrates them. Returns the planned changes.", c.placeDefault).ShowArgs(),
 			row("phonon.place|list", 2, "O(N)", "", "Returns the placement rules and the progress of the current migration.", c.listPlaces).Unaudited(),
 			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Cancels the current migration and moves migrated keys back. Returns the planned changes.", c.cancelMigration).ShowArgs(),
+			row("phonon.place|rate", 3, "O(N)", "size|unlimited", "Limits the bytes per second of current and future migrations, as in 10mb.", c.limitMigrations).ShowArgs(),
 			row("phonon.place|pause", 2, "O(N)", "", "Pauses key migration.", c.set(metadata.MigrationPaused, "yes")),
 			row("phonon.place|resume", 2, "O(N)", "", "Resumes key migration.", c.set(metadata.MigrationPaused, "")),
 		),

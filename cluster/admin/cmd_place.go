@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/config"
+	"phonond/cluster/config/input"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
@@ -101,6 +103,9 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 	if after.Migration != nil {
 		lines = append(lines, multiKeyNote(after))
 	}
+	if rate := metadata.MigrationRateLimit(after); rate > 0 && after.Migration != nil {
+		lines = append(lines, fmt.Sprintf("key migration is limited to %v per second: phononctl place --rate changes that", config.Size(rate)))
+	}
 	if after.Settings[metadata.MigrationPaused] != "" {
 		lines = append(lines, "key migration is paused: phononctl place --resume resumes it")
 	}
@@ -124,20 +129,40 @@ func multiKeyNote(after *system.State) string {
 	return "afterwards, a transaction or script can combine the migrated keys only with keys in the same region"
 }
 
+// minMigrationRate is the lowest rate limit in bytes per second. A smaller number probably lacks its unit.
+const minMigrationRate = 1000
+
+// limitMigrations implements PHONON.PLACE RATE size|unlimited.
+func (c *Commands) limitMigrations(args [][]byte) resp.Value {
+	rate, ok := input.Rate(string(args[2]))
+	if !ok || rate > 0 && rate < minMigrationRate {
+		return resp.Err("ERR invalid rate: must be unlimited, or a size per second of at least 1kb, such as 10mb")
+	}
+	if err := metadata.CheckFeatureLevel(c.latest(), system.FeatureJobs); err != nil { // an older leader would ignore the limit
+		return changeFailed(err)
+	}
+	return c.set(metadata.MigrationRate, strconv.FormatInt(rate, 10))(args)
+}
+
 // listPlaces implements PHONON.PLACE LIST.
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // read fresh metadata, because backups use this reply to detect a key migration in progress
 	paused := s.Settings[metadata.MigrationPaused] != ""
 	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Idle: true}
+	var left rebalance.Remaining
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)
+		if !paused && len(at.Unreachable) == 0 {
+			left = c.Migrator.Remaining(s.Migration.Number, at.Unfinished)
+		}
 		places, percent, at.Idle = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Idle && paused
 		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // pausing the migration does not stop these rollback steps
 			percent, at.Idle = 0, false
 		}
 	}
 	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Idle,
-		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
+		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...),
+		"rate_limit", metadata.MigrationRateLimit(s), "bytes_left", left.Bytes, "bytes_per_second", left.Rate, "seconds_left", left.Seconds)
 }
 
 // latest returns the latest metadata, or the cached metadata if the system group has no leader.

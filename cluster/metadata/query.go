@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"phonond/cluster/placement"
@@ -13,6 +14,15 @@ const (
 	MembersPaused   = "members-paused"
 	MigrationPaused = "moves-paused"
 )
+
+// MigrationRate is the setting that limits key migrations, in bytes per second.
+const MigrationRate = "moves-rate"
+
+// MigrationRateLimit returns the value of [MigrationRate], or 0 if there is no limit.
+func MigrationRateLimit(s *system.State) int64 {
+	rate, _ := strconv.ParseInt(s.Settings[MigrationRate], 10, 64)
+	return rate
+}
 
 // These settings, while not empty, record a restore into an empty cluster and an in-place restore. Package backup
 // defines their values.

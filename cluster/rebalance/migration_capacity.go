@@ -88,17 +88,18 @@ func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
 	return content.OutgoingBytes(places, sizesSample), nil
 }
 
-// largeChunk is the size from which a chunk might not fit even on a disk that is not low.
-const largeChunk = 4 * chunkBytes
+// largeChunk is the size from which the chunks in flight might not fit even on a disk that is not low.
+const largeChunk = 1 << 20
 
 // checkCapacity returns an error if the destination group cannot store size bytes, in which case the source
 // must keep serving the keys. A group that receives no keys only needs to be writable. A rollback may use a low
 // disk and exceed max_memory, but must not fill the disk.
 func (m *migration) checkCapacity(name string, size int64) error {
 	if size == 0 {
-		return m.exec(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
+		_, err := m.probe(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
+		return err
 	}
-	err := m.exec(name, "move.room")
+	_, err := m.probe(name, "move.room")
 	why, noSpace := errors.AsType[*group.NoSpaceError](err)
 	switch {
 	case err == nil && size < largeChunk:

@@ -14,11 +14,9 @@ import (
 // requireOffsite waits until the latest entries of the given groups are replicated outside their leaders'
 // regions. Otherwise losing a region could lose old keys that have only just migrated there.
 func (m *migration) requireOffsite(groups map[string]int64) error {
-	if m.skipOffsite {
+	if m.skipOffsite.Load() {
 		return nil
 	}
-	began := time.Now()
-	defer func() { m.waited += time.Since(began) }()
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, offsiteTimeout)
 	defer cancel()
 	for name := range groups {
@@ -33,7 +31,7 @@ func (m *migration) requireOffsite(groups map[string]int64) error {
 // keys, a step that blocks commands on all keys and so must not stall.
 func (m *migration) awaitOffsite(groups map[string]int64) {
 	if err := m.requireOffsite(groups); err != nil {
-		m.skipOffsite = m.returning
+		m.skipOffsite.Store(m.returning)
 		m.Log.Warn("some keys were migrated without a replica outside their new region", "group", m.from.Name(), "error", err)
 	}
 }

@@ -19,6 +19,7 @@ type Progress struct {
 	Least       int      // finished slots of the slowest group
 	Idle        bool     // no key is in transit
 	Unreachable []string // groups that did not respond; they count as not started
+	Unfinished  []string // groups that may have keys left to send
 }
 
 // Progress queries the leaders of all groups for their progress in a migration.
@@ -41,6 +42,9 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 			done = int(v.Elems[2].Int)
 			p.Idle = p.Idle && v.Elems[1].Int == v.Elems[2].Int
 		}
+		if done < fsm.AllSlots {
+			p.Unfinished = append(p.Unfinished, names[i])
+		}
 		p.Slots, p.Least = p.Slots+done, min(p.Least, done)
 	}
 	return p
@@ -53,6 +57,8 @@ func (m *Migrator) Handlers() map[string]rpc.Handler {
 		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.localClosedSlots(), nil }),
 		// returns why the migration is stalled on this node
 		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.localStalls(move), nil }),
+		// returns how busy this node's clients are, and how far its migrations have got
+		"move-activity": rpc.JSON(func(struct{}) (nodeActivity, error) { return m.localActivity(), nil }),
 		// returns how many bytes the migration would move out of a group
 		"move-sizes": rpc.JSON(m.localSizes),
 	}

@@ -70,11 +70,11 @@ func (m *migration) resolve() error {
 		return errors.New("this node lost leadership of the source group")
 	}
 	for {
-		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), "0"
+		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), 0
 		if len(orphans) < maxScannedKeys {
-			slot = strconv.Itoa(fsm.AllSlots)
+			slot = fsm.AllSlots
 		}
-		if err := m.clear(map[string][]fsm.KeyName{"": orphans}, slot); err != nil || slot != "0" {
+		if err := m.clear(orphans, slot, nil); err != nil || slot != 0 {
 			return err
 		}
 	}

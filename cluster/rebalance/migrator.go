@@ -35,8 +35,13 @@ type Migrator struct {
 	Router   func() *route.Router
 	Groups   func() map[string]*group.Group // returns the local replicas by group name
 	OnFinish func()                         // called when a migration has finished
+	// KeyCommands returns how many commands on keys this node's clients have run.
+	KeyCommands func() int64
+	Limits      Limits
 
-	stalls sync.Map // group name to [stall], for groups whose last attempt on this node failed
+	stalls    sync.Map // group name to [stall], for groups whose last attempt on this node failed
+	estimates sync.Map // group name to [estimate], for groups whose keys this node is migrating
+	activity  activity
 }
 
 // migrationPollInterval is how often a node checks for keys to migrate.
@@ -45,6 +50,7 @@ const migrationPollInterval = time.Second
 // Run migrates keys until the node stops.
 func (m *Migrator) Run() {
 	m.Tasks.Go(m.followProgress)
+	m.Tasks.Go(m.followActivity)
 	known := uint64(0)
 	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Migration != nil) {
 		s := m.State.Load()
@@ -116,6 +122,9 @@ func (m *Migrator) advance(s *system.State) (err error) {
 	m.OnFinish()
 	return nil
 }
+
+// stepTimeout bounds one step of a migration. The next pass retries it.
+const stepTimeout = 30 * time.Second
 
 // exec runs a command in a group, and treats an error reply as an error.
 func (m *Migrator) exec(name string, args ...string) error {

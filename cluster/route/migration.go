@@ -41,11 +41,12 @@ type Progress struct {
 	move   uint64
 	first  uint64                         // the number that the migration had before it was canceled; else equal to move
 	closed atomic.Pointer[map[string]int] // by group: the slot below which it has stopped serving outgoing keys; copy-on-write
+	holds  *atomic.Int64                  // see [Progress.Hold]
 }
 
 // NewProgress returns the progress of a migration that has just started.
 func NewProgress(move uint64) *Progress {
-	p := &Progress{move: move, first: move}
+	p := &Progress{move: move, first: move, holds: new(atomic.Int64)}
 	p.closed.Store(&map[string]int{})
 	return p
 }
@@ -53,7 +54,7 @@ func NewProgress(move uint64) *Progress {
 // Halt returns the progress of the migration after it was canceled. Canceling gives a migration the next number
 // (see [fsm.MoveHalt]), and groups may report either number.
 func (p *Progress) Halt() *Progress {
-	next := &Progress{move: p.move + 1, first: p.move}
+	next := &Progress{move: p.move + 1, first: p.move, holds: p.holds}
 	next.closed.Store(p.closed.Load())
 	return next
 }
@@ -83,6 +84,18 @@ func (p *Progress) Record(e *fsm.WrongGroup) bool {
 	}
 	return false
 }
+
+// Hold asks the migration for intervals in which no key is in transit, until release is called. p may be nil.
+func (p *Progress) Hold() (release func()) {
+	if p == nil {
+		return func() {}
+	}
+	p.holds.Add(1)
+	return func() { p.holds.Add(-1) }
+}
+
+// Held reports whether any [Progress.Hold] on this node is not released yet.
+func (p *Progress) Held() bool { return p != nil && p.holds.Load() > 0 }
 
 // During returns the table that applies during the migration.
 func (p Places) During(progress *Progress) *Table {

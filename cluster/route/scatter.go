@@ -24,8 +24,12 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 	if table.Migrating() && c.Spec.Name == "swapdb" {
 		return errSwapMigrating, nil
 	}
+	flushing := table.Migrating() && c.Spec.Has(command.Write|command.EveryKey)
+	if flushing { // a group rejects the command while any of its keys are in transit
+		defer table.progress.Hold()()
+	}
 	replies, err := r.sendToAll(ctx, c)
-	if table.Migrating() && c.Spec.Has(command.Write|command.EveryKey) && err == nil {
+	if flushing && err == nil {
 		replies, err = r.sendToAll(ctx, c) // a key may have migrated to a group that had already run the command
 	}
 	if c.Spec.Scripting == command.ForgetScripts {

@@ -246,10 +246,11 @@ var topics = map[string]topic{
 		summary: "Choose the region of a key prefix",
 		about: "Choose the region of the keys that start with PREFIX, and migrate them there. spread distributes them over all regions, and default removes the rule.\n" +
 			"everywhere lets every region serve reads of the keys, and home undoes that.",
-		usage: []string{"place PREFIX REGION|spread|default|everywhere|home", "place --default primary|spread", "place --list|--pause|--resume|--cancel"},
+		usage: []string{"place PREFIX REGION|spread|default|everywhere|home", "place --default primary|spread", "place --rate SIZE|unlimited", "place --list|--pause|--resume|--cancel"},
 		examples: []string{
 			"Store keys that start with eu: in Europe", "phononctl place eu: eu-west-1",
 			"Serve reads of these keys in every region", "phononctl place config: everywhere",
+			"Leave room for other traffic between the regions", "phononctl place --rate 10mb",
 			"Follow the migration", "phononctl place --list",
 		},
 	},

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/config/input"
 )
 
 // placeFlags holds the mutually exclusive flags of place.
@@ -19,10 +21,19 @@ type placeFlags struct {
 
 func (a *app) place() *cobra.Command {
 	var p placeFlags
+	var rate string
 	m := &placementChange{a: a}
 	m.announce = true
 	c := &cobra.Command{Use: "place PREFIX REGION|spread|default|everywhere|home", Args: argCount(0, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
+		limited := c.Flags().Changed("rate")
+		limit, ok := input.Rate(rate)
+		if limited && !ok {
+			return usageError{fmt.Errorf("--rate %q is neither a size per second, such as 10mb, nor unlimited", rate)}
+		}
+		if limited {
+			m.prepare = func() error { return a.setRate(ctx, limit) }
+		}
 		switch {
 		case len(args) == 2 && p == (placeFlags{}):
 			did := fmt.Sprintf("Migrating keys that start with %q. \"phononctl place --list\" shows the progress.", args[0])
@@ -40,6 +51,9 @@ func (a *app) place() *cobra.Command {
 			m.announce = false
 			return m.do(ctx, changeResult{}, "The migration is cancelled, and its keys are moving back. \"phononctl place --list\" shows the progress.", "PHONON.PLACE", "CANCEL")
 		case m.dry:
+		case limited && p == placeFlags{}:
+			return a.limitMigrations(ctx, limit)
+		case limited:
 		case p == placeFlags{list: true}:
 			return a.listPlaces(ctx)
 		case p == placeFlags{pause: true}:
@@ -47,16 +61,37 @@ func (a *app) place() *cobra.Command {
 		case p == placeFlags{resume: true}:
 			return a.setPaused(ctx, "PHONON.PLACE", "RESUME", "Migration is resumed; \"phononctl place --list\" shows the progress.")
 		}
-		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --list, --pause, --resume and --cancel")}
+		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --rate, --list, --pause, --resume and --cancel")}
 	})
 	fs := c.Flags()
 	fs.StringVar(&p.byDefault, "default", "", "placement of keys without a rule: `primary|spread`")
+	fs.StringVar(&rate, "rate", "", "limit this and later migrations to a `size` per second, such as 10mb, or unlimited")
 	fs.BoolVar(&p.list, "list", false, "list the placement rules and the migration progress")
 	fs.BoolVar(&p.pause, "pause", false, "pause key migration")
 	fs.BoolVar(&p.resume, "resume", false, "resume key migration")
 	fs.BoolVar(&p.cancel, "cancel", false, "cancel the current migration and move its keys back")
 	fs.BoolVar(&m.dry, "dry-run", false, "only validate the migration and show its effect on multi-key commands")
 	return c
+}
+
+// limitMigrations sets the rate limit, and prints it.
+func (a *app) limitMigrations(ctx context.Context, rate int64) error {
+	if err := a.setRate(ctx, rate); err != nil {
+		return err
+	}
+	return a.out.message(map[string]int64{"rate_limit": rate}, "Migrations are "+describeRate(rate)+".")
+}
+
+func (a *app) setRate(ctx context.Context, rate int64) error {
+	_, err := a.client.Do(ctx, "PHONON.PLACE", "RATE", rate)
+	return err
+}
+
+func describeRate(limit int64) string {
+	if limit == 0 {
+		return "not limited"
+	}
+	return "limited to " + size(limit) + "/s"
 }
 
 func (a *app) listPlaces(ctx context.Context) error {
@@ -71,6 +106,9 @@ func (a *app) listPlaces(ctx context.Context) error {
 		if places.MovedPercent < 100 {
 			rows = append(rows, []string{moveProgress(places)})
 		}
+		if places.RateLimit > 0 {
+			rows = append(rows, []string{"migrations are " + describeRate(places.RateLimit)})
+		}
 		return rows
 	})
 }
@@ -83,6 +121,9 @@ func moveProgress(p client.Places) string {
 		text = "progress unknown: no reply from group " + strings.Join(p.Unreachable, ", ")
 	case p.Cancelled:
 		text += " back"
+	}
+	if p.SecondsLeft > 0 {
+		text += fmt.Sprintf("; %s left at %s/s, about %v", size(p.BytesLeft), size(p.BytesPerSecond), time.Duration(p.SecondsLeft)*time.Second)
 	}
 	if p.Cancelled {
 		text = "the migration is cancelled; " + text

@@ -14,6 +14,8 @@ type placementChange struct {
 	a          *app
 	dry, force bool
 	announce   bool // print the effects before applying them
+	// prepare, if set, runs before the change, once a dry run has shown that the change is valid.
+	prepare func() error
 }
 
 func (m *placementChange) addFlags(c *cobra.Command) {
@@ -38,6 +40,14 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 	}
 	if m.dry {
 		command = append(command, "DRYRUN")
+	}
+	if m.prepare != nil && !m.dry {
+		if _, err := m.changes(ctx, append(slices.Clone(command), "DRYRUN")...); err != nil {
+			return err
+		}
+		if err := m.prepare(); err != nil {
+			return err
+		}
 	}
 	announced := m.announce && !m.dry && !m.a.out.json
 	if announced {

@@ -51,6 +51,7 @@ func (s snapshot) reader() string { return s.reply.Field("reader").Str }
 // between the rounds. It returns the earlier round: in the later one, a source may have deleted keys that their
 // destination had not opened at the time of its own snapshot.
 func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
+	defer c.Table.Load().Progress().Hold()()
 	earlier, reply := c.round(ctx)
 	for deadline := time.Now().Add(cutTimeout); !reply.IsError(); {
 		var later []snapshot

@@ -87,3 +87,12 @@ func Size(s string) (n int64, ok bool) {
 	hundredths, _ := strconv.ParseInt((m[2] + "00")[:2], 10, 64) // the pattern guarantees digits
 	return whole*unit + hundredths*unit/100, true
 }
+
+// Rate parses bytes per second: a [Size], perhaps followed by "/s". No limit is 0, "unlimited", "none" or "off".
+func Rate(s string) (n int64, ok bool) {
+	switch s = Compact(s); s {
+	case "unlimited", "none", "off":
+		return 0, true
+	}
+	return Size(strings.TrimSuffix(s, "/s"))
+}

@@ -26,6 +26,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/rebalance"
 	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/respclient"
@@ -70,14 +71,15 @@ type Cluster struct {
 
 	// The following hooks may be nil. Configure changes a node's settings before it starts. Network wraps a
 	// node's network. Storage returns a node's storage for a group, and Space its disk space. Limits changes
-	// the limits of groups, and Instrument the rest of their configuration. Fatal is called on a node's fatal error;
-	// without it, the error fails the test.
+	// the limits of groups, Instrument the rest of their configuration, and Migration the limits of key migrations.
+	// Fatal is called on a node's fatal error; without it, the error fails the test.
 	Configure  func(*config.Config)
 	Network    func(network) network
 	Storage    func(node, group string) (*storage.Storage, error)
 	Space      func(node string) (free, total uint64, err error)
 	Limits     func(*group.Limits)
 	Instrument func(*group.Config)
+	Migration  func(*rebalance.Limits)
 	Fatal      func(node string, err error)
 }
 
@@ -234,6 +236,7 @@ func (c *Cluster) TryStart(name string) error {
 		Memory:     n.memory.Load,
 		Limits:     c.Limits,
 		Instrument: c.Instrument,
+		Migration:  c.Migration,
 		Fatal:      func(err error) { c.onFatal(n, err) },
 		Wall:       func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
 		Uptime: func() time.Duration {

@@ -253,8 +253,8 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"the disks of group west are full\"", v)
 		}
 		const fullMark = 2 * lowDisk / 8
-		r.free.Store("east-1", uint64(fullMark+300<<10))
-		r.free.Store("east-2", uint64(fullMark+300<<10))
+		r.free.Store("east-1", uint64(fullMark+80<<10))
+		r.free.Store("east-2", uint64(fullMark+80<<10))
 		setFree(50 << 30)
 		r.awaitWarning("would fill the disk of east-1, east-2")
 		r.each(func(key string) []string { return []string{"STRLEN", key + ":payload"} })

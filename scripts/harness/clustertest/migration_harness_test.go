@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// migrationCluster is a cluster of 2+2 nodes whose keys with the prefix "eu:" take several batches to migrate
+// migrationCluster is a cluster of 2+2 nodes whose keys with the prefix "eu:" take several chunks to migrate
 // from east to west.
 type migrationCluster struct {
 	*Cluster
@@ -46,6 +46,7 @@ func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *m
 		r.admin = c.Client(via)
 		defer r.admin.Close()
 		c.waitLevel(r.admin)
+		r.must("PHONON.PLACE", "RATE", "160kb") // so that tests can interrupt the migration
 		r.each(func(key string) []string { return []string{"SET", key + ":payload", migrationPayload} })
 		test(t, r)
 	}, twoByTwo...)

@@ -525,6 +525,9 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
 			}
 		}
+		if rng.IntN(4) == 0 {
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "RATE", []string{"2kb", "16kb", "unlimited"}[rng.IntN(3)])
+		}
 		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil
 		if rng.IntN(3) == 0 { // the cancellation can arrive in time: even a small migration takes a few round trips

@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/rebalance"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appendworkload"
@@ -44,6 +45,7 @@ type plan struct {
 	concurrent             int           // how many faults may overlap
 	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits                 group.Limits
+	migration              rebalance.Limits
 	leaderReturnDelay      time.Duration
 	repairAfter            time.Duration // 0 turns repair off
 	thinkTime              time.Duration // the longest pause of a client between two operations
@@ -109,6 +111,7 @@ func makePlan(o Options) (plan, error) {
 			p.everywhere = append(p.everywhere, prefix)
 		}
 	}
+	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
 	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == "dead-node" }) {
@@ -146,6 +149,20 @@ func randomLimits(rng *rand.Rand) group.Limits {
 	l.EntryBytes, l.EntryRequests, l.EntryWaiters, l.DrainGrants = perhaps(rng, 512, 16<<10), perhaps(rng, 2, 16), perhaps(rng, 1, 3), perhaps(rng, 1, 3)
 	l.SlowScript, l.SlowScripts = perhaps(rng, 100*time.Microsecond, 20*time.Millisecond), logUniform[int64](rng, 1, 8)
 	l.Pipeline.Messages, l.Pipeline.Entries = perhaps(rng, 2, 16), perhaps(rng, 8, 64)
+	return l
+}
+
+// randomMigrationLimits usually divides the few keys of a run into many chunks, and keeps several in flight although
+// clients are busy.
+func randomMigrationLimits(rng *rand.Rand) rebalance.Limits {
+	l := rebalance.DefaultLimits()
+	if rng.IntN(5) > 0 {
+		l.Chunk = logUniform[int64](rng, 16, 512)
+		l.Window = l.Chunk * logUniform[int64](rng, 4, 128)
+	}
+	if rng.IntN(5) > 0 {
+		l.Share = 1
+	}
 	return l
 }
 

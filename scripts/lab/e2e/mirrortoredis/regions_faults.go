@@ -79,6 +79,9 @@ func (s *scenario) place(ctx context.Context, prefix, region string) error {
 
 // moveSome starts a migration, and pauses it part-way.
 func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
+	if err := s.ctl(ctx, "east-1", "place", "--rate", "256kb"); err != nil { // or it could finish first
+		return err
+	}
 	if err := s.place(ctx, prefix, region); err != nil {
 		return err
 	}
@@ -86,6 +89,9 @@ func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
 		return err
 	}
 	if _, err := s.Node("east-1").Call("PHONON.PLACE", "PAUSE"); err != nil {
+		return err
+	}
+	if err := s.ctl(ctx, "east-1", "place", "--rate", "unlimited"); err != nil {
 		return err
 	}
 	percent, err := s.moved(ctx, 1)

@@ -1,0 +1,206 @@
+package rebalance
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"phonond/fsm"
+)
+
+// chunk is a range of slots whose keys migrate together. Commands on those keys wait meanwhile.
+type chunk struct {
+	from, end int
+	keys      []outgoingKey
+	resumed   bool // an earlier attempt has closed the slots
+	err       error
+	flight
+	*steps
+}
+
+// steps orders a chunk after its predecessor. The commands that close, open and clear slots apply to all slots below
+// a bound, so a chunk may send one only when all earlier chunks are ready for it too.
+type steps struct {
+	closed  step
+	loaded  step // the slots may be opened
+	cleared step
+}
+
+// errStopped is returned for a chunk that was given up, because an earlier one failed or the migration must stop.
+var errStopped = errors.New("the migration has stopped")
+
+// step is a stage that a chunk and all earlier ones have passed, or that one of them will never pass.
+type step struct {
+	once sync.Once
+	done chan struct{}
+	err  error
+}
+
+func (s *step) end(err error) {
+	s.once.Do(func() {
+		s.err = err
+		close(s.done)
+	})
+}
+
+func (s *step) wait() error {
+	<-s.done
+	return s.err
+}
+
+func newSteps() *steps {
+	return &steps{step{done: make(chan struct{})}, step{done: make(chan struct{})}, step{done: make(chan struct{})}}
+}
+
+// endAll ends the steps that are still pending.
+func (s *steps) endAll(err error) {
+	s.closed.end(err)
+	s.loaded.end(err)
+	s.cleared.end(err)
+}
+
+// finishedChunk stands for the slots below end, which have migrated already.
+func finishedChunk(end int) *chunk {
+	c := &chunk{end: end, steps: newSteps()}
+	c.endAll(nil)
+	return c
+}
+
+// nextChunk returns the chunk of about size bytes that follows last. It is entirely below the slot closed, or above it.
+func (m *migration) nextChunk(last *chunk, size int64, closed int) *chunk {
+	c := &chunk{from: last.end, resumed: last.end < closed, steps: newSteps()}
+	if !c.resumed {
+		closed = fsm.AllSlots
+	}
+	c.keys, c.end = m.keys.take(c.from, closed, size)
+	for _, k := range c.keys {
+		c.size += k.size
+	}
+	return c
+}
+
+var errDeposed = errors.New("this node lost leadership of the source group")
+
+// migrateChunk takes a chunk through the steps of ADR 26, alongside other chunks.
+func (m *migration) migrateChunk(c *chunk, previous *steps) error {
+	defer c.endAll(errStopped)
+	if !c.resumed {
+		if err := m.checkDestinations(c); err != nil {
+			return err
+		}
+	}
+	if previous.closed.wait() != nil || !m.mayContinue(c.resumed) {
+		return errStopped
+	}
+	began := time.Now()
+	token, err := m.probe(m.from.Name(), "move.close", m.number(), strconv.Itoa(c.end))
+	if err != nil {
+		return err
+	}
+	if m.progress().Closed < c.end {
+		return errDeposed
+	}
+	leaving, ok := m.keys.complete(c.keys, c.from, c.end)
+	if !ok {
+		return errDeposed
+	}
+	c.closed.end(nil)
+
+	if err := m.transfer(c, previous, leaving, token.Int); err != nil {
+		return err
+	}
+	c.transit = time.Since(began)
+
+	var all []fsm.KeyName
+	receivers := map[string]int64{}
+	for name, keys := range leaving {
+		all, receivers[name] = append(all, keys...), keyBytes
+	}
+	m.awaitOffsite(receivers)
+	began = time.Now()
+	if err := m.clear(all, c.end, &previous.cleared); err != nil {
+		return err
+	}
+	c.clearing = max(time.Since(began)-time.Duration(min(1+len(all)/clearBatch, 2))*m.trips.to(m.from.Name()), 0)
+	c.cleared.end(nil)
+	return nil
+}
+
+// checkDestinations returns an error if the source must keep serving a chunk's keys, because a group is unavailable,
+// has no room for them and the chunks in flight, or could not replicate them to another region.
+func (m *migration) checkDestinations(c *chunk) error {
+	receivers := map[string]int64{}
+	for _, k := range c.keys {
+		receivers[k.to] = c.inFlight
+	}
+	var offsite error
+	var checking sync.WaitGroup
+	if !m.returning {
+		checking.Go(func() { offsite = m.requireOffsite(receivers) })
+	}
+	capacity := forEach(m.others(), func(name string) error { return m.checkCapacity(name, receivers[name]) })
+	checking.Wait()
+	return cmp.Or(offsite, capacity)
+}
+
+// transfer stores a closed chunk's keys in their destinations, and opens its slots in all other groups. token is the
+// highest fencing token that the source has issued for them.
+func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm.KeyName, token int64) error {
+	state, loads, others := m.snapshot(), map[string]*load{}, m.others()
+	for _, name := range others {
+		loads[name] = &load{migration: m, state: state, to: name}
+	}
+	if err := forEach(others, func(name string) error { return loads[name].run(leaving[name], token) }); err != nil {
+		return err
+	}
+	split := false
+	for _, l := range loads {
+		c.delay, split = max(c.delay, l.delay), split || l.versions != nil
+	}
+	if err := previous.loaded.wait(); err != nil {
+		return err
+	}
+	if !split { // otherwise only this chunk's move.open can tell whether its values are complete
+		c.loaded.end(nil)
+	}
+	if err := forEach(others, func(name string) error {
+		return m.exec(name, append([]string{"move.open", m.number(), m.from.Name(), strconv.Itoa(c.end)}, loads[name].versions...)...)
+	}); err != nil {
+		return err
+	}
+	c.loaded.end(nil)
+	return nil
+}
+
+// clearBatch is how many migrated keys one entry deletes. No other entry is applied meanwhile.
+const clearBatch = 4000
+
+// clear deletes migrated keys from the source. Its last entry also records that all slots below slot are done, and so
+// follows all others, and the step after if that is not nil.
+func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
+	var byDB [fsm.Databases][]string
+	for _, k := range keys {
+		byDB[k.DB] = append(byDB[k.DB], k.Key)
+	}
+	var calls [][]string
+	for db, keys := range byDB {
+		for part := range slices.Chunk(keys, clearBatch) {
+			calls = append(calls, append([]string{"move.clear", m.number(), "0", strconv.Itoa(db)}, part...))
+		}
+	}
+	last := []string{"move.clear", m.number(), "0", "0"}
+	if n := len(calls) - 1; n >= 0 {
+		calls, last = calls[:n], calls[n]
+	}
+	if _, err := inParallel(calls, maxRequests, func(args []string) error { return m.exec(m.from.Name(), args...) }); err != nil {
+		return err
+	}
+	if after != nil && after.wait() != nil {
+		return errStopped
+	}
+	last[2] = strconv.Itoa(slot)
+	return m.exec(m.from.Name(), last...)
+}
