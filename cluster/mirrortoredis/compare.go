@@ -120,10 +120,5 @@ func equal(i fsm.Image, reply any) bool {
 			ours = append(ours, value)
 		}
 	}
-	theirs := externalredis.Texts(nil, reply)
-	if kind == "zset" {
-		externalredis.TidyScores(ours)
-		externalredis.TidyScores(theirs)
-	}
-	return externalredis.Equal(kind, ours, theirs)
+	return externalredis.Equal(kind, ours, externalredis.Texts(nil, reply))
 }

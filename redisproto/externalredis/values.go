@@ -27,7 +27,7 @@ var Types = map[string]Type{
 }
 
 // Read returns the command that reads a whole value. [Texts] extracts the elements from its reply.
-func (t Type) Read(key string) []any { return slices.Insert(slices.Clone(t.whole), 1, any(key)) }
+func (t Type) Read(key string) []any { return slices.Concat(t.whole[:1], []any{key}, t.whole[1:]) }
 
 // Texts appends the strings in a reply, flattening nested arrays.
 func Texts(dst []string, reply any) []string {
@@ -53,26 +53,35 @@ func TidyScores(elems []string) {
 }
 
 // Equal reports whether two values of a type have the same elements, ignoring order for sets, hashes and sorted
-// sets. Scores must be normalized by [TidyScores].
+// sets. Scores are compared as numbers.
 func Equal(kind string, a, b []string) bool {
+	if slices.Equal(a, b) {
+		return true
+	}
 	width := 1 // number of strings per element
 	switch kind {
 	case "set":
 	case "hash", "zset":
 		width = 2
 	default:
-		return slices.Equal(a, b)
+		return false
 	}
 	values := make(map[string]string, len(a)/width)
 	for e := range slices.Chunk(a, width) {
 		values[e[0]] = e[len(e)-1]
 	}
 	for e := range slices.Chunk(b, width) {
-		if v, ok := values[e[0]]; !ok || v != e[len(e)-1] {
+		if v, ok := values[e[0]]; !ok || v != e[len(e)-1] && (kind != "zset" || !sameNumber(v, e[1])) {
 			return false
 		}
 	}
 	return len(a) == len(b)
+}
+
+func sameNumber(a, b string) bool {
+	x, errA := strconv.ParseFloat(a, 64)
+	y, errB := strconv.ParseFloat(b, 64)
+	return errA == nil && errB == nil && x == y
 }
 
 // Info returns the fields in the reply to INFO.

@@ -96,7 +96,7 @@ func TestImportIsCompleteOrFails(t *testing.T) {
 	runScenarios(t, nil, map[string]func(scenario){
 		"sentinel": scenario.sentinel, "sentinel with TLS": scenario.sentinelWithTLS, "append-only file": scenario.appendOnly,
 		"replica": scenario.replica, "gaps of servers": scenario.serverGaps, "gaps of files": scenario.fileGaps, "late changes": scenario.lateChanges,
-		"selection": scenario.selection, "member TTLs": scenario.memberTTLs, "streams": scenario.streams, "bad key": scenario.badKey,
+		"selection": scenario.selection, "member TTLs": scenario.memberTTLs, "streams": scenario.streams, "bad key": scenario.badKey, "differences": scenario.differences,
 	})
 }
 

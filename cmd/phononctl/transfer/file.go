@@ -108,12 +108,12 @@ func (f *fileSource) readTTL(ctx context.Context, _ int, it item) (value, error)
 	return valueAt(it.entry, now), err
 }
 
-func (f *fileSource) read(ctx context.Context, db int, items []item) ([]value, error) {
+func (f *fileSource) read(ctx context.Context, db int, items []item, what contents) ([]value, error) {
 	values := make([]value, len(items))
 	for i, it := range items {
 		v, err := f.readTTL(ctx, db, it)
 		if err == nil && v.kind != "" {
-			err = f.load(it.entry, &v)
+			err = f.load(it.entry, &v, what)
 		}
 		if err != nil {
 			return nil, f.result(err)
@@ -124,7 +124,7 @@ func (f *fileSource) read(ctx context.Context, db int, items []item) ([]value, e
 }
 
 // load adds the contents to a value.
-func (f *fileSource) load(e *rdbfile.Entry, v *value) error {
+func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 	if v.elems = e.Elements; v.elems == nil {
 		err := f.Walk(e, func(s string) error {
 			v.elems = append(v.elems, s)
@@ -137,8 +137,11 @@ func (f *fileSource) load(e *rdbfile.Entry, v *value) error {
 	if v.kind != "stream" {
 		return nil
 	}
+	if v.elems = append(v.elems, ""); what == elementsOnly { // as from a server
+		return nil
+	}
 	dump, err := f.Dump(e)
-	v.elems, v.dumped = append(v.elems, ""), string(dump) // as from a server
+	v.dumped = string(dump)
 	return err
 }
 

@@ -75,7 +75,7 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 		}
 		return found, err
 	}
-	values, err := m.read(ctx, db, items)
+	values, err := m.read(ctx, db, items, elementsOnly)
 	if err != nil {
 		return nil, err
 	}

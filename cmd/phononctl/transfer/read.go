@@ -90,15 +90,16 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
 // read uses one transaction if the server is a standalone Redis.
-func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
+func (m *endpoint) read(ctx context.Context, db int, items []item, what contents) ([]value, error) {
 	p := m.db(db).TxPipeline()
 	if m.phonond || m.cluster { // a transaction cannot span groups or slots, and one per key would be slow
 		p = m.db(db).Pipeline()
 	}
-	replies, dumps, ttls := make([]*redis.Cmd, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
+	replies, dumps, ttls := make([]redis.Cmder, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
 	for i, it := range items {
-		replies[i] = p.Do(ctx, externalredis.Types[it.kind].Read(it.key)...)
-		if it.kind == "stream" {
+		replies[i] = readCommand(ctx, it)
+		p.Process(ctx, replies[i])
+		if it.kind == "stream" && what == withDumps {
 			dumps[i] = p.Dump(ctx, it.key)
 		}
 		ttls[i] = redis.NewIntCmd(ctx, "pttl", it.key)
@@ -110,10 +111,12 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 	}
 	values, now := make([]value, len(items)), time.Now()
 	for i, it := range items {
-		reply, err := replies[i].Result()
-		v := value{kind: it.kind, elems: externalredis.Texts(nil, reply), at: now, late: now.Sub(asked).Milliseconds()}
-		if err == nil && it.kind == "stream" {
+		err := replies[i].Err()
+		v := value{kind: it.kind, elems: elements(replies[i]), at: now, late: now.Sub(asked).Milliseconds()}
+		if it.kind == "stream" {
 			v.elems = append(v.elems, "") // an empty stream is a value, too
+		}
+		if err == nil && dumps[i] != nil {
 			v.dumped, err = dumps[i].Result()
 		}
 		if err == nil {
@@ -130,12 +133,27 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 		case err != nil:
 			return nil, err
 		}
-		if v.kind == "zset" {
-			externalredis.TidyScores(v.elems)
-		}
 		values[i] = v
 	}
 	return values, m.refreshTTLs(ctx, db, items, values)
+}
+
+// readCommand returns the command that reads a whole value. A flat array is decoded as strings, which saves an
+// allocation and a copy per element.
+func readCommand(ctx context.Context, it item) redis.Cmder {
+	args := externalredis.Types[it.kind].Read(it.key)
+	if it.kind == "string" || it.kind == "stream" {
+		return redis.NewCmd(ctx, args...)
+	}
+	return redis.NewStringSliceCmd(ctx, args...)
+}
+
+// elements returns the strings in the reply to a [readCommand].
+func elements(cmd redis.Cmder) []string {
+	if flat, ok := cmd.(*redis.StringSliceCmd); ok {
+		return flat.Val()
+	}
+	return externalredis.Texts(nil, cmd.(*redis.Cmd).Val())
 }
 
 func (m *endpoint) length(ctx context.Context, db int, it item) (int64, error) {
@@ -323,7 +341,7 @@ func (v value) dump(phonond bool) []byte {
 
 func appendScore(b []byte, text string, asBits bool) []byte {
 	f, _ := strconv.ParseFloat(text, 64)
-	switch {
+	switch f += 0; { // turns -0 into 0
 	case asBits:
 		return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
 	case math.IsInf(f, 1):
