@@ -57,7 +57,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 		}
 		r = whole
 		a.sum.skipLongStrings = true
-		defer func() { a.sum.skipLongStrings = false }()
+		defer func() { a.sum.skipLongStrings, a.mainArgument = false, nil }()
 	}
 	if r.Kind == RegisterProposer {
 		a.registerProposer(r)

@@ -83,8 +83,22 @@ func (m *machine) addChunk(r *Request) (whole *Request, missing bool, err error)
 	case len(rest) > 0 || joined.Kind == Chunk || joined.Kind == RegisterProposer:
 		return nil, false, fmt.Errorf("%w: reassembled chunks are not a valid request", ErrEntry)
 	}
+	m.mainArgument = mainArgument(&joined, u.data)
 	m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
 	return &joined, false, nil
+}
+
+// mainArgument returns the argument that fills nearly all of a reassembled request's buffer, or nil. Nothing else
+// uses that buffer, and it never changes, so a key may keep the argument instead of a copy.
+func mainArgument(r *Request, buffer []byte) []byte {
+	for _, c := range r.Calls {
+		for _, arg := range c.Args {
+			if len(arg) > cap(buffer)-cap(buffer)/16 {
+				return arg
+			}
+		}
+	}
+	return nil
 }
 
 func (e *encoder) partialRequests(list []partialRequest) {

@@ -115,3 +115,18 @@ func TestRequestWithMissingChunkIsNotExecuted(t *testing.T) {
 		t.Errorf("machine keeps %d partial requests, want maxPartialRequests", n)
 	}
 }
+
+// A value keeps the buffer in which its request was reassembled, but only if little else would stay in memory.
+func TestLargeValueIsNotCopiedAfterReassembly(t *testing.T) {
+	const size = 1 << 20
+	value := strings.Repeat("x", size)
+	for values, want := range map[int]uint64{1: 1, 2: 4} {
+		r := newHarness(t)
+		chunks := inChunks(size/4, 100, slices.Repeat([]command.Call{callOf(0, "SET", "large", value)}, values)...)
+		before := allocated()
+		r.apply(chunks...)
+		if got := (allocated() - before) / size; got != want || r.do("GET", "large").Str != value {
+			t.Errorf("%d values: allocated %d MiB, want %d, or the value is wrong", values, got, want)
+		}
+	}
+}

@@ -301,6 +301,14 @@ func (t *txn) replace(key []byte, e record) {
 	t.putIn(t.db, key, e)
 }
 
+// storable returns an argument as a string that a key can keep.
+func (t *txn) storable(arg []byte) string {
+	if main := t.untracked.mainArgument; len(arg) == len(main) && len(arg) > 0 && &arg[0] == &main[0] {
+		return borrow(arg)
+	}
+	return string(arg)
+}
+
 // setString stores a string with the given expiry.
 func (t *txn) setString(key []byte, s string, at expiry) {
 	e := record{value: textValue(s)}

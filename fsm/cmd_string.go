@@ -95,7 +95,7 @@ func setAccess(args [][]byte) string {
 
 func setCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) == 3 {
-		t.setString(args[1], string(args[2]), 0)
+		t.setString(args[1], t.storable(args[2]), 0)
 		return resp.OK
 	}
 	o, ok := parseSetOptions(true, args[3:])
@@ -126,9 +126,9 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		at = old.expiry()
 	}
 	if o.nx {
-		t.setPlainLock(args[1], string(args[2]), at)
+		t.setPlainLock(args[1], t.storable(args[2]), at)
 	} else {
-		t.setString(args[1], string(args[2]), at)
+		t.setString(args[1], t.storable(args[2]), at)
 	}
 	if o.expiry != nil {
 		t.notify(EventGeneric, "expire", args[1])

@@ -294,7 +294,7 @@ func decodeSlice[T any](d *decoder, least int, read func(*decoder, *T)) []T {
 	all := make([]T, min(n, maxPrealloc))
 	for i := 0; i < n && d.err == nil; i++ {
 		if i == len(all) {
-			all = append(all, *new(T))
+			all = append(all, make([]T, min(n-i, 3*i))...)
 		}
 		read(d, &all[i])
 	}

@@ -307,5 +307,5 @@ func (e elements[V]) sample(r *random, count int) []element[V] {
 	return chosen
 }
 
-// borrow returns b as a string without copying it. The result must not be kept.
+// borrow returns b as a string without copying it. b must not change while the string is in use.
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

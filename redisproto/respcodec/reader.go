@@ -21,6 +21,9 @@ const (
 	// pipeline is not split at the end of a buffer. For short commands the buffer is twice the read size.
 	minRead = 4 << 10
 	maxRead = 32 << 10
+	// The buffer of a long argument doubles until 1/maxGrowth of it has arrived, and then takes its full size. That
+	// saves the largest copies, and a declared length alone still allocates nothing.
+	maxGrowth = 8
 )
 
 // Reader parses the commands of one connection. Arguments alias its buffer, which is never overwritten, so
@@ -42,7 +45,9 @@ func (r *Reader) ReadBuffer() []byte {
 	if cap(r.buf)-len(r.buf) < r.want || len(begun) == 0 && cap(r.buf) > 2*maxRead {
 		size := 2 * len(begun)
 		if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs
-			size = min(size, max(r.pos-r.start+r.size+len("\r\n"), len(begun)*5/4)) // grow by at least 25%, since more arguments may follow
+			if whole := r.pos - r.start + r.size + len("\r\n"); whole <= maxGrowth*len(begun) {
+				size = max(whole, len(begun)*5/4) // grow by at least 25%, since more arguments may follow
+			}
 		}
 		r.buf = append(make([]byte, 0, r.want+max(r.want, size, len(begun))), begun...)
 		r.pos -= r.start
