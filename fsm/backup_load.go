@@ -247,7 +247,7 @@ type backupItem struct {
 // backupItems decodes a sequence of items.
 func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 	return func(yield func(backupItem, error) bool) {
-		d := newSnapshotReader(bytes.NewReader(b))
+		d := newBytesReader(b)
 		for len(d.peek(1)) > 0 {
 			item := d.backupItem(h)
 			if d.err != nil {

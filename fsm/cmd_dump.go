@@ -46,6 +46,7 @@ func appendDump(v *record) []byte {
 		return appendStreamDump(s)
 	}
 	var b bytes.Buffer
+	b.Grow(len(v.str()) + 2 + binary.MaxVarintLen64 + dumpTrailer) // all of a string's payload
 	e := newEncoder(&b)
 	e.byte(DumpVersion)
 	e.byte(byte(v.kind()))
@@ -73,7 +74,7 @@ func parseDump(b []byte, h hasher) (e record, errReply resp.Value) {
 	if n < 2 || b[0] != DumpVersion || binary.BigEndian.Uint64(b[n:]) != xxhash.Sum64(b[:n]) {
 		return e, errDumpChecksum
 	}
-	d := newSnapshotReader(bytes.NewReader(b[1:n]))
+	d := newBytesReader(b[1:n])
 	e.value = d.dumpedValue(kind(d.byte()), h)
 	if rest := d.peek(1); d.err != nil || len(rest) > 0 || len(e.str()) > max(MaxString, len(b)) {
 		return record{}, errDumpFormat

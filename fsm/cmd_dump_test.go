@@ -162,3 +162,17 @@ func tryDump(t *testing.T, b []byte) {
 		t.Fatalf("dump %x re-encodes as %x, which does not round-trip: %v", b, dump, errReply)
 	}
 }
+
+// An import or export calls these for every key.
+func TestDumpAndRestoreOfSmallValueAllocateLittle(t *testing.T) {
+	const n = 1000
+	r := newHarness(t)
+	r.do("HSET", "k", "field", "value")
+	before := allocated()
+	for range n {
+		wantReply(t, r.do("RESTORE", "copy", "0", r.do("DUMP", "k").Str, "REPLACE"), resp.OK)
+	}
+	if used := (allocated() - before) / n; used > 4<<10 {
+		t.Errorf("DUMP and RESTORE allocated %d bytes, want at most 4 KiB", used)
+	}
+}

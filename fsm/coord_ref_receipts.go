@@ -252,7 +252,7 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errMigration
 	}
-	d := newSnapshotReader(bytes.NewReader(args[2]))
+	d := newBytesReader(args[2])
 	if window := d.varint(); window < receiptTTL {
 		t.evicted = max(t.now()-window-1, 1)
 	}

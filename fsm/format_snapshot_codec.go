@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -28,9 +29,8 @@ type encoder struct {
 	buf []byte
 }
 
-func newEncoder(w io.Writer) *encoder {
-	return &encoder{w: w, h: xxhash.New(), buf: make([]byte, 0, 2*snapshotBuffer)}
-}
+// newEncoder returns an encoder whose buffer grows with its input, because DUMP needs one for each value.
+func newEncoder(w io.Writer) *encoder { return &encoder{w: w, h: xxhash.New()} }
 
 // flush writes the buffer.
 func (e *encoder) flush() {
@@ -97,6 +97,11 @@ func newSnapshotReader(r io.Reader) *snapshotReader {
 	return &snapshotReader{r: r, h: xxhash.New(), buf: make([]byte, 0, snapshotBuffer)}
 }
 
+// newBytesReader is like newSnapshotReader for input that is in memory. A short one gets a short buffer.
+func newBytesReader(b []byte) *snapshotReader {
+	return &snapshotReader{r: bytes.NewReader(b), h: xxhash.New(), buf: make([]byte, 0, min(len(b), snapshotBuffer))}
+}
+
 func (d *snapshotReader) fail(err error) {
 	if d.err != nil {
 		return
@@ -116,7 +121,7 @@ func (d *snapshotReader) failf(format string, args ...any) {
 func (d *snapshotReader) peek(n int) []byte {
 	if len(d.buf)-d.pos < n && d.err == nil {
 		d.sum()
-		got, err := io.ReadAtLeast(d.r, d.buf[len(d.buf):cap(d.buf)], n-len(d.buf))
+		got, err := io.ReadAtLeast(d.r, d.buf[len(d.buf):cap(d.buf)], min(n, cap(d.buf))-len(d.buf))
 		d.buf = d.buf[:len(d.buf)+got]
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			d.fail(err)
