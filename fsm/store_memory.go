@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -82,16 +83,22 @@ func (s set) bytes() int64  { return setBytes + s.weight() }
 func (z zset) bytes() int64 { return zsetBytes + z.scores.weight() }
 func (l list) bytes() int64 { return listBytes + l.weight() }
 
-// EstimateMemory approximates the MEMORY USAGE of a key that is not stored yet. kind is as TYPE replies. The value has
-// length members, whose strings have content bytes in total. Consumer groups are not counted.
+// EstimateMemory approximates the heap that a key will take. kind is as TYPE replies. The value has length members,
+// whose strings have content bytes in total. Consumer groups are not counted. The result is about the key's MEMORY
+// USAGE, unless the value will be packed.
 func EstimateMemory(key, kind string, length, content int64, expires bool) int64 {
 	const (
-		padding          = 4 // what textBytes adds on average
-		streamEntryBytes = 4 // the id, the field count and a share of the block
+		padding          = 4  // what textBytes adds on average
+		streamEntryBytes = 4  // the id, the field count and a share of the block
+		packBytes        = 32 // the header, and what a key takes beyond stringBytes
+		packedEntryBytes = 4  // the lengths, or a length and a short score
 	)
 	n := stringBytes + textBytes(key) + content
 	if expires {
 		n += extrasBytes + deadlineBytes
+	}
+	if kind != "string" && kind != "stream" && length <= packed.MaxEntries && content+length*packedEntryBytes <= packed.MaxBytes {
+		return n + packBytes + length*packedEntryBytes
 	}
 	switch kind {
 	case "hash":

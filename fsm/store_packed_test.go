@@ -205,17 +205,20 @@ func TestSmallCollectionsTakeLittleMemory(t *testing.T) {
 		{"SADD", 10, func(i int) []string { return []string{fmt.Sprint(i)} }, 109},
 		{"ZADD", 5, func(i int) []string { return []string{fmt.Sprint(i), fmt.Sprint("member", i)} }, 141},
 	} {
+		var elements []string
+		for i := range c.elements {
+			elements = append(elements, c.element(i)...)
+		}
 		r := newHarness(t)
 		before := heapBytes()
 		for key := range keys {
-			args := []string{c.command, benchKey(key)}
-			for i := range c.elements {
-				args = append(args, c.element(i)...)
-			}
-			r.do(args...)
+			r.do(append([]string{c.command, benchKey(key)}, elements...)...)
 		}
 		got := (heapBytes() - before) / keys
-		t.Logf("%s of %d: %d bytes per key", c.command, c.elements, got)
+		estimate := uint64(EstimateMemory(benchKey(0), r.do("TYPE", benchKey(0)).Str, int64(c.elements), int64(len(strings.Join(elements, ""))), false))
+		if estimate < got*3/4 || estimate > got*3/2 {
+			t.Errorf("%s of %d: %d bytes per key, but estimated %d", c.command, c.elements, got, estimate)
+		}
 		if got > c.redis*14/10 {
 			t.Errorf("%s of %d: %d bytes per key, and Redis takes %d", c.command, c.elements, got, c.redis)
 		}
