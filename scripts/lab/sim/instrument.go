@@ -20,6 +20,7 @@ import (
 func (r *run) instrument(c *group.Config) {
 	t := tracer{run: r, group: c.Name, replica: c.Replica}
 	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
+	c.Machine.PackedElements = r.plan.packedElements // the witness keeps the default, so it checks each form against the other
 	c.Machine.OnPanic = func(command string, p any) { r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p) }
 	if r.runs(commandsWorkload) && c.Name != placement.System {
 		t.witness = r.witness.Replica(c, func() time.Duration {

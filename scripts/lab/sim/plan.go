@@ -52,6 +52,7 @@ type plan struct {
 	burst                  time.Duration // how long the clients hardly pause, around the start of a fault
 	expiries               int           // see [fsm.Config]
 	readReplyBytes         int64
+	packedElements         int
 
 	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
 	yieldOdds, stallOdds uint64        // see [replay.Seed]
@@ -112,6 +113,7 @@ func makePlan(o Options) (plan, error) {
 		}
 	}
 	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
+	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
 	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == "dead-node" }) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -89,10 +90,38 @@ func (r *rolling) sendCommands(n *proctest.Node) error {
 		if err != nil {
 			return fmt.Errorf("node %s, %s: %w", n.ID, some[len(replies)], err)
 		}
-		for i, v := range replies {
-			if v.IsError() && (strings.HasPrefix(v.Str, "TIMEOUT") || strings.HasPrefix(v.Str, "UNKNOWN")) {
-				return fmt.Errorf("node %s, %s: %s", n.ID, some[i], v.Str)
+		if i := slices.IndexFunc(replies, isUnanswered); i >= 0 {
+			return fmt.Errorf("node %s, %s: %s", n.ID, some[i], replies[i].Str)
+		}
+	}
+	if err := r.resizeCollections(c); err != nil {
+		return fmt.Errorf("node %s: %w", n.ID, err)
+	}
+	return nil
+}
+
+func isUnanswered(v resp.Value) bool {
+	return v.IsError() && (strings.HasPrefix(v.Str, "TIMEOUT") || strings.HasPrefix(v.Str, "UNKNOWN"))
+}
+
+// resizeCollections continues a workload in which collections change between the packed form and B-trees. The
+// digests cover every length, and the replies of writes such as SPOP. Transactions keep the number of commits low.
+func (r *rolling) resizeCollections(c *proctest.Conn) error {
+	const transactions, calls = 15, 50
+	for range transactions {
+		commands := [][]string{{"MULTI"}}
+		for len(commands) <= calls {
+			// With a random read, the leader would log the effects instead of the calls.
+			if next := r.collections.Next(); !strings.Contains(next[0], "RAND") {
+				commands = append(commands, next)
 			}
+		}
+		replies, err := c.MustPipe(append(commands, []string{"EXEC"}))
+		if err != nil {
+			return fmt.Errorf("resize collections: %w", err)
+		}
+		if got := len(replies[len(replies)-1].Elems); got != calls {
+			return fmt.Errorf("resize collections: EXEC has %d replies, want %d", got, calls)
 		}
 	}
 	return nil

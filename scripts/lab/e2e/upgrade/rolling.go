@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/fsm/system"
+	"phonond/scripts/harness/collections"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -19,6 +20,7 @@ type rolling struct {
 	hold          bool   // delay the new feature level (PHONON.UPGRADE HOLD), and downgrade a node after all are upgraded
 	commands      []string
 	rounds        int // how many rounds of commands were sent
+	collections   *collections.Workload
 	cluster       *proctest.Cluster
 	loads         []*proctest.Load
 	events        *events

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/scripts/harness/collections"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -83,7 +84,7 @@ func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration
 	// With a single region all keys are in one group, so that commands on several keys can be
 	// executed.
 	for i, regions := range [][]proctest.Region{{{Name: "east", Nodes: 3}}, {{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}} {
-		r := &rolling{from: old, to: current, commands: commands, hold: i == 0}
+		r := &rolling{from: old, to: current, commands: commands, collections: collections.New("{resized}:", uint64(i)), hold: i == 0}
 		o := proctest.Options{Program: old, Regions: regions, Config: settings}
 		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error { r.cluster = c; return r.upgrade(ctx) }); err != nil {
 			return fmt.Errorf("%v: %w", regions, err)
