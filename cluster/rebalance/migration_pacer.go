@@ -18,7 +18,7 @@ type Limits struct {
 // DefaultLimits returns the limits that nodes use. The window covers the ten round trips of a chunk at the rate at
 // which a group replicates across regions. The share leaves room for work that the source cannot time, such as the
 // followers'.
-func DefaultLimits() Limits { return Limits{Chunk: 256 << 10, Window: 32 << 20, Share: 0.07} }
+func DefaultLimits() Limits { return Limits{Chunk: 256 << 10, Window: 32 << 20, Share: 0.09} }
 
 const (
 	// windowChunks is how many chunks share a wide window.
@@ -28,7 +28,7 @@ const (
 	idleDelay = 250 * time.Millisecond
 	busyDelay = 50 * time.Millisecond
 	// maxGrowth is the factor by which the window can grow while one window is sent.
-	maxGrowth = 3
+	maxGrowth = 8
 	// minHold is the least pause between chunks while the migration is held. It covers a router's backoff.
 	minHold = 100 * time.Millisecond
 	// chunksPerSecond is how many chunks at least make up a second's worth of the rate limit.
@@ -65,7 +65,7 @@ type pacer struct {
 	started  flight // the chunk that started last
 	finished flight // the chunk that finished last
 	idleFrom time.Time
-	latency  time.Duration // what that chunk took without its delay
+	latency  time.Duration // the least that a chunk has taken, without its delay
 }
 
 func newPacer(l Limits) *pacer { return &pacer{Limits: l, window: l.Chunk} }
@@ -106,7 +106,9 @@ func (p *pacer) start(f *flight) {
 // finish records the end of a chunk, and adapts the window to its delay.
 func (p *pacer) finish(f *flight, c conditions) {
 	p.chunks, p.bytes, p.finished, p.idleFrom = p.chunks-1, p.bytes-f.size, *f, time.Now()
-	p.latency = time.Since(f.began) - f.delay
+	if latency := time.Since(f.began) - f.delay; p.latency == 0 || latency < p.latency {
+		p.latency = latency
+	}
 	target := idleDelay
 	if p.yields(c) {
 		target = busyDelay

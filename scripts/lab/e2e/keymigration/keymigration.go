@@ -43,7 +43,7 @@ func Run(ctx context.Context, args []string) error {
 	fs.IntVar(&o.clients, "clients", 16, "`clients` that write other keys")
 	fs.DurationVar(&o.each, "time", 15*time.Second, "how long to measure before and after the migration")
 	fs.DurationVar(&o.timeout, "patience", 30*time.Minute, "timeout for the migration")
-	fs.DurationVar(&o.turn, "turn", 10*time.Second, "length of the alternating periods in which the migration runs and is paused")
+	fs.DurationVar(&o.turn, "turn", time.Minute, "length of the alternating periods in which the migration runs and is paused")
 	fs.StringVar(&o.store, "store", "wal", "the log `store`: wal or bolt")
 	if err := fs.Parse(args); err != nil {
 		return err
