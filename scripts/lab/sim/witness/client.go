@@ -24,7 +24,7 @@ type Client struct {
 	Pipe     func(commands [][]string) ([]resp.Value, error)
 	Rand     *rand.Rand
 
-	seen map[*shadow]position // where the last operation in each group took effect
+	seen map[scope]position // where the last operation in each scope took effect
 }
 
 // op is a command or a transaction.
@@ -182,7 +182,7 @@ func (c *Client) finish(ops []*op, replies []resp.Value) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.seen == nil {
-		c.seen = map[*shadow]position{}
+		c.seen = map[scope]position{}
 	}
 	early := slices.ContainsFunc(ops, func(o *op) bool {
 		return slices.ContainsFunc(o.calls, func(c command.Call) bool { return c.Spec.RunsScript() || c.Spec.Has(command.Random) })
