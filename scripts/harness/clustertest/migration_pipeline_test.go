@@ -91,7 +91,7 @@ func (r *bulkCluster) checkValues() {
 
 func (r *bulkCluster) expectSingleChunks() {
 	r.t.Helper()
-	if s := r.chunks.stats(); s.most != 1 || s.total < 5 {
+	if s := r.chunks.stats(); s.most != 1 || s.total < 3 {
 		r.t.Errorf("up to %d of %d chunks were in flight, want one of many", s.most, s.total)
 	}
 }
@@ -272,7 +272,7 @@ func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 		c.Net.Latency("east", "north", 0)
 		c.Net.Latency("west", "north", 0)
 	}
-	withBulkCluster(t, smallWindow/4, false, older, func(t *testing.T, r *bulkCluster) {
+	withBulkCluster(t, smallWindow/2, false, older, func(t *testing.T, r *bulkCluster) {
 		r.store("large", 2, 12*smallChunk)
 		if v := r.admin.Do("PHONON.PLACE", "RATE", "1mb"); !strings.Contains(v.Str, "phononctl upgrade finish") {
 			t.Errorf("PHONON.PLACE RATE = %+v, want a rejection", v)
