@@ -174,11 +174,10 @@ func (a *applying) execute(r *Request) Outcome {
 			}
 		}
 		replies[i] = reply
-		if r.Kind != Run {
-			continue
+		if r.Kind == Run {
+			a.serve()
 		}
-		a.serve()
-		if writes && a.level >= command.LevelJobs {
+		if r.Kind == Run && writes && a.level >= command.LevelJobs {
 			if writeBudget -= reply.Size(); writeBudget < 0 {
 				break
 			}
