@@ -208,6 +208,10 @@ func (p *pipeline) add(name string, i int) {
 	if at < 0 {
 		at = len(p.requests)
 		p.requests = append(p.requests, &request{group: name, readOnly: !writes})
+		if i == 0 { // usually this request takes all calls
+			n := min(len(p.calls), maxCalls)
+			p.requests[0].calls, p.requests[0].at = make([]command.Call, 0, n), make([]int, 0, n)
+		}
 	}
 	q := p.requests[at]
 	if len(q.calls) > 0 && (q.full || alone || q.readOnly && (writes || len(q.calls) == p.maxReads)) {
