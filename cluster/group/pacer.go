@@ -40,9 +40,12 @@ func (p *pacer) observe(latency time.Duration) {
 	p.lowest[0] = min(p.lowest[0], latency)
 }
 
+// latency returns the lowest recent latency.
+func (p *pacer) latency() time.Duration { return min(p.lowest[0], p.lowest[1]) }
+
 // window returns how many operations may be in flight, and the time between their starts.
 func (p *pacer) window() (n int, spacing time.Duration) {
-	latency := min(p.lowest[0], p.lowest[1])
+	latency := p.latency()
 	spacing = max(latency/pipelineDepth, p.minSpacing)
 	return 1 + int(latency/spacing), spacing
 }

@@ -205,7 +205,7 @@ func (p *proposer) send(due bool) bool {
 		err := p.outcome(f, lead)
 		if err == nil {
 			observe(p.cfg.Timers.Commit, sent)
-			p.queue.observeCommit(time.Since(sent))
+			p.queue.observeCommit(time.Since(sent), e.calls)
 		}
 		if previous != nil {
 			<-previous.done // complete entries in log order, in which scripts publish their messages

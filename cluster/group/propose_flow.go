@@ -12,6 +12,7 @@ const minEntrySpacing = 2 * time.Millisecond
 // flow is the part of a [queue] that decides when the next entry is proposed.
 type flow struct {
 	pacer
+	linger     linger
 	bytes      int           // the size of the entries in flight
 	reserved   bool          // the proposer is building an entry
 	deferred   bool          // the proposer waits for its turn
@@ -32,7 +33,7 @@ func (q *queue) delay() time.Duration {
 	case (q.bytes >= overlapBytes || f.overflowed) && f.inFlight < 2*window:
 		return 0
 	}
-	return f.delay()
+	return max(f.delay(), f.linger.delay(q.queuedCalls))
 }
 
 // signalIfWorthwhile wakes the proposer, unless it would only go on waiting for its turn. q.mu must be held.
@@ -49,7 +50,7 @@ func (q *queue) reserve() time.Duration {
 	defer q.mu.Unlock()
 	d := q.delay()
 	if q.flow.deferred = d > 0; d == 0 {
-		q.flow.reserved, q.flow.overflowed = true, false
+		q.flow.reserved, q.flow.overflowed, q.flow.linger = true, false, linger{}
 	}
 	return d
 }
@@ -68,11 +69,15 @@ func (q *queue) entryProposed(bytes int) {
 	q.flow.reserved, q.flow.bytes = false, q.flow.bytes+bytes
 }
 
-// observeCommit records how long an entry took from its proposal until it was applied.
-func (q *queue) observeCommit(latency time.Duration) {
+// observeCommit records how long an entry took from its proposal until it was applied. Its requests must not have
+// been answered yet.
+func (q *queue) observeCommit(latency time.Duration, requests []*proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.flow.observe(latency)
+	if window, _ := q.flow.window(); window == 1 { // pipelined entries are evenly spaced instead
+		q.flow.linger = newLinger(countCalls(requests), q.queuedCalls, latency, q.flow.latency())
+	}
 }
 
 func (q *queue) entryDone(bytes int) {

@@ -25,9 +25,10 @@ const (
 type queue struct {
 	entryBytes, entryRequests int // the bounds of one entry
 
-	mu    sync.Mutex
-	calls []*proposal
-	large []*largeRequest // requests being proposed in chunks, oldest first
+	mu          sync.Mutex
+	calls       []*proposal
+	queuedCalls int             // the number of commands in calls
+	large       []*largeRequest // requests being proposed in chunks, oldest first
 	// chunkTarget is the chunk size in bytes; 0 means entryBytes. canChunk reports whether chunking is allowed;
 	// nil means no.
 	chunkTarget atomic.Int64
@@ -69,7 +70,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	if len(c.Request) > q.entryBytes && c.waiter == nil && q.mayChunk() {
 		q.large = append(q.large, &largeRequest{proposal: c})
 	} else {
-		q.calls = append(q.calls, c)
+		q.calls, q.queuedCalls = append(q.calls, c), q.queuedCalls+len(c.Calls)
 	}
 	q.signalIfWorthwhile()
 	return nil
@@ -170,7 +171,7 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	}
 	calls, reads := q.calls[:n:n], q.reads
 	q.calls, q.reads = q.calls[n:], nil
-	q.bytes -= bytes
+	q.bytes, q.queuedCalls = q.bytes-bytes, q.queuedCalls-countCalls(calls)
 	if len(q.large) > 0 {
 		calls = append(calls, q.nextChunk())
 	}
@@ -185,11 +186,18 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	return calls, reads, readyKeys
 }
 
+func countCalls(requests []*proposal) (n int) {
+	for _, r := range requests {
+		n += len(r.Calls)
+	}
+	return n
+}
+
 // fail empties the queue and completes everything in it with err. None of it was applied.
 func (q *queue) fail(err error) {
 	q.mu.Lock()
 	calls, large, reads, scripts := q.calls, q.large, q.reads, q.scripts
-	q.calls, q.large, q.reads, q.scripts, q.bytes = nil, nil, nil, nil, 0
+	q.calls, q.large, q.reads, q.scripts, q.bytes, q.queuedCalls = nil, nil, nil, nil, 0, 0
 	q.mu.Unlock()
 	for _, l := range large {
 		calls = append(calls, l.proposal)
