@@ -136,6 +136,11 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 			t.add(effect)
 		}
 	}
+	// A built-in script that fails is still cached. The log needs it too, or a later EVALSHA would fail there after its
+	// client was told that it ran.
+	if c.Spec.Scripting == command.RunText && reply.IsError() && t.fork.Wrote(before) {
+		t.add(t.loadOf(c.Args[1]))
+	}
 	return reply
 }
 
