@@ -27,16 +27,20 @@ const (
 // Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
 // while the scripts run: see [fsm.ReadSet].
 func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
-	deadline := time.Now().Add(r.cfg.Timeout)
+	deadline, original := time.Now().Add(r.cfg.Timeout), calls
+	r.learnLockScripts(calls)
+	if known := r.withBuiltins(calls); known != nil { // before the split, because built-in scripts need none
+		calls = known
+	}
 	for {
 		n := unmixedPrefix(calls)
-		part, failed := r.doUntil(ctx, deadline, calls[:n])
+		part, failed := r.doUntil(ctx, deadline, calls[:n], original[:n])
 		if replies == nil {
 			replies = part
 		} else {
 			replies = append(replies, part...)
 		}
-		if calls = calls[n:]; len(calls) == 0 {
+		if calls, original = calls[n:], original[n:]; len(calls) == 0 {
 			return replies
 		}
 		if !failed { // each part takes a round trip, so only a lack of progress counts against the timeout
@@ -46,14 +50,10 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 }
 
 // doUntil is [Router.Do] for one part of a pipeline. failed is true if a call got no reply from its group.
-func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls []command.Call) (replies []resp.Value, failed bool) {
+func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls, original []command.Call) (replies []resp.Value, failed bool) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	p := pipeline{Router: r, ctx: ctx, calls: calls}
-	r.learnLockScripts(calls)
-	if known := r.withBuiltins(calls); known != nil {
-		p.calls, p.original = known, calls
-	}
+	p := pipeline{Router: r, ctx: ctx, calls: calls, original: original}
 	replies = p.run()
 	return replies, len(p.failed) > 0
 }
@@ -78,7 +78,7 @@ type pipeline struct {
 	*Router
 	ctx         context.Context
 	calls       []command.Call
-	original    []command.Call // the calls as the client sent them, if some were replaced by built-in lock scripts; else nil
+	original    []command.Call // the calls as the client sent them; nil if none can have been replaced by a built-in lock script
 	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
 	unit        *unit          // if non-nil, the transaction or blocking call to send in place of the single call
 	replies     []resp.Value
