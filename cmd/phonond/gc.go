@@ -28,8 +28,8 @@ const memoryLimitRatio = 0.75
 // gcPercent returns GOGC for a live heap and max_memory, both in bytes. The memory up to max_memory is reserved for
 // the node, so garbage may fill it.
 func gcPercent(live, maxMemory int64) int {
-	garbage := max(freeGarbage, maxMemory-live)
-	return int(min(max(100*garbage/max(live, 1), minGCPercent), maxGCPercent))
+	garbage := float64(max(freeGarbage, maxMemory-live))
+	return int(min(max(100*garbage/float64(max(live, 1)), minGCPercent), maxGCPercent))
 }
 
 // limitHeap sets the default for GOMEMLIMIT.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ func TestGarbageAllowanceFollowsLiveHeapAndMaxMemory(t *testing.T) {
 	}{
 		{0, 0, 200}, {64 * mib, 0, 200}, {64 * mib, 64 * mib, 200}, {128 * mib, 0, 100}, {256 * mib, 0, 50}, {1 << 40, 0, 40},
 		{256 * mib, 4096 * mib, 200}, {2048 * mib, 4096 * mib, 100}, {5000 * mib, 4096 * mib, 40}, {1024 * mib, 1 << 44, 200},
+		{1024 * mib, math.MaxInt64, 200},
 	} {
 		if got := gcPercent(c.live, c.maxMemory); got != c.want {
 			t.Errorf("GOGC for %d MiB of %d MiB = %d, want %d", c.live/mib, c.maxMemory/mib, got, c.want)
