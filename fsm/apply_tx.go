@@ -304,7 +304,7 @@ func (t *txn) replace(key []byte, e record) {
 // storable returns an argument as a string that a key can keep.
 func (t *txn) storable(arg []byte) string {
 	if main := t.untracked.mainArgument; len(arg) == len(main) && len(arg) > 0 && &arg[0] == &main[0] {
-		return borrow(arg)
+		return unsafeString(arg)
 	}
 	return string(arg)
 }

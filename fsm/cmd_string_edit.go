@@ -179,5 +179,5 @@ func (m *machine) extend(s string, more []byte) string {
 	return unsafeString(b)
 }
 
-// unsafeString returns a string that aliases b, which must not be modified afterwards.
+// unsafeString returns a string that aliases b, which must not change while the string is in use.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

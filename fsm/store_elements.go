@@ -106,7 +106,7 @@ func (e elements[V]) get(name []byte) (val V, ok bool) {
 	if _, isText := any(&val).(*string); isText {
 		p = e.pack()
 	}
-	if found, ok := p.Find(borrow(name)); ok {
+	if found, ok := p.Find(unsafeString(name)); ok {
 		return unpackValue[V](found.Value), true
 	}
 	return val, false
@@ -116,7 +116,7 @@ func (e elements[V]) has(name []byte) bool {
 	if e.large() {
 		return e.data().dict.has(name)
 	}
-	_, ok := e.peek().Find(borrow(name))
+	_, ok := e.peek().Find(unsafeString(name))
 	return ok
 }
 
@@ -177,7 +177,7 @@ func (e elements[V]) delete(name []byte) bool {
 	if d.large {
 		return d.dict.delete(name)
 	}
-	old, found := d.draft.Peek().Find(borrow(name))
+	old, found := d.draft.Peek().Find(unsafeString(name))
 	if found {
 		d.draft.Remove(old.Span, weighElement(old.Name, unpackValue[V](old.Value)))
 	}
@@ -306,6 +306,3 @@ func (e elements[V]) sample(r *random, count int) []element[V] {
 	}
 	return chosen
 }
-
-// borrow returns b as a string without copying it. b must not change while the string is in use.
-func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

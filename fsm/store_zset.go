@@ -187,7 +187,7 @@ func (z zset) delete(name []byte) bool {
 	if d := z.data(); d.large {
 		d.order.Delete(zmember{old, string(name)})
 	} else {
-		z.rerank(borrow(name), old, true, 0, false)
+		z.rerank(unsafeString(name), old, true, 0, false)
 	}
 	return true
 }
