@@ -85,7 +85,7 @@ func (b Block) Memory() (sizes []int64, err error) {
 			return nil, err
 		}
 		item.record.setExpiry(expiresAt(item.deadline)) // only its presence matters
-		sizes = append(sizes, item.record.bytes(item.key))
+		sizes = append(sizes, item.record.footprint(item.key))
 	}
 	if len(sizes) != countItems(content) {
 		return nil, fmt.Errorf("%w: item length does not match its contents", ErrBlock)

@@ -131,8 +131,8 @@ func sortCmd(t *txn, args [][]byte) resp.Value {
 		return sorted
 	}
 	l := newList()
-	for _, e := range sorted.Elems {
-		l.push(right, e.Str) // a missing value is stored as ""
+	for _, e := range sorted.Elems { // a missing value is stored as ""
+		l.push(right, strings.Clone(e.Str)) // or each element could keep the pack of another hash in memory
 	}
 	t.replaceObject(o.store, l, "sortstore")
 	return resp.Int(l.len())

@@ -69,7 +69,7 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 			}
 			info := r.do("LOCK.INFO", key)
 			most = max(most, len(info.Field("holders").Elems))
-			fmt.Fprint(sum, r.m.Digest(), r.m.Bytes(), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(r.do("SESSION.OWNS", session)), show(r.do("REF.INFO", "R0").Field("processes")))
+			fmt.Fprint(sum, r.m.Digest(), bytesUnpacked(r.m), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(r.do("SESSION.OWNS", session)), show(r.do("REF.INFO", "R0").Field("processes")))
 			r.m.LockEvents(r.m.LastLockEvent()-100, func(e *LockEvent) { fmt.Fprint(sum, *e) })
 			for block := range r.m.Backup().Blocks(BackupBlock) {
 				sum.Write(block)

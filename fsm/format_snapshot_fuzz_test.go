@@ -62,7 +62,9 @@ func checkInvariants(t *testing.T, m *machine) {
 		keys, due, streams, locks, bytes := 0, 0, 0, 0, int64(0)
 		d.keys.each(func(key string, e record) bool {
 			keys++
-			bytes += recount(key, &e)
+			if bytes += e.footprint(key); e.bytes(key) != recount(key, &e) {
+				t.Fatalf("database %d: %q takes %d bytes, but its counters say %d", db, key, recount(key, &e), e.bytes(key))
+			}
 			if e.lock() != nil || e.isString() && strings.HasSuffix(key, ".lock") {
 				locks++
 				if d.locks.get([]byte(key)) == nil {

@@ -210,7 +210,7 @@ func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 		keys.each(func(key string, v record) bool {
 			buf = append(buf[:0], key...)
 			if from, to, _ := places.Of(buf); from == b.m.cfg.Group && to != from {
-				sizes[to] += v.bytes(key)
+				sizes[to] += v.footprint(key)
 			}
 			seen++
 			return seen < sample

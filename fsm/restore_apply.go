@@ -76,7 +76,7 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 		case e.outlivesRestore(key) && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
-			deleted, bytes = deleted+1, bytes+e.bytes(key)
+			deleted, bytes = deleted+1, bytes+e.footprint(key)
 		}
 	})
 	cursor := ""

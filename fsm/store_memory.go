@@ -7,8 +7,8 @@ import (
 )
 
 // Heap overhead in bytes on 64-bit platforms, excluding string contents. The figures include the items, their
-// share of partly filled tree nodes, and the trees themselves. A packed collection takes much less, but is charged
-// the same: the estimates decide where a logged command stops, so all replicas and releases must agree on them.
+// share of partly filled tree nodes, and the trees themselves. All replicas and releases must agree on them, because
+// they decide where a logged command stops.
 const (
 	stringBytes         = 80 // overhead of a key with a string value
 	extrasBytes         = 24
@@ -31,12 +31,25 @@ const (
 	pendingBytes        = 96 // a pending stream entry, in the lists of both its group and its consumer
 )
 
+// Heap overhead in bytes of a packed collection.
+const (
+	packBytes        = 32 // the header, and what a key takes beyond stringBytes
+	packedEntryBytes = 4  // the lengths, or a length and a short score
+	packedScoreBytes = 8  // a long score
+)
+
+// fitsInPack reports whether a collection of length elements, whose strings have content bytes in total, is small
+// enough to be packed.
+func fitsInPack(length, content int64) bool {
+	return length <= packed.MaxEntries && content+length*packedEntryBytes <= packed.MaxBytes
+}
+
 // textBytes returns the memory of a string's bytes, rounded up to a multiple of 8.
 func textBytes(s string) int64 { return int64(len(s)+7) &^ 7 }
 
 // The weight functions estimate the memory of one item of a dict or list.
 
-func keyWeight(n *item[record]) int64    { return n.val.bytes(n.key) }
+func keyWeight(n *item[record]) int64    { return n.val.footprint(n.key) }
 func itemWeight[V any](n *item[V]) int64 { return weighElement(n.key, n.val) }
 func scriptWeight(n *item[savedScript]) int64 {
 	return scriptBytes + textBytes(n.key) + textBytes(n.val.text)
@@ -54,7 +67,8 @@ func weighElement[V any](name string, val V) int64 {
 	return memberBytes + textBytes(name)
 }
 
-// bytes estimates the memory of the record, with its key.
+// bytes estimates the memory of the record, with its key, as MEMORY USAGE replies. It charges every collection as a
+// B-tree, like the releases that do not pack.
 func (e *record) bytes(key string) int64 {
 	n := stringBytes + textBytes(key)
 	if e.more != nil {
@@ -78,6 +92,30 @@ func (e *record) bytes(key string) int64 {
 	return n + e.obj().bytes()
 }
 
+// footprint is like bytes, but charges a small collection as a pack, which takes several times less. Capacity checks
+// use it. It ignores the current form, so it is the same on all replicas, and holds for a new copy of the key.
+func (e *record) footprint(key string) int64 {
+	var fixed, each int64
+	switch e.kind() {
+	case kindHash:
+		fixed, each = hashBytes, fieldBytes
+	case kindSet:
+		fixed, each = setBytes, memberBytes
+	case kindList:
+		fixed, each = listBytes, elementBytes
+	case kindZSet:
+		fixed, each = zsetBytes, scoredBytes-packedScoreBytes
+	default:
+		return e.bytes(key)
+	}
+	o := e.obj()
+	length, tree := int64(o.len()), o.bytes()
+	if text := tree - fixed - length*each; fitsInPack(length, text) {
+		return e.bytes(key) - tree + packBytes + text // the padding of the strings pays for their lengths
+	}
+	return e.bytes(key)
+}
+
 func (h hash) bytes() int64 { return hashBytes + h.weight() }
 func (s set) bytes() int64  { return setBytes + s.weight() }
 func (z zset) bytes() int64 { return zsetBytes + z.scores.weight() }
@@ -88,16 +126,14 @@ func (l list) bytes() int64 { return listBytes + l.weight() }
 // USAGE, unless the value will be packed.
 func EstimateMemory(key, kind string, length, content int64, expires bool) int64 {
 	const (
-		padding          = 4  // what textBytes adds on average
-		streamEntryBytes = 4  // the id, the field count and a share of the block
-		packBytes        = 32 // the header, and what a key takes beyond stringBytes
-		packedEntryBytes = 4  // the lengths, or a length and a short score
+		padding          = 4 // what textBytes adds on average
+		streamEntryBytes = 4 // the id, the field count and a share of the block
 	)
 	n := stringBytes + textBytes(key) + content
 	if expires {
 		n += extrasBytes + deadlineBytes
 	}
-	if kind != "string" && kind != "stream" && length <= packed.MaxEntries && content+length*packedEntryBytes <= packed.MaxBytes {
+	if kind != "string" && kind != "stream" && fitsInPack(length, content) {
 		return n + packBytes + length*packedEntryBytes
 	}
 	switch kind {

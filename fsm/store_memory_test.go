@@ -58,6 +58,18 @@ func recount(key string, e *record) int64 {
 	return n
 }
 
+// bytesUnpacked returns [State.Bytes] as a release that does not pack computes it.
+func bytesUnpacked(m *machine) int64 {
+	n := m.Bytes()
+	for _, d := range m.ks {
+		n -= d.keys.bytes
+		for key, e := range d.keys.each {
+			n += e.bytes(key)
+		}
+	}
+	return n
+}
+
 func TestMemoryAccountingMatchesRecount(t *testing.T) {
 	r := newHarness(t)
 	rnd := rand.New(rand.NewPCG(5, 0))
@@ -97,7 +109,7 @@ func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 				continue
 			}
 			r := newHarness(t)
-			r.m.cfg.PackedElements = -1 // the estimates describe B-trees
+			r.m.cfg.PackedElements = -1 // the constants describe B-trees
 			r.do("PERSIST", "nosuch")
 			before := heapBytes()
 			for key := range 20_000 / elements {
@@ -120,7 +132,7 @@ func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 			}
 			r.do("PERSIST", "nosuch") // acknowledges earlier requests, which frees their cached replies
 			heap := int64(heapBytes() - before)
-			if n := r.m.Bytes(); n < heap*3/4 || n > heap*5/4 {
+			if n := bytesUnpacked(r.m); n < heap*3/4 || n > heap*5/4 {
 				t.Errorf("%v with %d elements: estimated %d bytes, but the heap grew by %d", args, elements, n, heap)
 			}
 			runtime.KeepAlive(r)
@@ -138,7 +150,7 @@ func TestMemoryUsageReportsSizeOfKey(t *testing.T) {
 	} {
 		r.do("DEL", "k")
 		r.do(args...)
-		wantReply(t, r.do("MEMORY", "USAGE", "k", "SAMPLES", "0"), resp.Int64(r.m.Bytes()-empty))
+		wantReply(t, r.do("MEMORY", "USAGE", "k", "SAMPLES", "0"), resp.Int64(bytesUnpacked(r.m)-empty))
 	}
 	wantReply(t, r.do("MEMORY", "USAGE", "nosuch"), resp.Null)
 }

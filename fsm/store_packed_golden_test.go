@@ -18,7 +18,7 @@ func TestCollectionsMatchReleasesWithoutPacks(t *testing.T) {
 			r.m.Snapshot().WriteTo(all)
 		}
 	}
-	got := [...]uint64{all.Sum64(), r.m.sum.sum, uint64(r.m.Bytes())}
+	got := [...]uint64{all.Sum64(), r.m.sum.sum, uint64(bytesUnpacked(r.m))}
 	if want := [...]uint64{0xcbb80b625177c133, 0xb496915d1e5aeae7, 0xe48}; got != want {
 		t.Errorf("sum of replies and snapshots, digest and bytes = %#x, want %#x", got, want)
 	}

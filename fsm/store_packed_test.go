@@ -190,6 +190,21 @@ func TestNamesWithEqualHashesAreNeverPacked(t *testing.T) {
 	}
 }
 
+// capacityFigures returns the memory that each capacity check expects all keys to take.
+func capacityFigures(t *testing.T, r *harness) map[string]int64 {
+	figures := map[string]int64{"a new replica": r.m.Bytes()}
+	for b := range r.m.Backup().Blocks(1 << 20) {
+		sizes, err := b.Memory()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, size := range sizes {
+			figures["a restore"] += size
+		}
+	}
+	return figures
+}
+
 // The limits are 1.4 times what Redis 7.0 takes.
 func TestSmallCollectionsTakeLittleMemory(t *testing.T) {
 	const keys = 5000
@@ -219,9 +234,32 @@ func TestSmallCollectionsTakeLittleMemory(t *testing.T) {
 		if estimate < got*3/4 || estimate > got*3/2 {
 			t.Errorf("%s of %d: %d bytes per key, but estimated %d", c.command, c.elements, got, estimate)
 		}
+		for use, total := range capacityFigures(t, r) {
+			if each := uint64(total / keys); each < got*3/4 || each > got*2 {
+				t.Errorf("%s of %d: %d bytes per key, but %s counts %d", c.command, c.elements, got, use, each)
+			}
+		}
 		if got > c.redis*14/10 {
 			t.Errorf("%s of %d: %d bytes per key, and Redis takes %d", c.command, c.elements, got, c.redis)
 		}
 		runtime.KeepAlive(r)
 	}
+}
+
+func TestSortedListDoesNotRetainPacks(t *testing.T) {
+	const keys, padding = 1000, 1500
+	r := newHarness(t)
+	before := heapBytes()
+	for i := range keys {
+		r.do("RPUSH", "ids", fmt.Sprint(i))
+		r.do("HSET", fmt.Sprint("h", i), "name", "x", "rest", strings.Repeat("x", padding))
+	}
+	wantReply(t, r.do("SORT", "ids", "GET", "h*->name", "STORE", "names"), resp.Int(keys))
+	for i := range keys {
+		r.do("DEL", fmt.Sprint("h", i))
+	}
+	if grown := int64(heapBytes() - before); grown > keys*padding/2 {
+		t.Errorf("two lists of %d short elements take %d bytes", keys, grown)
+	}
+	runtime.KeepAlive(r)
 }
