@@ -1,8 +1,14 @@
 package group
 
 import (
+	"crypto/sha1"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
+
+	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // A script equivalent to a well-known lock script is logged as that script, or served without an entry. The
@@ -64,5 +70,28 @@ func TestConcurrentUnlockScriptsReleaseOnce(t *testing.T) {
 			}
 		}
 		r.awaitConvergence()
+	})
+}
+
+// The log rejects the request that has cached the lock script on the fork.
+func TestLockScriptOnForkDoesNotDependOnRejectedRequest(t *testing.T) {
+	runScripted(t, func(r *harness) {
+		n := r.leader()
+		n.must("SET", "lock", "me")
+		text, interpreted := fsm.LockScripts()[1], call("EVAL", "GET other", "0")
+		sha := fmt.Sprintf("%x", sha1.Sum([]byte(text)))
+		var rejected, released <-chan result
+		n.inOneBatch(func() {
+			rejected = n.send(fsm.Request{Kind: fsm.Run, ProposerID: 77, Seq: 1, Calls: []command.Call{interpreted, call("SCRIPT", "LOAD", text)}}, false)
+			released = n.send(n.request(interpreted, call("EVALSHA", sha, "1", "lock", "me")), false)
+		})
+		if out := <-rejected; !errors.Is(out.err, ErrUnknownProposer) {
+			t.Fatalf("the first request = %+v, want ErrUnknownProposer", out)
+		}
+		out := <-released
+		must(t, out.err)
+		if held := n.must("EXISTS", "lock").Int; out.replies[1].Int != 1 || held != 0 {
+			t.Errorf("the release = %+v, and then EXISTS = %d; want 1 and 0", out.replies[1], held)
+		}
 	})
 }

@@ -131,15 +131,19 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 	if isTimeCommand(c) {
 		return t.time(reply)
 	}
+	// The log must have every built-in script that the fork has, or an EVALSHA would fail there after its client was
+	// told that it ran. But a failed EVAL is not logged, and the request that cached the script may be rejected.
+	switch {
+	case c.Spec.Scripting == command.RunText && reply.IsError() && t.fork.Wrote(before):
+		t.add(t.loadOf(c.Args[1]))
+	case c.Spec.Scripting == command.RunSHA && !reply.IsError():
+		text, _ := t.fork.Script(c.Args[1])
+		t.add(t.loadOf([]byte(text)))
+	}
 	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting) {
 		if effect, ok := t.g.cfg.Machine.Table.Effect(c, reply); ok {
 			t.add(effect)
 		}
-	}
-	// A built-in script that fails is still cached. The log needs it too, or a later EVALSHA would fail there after its
-	// client was told that it ran.
-	if c.Spec.Scripting == command.RunText && reply.IsError() && t.fork.Wrote(before) {
-		t.add(t.loadOf(c.Args[1]))
 	}
 	return reply
 }
