@@ -108,6 +108,18 @@ func (p Places) During(progress *Progress) *Table {
 	return t
 }
 
+// frozen returns a table that ignores further progress. A round is built from one: otherwise a call could go to a key's
+// new group, and overtake an earlier call that the old group has yet to redirect.
+func (t *Table) frozen() *Table {
+	if t.progress == nil {
+		return t
+	}
+	next := *t
+	next.progress = &Progress{move: t.progress.move, first: t.progress.first, holds: t.progress.holds}
+	next.progress.closed.Store(t.progress.closed.Load())
+	return &next
+}
+
 // Progress returns the progress of the current migration, or nil.
 func (t *Table) Progress() *Progress { return t.progress }
 

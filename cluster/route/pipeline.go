@@ -126,7 +126,7 @@ func (p *pipeline) run() []resp.Value {
 
 // fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
 func (p *pipeline) fillRound() {
-	table, again := p.cfg.Table(), p.retry
+	table, again := p.cfg.Table().frozen(), p.retry
 	p.retry = nil
 	for p.size < maxCalls && p.bytes < maxBytes {
 		i := p.next

@@ -141,6 +141,32 @@ func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
 	})
 }
 
+// The node learns that a key has migrated between two calls on it. If it sent the second to the new group at once, that
+// would overtake the first, which the old group redirects.
+func TestPipelineKeepsOrderWhenItsNodeLearnsOfAMigratedKey(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.start("e", "w", "x")
+		x, ctx, key := r.nodes["x"], context.Background(), r.keyIn("east", 0)
+		if _, err := x.Run(ctx, "east", calls([]string{"MOVE.BEGIN", "1", "all to west"}, []string{"MOVE.CLOSE", "1", "1"})); err != nil {
+			t.Fatal(err)
+		}
+		after, err := NewTable(1, ranges("west"), nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table := Places{Before: r.table.Load(), After: after}.During(NewProgress(1))
+		x.cfg.Table = func() *Table { return table }
+		x.cfg.Compile = func(string, string) resp.Value { // runs while the round is built
+			table.Progress().Record(&fsm.WrongGroup{Move: 1, Group: "east", Closed: fsm.AllSlots})
+			return resp.Err("ERR syntax")
+		}
+		replies := x.Do(ctx, calls([]string{"INCR", key}, []string{"EVAL", "?", "0"}, []string{"INCR", key}))
+		if replies[0].Int != 1 || replies[2].Int != 2 {
+			t.Errorf("the increments returned %d and %d, want 1 and 2", replies[0].Int, replies[2].Int)
+		}
+	})
+}
+
 // A script whose error reply looks like a wrong-group redirect must run only once, with a local or a remote
 // leader.
 func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
