@@ -156,10 +156,11 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 	if err := forEach(others, func(name string) error { return loads[name].run(leaving[name], token) }); err != nil {
 		return err
 	}
-	split := false
+	split, sent := false, int64(0)
 	for _, l := range loads {
-		c.delay, split = max(c.delay, l.delay), split || l.versions != nil
+		c.delay, split, sent = max(c.delay, l.delay), split || l.versions != nil, sent+l.bytes
 	}
+	c.excess = max(sent-c.size, 0)
 	if err := previous.loaded.wait(); err != nil {
 		return err
 	}

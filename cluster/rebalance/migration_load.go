@@ -29,6 +29,7 @@ type load struct {
 	*migration
 	state fsm.Backup
 	to    string
+	bytes int64 // the size of the keys that still exist
 
 	mu       sync.Mutex
 	delay    time.Duration // how much longer the load took than its round trips
@@ -63,11 +64,14 @@ func (l *load) run(keys []fsm.KeyName, token int64) error {
 	return err
 }
 
-// batches divides keys into lists of up to [Limits.Chunk] bytes. A larger key is alone in its list.
+// batches divides keys into lists of up to [Limits.Chunk] bytes. A larger key is alone in its list. It also sets l.bytes.
 func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 	first, bytes := 0, int64(0)
 	for i, k := range keys {
 		size := l.state.Size(k) + keyBytes
+		if size > keyBytes {
+			l.bytes += size
+		}
 		if i > first && bytes+size > l.Limits.Chunk {
 			list, first, bytes = append(list, keys[first:i]), i, 0
 		}

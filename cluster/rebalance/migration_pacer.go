@@ -46,6 +46,7 @@ type conditions struct {
 // flight is what a pacer knows of a chunk.
 type flight struct {
 	size     int64
+	excess   int64 // what was sent beyond size, because clients have written to the slots since the scan
 	inFlight int64 // the bytes in flight when the chunk started, including its own
 	began    time.Time
 	// These durations are zero for steps that the chunk has not finished.
@@ -61,6 +62,7 @@ type pacer struct {
 	window int64
 	chunks int   // in flight
 	bytes  int64 // in flight
+	excess int64 // of the chunks that have finished since the last one started
 
 	started  flight // the chunk that started last
 	finished flight // the chunk that finished last
@@ -91,7 +93,7 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 	}
 	if c.rate > 0 && !c.resuming {
 		size = min(size, max(c.rate/chunksPerSecond, 1))
-		wait = max(wait, time.Duration(float64(p.started.size)/float64(c.rate)*float64(time.Second))-time.Since(p.started.began))
+		wait = max(wait, time.Duration(float64(p.started.size+p.excess)/float64(c.rate)*float64(time.Second))-time.Since(p.started.began))
 	}
 	return size, max(wait, 0)
 }
@@ -100,12 +102,13 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 func (p *pacer) start(f *flight) {
 	p.chunks, p.bytes = p.chunks+1, p.bytes+f.size
 	f.inFlight, f.began = p.bytes, time.Now()
-	p.started = *f
+	p.started, p.excess = *f, 0
 }
 
 // finish records the end of a chunk, and adapts the window to its delay.
 func (p *pacer) finish(f *flight, c conditions) {
 	p.chunks, p.bytes, p.finished, p.idleFrom = p.chunks-1, p.bytes-f.size, *f, time.Now()
+	p.excess += f.excess
 	if latency := time.Since(f.began) - f.delay; p.latency == 0 || latency < p.latency {
 		p.latency = latency
 	}

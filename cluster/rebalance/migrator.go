@@ -52,6 +52,7 @@ func (m *Migrator) Run() {
 	m.Tasks.Go(m.followProgress)
 	m.Tasks.Go(m.followActivity)
 	known := uint64(0)
+	var working sync.Map // the names of the groups that this node is working on
 	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Migration != nil) {
 		s := m.State.Load()
 		if s.Migration == nil {
@@ -62,14 +63,19 @@ func (m *Migrator) Run() {
 			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // otherwise other nodes would not look for keys in their new group
 			known = s.Migration.Number
 		}
-		var moving sync.WaitGroup
 		groups := m.Groups()
 		for name, g := range groups {
-			if name != placement.System && g.IsLeader() {
-				moving.Go(func() { m.recordResult(name, s.Migration.Number, m.work(s, g)) })
+			if name == placement.System || !g.IsLeader() {
+				continue
+			}
+			// One group's work can take hours, and must not delay another's, whose slots may be closed to clients.
+			if _, busy := working.LoadOrStore(name, true); !busy {
+				m.Tasks.Go(func() {
+					defer working.Delete(name)
+					m.recordResult(name, s.Migration.Number, m.work(s, g))
+				})
 			}
 		}
-		moving.Wait()
 		if g := groups[placement.System]; g != nil && g.IsLeader() {
 			m.recordResult(placement.System, s.Migration.Number, m.advance(s))
 		}

@@ -263,6 +263,40 @@ func TestMigrationKeepsItsRateLimit(t *testing.T) {
 	})
 }
 
+func TestRateLimitCountsKeysWrittenDuringTheMigration(t *testing.T) {
+	t.Parallel()
+	const rate, added = 8 << 10, smallWindow
+	withBulkCluster(t, 4*rate, false, nil, func(t *testing.T, r *bulkCluster) {
+		r.must("PHONON.PLACE", "RATE", fmt.Sprint(rate))
+		r.begin()
+		began := time.Now()
+		r.store("late", added/bulkKeyBytes, bulkKeyBytes-100)
+		r.waitMigrated(r.admin)
+		if took := time.Since(began); took < added/2/rate*time.Second {
+			t.Errorf("most of %d bytes were migrated in %v, at a limit of %d per second", added, took, rate)
+		}
+	})
+}
+
+// TestNodeResumesOneSourceWhileItMigratesAnother gives a busy leader a second group.
+func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
+	t.Parallel()
+	withBulkCluster(t, smallWindow, false, nil, func(t *testing.T, r *bulkCluster) {
+		r.place(r.admin, "PREFIX", "eu:", "spread")
+		r.must("PHONON.PLACE", "RATE", "2kb")
+		r.must("PHONON.PLACE", "PREFIX", "eu:", "north")
+		r.Wait("some keys to migrate", func() bool { return r.list().Field("moved_percent").Int > 0 })
+		r.Crash("west-1")
+		r.Crash("west-2")
+		r.Transfer("west", "east-1")
+		before := r.keysIn(r.admin, "west")
+		time.Sleep(10 * time.Second)
+		if after := r.keysIn(r.admin, "west"); after > before-5 {
+			t.Errorf("the west had %d keys, and %d ten seconds later", before, after)
+		}
+	})
+}
+
 // TestMigrationDuringUpgradeNeedsNothingNew checks that it sends only what the previous release could apply and resume.
 func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 	t.Parallel()
