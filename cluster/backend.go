@@ -179,7 +179,7 @@ func (b backend) origin(cause *command.Call) rpc.Origin {
 		return rpc.Origin{}
 	}
 	keys, _ := cause.Spec.Keys(nil, cause.Args)
-	name := b.n.table.Load().Region(keys[0])
+	name := b.n.Owner(keys[0])
 	return rpc.Origin{Group: name, Replica: b.n.generationOf(name)}
 }
 

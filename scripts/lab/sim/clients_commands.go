@@ -18,6 +18,12 @@ func (r *run) newWitness() *witness.Witness {
 	return witness.New(witness.Config{
 		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{}, Migrates: r.has("place") || r.has("region"),
 		Scripts: generator.Scripts, Steps: maxSteps, Staleness: suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
+		Route: func(node string, key []byte) string {
+			if n := r.cluster.Node(node); n != nil {
+				return n.Owner(key)
+			}
+			return ""
+		},
 	})
 }
 

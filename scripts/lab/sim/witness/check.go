@@ -57,21 +57,6 @@ func (w *Witness) executed(o *op, x execution) {
 	}
 }
 
-// scope is a set of keys on which a connection's pipelined commands take effect in order.
-type scope struct {
-	*shadow
-	tag string
-}
-
-// scopeOf returns the scope of an operation in a group. That is the whole group unless keys migrate: a command can then
-// wait for another group while a later one runs here, and follow it when its key arrives.
-func (w *Witness) scopeOf(o *op, group *shadow) scope {
-	if keys := o.keys(); w.Migrates && len(keys) > 0 {
-		return scope{group, string(route.Tag(keys[0]))}
-	}
-	return scope{shadow: group}
-}
-
 // check checks the reply of an operation, and returns how it did.
 func (w *Witness) check(o *op) (how string) {
 	spec, aborted := o.calls[0].Spec, o.exec && isNil(o.reply)
@@ -93,7 +78,7 @@ func (w *Witness) check(o *op) (how string) {
 	}
 	var wanted []string
 	for x := range w.candidates(o) {
-		switch last := o.client.seen[w.scopeOf(o, x.shadow)]; {
+		switch last := o.follows(x.shadow); {
 		case !o.got(x.reply):
 			wanted = append(wanted, fmt.Sprintf("%s at %v", show(x.reply), x.state))
 		case x.precedes(last):
@@ -102,7 +87,7 @@ func (w *Witness) check(o *op) (how string) {
 			wanted = append(wanted, fmt.Sprintf("nil, because a watched key has changed, at %v", x.state))
 		default:
 			if len(o.keys()) > 0 { // otherwise any group may have answered
-				o.client.seen[w.scopeOf(o, x.shadow)] = x.position
+				w.tookEffect(o, x.position)
 			}
 			return map[bool]string{true: "read", false: "logged"}[x.order == afterEntry]
 		}
@@ -219,10 +204,10 @@ func (w *Witness) joins(o *op, chosen []resp.Value) bool {
 	if len(chosen) < len(o.parts) {
 		var last resp.Value
 		for x := range w.candidates(o.parts[len(chosen)]) {
-			if !x.precedes(o.client.seen[w.scopeOf(o.parts[len(chosen)], x.shadow)]) && !equal(last, x.reply) {
+			if !x.precedes(o.parts[len(chosen)].follows(x.shadow)) && !equal(last, x.reply) {
 				if last = x.reply; w.joins(o, append(chosen, x.reply)) {
 					if x.order != afterEntry {
-						o.client.seen[w.scopeOf(o.parts[len(chosen)], x.shadow)] = x.position
+						w.tookEffect(o.parts[len(chosen)], x.position)
 					}
 					return true
 				}

@@ -24,7 +24,8 @@ type Client struct {
 	Pipe     func(commands [][]string) ([]resp.Value, error)
 	Rand     *rand.Rand
 
-	seen map[scope]position // where the last operation in each scope took effect
+	seen map[*shadow]position // where the last operation in each group took effect
+	late []effect             // the current pipeline's operations that are missing from seen: see [Witness.tookEffect]
 }
 
 // op is a command or a transaction.
@@ -41,6 +42,7 @@ type op struct {
 	watchSent, watchReply time.Duration
 
 	sent       time.Duration
+	routes     []string   // for each key, the group to which the node would have sent it then
 	reply      resp.Value // zero while the outcome is unknown
 	executions []execution
 }
@@ -97,11 +99,12 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 		}
 		o.calls = append(o.calls, call)
 	}
+	o.routes = w.routesOf(o)
 	ids := map[string]*op{"MULTI " + identity("", o.calls...): o}
 	if !exec {
 		o.parts, ids = w.split(o), map[string]*op{}
 		for _, p := range append(o.parts, o) {
-			ids[identity(p.group, p.calls...)] = p
+			ids[identity(p.group, p.calls...)], p.routes = p, w.routesOf(p)
 		}
 	}
 	for id := range ids {
@@ -182,7 +185,7 @@ func (c *Client) finish(ops []*op, replies []resp.Value) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.seen == nil {
-		c.seen = map[scope]position{}
+		c.seen = map[*shadow]position{}
 	}
 	early := slices.ContainsFunc(ops, func(o *op) bool {
 		return slices.ContainsFunc(o.calls, func(c command.Call) bool { return c.Spec.RunsScript() || c.Spec.Has(command.Random) })
@@ -197,4 +200,5 @@ func (c *Client) finish(ops []*op, replies []resp.Value) {
 		}
 		w.counts[w.check(o)]++
 	}
+	c.endPipeline()
 }

@@ -31,6 +31,8 @@ type Config struct {
 	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
 	Migrates  bool                             // keys may migrate, and their placement rules change
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
+	// Route returns the group that owns a key according to a node, or "" if the node is down.
+	Route func(node string, key []byte) string
 }
 
 // Witness observes all replicas of the data groups, and all clients. It is safe for concurrent use.
