@@ -161,6 +161,9 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 		c.delay, split, sent = max(c.delay, l.delay), split || l.versions != nil, sent+l.bytes
 	}
 	c.excess = max(sent-c.size, 0)
+	if err := m.secureLoads(c, leaving); err != nil {
+		return err
+	}
 	if err := previous.loaded.wait(); err != nil {
 		return err
 	}

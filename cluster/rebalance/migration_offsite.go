@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/fsm"
 	"phonond/fsm/system"
 )
 
@@ -34,6 +35,35 @@ func (m *migration) awaitOffsite(groups map[string]int64) {
 		m.skipOffsite.Store(m.returning)
 		m.Log.Warn("some keys were migrated without a replica outside their new region", "group", m.from.Name(), "error", err)
 	}
+}
+
+// secureLoads waits until a chunk's keys are stored outside their destinations' home regions, before they are opened.
+// An opened key cannot return to the source, so a lagging replica would expose a whole window to the loss of a region.
+// The first attempt fails after a timeout. Later ones go on, because clients are waiting for the closed slots; their
+// load has just shown that the destination is up.
+func (m *migration) secureLoads(c *chunk, leaving map[string][]fsm.KeyName) error {
+	state, exposed := m.State.Load(), map[string]int64{}
+	for name := range leaving {
+		if spec := state.Group(name); spec != nil && hasHomeQuorum(state, spec) {
+			exposed[name] = keyBytes
+		}
+	}
+	if c.resumed || m.returning {
+		m.awaitOffsite(exposed)
+		return nil
+	}
+	return m.requireOffsite(exposed)
+}
+
+// hasHomeQuorum reports whether a group can commit an entry that only its home region has.
+func hasHomeQuorum(state *system.State, g *system.Group) bool {
+	home := 0
+	for _, id := range g.Voters {
+		if node := state.Node(id); node != nil && node.Region == g.Home {
+			home++
+		}
+	}
+	return home > len(g.Voters)/2
 }
 
 // offsiteTimeout is how long a chunk waits for the previous one to be replicated to another region.

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -317,4 +318,37 @@ func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 		}
 		r.checkValues()
 	})
+}
+
+// TestLosingTheTargetRegionLosesNoKeyInTransit loses the target's region while its only replica elsewhere lacks the
+// chunks in flight. They hold old writes, which a recovery must not lose.
+func TestLosingTheTargetRegionLosesNoKeyInTransit(t *testing.T) {
+	t.Parallel()
+	chunks := &chunkTracer{}
+	withSetup(t, func(c *Cluster) {
+		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
+		c.Migration = func(l *rebalance.Limits) { l.Chunk, l.Window, l.Share = smallChunk, smallWindow, 1 }
+		c.Net.Latency("east", "west", bulkRTT)
+	}, func(t *testing.T, c *Cluster) {
+		r := &bulkCluster{&migrationCluster{Cluster: c, admin: c.Client("east-2")}, map[string]string{}, chunks}
+		defer r.admin.Close()
+		c.waitLevel(r.admin)
+		if !slices.Contains(c.voters("west"), "east-1") {
+			t.Fatalf("the group west has the voters %v", c.voters("west"))
+		}
+		r.Transfer("east", "east-2")
+		r.store("bulk", smallWindow/bulkKeyBytes, bulkKeyBytes-100)
+		r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
+		r.awaitWideWindow()
+		c.Crash("east-1")
+		time.Sleep(2 * time.Second)
+		c.Crash("west-1")
+		c.Crash("west-2")
+		c.Start("east-1")
+		time.Sleep(10 * time.Second) // the source gives up waiting for the copy outside the region
+		c.recover(r.admin, "west")
+		c.Wait("all keys to be served", func() bool { return !r.admin.Do("DBSIZE").IsError() })
+		r.waitMigrated(r.admin)
+		r.checkValues()
+	}, twoByTwo...)
 }
