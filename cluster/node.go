@@ -199,8 +199,13 @@ func (n *Node) localGroups() map[string]*group.Group {
 	return nil
 }
 
-// Owner returns the group to which this node would send a command on key.
-func (n *Node) Owner(key []byte) string { return n.table.Load().Region(key) }
+// Owner returns the group to which this node would send a command on key, or "" while the node is starting.
+func (n *Node) Owner(key []byte) string {
+	if table := n.table.Load(); table != nil {
+		return table.Region(key)
+	}
+	return ""
+}
 
 // Leads reports whether this node is the leader of a group and is serving its requests.
 func (n *Node) Leads(name string) bool {
