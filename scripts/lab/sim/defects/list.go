@@ -152,7 +152,7 @@ var typical = []Defect{
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"\t\t\tq.wait.Ended = q.wait.client.Err() != nil\n",
-			`			next := r.waitIDs.begin(q.wait.client, q.group, q.calls[0])
+			`			next := r.waitIDs.begin(q.wait.client, q.group, q.calls[0], true)
 			q.wait, q.decoded, q.body = next.wait, next.decoded, next.body
 			q.wait.Ended = q.wait.client.Err() != nil
 `,
