@@ -168,3 +168,25 @@ func TestLoginsWithOutdatedPasswordsAreClosedOnceACLsAreLoaded(t *testing.T) {
 	srv.SetUsers(map[string]string{"default": "off", "root": "on >new ~* &* +@all", "app": "on >other ~* &* +@all"})
 	app.exchange(lines("ACL WHOAMI"), "$3\r\napp\r\n") // after ConfirmUsers, a password change closes no connection, as in Redis
 }
+
+// A configured password does not come from the saved users, so removing it closes no connection of a starting node.
+func TestPasswordRotationKeepsClientsOfStartingNode(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Password = "old"
+	srv, addr := start(t, cfg, newMemBackend())
+	srv.SetUsers(map[string]string{"default": "on >saved ~* &* +@all"})
+	configured, saved := dial(t, addr), dial(t, addr)
+	configured.exchange(lines("AUTH old"), "+OK\r\n")
+	saved.exchange(lines("AUTH saved"), "+OK\r\n")
+
+	srv.SetPasswords([]string{"new"})
+	configured.exchange(lines("PING"), "+PONG\r\n")
+	saved.exchange(lines("PING"), "+PONG\r\n")
+
+	srv.SetUsers(map[string]string{"default": "on >current ~* &* +@all"})
+	configured.exchange(lines("PING"), "+PONG\r\n")
+	saved.wantEnd()
+
+	srv.SetUsers(map[string]string{"default": "off"})
+	configured.wantEnd()
+}

@@ -65,6 +65,7 @@ func (s *Server) replaceUsers(change func(*users)) {
 	s.mu.Lock()
 	next := *s.users.Load()
 	change(&next)
+	outdated := !s.confirmed && !maps.Equal(next.rules, s.users.Load().rules) // clients may have logged in under stale rules
 	next.byName = map[string]*acl.User{}
 	for name, rules := range next.rules {
 		next.byName[name] = s.parseUser(name, rules)
@@ -87,7 +88,7 @@ func (s *Server) replaceUsers(change func(*users)) {
 		}
 		now := next.byName[before.Name]
 		switch {
-		case now != nil && (s.confirmed || c.mayStay(now)):
+		case now != nil && (!outdated || c.mayStay(now) || now.On && c.account.configured):
 			c.account.perms.Store(now)
 		case !c.account.deletingSelf.Load():
 			gone = append(gone, c)
@@ -105,8 +106,8 @@ func (c *Client) mayStay(u *acl.User) bool {
 }
 
 // ConfirmUsers declares that [Server.SetUsers] has received the cluster's current users. Until then the node
-// has only those from before its restart, so SetUsers also closes connections whose credentials have become
-// invalid.
+// has only those from before its restart, so SetUsers also closes connections whose credentials the new rules
+// make invalid.
 func (s *Server) ConfirmUsers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,6 +169,7 @@ func (c *Client) login(command string, user, password []byte) (errReply resp.Val
 		}
 		c.setUser(u)
 		c.account.passwordHash = acl.HashPassword(string(password))
+		c.account.configured = u.Name == defaultUser && slices.Contains(s.users.Load().passwords, string(password))
 		return errReply
 	}
 	c.srv.mu.Unlock()

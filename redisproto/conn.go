@@ -77,6 +77,7 @@ type Client struct {
 type account struct {
 	inProcess    *inProcessConn           // set for in-process connections, which need no password
 	passwordHash string                   // SHA-256 of the login password, if any; guarded by Server.mu
+	configured   bool                     // that password came from [Server.SetPasswords], not from rules; guarded by Server.mu
 	deletingSelf atomic.Bool              // the client is deleting its own user, and must still get the reply
 	perms        atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
 }
@@ -203,7 +204,7 @@ func (c *Client) update(f func()) {
 
 // setUser sets the authenticated user, nil for none. The caller holds Server.mu.
 func (c *Client) setUser(u *acl.User) {
-	c.account.passwordHash = ""
+	c.account.passwordHash, c.account.configured = "", false
 	c.account.perms.Store(u)
 	c.wire.in.Authenticated = u != nil
 	c.limitOutput()
