@@ -14,10 +14,10 @@ import (
 	"phonond/cluster/rebalance"
 )
 
-// oldCluster returns a cluster.json written by release 64484a1, and that release's "phonond dev" configuration.
+// oldCluster returns a cluster.json written by release 0.1.0, and that release's "phonond dev" configuration.
 func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 	t.Helper()
-	text, err := os.ReadFile("testdata/cluster-64484a1.json")
+	text, err := os.ReadFile("testdata/cluster-0.1.0.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 	return g, conf
 }
 
-// After an upgrade from release 64484a1, every key stays in its region, and the metadata gains no fields that
+// After an upgrade from release 0.1.0, every key stays in its region, and the metadata gains no fields that
 // older nodes would not understand.
 func TestUpgradeKeepsKeysSpreadAcrossRegions(t *testing.T) {
 	g, conf := oldCluster(t)

@@ -26,7 +26,7 @@ func TestSRandMemberDiffersBetweenReplicas(t *testing.T) {
 	}
 }
 
-// The expected members are those that release b77a793 picks for this log.
+// The expected members are those that release 0.2.1 picks for this log.
 func TestLoggedRandomChoicesMatchPreviousRelease(t *testing.T) {
 	r := withMembers(t)
 	read, pop := r.m.cfg.Table.Call("SRANDMEMBER", "s"), r.m.cfg.Table.Call("SPOP", "s")

@@ -12,7 +12,7 @@ import (
 )
 
 // The test replays a random log with up to hundreds of holders per key. Replies, digests, events, snapshots and
-// backups must match the checksums from release b77a793, whose nodes may share a group with this release.
+// backups must match the checksums from release 0.2.1, whose nodes may share a group with this release.
 func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 	for seed, want := range []uint64{0x891e96b4edc0c41c, 0x356354036f7cc9f6, 0xb354c5fcaf481c89} {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 57))

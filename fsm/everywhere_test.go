@@ -90,7 +90,7 @@ func TestBlockedCallOnReadEverywhereKeyWaitsForWriteIntent(t *testing.T) {
 	wantReply(t, r.applyWith(out[0].Missing, wait)[0].Replies[0], resp.Str("a"))
 }
 
-// Read-everywhere prefixes set by release b77a793 must not restrict writes, and must not allow local reads.
+// Read-everywhere prefixes set by release 0.2.1 must not restrict writes, and must not allow local reads.
 func TestReadEverywherePrefixesOfOlderReleaseDoNotRestrictWrites(t *testing.T) {
 	r := newHarness(t)
 	r.do("everywhere.set", "0", "c:")

@@ -19,7 +19,7 @@ type mirrorRequest struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" for status only
 	Region string `json:"region"` // the region whose nodes act; "" for all
 	// Moved marks a resync requested because keys have migrated. Current nodes skip such a request, since they
-	// detect migrations themselves. Release b77a793 and older ignore the field and resync.
+	// detect migrations themselves. Release 0.2.1 and older ignore the field and resync.
 	Moved bool `json:"moved,omitempty"`
 }
 

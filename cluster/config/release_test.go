@@ -18,7 +18,7 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 		Databases: map[int]int{1: 0, 2: 3}, Include: []string{"User.*", "*.*"}, Exclude: []string{"*.tmp"}, Prefix: "live:", RateLimit: 5000,
 	}
 	for file, want := range map[string]Config{
-		"64484a1.yaml": {
+		"0.1.0.yaml": {
 			Node: "east-a", Region: "east", DataDir: "/var/lib/phonond", LogStore: "wal",
 			Regions: Regions{
 				{Name: "east", Hosts: []string{"10.0.0.1:7379", "10.0.0.2:7400"}}, {Name: "west", Hosts: []string{"10.1.0.1:7379", "10.1.0.2:7379"}},
@@ -44,7 +44,7 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 		},
 		// Settings missing from this file keep the first release's defaults. The exception is log_store, whose
 		// new default, auto, keeps an existing store.
-		"64484a1-secrets.yaml": {
+		"0.1.0-secrets.yaml": {
 			Region: "east", DataDir: "/data", LogStore: LogStoreAuto, Regions: Regions{{Name: "east", Hosts: []string{"127.0.0.1:7379"}}},
 			SurvivalGoal: placement.GoalNode, RequestTimeout: 10 * time.Second,
 			Mirror: Mirrors{"east": {Addresses: []string{"127.0.0.2"}, Password: "mirror #1", Include: []string{"*.*"}}},

@@ -72,7 +72,7 @@ type Status struct {
 	Peers         []Peer `json:",omitempty"` // on the leader: the progress of the other replicas
 	CachedScripts int    `json:",omitempty"` // number of scripts in the script cache
 
-	// Nodes of release b77a793 do not send the fields below.
+	// Nodes of release 0.2.1 do not send the fields below.
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
 	// The next four fields are filled in by the node, not by this package.
 	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients

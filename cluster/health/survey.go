@@ -236,7 +236,7 @@ func (s *Survey) CheckCommand(command string) error {
 }
 
 // knows handles the RPC that asks whether this node supports a command. An error means no, since releases
-// without the RPC also return one. phonon.restore|hold counts as supported: release b77a793 asks for it before
+// without the RPC also return one. phonon.restore|hold counts as supported: release 0.2.1 asks for it before
 // an in-place restore (see package backup).
 func knows(command []byte) error {
 	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {

@@ -103,7 +103,7 @@ func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
 	}
 }
 
-// Only a node of release 64484a1, which reports no feature level, keeps a new cluster at the base level.
+// Only a node of release 0.1.0, which reports no feature level, keeps a new cluster at the base level.
 func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 	n := newMembership(t, testNode("e1", "east"))
 	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
@@ -134,7 +134,7 @@ func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 		{"other settings", false, hello{Node: three[1], Plan: "x", Settings: spreading},
 			"node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
 		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()}, "", false},
-		{"other settings, 64484a1", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
+		{"other settings, 0.1.0", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
 		{"a member", true, hello{Node: three[1], Plan: mark}, "", true},
 		{"settings changed since", true, hello{Node: three[1], Plan: "x"}, "", true},
 		{"back with its cluster", true, hello{Node: three[1], Cluster: cluster.State.ID}, "", true},
@@ -292,7 +292,7 @@ func TestLateJoinerDoesNotSendBootstrapRecordToFoundingMember(t *testing.T) {
 	}
 }
 
-// Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 64484a1 are
+// Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 0.1.0 are
 // compatible with nodes that spread keys.
 func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
 	mark := func(by placement.Default, regions int) string {
@@ -314,6 +314,6 @@ func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
 		t.Error("an unset default_placement must hash like primary, and unlike spread")
 	}
 	if mark(placement.DefaultSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
-		t.Error("the hash must match that of 64484a1 exactly when the placement is the same")
+		t.Error("the hash must match that of 0.1.0 exactly when the placement is the same")
 	}
 }

@@ -25,19 +25,19 @@ func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 		hold    string // substring of the error from CheckHold
 		warning string
 	}{
-		"first node":                  {1, "", FeatureLevels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
-		"first node, from 0.2.0":      {3, "", FeatureLevels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "features are disabled: b, c"},
-		"three releases":              {1, "", FeatureLevels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
-		"first node, from b77a793":    {4, "", FeatureLevels{"a": newest, "b": 4, "c": 4}, "b77a793", 4, "", "features are disabled: b, c"},
-		"last node from b77a793 held": {4, "yes", all, "b77a793", 4, "", "phononctl upgrade finish"},
-		"from 0.2.0, beside b77a793":  {3, "", FeatureLevels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "are disabled: b, c"},
-		"last node, not held":         {3, "", all, "0.2.0", newest, "", ""},
-		"last node, held":             {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
-		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
-		"ended":                       {newest, "", all, "", newest, "too late to roll back to release 0.3.0", ""},
-		"first node, from 0.3.0":      {5, "", FeatureLevels{"a": newest, "b": 5, "c": 5}, "0.3.0", 5, "", "features are disabled: b, c"},
-		"ended, a node is down":       {newest, "", FeatureLevels{"a": newest}, "", newest, "too late", ""},
-		"ended, an old setting":       {newest, "yes", all, "", newest, "too late", ""},
+		"first node":                {1, "", FeatureLevels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
+		"first node, from 0.2.0":    {3, "", FeatureLevels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "features are disabled: b, c"},
+		"three releases":            {1, "", FeatureLevels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
+		"first node, from 0.2.1":    {4, "", FeatureLevels{"a": newest, "b": 4, "c": 4}, "0.2.1", 4, "", "features are disabled: b, c"},
+		"last node from 0.2.1 held": {4, "yes", all, "0.2.1", 4, "", "phononctl upgrade finish"},
+		"from 0.2.0, beside 0.2.1":  {3, "", FeatureLevels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "are disabled: b, c"},
+		"last node, not held":       {3, "", all, "0.2.0", newest, "", ""},
+		"last node, held":           {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
+		"last node from 0.1.0 held": {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
+		"ended":                     {newest, "", all, "", newest, "too late to roll back to release 0.3.0", ""},
+		"first node, from 0.3.0":    {5, "", FeatureLevels{"a": newest, "b": 5, "c": 5}, "0.3.0", 5, "", "features are disabled: b, c"},
+		"ended, a node is down":     {newest, "", FeatureLevels{"a": newest}, "", newest, "too late", ""},
+		"ended, an old setting":     {newest, "yes", all, "", newest, "too late", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := stateOf(tt.level, tt.held)

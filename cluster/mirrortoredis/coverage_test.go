@@ -88,7 +88,7 @@ func TestWildcardIncludeCopiesDataButNotPhononInternalKeys(t *testing.T) {
 func TestMirrorResyncsAfterUpgradeOnlyIfNewReleaseCopiesMoreKeys(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		include, released string // an include pattern, and the settings checksum that release b77a793 computes for it
+		include, released string // an include pattern, and the settings checksum that release 0.2.1 computes for it
 		resync            bool
 	}{
 		{"*.*", "17iky544jonpp", false},

@@ -21,7 +21,7 @@ type cursor struct {
 	heartbeat uint64 // heartbeat counter, incremented by every update
 	selection string // checksum of the settings that choose which keys to copy: see [Target.selection]
 
-	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
+	// The fields below are "" in cursors written by release 0.2.1 or older. See ownership.go.
 
 	generation string // identifies the last disaster recovery that the writer's replica has seen, in decimal
 	ownership  string // the keys that the group owns, according to the writer

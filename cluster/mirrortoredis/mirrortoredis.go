@@ -87,7 +87,7 @@ func (t *Target) selection(missingDBs []int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
 	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
-		// Releases up to b77a793 skip string keys named phonon_<UUID>, so their copies are incomplete.
+		// Releases up to 0.2.1 skip string keys named phonon_<UUID>, so their copies are incomplete.
 		fmt.Fprint(h, " uuid")
 	}
 	return strconv.FormatUint(h.Sum64(), 36)

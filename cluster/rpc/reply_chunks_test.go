@@ -26,7 +26,7 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 			name string
 			ping []byte
 			want bool
-		}{{"a peer that supports chunks", acceptsChunks, true}, {"a node of release 64484a1", nil, false}} {
+		}{{"a peer that supports chunks", acceptsChunks, true}, {"a node of release 0.1.0", nil, false}} {
 			w := r.dial()
 			w.send(framePing, 0, tt.ping)
 			w.receive()

@@ -32,7 +32,7 @@ const (
 	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
 	// that release 0.2.0 does not support.
 	FeatureChunks = 4
-	// FeatureMerge enables REF.MERGE, and the other log and state formats that release b77a793 does not
+	// FeatureMerge enables REF.MERGE, and the other log and state formats that release 0.2.1 does not
 	// support.
 	FeatureMerge = command.LevelMerge
 	// FeatureJobs enables attempts, backoff, dead letters and maximum ages for records, and the other log and

@@ -1,7 +1,7 @@
 # The targets of the lab, included by the Makefile and listed by "make help-lab".
 #
 # Most run a subcommand of bin/lab, and pass it the flags in a variable named after the target:
-# make upgrade UPGRADE="-from COMMIT". "make upgrade UPGRADE=-help" lists the flags.
+# make upgrade UPGRADE="-from 0.3.0". "make upgrade UPGRADE=-help" lists the flags.
 
 .PHONY: lab
 lab:
@@ -66,7 +66,7 @@ upgrade: lab ## Runs a rolling upgrade from each release to this version, under 
 
 UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker/worker.py e2e/storing/worker/worker.py bench/newkeys/worker.py)
 
-# Examples: UPDATES="-servers b77a793", UPDATES="-only storing", UPDATES="-only go/storing/outage"
+# Examples: UPDATES="-servers 0.2.1", UPDATES="-only storing", UPDATES="-only go/storing/outage"
 .PHONY: updates
 updates: updates-tools lab ## Injects faults into merges, PostgreSQL and the cluster, and checks that each update is stored once.
 	cd client/python && for worker in $(UPDATES_WORKERS); do /usr/bin/mypy $$worker || exit; done && /usr/bin/python3 -m flake8 $(UPDATES_WORKERS)
@@ -133,7 +133,7 @@ image: image-tools lab ## Runs compose.yaml and the rollout in the image of the 
 	@scripts/install-tools.sh packages
 	scripts/package/build.sh
 	bin/lab compose -archive $(NEWEST_ARCHIVE)
-	exec bin/lab rollout -archive $(NEWEST_ARCHIVE) -from 8da3d6e7 -data 16 $(IMAGE)
+	exec bin/lab rollout -archive $(NEWEST_ARCHIVE) -from 0.3.0 -data 16 $(IMAGE)
 
 .PHONY: image-tools
 image-tools:
@@ -193,7 +193,7 @@ python: build ## Lints and tests the Python package. "make clients" includes thi
 	@scripts/install-tools.sh python
 	/usr/bin/python3 client/python/tests/run.py $(PYTHON_TESTS)
 
-# Example: PYTHON_TESTS="b77a793 -only lock"
+# Example: PYTHON_TESTS="0.2.1 -only lock"
 .PHONY: python-released
 python-released: build ## Runs the tests of each released Python package against today's. Needs git history.
 	@scripts/install-tools.sh python

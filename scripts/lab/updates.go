@@ -23,8 +23,8 @@ import (
 func updates(ctx context.Context, args []string) (err error) {
 	var o exactlyonce.Options
 	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
-	clients := fs.String("clients", "", "the `commit or directory` of the clients; default: this checkout, the only one for which storing runs")
-	servers := fs.String("servers", "", "the `commit or directory` of the servers; default: this checkout")
+	clients := fs.String("clients", "", "the `release, commit or directory` of the clients; default: this checkout, the only one for which storing runs")
+	servers := fs.String("servers", "", "the `release, commit or directory` of the servers; default: this checkout")
 	only := fs.String("only", "", "run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random and asyncio/storing/outage")
 	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
 	fs.DurationVar(&o.Timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")

@@ -16,14 +16,17 @@ class Failure(NamedTuple):
     error: str  # a regular expression for the traceback, so that any other failure is still reported
 
 
-# The releases that have a Python package, and their tests that must fail.
+# The releases that have a Python package, and their commits.
+COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7"}
+
+# The tests of each release that must fail.
 FAILURES: Dict[str, Dict[str, Failure]] = {
-    "b77a793": {
+    "0.2.1": {
         "tests.test_reference.ReferenceTest.test_a_payload_waits_for_somebody_who_wants_it": Failure(
             "asserts that each release without a callback queues a completion, which piled up until 0.3.0",
             r"Lists differ: \[b'payload'\] != \[b'payload', None\]"),
     },
-    "8da3d6e7": {
+    "0.3.0": {
         "tests.test_cache.CacheTest.test_corrupt_record_raises_and_keeps_the_update_cached": Failure(
             "asserts that a corrupt record blocks its key, rather than becoming a dead letter",
             r"DeadLetterError: .* the record cannot be decoded"),
@@ -39,11 +42,16 @@ IMPORTS = {
 }
 
 
+def number(name: str) -> str:
+    """Returns the number of a release that is named by its number or its commit."""
+    return next((release for release, commit in COMMITS.items() if commit == name), name)
+
+
 def export(release: str, directory: Path) -> Path:
     """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
+    command = ["git", "archive", COMMITS[release], "client/python/tests", "docs/python.md", "README.md"]
     try:
-        archive = subprocess.run(["git", "archive", release, "client/python/tests", "docs/python.md", "README.md"],
-                                 cwd=CHECKOUT, capture_output=True, check=True).stdout
+        archive = subprocess.run(command, cwd=CHECKOUT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
         sys.exit(f"cannot read release {release} from git history, so its tests did not run: use a full clone, or run "
                  f"git fetch --unshallow\n{getattr(error, 'stderr', b'').decode().strip() or error}")

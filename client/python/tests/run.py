@@ -125,7 +125,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-only", default="", metavar="PATTERN", help="run the tests whose names contain this")
     parser.add_argument("-jobs", type=int, choices=range(1, 17), metavar="N", help="the number of worker processes")
-    parser.add_argument("-released", nargs="*", choices=released.FAILURES, metavar="COMMIT",
+    parser.add_argument("-released", nargs="*", choices=released.COMMITS, type=released.number, metavar="RELEASE",
                         help="run the tests of these releases, by default all, against today's package")
     parser.add_argument("-worker", nargs=3, help=argparse.SUPPRESS)
     parser.add_argument("nodes", nargs="*", metavar="HOST:PORT", help="a cluster to use, with one worker")
@@ -138,7 +138,7 @@ def main():
     if options.released is None:
         return run(options)
     os.environ.setdefault("PHONOND", str(released.CHECKOUT / "bin" / "phonond"))
-    return all([run(options, release) for release in options.released or released.FAILURES])
+    return all([run(options, release) for release in options.released or released.COMMITS])
 
 
 if __name__ == "__main__":

@@ -205,7 +205,7 @@ func (c *Commands) regionsOf(args [][]byte) resp.Value {
 	return resp.List(regions...)
 }
 
-// The phononctl of release b77a793 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
+// The phononctl of release 0.2.1 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
 // They are mapped to the current steps, without the timeout for a vanished client.
 
 // hold implements PHONON.RESTORE HOLD id prefix.

@@ -19,7 +19,7 @@ type restorePhase int
 const (
 	phaseNone    restorePhase = iota
 	phaseLoading              // the backup is being loaded into an empty cluster
-	// Only release b77a793 enters the next two phases, for its in-place restores. A cluster may still be in one
+	// Only release 0.2.1 enters the next two phases, for its in-place restores. A cluster may still be in one
 	// after an upgrade.
 	phaseHeld      // clients are shut out, but no key has changed yet
 	phaseReplacing // keys are being replaced, so some with the restored prefix may be missing

@@ -23,7 +23,7 @@ func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
 	}
 }
 
-// If a restore by release b77a793 was interrupted and left keys missing, clients stay shut out until a new
+// If a restore by release 0.2.1 was interrupted and left keys missing, clients stay shut out until a new
 // restore succeeds.
 func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 	const partial = `replacing old "user:"`

@@ -383,7 +383,7 @@ func (c watchedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release b77a793 sends.
+// TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release 0.2.1 sends.
 func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 	t.Parallel()
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {

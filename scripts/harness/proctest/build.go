@@ -1,6 +1,7 @@
 package proctest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,15 +13,19 @@ import (
 	"strings"
 )
 
-// Export writes the files of a commit to dir, which it creates.
-func Export(ctx context.Context, commit, dir string) error {
+// releases maps the number of each release to its commit, because a checkout need not have tags.
+var releases = map[string]string{"0.1.0": "64484a1", "0.2.0": "1ff3b98", "0.2.1": "b77a793", "0.3.0": "8da3d6e7"}
+
+// Export writes the files of a release, such as 0.3.0, or of any commit to dir, which it creates.
+func Export(ctx context.Context, version, dir string) error {
+	commit := cmp.Or(releases[strings.TrimPrefix(version, "v")], version)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	// git archive exports only the current directory.
 	root, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		return errors.New("cannot export " + commit + ": the working directory is not a git checkout")
+		return errors.New("cannot export " + version + ": the working directory is not a git checkout")
 	}
 	archive := filepath.Join(dir, "source.tar")
 	if err := runIn(ctx, strings.TrimSpace(string(root)), "git", "archive", "--format=tar", "-o", archive, commit); err != nil {

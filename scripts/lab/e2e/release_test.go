@@ -17,7 +17,7 @@ import (
 // store, each with a snapshot and later entries. Every key must have the type, value, fencing token and TTL
 // that the release reported. "make upgrade" with the flag -golden wrote the directories and the replies.
 func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
-	released, err := filepath.Abs("testdata/64484a1")
+	released, err := filepath.Abs("testdata/0.1.0")
 	must(t, err)
 	dir := t.TempDir()
 	must(t, proctest.Run(exec.Command("tar", "-xzf", released+".tar.gz", "-C", dir)))

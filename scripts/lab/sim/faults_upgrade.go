@@ -18,7 +18,7 @@ type upgrade struct {
 	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0, b77a793 and 0.3.0.
+// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0, 0.2.1 and 0.3.0.
 var heldLevels = []int{system.FeatureMembers, system.FeatureChunks, system.FeatureMerge}
 
 // holdUpgrade pins the cluster at its old feature level, unless the upgrade has already finished.

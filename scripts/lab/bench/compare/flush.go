@@ -18,7 +18,7 @@ const flushedEntries = 10_000
 
 // compareFlushes prints the cost of flushing a client's cache, compared with an earlier release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
-	o.release = cmp.Or(o.release, "b77a793")
+	o.release = cmp.Or(o.release, "0.2.1")
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ type rates struct{ burst, sustained float64 }
 
 // compareNewKeys prints the rates of the clients and of a release's clients, all on the same cluster.
 func (s *servers) compareNewKeys(ctx context.Context, o options) error {
-	release := cmp.Or(o.release, "8da3d6e7")
+	release := cmp.Or(o.release, "0.3.0")
 	versions, err := buildKeyWorkers(ctx, filepath.Join(s.dir, newKeys), release)
 	if err != nil {
 		return err

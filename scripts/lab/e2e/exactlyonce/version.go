@@ -27,8 +27,8 @@ type Version struct {
 	dir     string // directory for the built binaries
 }
 
-// OpenVersion locates a source tree: name is "" for this checkout, the directory of another checkout, or a
-// commit. It creates dir for its files.
+// OpenVersion locates a source tree: name is "" for this checkout, the directory of another checkout, a
+// release or a commit. It creates dir for its files.
 func OpenVersion(ctx context.Context, name, dir string) (*Version, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", proctest.Package("client")).Output()
 	if err != nil {

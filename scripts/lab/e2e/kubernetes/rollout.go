@@ -28,7 +28,7 @@ func Rollout(ctx context.Context, args []string) error {
 	short := fs.Bool("short", false, "only create the pods, and update them while one is down and each loses its disk")
 	data := fs.Int("data", 250, "`MiB` of initial data, which each node with an empty disk must copy")
 	archive := fs.String("archive", "", container.ArchiveUsage)
-	from := fs.String("from", "", "start with the Dockerfile and the manifest of this `COMMIT`, and upgrade them first")
+	from := fs.String("from", "", "start with the Dockerfile and the manifest of this `RELEASE` or commit, and upgrade them first")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}

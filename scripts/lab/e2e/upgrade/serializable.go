@@ -30,7 +30,7 @@ const (
 )
 
 // serializable checks that reads through upgraded nodes are strictly serializable, including reads of
-// everywhere keys. Reads through old nodes are exempt: release b77a793 exposes a write before all its replicas
+// everywhere keys. Reads through old nodes are exempt: release 0.2.1 exposes a write before all its replicas
 // have it.
 //
 // Replicas can only be compared while idle, so each disruption has its own workload and history.

@@ -20,13 +20,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// releases has the commits of the releases, the oldest first.
-const releases = "64484a1,1ff3b98,b77a793,8da3d6e7"
+// releases lists the releases, the oldest first. [proctest.Export] knows their commits.
+const releases = "0.1.0,0.2.0,0.2.1,0.3.0"
 
 // Run runs the subcommand "upgrade" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
-	from := fs.String("from", releases, "comma-separated `commits` to upgrade from; -program and -golden use only the first")
+	from := fs.String("from", releases, "comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
 	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
 	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")
 	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the upgrades from one release, excluding builds")
@@ -93,7 +93,7 @@ func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration
 	return nil
 }
 
-// buildCommit builds phonond from a commit.
+// buildCommit builds phonond from a release or a commit.
 func buildCommit(ctx context.Context, commit, dir string) (string, error) {
 	if err := proctest.Export(ctx, commit, dir); err != nil {
 		return "", fmt.Errorf("%w; use -program to pass an existing build", err)

@@ -1,5 +1,5 @@
 // Command worker collects events in a cache of the Go client, as the manual describes. Package exactlyonce
-// starts it and documents its protocol. It is a single file that uses only the API of release b77a793, so that
+// starts it and documents its protocol. It is a single file that uses only the API of release 0.2.1, so that
 // it builds with any later client.
 package main
 

@@ -1,6 +1,6 @@
 """Collects events in a cache of the Python package, as the manual describes.
 
-The Go package exactlyonce starts it and documents its protocol. It uses only the API of release b77a793.
+The Go package exactlyonce starts it and documents its protocol. It uses only the API of release 0.2.1.
 """
 
 import argparse

@@ -1,5 +1,5 @@
-# Every setting of commit 64484a1, none with its default. The secrets that may also stand
-# in the file itself are in 64484a1-secrets.yaml.
+# Every setting of release 0.1.0, none with its default. The secrets that may also stand
+# in the file itself are in 0.1.0-secrets.yaml.
 node: east-a
 region: east
 data_dir: /var/lib/phonond
