@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -71,7 +71,7 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 
 // loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
 func (n *Node) loading() resp.Value {
-	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.portsOpen.Load() {
+	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.portsOpen.Load() {
 		return resp.Outage(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {

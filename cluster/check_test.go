@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
 )
 
@@ -46,7 +45,7 @@ func TestUpgradeKeepsKeysSpreadAcrossRegions(t *testing.T) {
 			t.Errorf("region of %s = %s, want %s", key, got, want)
 		}
 	}
-	if by := metadata.DefaultPlacement(&g.State); by != placement.DefaultSpread {
+	if by := metadata.DefaultPlacement(&g.State); by != config.PlacementSpread {
 		t.Errorf("default placement = %s, want spread", by)
 	}
 	if list := Ignored(conf); len(list) > 0 {
@@ -64,12 +63,12 @@ func TestChangingBootstrapOnlySettingsWarns(t *testing.T) {
 	}{
 		"nothing":        {func(*config.Config) {}, nil},
 		"new addresses":  {func(c *config.Config) { c.Regions[0].Hosts = []string{"x", "y"} }, nil},
-		"same placement": {func(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }, nil},
-		"other placement": {func(c *config.Config) { c.DefaultPlacement = placement.DefaultPrimary },
+		"same placement": {func(c *config.Config) { c.DefaultPlacement = config.PlacementSpread }, nil},
+		"other placement": {func(c *config.Config) { c.DefaultPlacement = config.PlacementPrimary },
 			[]string{"default_placement has no effect: it says primary, but this cluster has spread"}},
 		"a rule": {func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "us-west-1"}} },
 			[]string{"placement_rules has no effect: it says eu:=us-west-1, but this cluster has nothing"}},
-		"the goal":           {func(c *config.Config) { c.SurvivalGoal = placement.GoalRegion }, []string{"survival_goal has no effect: it says region"}},
+		"the goal":           {func(c *config.Config) { c.SurvivalGoal = config.GoalRegion }, []string{"survival_goal has no effect: it says region"}},
 		"other nodes":        {func(c *config.Config) { c.Regions[1].Hosts = []string{"c", "d", "e"} }, nil},
 		"a node that joined": {func(c *config.Config) { c.Regions = c.Regions[1:] }, nil},
 		"another first region": {func(c *config.Config) { c.Regions[0], c.Regions[1] = c.Regions[1], c.Regions[0] },

@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/redisproto"
+	"phonond/redisproto/acl"
 )
 
 // maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
@@ -158,7 +159,11 @@ func (n *Node) loadUsers(server *redisproto.Server) error {
 
 // initialUsers returns the configured users for a new cluster, in their stored form.
 func initialUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
-	rules, err := server.ParseUsers(conf.RESP.Users())
+	var lines []acl.Line
+	for _, user := range conf.RESP.Users() {
+		lines = append(lines, acl.Line(user))
+	}
+	rules, err := server.ParseUsers(lines)
 	if err != nil {
 		return nil, fmt.Errorf("resp.users_file: %w", err)
 	}

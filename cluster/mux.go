@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
@@ -10,7 +11,7 @@ func (n *Node) openMux() (err error) {
 	conf := n.cfg.Config
 	n.mux, err = transport.New(transport.Config{
 		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
-		Self:    transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
+		Self:    identity.Node{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
 		Resolve: n.book.Addr, Trust: n.membership.ExchangePositions, Relay: conf.Cluster.Relay,
 	})
 	if err != nil {

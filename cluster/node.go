@@ -39,6 +39,7 @@ import (
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/sentinel"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
@@ -214,8 +215,8 @@ func (n *Node) Leads(name string) bool {
 }
 
 // Statuses returns the status of each local replica, sorted by group name.
-func (n *Node) Statuses() []group.Status {
-	var all []group.Status
+func (n *Node) Statuses() []status.Status {
+	var all []status.Status
 	full, used := n.memory.Full(), n.memory.Used().Live
 	for _, g := range n.localGroups() {
 		s := g.Status()
@@ -226,7 +227,7 @@ func (n *Node) Statuses() []group.Status {
 		}
 		all = append(all, s)
 	}
-	slices.SortFunc(all, func(a, b group.Status) int { return cmp.Compare(a.Group, b.Group) })
+	slices.SortFunc(all, func(a, b status.Status) int { return cmp.Compare(a.Group, b.Group) })
 	return all
 }
 

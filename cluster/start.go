@@ -20,6 +20,7 @@ import (
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/fsm"
@@ -82,7 +83,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
 	n.wireServices()
-	if n.disk.Space().Level == storage.SpaceFull {
+	if n.disk.Space().Level == status.SpaceFull {
 		if err := n.openResp(); err != nil {
 			return nil, err
 		}
@@ -164,7 +165,7 @@ func (n *Node) openMembership(id membership.Identity) error {
 		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
 		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
 		Self: n.me, Running: n.isRunning, Groups: n.localGroups,
-		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
+		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == status.SpaceFull },
 	}
 	n.replicas = replicamanager.NewManager(replicamanager.Config{
 		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,

@@ -5,7 +5,8 @@ import (
 	"strings"
 
 	"phonond/cluster/health"
-	"phonond/cluster/storage"
+	"phonond/cluster/identity"
+	"phonond/cluster/status"
 	"phonond/cluster/transport"
 )
 
@@ -14,7 +15,7 @@ func (n *Node) waitsFor() string {
 	if n.isRunning() {
 		return ""
 	}
-	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.portsOpen.Load() {
+	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.portsOpen.Load() {
 		return fmt.Sprintf("its disk is %s: free some space, and it continues by itself", s.Describe())
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
@@ -29,7 +30,7 @@ func (n *Node) awaitSpace() error {
 	conf := n.cfg.Config
 	mux, err := transport.New(transport.Config{
 		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
-		Self: transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
+		Self: identity.Node{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
 	})
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/sessionlease"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -167,7 +167,7 @@ func (n *Node) metricsSource() metrics.Source {
 			}
 			return nil
 		},
-		Disk:          func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
+		Disk:          func() (status.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
 		Memory:        func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
 		MemoryFull:    n.memory.Full,
 		Certificates:  func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },

@@ -47,9 +47,9 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 
 // placeDefault implements PHONON.PLACE DEFAULT primary|spread [DRYRUN].
 func (c *Commands) placeDefault(args [][]byte) resp.Value {
-	where := placement.Default(strings.ToLower(string(args[2])))
-	if where != placement.DefaultPrimary && where != placement.DefaultSpread {
-		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s", placement.DefaultPrimary, placement.DefaultSpread))
+	where := config.Placement(strings.ToLower(string(args[2])))
+	if where != config.PlacementPrimary && where != config.PlacementSpread {
+		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s", config.PlacementPrimary, config.PlacementSpread))
 	}
 	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.HasMirror) })
 }
@@ -181,7 +181,7 @@ func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 		if g := s.Group(name); g != nil {
 			return g.Home
 		}
-		return string(placement.DefaultSpread)
+		return string(config.PlacementSpread)
 	}
 	var rules []resp.Value
 	for _, r := range p.Rules {
@@ -192,7 +192,7 @@ func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 	}
 	where := home(p.Slots[0].Region)
 	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != p.Slots[0].Region }) {
-		where = string(placement.DefaultSpread)
+		where = string(config.PlacementSpread)
 	}
 	return resp.List(append(rules, resp.Fields("prefix", "", "region", where))...)
 }

@@ -8,7 +8,7 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -55,14 +55,14 @@ func blockingGroups(groups []health.GroupView) string {
 		i := slices.IndexFunc(g.Replicas, func(r health.Report) bool { return r.Node == g.Leader })
 		full := 0
 		for _, r := range g.Replicas {
-			if r.Voter && r.Space.Level == storage.SpaceFull {
+			if r.Voter && r.Space.Level == status.SpaceFull {
 				full++
 			}
 		}
 		switch {
 		case i < 0 || g.Spare() < 0:
 			reasons = append(reasons, fmt.Sprintf("group %s has no leader", g.Name))
-		case g.Replicas[i].Space.Level == storage.SpaceFull || full > g.Spare():
+		case g.Replicas[i].Space.Level == status.SpaceFull || full > g.Spare():
 			reasons = append(reasons, fmt.Sprintf("the disks of group %s are full", g.Name))
 		}
 	}

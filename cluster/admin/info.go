@@ -14,7 +14,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -168,14 +168,14 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	// An acknowledged write is on disk on a quorum. Redis has no field for that, so report a current save and a
 	// healthy AOF, which is what monitoring tools check.
 	disk, watched := c.Disk()
-	status := "ok"
-	if disk.Level == storage.SpaceFull {
-		status = "err"
+	written := "ok"
+	if disk.Level == status.SpaceFull {
+		written = "err"
 	}
 	list := []redisproto.Field{
 		field("loading", loading), field("async_loading", 0), field("rdb_changes_since_last_save", 0), field("rdb_bgsave_in_progress", 0),
 		field("rdb_last_save_time", time.Now().Unix()), field("rdb_last_bgsave_status", "ok"),
-		field("aof_enabled", 1), field("aof_rewrite_in_progress", 0), field("aof_last_bgrewrite_status", "ok"), field("aof_last_write_status", status),
+		field("aof_enabled", 1), field("aof_rewrite_in_progress", 0), field("aof_last_bgrewrite_status", "ok"), field("aof_last_write_status", written),
 		field("last_backup_time", max(c.Backup().Unix(), 0)),
 	}
 	if watched {

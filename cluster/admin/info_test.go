@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/metrics"
 	"phonond/cluster/route"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -79,7 +79,7 @@ func TestClusterDetectingClientLibrariesSeeStandaloneRedis(t *testing.T) {
 func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	now := time.Now()
 	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
-	c.Source = metrics.Source{Disk: func() (storage.Space, bool) { return storage.Space{}, false }, Backup: func() (never time.Time) { return never }}
+	c.Source = metrics.Source{Disk: func() (status.Space, bool) { return status.Space{}, false }, Backup: func() (never time.Time) { return never }}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {
 			return

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 )
@@ -23,15 +23,15 @@ const (
 type clusterNode struct {
 	system.Node
 	failed bool
-	groups []group.Status // nil if the node has failed, or has not replied in time
+	groups []status.Status // nil if the node has failed, or has not replied in time
 }
 
 // status returns the status of the node's replica of a group, or the zero value.
-func (n *clusterNode) status(name string) group.Status {
-	if i := slices.IndexFunc(n.groups, func(s group.Status) bool { return s.Group == name }); i >= 0 {
+func (n *clusterNode) status(name string) status.Status {
+	if i := slices.IndexFunc(n.groups, func(s status.Status) bool { return s.Group == name }); i >= 0 {
 		return n.groups[i]
 	}
-	return group.Status{}
+	return status.Status{}
 }
 
 // shard is a master with its slots and replicas.
@@ -102,7 +102,7 @@ func assignShards(state *system.State, nodes []*clusterNode) []*shard {
 // they lose the master, and a map with a gap would fail their commands.
 func findMaster(spec *system.Group, nodes []*clusterNode) (master *clusterNode, term uint64) {
 	online := map[string]*clusterNode{}
-	var latest group.Status
+	var latest status.Status
 	for _, n := range nodes {
 		if !n.failed {
 			online[n.ID] = n

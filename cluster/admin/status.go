@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"phonond/cluster/admin/backup"
-	"phonond/cluster/config"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
@@ -81,7 +80,7 @@ func afterMigration(state *system.State) *system.State {
 
 // rulesAtHome formats the placement rules, showing each group as the region where its leader should run.
 func rulesAtHome(state *system.State) string {
-	rules := config.Rules(metadata.PlacementRules(state))
+	rules := metadata.PlacementRules(state)
 	for i := range rules {
 		if g := state.Group(rules[i].Region); g != nil {
 			rules[i].Region = g.Home

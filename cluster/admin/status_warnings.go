@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm/system"
 )
@@ -158,10 +159,10 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 
 // fullDisks returns a warning for each node whose disk is low or full.
 func fullDisks(groups []health.GroupView) (list []string) {
-	disks := map[string]storage.Space{}
+	disks := map[string]status.Space{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if r.Reported && r.Space.Level != storage.SpaceOK {
+			if r.Reported && r.Space.Level != status.SpaceOK {
 				disks[r.Node] = r.Space
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 var commandHelp = cli.Page{

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/placement"
 	"phonond/redisproto/acl"
 )
 
@@ -31,11 +30,11 @@ type Config struct {
 	Regions Regions
 	// WitnessRegions are the regions that vote but own no keys. Default none.
 	WitnessRegions []string
-	// SurvivalGoal is the failure that every group must tolerate: one node or one region. Default node.
-	SurvivalGoal placement.Goal
+	// SurvivalGoal is the failure that every group must tolerate: [GoalNode] or [GoalRegion]. Default node.
+	SurvivalGoal string
 	// DefaultPlacement places keys that match no rule. If it is empty, a new cluster keeps them in the primary
 	// region, and an existing cluster is unchanged.
-	DefaultPlacement placement.Default
+	DefaultPlacement Placement
 	// PlacementRules assign key prefixes to regions. Default none.
 	PlacementRules Rules
 	// Reads selects how a leader confirms its leadership before serving a read: quorum (ReadIndex) or lease.
@@ -117,9 +116,19 @@ func (r *RESP) Passwords() []string {
 	return slices.DeleteFunc(strings.Split(r.Password.Reveal(), "\n"), func(line string) bool { return line == "" })
 }
 
+// User is a line of [RESP.UsersFile].
+type User struct {
+	Number int // line number, starting at 1
+	User   string
+	Rules  []string
+}
+
 // Users returns the lines of UsersFile.
-func (r *RESP) Users() []acl.Line {
-	users, _ := acl.ParseFile(r.users.Reveal()) // validated by Load
+func (r *RESP) Users() (users []User) {
+	lines, _ := acl.ParseFile(r.users.Reveal()) // validated by Load
+	for _, line := range lines {
+		users = append(users, User(line))
+	}
 	return users
 }
 
@@ -334,6 +343,12 @@ func loopback(addr string) bool {
 // LogStoreAuto is the value of [Config.LogStore] that selects the data directory's existing store, or wal for a
 // new directory.
 const LogStoreAuto = "auto"
+
+// The values of [Config.SurvivalGoal].
+const (
+	GoalNode   = "node"
+	GoalRegion = "region"
+)
 
 // The values of [Config.Reads].
 const (

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/config/cli"
 	"phonond/cluster/config/input"
-	"phonond/cmd/cli"
 )
 
 // Problem is one error in a configuration.

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"phonond/cluster/placement"
 )
 
 const testKey = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=" // the bytes 0 to 31
@@ -328,7 +326,7 @@ func TestDefaultConfigLacksOnlyRequiredSettings(t *testing.T) {
 	if err := Default().Validate(); !errors.As(err, &problems) || len(problems) != 3 {
 		t.Fatalf("got %v, want data_dir, region and regions", err)
 	}
-	if g := Default().SurvivalGoal; g != placement.GoalNode {
+	if g := Default().SurvivalGoal; g != GoalNode {
 		t.Errorf("the default goal is %s", g)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"phonond/cluster/placement"
 )
 
 // Configuration files written for the first release must mean the same in this one.
@@ -24,7 +22,7 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 				{Name: "east", Hosts: []string{"10.0.0.1:7379", "10.0.0.2:7400"}}, {Name: "west", Hosts: []string{"10.1.0.1:7379", "10.1.0.2:7379"}},
 				{Name: "north", Hosts: []string{"10.2.0.1:7379"}},
 			},
-			WitnessRegions: []string{"north"}, SurvivalGoal: placement.GoalRegion,
+			WitnessRegions: []string{"north"}, SurvivalGoal: GoalRegion,
 			PlacementRules: Rules{{Prefix: "eu:", Region: "west"}, {Prefix: "eu:special:", Region: "east"}},
 			RequestTimeout: 7 * time.Second, MaxMemory: 4 << 30, Mirror: Mirrors{"east": mirror},
 			RESP: RESP{
@@ -46,7 +44,7 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 		// new default, auto, keeps an existing store.
 		"0.1.0-secrets.yaml": {
 			Region: "east", DataDir: "/data", LogStore: LogStoreAuto, Regions: Regions{{Name: "east", Hosts: []string{"127.0.0.1:7379"}}},
-			SurvivalGoal: placement.GoalNode, RequestTimeout: 10 * time.Second,
+			SurvivalGoal: GoalNode, RequestTimeout: 10 * time.Second,
 			Mirror: Mirrors{"east": {Addresses: []string{"127.0.0.2"}, Password: "mirror #1", Include: []string{"*.*"}}},
 			RESP: RESP{
 				Listen: "127.0.0.1:6379", Password: "clients: 'all'", MaxClients: 10_000, OutputBuffer: 32 << 20, PubsubBuffer: 32 << 20, MaxBuffers: 128 << 20,

@@ -12,16 +12,30 @@ import (
 	"phonond/cluster/placement"
 )
 
+// Placement is the placement of keys that match no rule.
+type Placement string
+
+const (
+	// PlacementPrimary places such keys in the first region that is not a witness.
+	PlacementPrimary Placement = "primary"
+	// PlacementSpread spreads such keys over all regions by slot.
+	PlacementSpread Placement = "spread"
+)
+
+// Rule places the keys whose tag starts with Prefix in Region. An empty Region spreads them over all regions, and
+// "everywhere" makes them readable in every region.
+type Rule struct{ Prefix, Region string }
+
 // Rules are placement rules.
-type Rules []placement.Rule
+type Rules []Rule
 
 // add appends a rule. It leaves the keyword spread unresolved, because a region may have that name and only
 // [Config.Normalize] knows the regions.
 func (rs *Rules) add(prefix, region string) error {
 	if region = strings.TrimSpace(region); region == "" {
-		return fmt.Errorf("the rule for %q names no region: name one, or write %s", prefix, placement.DefaultSpread)
+		return fmt.Errorf("the rule for %q names no region: name one, or write %s", prefix, PlacementSpread)
 	}
-	*rs = append(*rs, placement.Rule{Prefix: prefix, Region: region})
+	*rs = append(*rs, Rule{Prefix: prefix, Region: region})
 	return nil
 }
 
@@ -44,7 +58,7 @@ func (rs *Rules) Set(s string) error {
 
 // Sorted returns the rules in the order of their prefixes.
 func (rs Rules) Sorted() Rules {
-	return slices.SortedFunc(slices.Values(rs), func(a, b placement.Rule) int { return strings.Compare(a.Prefix, b.Prefix) })
+	return slices.SortedFunc(slices.Values(rs), func(a, b Rule) int { return strings.Compare(a.Prefix, b.Prefix) })
 }
 
 // String returns the rules in the form that Set parses.
@@ -53,7 +67,7 @@ func (rs Rules) String() string {
 	for _, r := range rs {
 		region := r.Region
 		if region == "" {
-			region = string(placement.DefaultSpread)
+			region = string(PlacementSpread)
 		}
 		parts = append(parts, r.Prefix+"="+region)
 	}
@@ -88,9 +102,9 @@ func (v rulesValue) check() error {
 	if n := len(*v.p); n > placement.MaxRules {
 		return fmt.Errorf("there are %d rules, at most %d are supported", n, placement.MaxRules)
 	}
-	seen := map[placement.Rule]bool{}
+	seen := map[Rule]bool{}
 	for _, r := range *v.p {
-		ruleKey := placement.Rule{Prefix: r.Prefix} // a prefix may have two rules: one that names a region, and one that says "everywhere"
+		ruleKey := Rule{Prefix: r.Prefix} // a prefix may have two rules: one that names a region, and one that says "everywhere"
 		if strings.EqualFold(r.Region, placement.Everywhere) {
 			ruleKey.Region = placement.Everywhere
 		}
@@ -138,7 +152,7 @@ func (c *Config) Normalize() {
 		if strings.EqualFold(r.Region, placement.Everywhere) && !slices.Contains(c.Regions.Names(), r.Region) {
 			r.Region = placement.Everywhere
 		}
-		if strings.EqualFold(r.Region, string(placement.DefaultSpread)) && !slices.Contains(c.Regions.Names(), r.Region) {
+		if strings.EqualFold(r.Region, string(PlacementSpread)) && !slices.Contains(c.Regions.Names(), r.Region) {
 			r.Region = ""
 		}
 	}

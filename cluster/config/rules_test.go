@@ -23,18 +23,18 @@ witness_regions: [witness]
 func TestLoadNormalizesPlacementSettings(t *testing.T) {
 	rules := func(pairs ...string) (rs Rules) {
 		for i := 0; i < len(pairs); i += 2 {
-			rs = append(rs, placement.Rule{Prefix: pairs[i], Region: pairs[i+1]})
+			rs = append(rs, Rule{Prefix: pairs[i], Region: pairs[i+1]})
 		}
 		return rs
 	}
 	for _, tt := range []struct {
 		text  string
 		rules Rules
-		by    placement.Default
+		by    Placement
 	}{
 		{"", nil, ""},
-		{"default_placement: primary", nil, placement.DefaultPrimary},
-		{"default_placement: ' Spread '", nil, placement.DefaultSpread},
+		{"default_placement: primary", nil, PlacementPrimary},
+		{"default_placement: ' Spread '", nil, PlacementSpread},
 		{`placement_rules: {"eu:": eu-west-1, "jobs:": spread}`, rules("eu:", "eu-west-1", "jobs:", ""), ""},
 		{`placement_rules: {"eu:": " EU-West-1", "jobs:": Spread}`, rules("eu:", "eu-west-1", "jobs:", ""), ""},
 		{`placement_rules: "eu: = EU-WEST-1 ; jobs:= SPREAD"`, rules("eu:", "eu-west-1", "jobs:", ""), ""},

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"phonond/cluster/placement"
 )
 
 // Setting describes one configuration setting.
@@ -70,12 +68,12 @@ func (c *Config) settings() []Setting {
 		{"regions", "", "The nodes that bootstrap the cluster: their peer addresses (host or host:port) by region. It must be identical on all nodes, and list this node under its region with its " +
 			"cluster.advertise address. Adjacent regions count as close to each other. The first region is the home of the system group.", regions(&c.Regions)},
 		{"witness_regions", "", "Regions that vote but own no keys and do not keep leadership. Their nodes store all data of the groups in which they vote. A witness region lets a two-region cluster survive the loss of either region.", list(&c.WitnessRegions)},
-		{"survival_goal", string(placement.GoalNode), "The failure that every group must survive: any one node, or any one region. region needs five nodes in three regions, and makes every write wait for a second region. Read" +
+		{"survival_goal", GoalNode, "The failure that every group must survive: any one node, or any one region. region needs five nodes in three regions, and makes every write wait for a second region. Read" +
 			" only at bootstrap; change it later with phononctl survive.",
-			choice(&c.SurvivalGoal, placement.GoalNode, placement.GoalRegion)},
+			choice(&c.SurvivalGoal, GoalNode, GoalRegion)},
 		{"default_placement", "", "Placement of keys that match no rule. primary keeps them in the primary region, the first non-witness region, so that commands, transactions and scripts can combine any " +
 			"keys. spread distributes them over all regions by slot. Read only at bootstrap, where it defaults to primary.",
-			optional(choice(&c.DefaultPlacement, placement.DefaultPrimary, placement.DefaultSpread))},
+			optional(choice(&c.DefaultPlacement, PlacementPrimary, PlacementSpread))},
 		{"placement_rules", "", "Maps key prefixes to a region, or to spread for all regions by slot. The longest matching prefix wins. everywhere lets every region serve reads of the keys: see reads.md." +
 			" A prefix is matched against the key's tag: the text in braces, the resource name in phonon's own keys, or else the whole key. Read only at bootstrap.", rules(&c.PlacementRules)},
 		{"reads", ReadsQuorum, "How a leader confirms its leadership for a linearizable read. quorum contacts a quorum of voters (ReadIndex), which costs a cross-region round trip if they are remote. " +

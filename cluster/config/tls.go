@@ -7,12 +7,13 @@ import (
 	"slices"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 )
 
 // Identity returns the identity that the certificate of the given node must carry.
-func (c *Config) Identity(node string) transport.Identity {
-	return transport.Identity{ClusterName: c.Cluster.Name, Region: c.Region, Node: node}
+func (c *Config) Identity(node string) identity.Node {
+	return identity.Node{ClusterName: c.Cluster.Name, Region: c.Region, Node: node}
 }
 
 // ClusterTLS loads the certificate and CAs of cluster.tls for the peer transport. It returns nil, nil if they

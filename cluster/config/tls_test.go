@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 )
 
@@ -120,7 +121,7 @@ func TestClusterTLSConnectsTwoNodes(t *testing.T) {
 		}
 		m, err := transport.New(transport.Config{
 			Network: transport.TCP(), Addr: "127.0.0.1:0", TLS: conf, Log: slog.New(slog.DiscardHandler),
-			Self: transport.Identity{ClusterName: "phonond", Region: "east", Node: node},
+			Self: identity.Node{ClusterName: "phonond", Region: "east", Node: node},
 		})
 		if err != nil {
 			t.Fatal(err)

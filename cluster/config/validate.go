@@ -72,10 +72,10 @@ func (v *validator) topology() {
 		case r.Region == "", r.Region == placement.Everywhere, slices.Contains(homes, r.Region):
 		case slices.Contains(v.WitnessRegions, r.Region):
 			v.fail("placement_rules", "%q goes to %s, a witness region, which owns no keys: name one of %s, or write %s or %s",
-				r.Prefix, r.Region, strings.Join(homes, ", "), placement.DefaultSpread, placement.Everywhere)
+				r.Prefix, r.Region, strings.Join(homes, ", "), PlacementSpread, placement.Everywhere)
 		default:
 			v.fail("placement_rules", "%q goes to %q, which is not in regions: name one of %s, or write %s or %s",
-				r.Prefix, r.Region, strings.Join(homes, ", "), placement.DefaultSpread, placement.Everywhere)
+				r.Prefix, r.Region, strings.Join(homes, ", "), PlacementSpread, placement.Everywhere)
 		}
 	}
 	for _, r := range v.Mirror.Regions() {
@@ -91,7 +91,7 @@ func (v *validator) topology() {
 	}
 	switch _, err := v.plan(); {
 	case errors.Is(err, placement.ErrImpossible):
-		v.fail("survival_goal", "%v, or choose the goal %q", err, placement.GoalNode)
+		v.fail("survival_goal", "%v, or choose the goal %q", err, GoalNode)
 	case err != nil:
 		v.fail("regions", "%v", err)
 	}
@@ -111,7 +111,7 @@ func (c *Config) plan() (placement.Placement, error) {
 			nodes = append(nodes, placement.Node{ID: h, Region: r.Name, Witness: slices.Contains(c.WitnessRegions, r.Name), Mirror: mirror})
 		}
 	}
-	return placement.Plan(nodes, c.Homes(), c.SurvivalGoal)
+	return placement.Plan(nodes, c.Homes(), placement.Goal(c.SurvivalGoal))
 }
 
 // listeners checks that the ports do not conflict, and that other nodes can reach this one.

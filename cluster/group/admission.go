@@ -13,6 +13,7 @@ import (
 
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 )
@@ -22,7 +23,7 @@ var ErrNoSpace = errors.New("no space on disk")
 
 // NoSpaceError is returned for a request that was rejected because disks are low on space or full.
 type NoSpaceError struct {
-	Level storage.Level
+	Level status.SpaceLevel
 	Where string // the nodes whose disks are low or full, each with its free space
 }
 
@@ -48,7 +49,7 @@ type reportedSpaces struct {
 
 type reportedSpace struct {
 	node string
-	storage.Space
+	status.Space
 	at time.Time
 }
 
@@ -79,7 +80,7 @@ func (g *Group) watchSpace() {
 			g.queue.chunkTarget.Store(g.queue.chunkSizeFor(g.roundTrips.toQuorum(voters)))
 		}
 		g.updateAdmission()
-		if g.cfg.Space().Level == storage.SpaceOK {
+		if g.cfg.Space().Level == status.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !preallocateFailed {
 				preallocateFailed = true // log the preallocation failure only once
 				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
@@ -89,7 +90,7 @@ func (g *Group) watchSpace() {
 }
 
 // noteSpace records a voter's disk space report.
-func (g *Group) noteSpace(node string, now storage.Space) {
+func (g *Group) noteSpace(node string, now status.Space) {
 	s := &g.reportedSpaces
 	s.mu.Lock()
 	if s.byNode == nil {
@@ -104,7 +105,7 @@ func (g *Group) noteSpace(node string, now storage.Space) {
 }
 
 // voterSpace returns a voter's latest disk space report, or unlimited space if the report is missing or stale.
-func (g *Group) voterSpace(node string) storage.Space {
+func (g *Group) voterSpace(node string) status.Space {
 	s := &g.reportedSpaces
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +140,7 @@ func (g *Group) updateAdmission() *NoSpaceError {
 		level = max(level, known[quorum-1].Level)
 	}
 	var now *NoSpaceError
-	if level != storage.SpaceOK {
+	if level != status.SpaceOK {
 		now = &NoSpaceError{Level: level}
 		for _, h := range known {
 			now.add(h.node, h.Space)
@@ -160,8 +161,8 @@ func (g *Group) updateAdmission() *NoSpaceError {
 }
 
 // add lists a replica's node in the error if its disk is low on space or full.
-func (e *NoSpaceError) add(replica string, s storage.Space) {
-	if s.Level == storage.SpaceOK {
+func (e *NoSpaceError) add(replica string, s status.Space) {
+	if s.Level == status.SpaceOK {
 		return
 	}
 	if e.Where != "" {
@@ -170,17 +171,17 @@ func (e *NoSpaceError) add(replica string, s storage.Space) {
 	e.Where += fmt.Sprintf("%s (%d MiB free)", placement.ReplicaNode(replica), s.Free>>20)
 }
 
-func (e *NoSpaceError) level() storage.Level {
+func (e *NoSpaceError) level() status.SpaceLevel {
 	if e == nil {
-		return storage.SpaceOK
+		return status.SpaceOK
 	}
 	return e.Level
 }
 
 // spaceError returns the reason why the group rejects some or all writes, or nil. mine is the current free
 // space on this node; that of the other voters comes from their latest reports.
-func (g *Group) spaceError(mine storage.Space) *NoSpaceError {
-	if v := g.reportedSpaces.rejection.Load(); v.level() == storage.SpaceOK && mine.Level == storage.SpaceOK {
+func (g *Group) spaceError(mine status.Space) *NoSpaceError {
+	if v := g.reportedSpaces.rejection.Load(); v.level() == status.SpaceOK && mine.Level == status.SpaceOK {
 		return nil
 	}
 	return g.updateAdmission()
@@ -188,7 +189,7 @@ func (g *Group) spaceError(mine storage.Space) *NoSpaceError {
 
 // spaceFull returns an error while the group rejects all writes.
 func (g *Group) spaceFull() error {
-	if why := g.spaceError(g.cfg.Space()); why.level() == storage.SpaceFull {
+	if why := g.spaceError(g.cfg.Space()); why.level() == status.SpaceFull {
 		return why
 	}
 	return nil
@@ -210,11 +211,11 @@ func (g *Group) admit(c *proposal) error {
 	mine := g.cfg.Space()
 	why := g.spaceError(mine)
 	switch {
-	case why.level() == storage.SpaceFull, why.level() == storage.SpaceLow && g.grows(c):
+	case why.level() == status.SpaceFull, why.level() == status.SpaceLow && g.grows(c):
 		return why
 	case raftshim.DiskUsage(len(c.Request)) > mine.Room:
-		why := &NoSpaceError{Level: storage.SpaceLow}
-		mine.Level = storage.SpaceLow // the free space does not suffice for this request
+		why := &NoSpaceError{Level: status.SpaceLow}
+		mine.Level = status.SpaceLow // the free space does not suffice for this request
 		why.add(g.cfg.Replica, mine)
 		return why
 	}

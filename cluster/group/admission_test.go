@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -23,28 +23,28 @@ import (
 type spaceHarness struct {
 	*harness
 	mu     sync.Mutex
-	levels map[string]storage.Level
+	levels map[string]status.SpaceLevel
 }
 
 func withSpace(r *harness) *spaceHarness {
-	s := &spaceHarness{harness: r, levels: map[string]storage.Level{}}
+	s := &spaceHarness{harness: r, levels: map[string]status.SpaceLevel{}}
 	r.heartbeats = true
 	r.config = func(c *Config) {
-		c.Space = func() storage.Space {
+		c.Space = func() status.Space {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			switch level := s.levels[c.Node]; level {
-			case storage.SpaceFull:
-				return storage.Space{Level: level}
+			case status.SpaceFull:
+				return status.Space{Level: level}
 			default:
-				return storage.Space{Level: level, Free: 100 << 20, Room: 90 << 20}
+				return status.Space{Level: level, Free: 100 << 20, Room: 90 << 20}
 			}
 		}
 	}
 	return s
 }
 
-func (s *spaceHarness) set(level storage.Level, names ...string) {
+func (s *spaceHarness) set(level status.SpaceLevel, names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
@@ -53,7 +53,7 @@ func (s *spaceHarness) set(level storage.Level, names ...string) {
 }
 
 // all sets the space level of every disk, and waits until the leader has polled them.
-func (s *spaceHarness) all(level storage.Level) {
+func (s *spaceHarness) all(level status.SpaceLevel) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
 	}
@@ -61,7 +61,7 @@ func (s *spaceHarness) all(level storage.Level) {
 }
 
 // wantNoSpace checks that err is a NoSpaceError of the given level.
-func wantNoSpace(t *testing.T, err error, level storage.Level) {
+func wantNoSpace(t *testing.T, err error, level status.SpaceLevel) {
 	t.Helper()
 	why, ok := errors.AsType[*NoSpaceError](err)
 	if !ok || !errors.Is(err, ErrNoSpace) || why.Level != level {
@@ -84,12 +84,12 @@ func TestLowDiskSpaceRejectsOnlyWritesThatAddData(t *testing.T) {
 		n.must("SET", "k", "v")
 		n.must("SET", "short", "v", "PX", "5000")
 		n.must("SET", "lock", "me", "PX", "60000")
-		s.all(storage.SpaceLow)
+		s.all(status.SpaceLow)
 		for _, growing := range [][]string{
 			{"SET", "k", "w"}, {"INCR", "n"}, {"RPUSH", "l", "x"}, {"HSET", "h", "f", "v"}, {"SADD", "s", "m"}, {"ZADD", "z", "1", "m"},
 		} {
 			_, err := n.do(growing...)
-			wantNoSpace(t, err, storage.SpaceLow)
+			wantNoSpace(t, err, status.SpaceLow)
 			if why := err.Error(); !strings.Contains(why, n.name) || !strings.Contains(why, "100 MiB free") {
 				t.Errorf("%v: error %q does not name the leader and its free space", growing, why)
 			}
@@ -105,7 +105,7 @@ func TestLowDiskSpaceRejectsOnlyWritesThatAddData(t *testing.T) {
 		if v, err := n.get("lock"); err != nil || v.Str != "me" {
 			t.Errorf("GET lock = %+v, %v; want me", v, err)
 		}
-		s.all(storage.SpaceOK)
+		s.all(status.SpaceOK)
 		n.must("SET", "k", "w")
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -120,11 +120,11 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		n.must("SET", "k", "v")
 		n.must("SET", "short", "v", "PX", "5000")
 		r.awaitConvergence()
-		s.all(storage.SpaceFull)
+		s.all(status.SpaceFull)
 		had, _ := r.disks[n.name].LastIndex()
 		for _, write := range [][]string{{"SET", "k", "w"}, {"DEL", "k"}, {"PEXPIRE", "k", "1"}} {
 			_, err := n.do(write...)
-			wantNoSpace(t, err, storage.SpaceFull)
+			wantNoSpace(t, err, status.SpaceFull)
 		}
 		time.Sleep(time.Minute)
 		for _, key := range []string{"k", "short"} {
@@ -134,11 +134,11 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		}
 		clock := make(chan error, 1)
 		n.readIndex(true, func(err error) { clock <- err })
-		wantNoSpace(t, <-clock, storage.SpaceFull)
+		wantNoSpace(t, <-clock, status.SpaceFull)
 		if has, _ := r.disks[n.name].LastIndex(); has != had || n.Status().State != "leader" {
 			t.Errorf("on full disks the last index went from %d to %d and the leader's state is %s; want no change", had, has, n.Status().State)
 		}
-		s.all(storage.SpaceOK)
+		s.all(status.SpaceOK)
 		n.must("SET", "k", "w")
 		if v, err := n.get("short"); err != nil || v.Kind != resp.Null.Kind {
 			t.Errorf("GET of an expired key after space was freed = %+v, %v; want nil", v, err)
@@ -155,7 +155,7 @@ func TestGroupElectsLeaderOnFullDisks(t *testing.T) {
 		old := r.leader()
 		old.must("SET", "k", "v")
 		r.awaitConvergence()
-		s.all(storage.SpaceFull)
+		s.all(status.SpaceFull)
 		term := old.Status().Term
 		r.crash(old.name)
 		n := r.leader()
@@ -167,7 +167,7 @@ func TestGroupElectsLeaderOnFullDisks(t *testing.T) {
 			t.Errorf("GET k = %+v, %v; want v", v, err)
 		}
 		r.open(old.name)
-		s.all(storage.SpaceOK)
+		s.all(status.SpaceOK)
 		r.leader().must("SET", "k", "w")
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -182,7 +182,7 @@ func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "k", "v")
 		full := r.follower()
-		s.set(storage.SpaceFull, full.name)
+		s.set(status.SpaceFull, full.name)
 		time.Sleep(2 * spacePollInterval)
 		had, _ := r.disks[full.name].LastIndex()
 		for i := range 50 {
@@ -195,7 +195,7 @@ func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 		if n.Status().State != "leader" {
 			t.Errorf("leader's state = %s, want leader", n.Status().State)
 		}
-		s.set(storage.SpaceOK, full.name)
+		s.set(status.SpaceOK, full.name)
 		freed := time.Now()
 		r.awaitConvergence()
 		if took := time.Since(freed); took > 15*time.Second {
@@ -215,15 +215,15 @@ func TestReelectedLeaderRefreshesDiskSpaceReports(t *testing.T) {
 		r.openAll()
 		n, other := r.leader(), r.follower()
 		n.must("SET", "k", "1")
-		s.all(storage.SpaceLow)
+		s.all(status.SpaceLow)
 		_, err := n.do("SET", "k", "2")
-		wantNoSpace(t, err, storage.SpaceLow)
+		wantNoSpace(t, err, status.SpaceLow)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		must(t, n.TransferLeadership(ctx, other.name))
 		r.wait("the transfer target to lead", other.IsLeader)
 		for _, server := range r.servers {
-			s.set(storage.SpaceOK, string(server.ID))
+			s.set(status.SpaceOK, string(server.ID))
 			r.net.Latency(n.name, string(server.ID), 20*time.Millisecond)
 		}
 		must(t, other.TransferLeadership(ctx, n.name))
@@ -247,21 +247,21 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 				others = append(others, string(server.ID))
 			}
 		}
-		s.set(storage.SpaceFull, others[0])
+		s.set(status.SpaceFull, others[0])
 		time.Sleep(2 * spacePollInterval)
 		n.must("SET", "k", "1")
-		s.set(storage.SpaceLow, others[1])
+		s.set(status.SpaceLow, others[1])
 		time.Sleep(2 * spacePollInterval)
 		_, err := n.do("SET", "k", "2")
-		wantNoSpace(t, err, storage.SpaceLow)
+		wantNoSpace(t, err, status.SpaceLow)
 		n.must("DEL", "k")
 		// A voter that is down does not report its disk space.
 		r.crash(others[1])
 		time.Sleep(2 * spaceMaxAge)
 		_, err = n.do("DEL", "k")
-		wantNoSpace(t, err, storage.SpaceFull)
+		wantNoSpace(t, err, status.SpaceFull)
 		r.open(others[1])
-		s.set(storage.SpaceOK, others[0])
+		s.set(status.SpaceOK, others[0])
 		time.Sleep(2 * spacePollInterval)
 		n.must("SET", "k", "3")
 		r.awaitConvergence()
@@ -302,12 +302,12 @@ func TestCommandsAreClassifiedByWhetherTheyAddData(t *testing.T) {
 // A request that exceeds the free space is rejected, but smaller ones are accepted.
 func TestLeaderRejectsRequestLargerThanFreeSpace(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Space = func() storage.Space { return storage.Space{Free: 2 << 20, Room: 1 << 20} } }
+		r.config = func(c *Config) { c.Space = func() status.Space { return status.Space{Free: 2 << 20, Room: 1 << 20} } }
 		r.open("v")
 		n := r.leader()
 		n.must("SET", "k", "v")
 		_, err := n.do("SET", "k", strings.Repeat("x", 1<<20))
-		wantNoSpace(t, err, storage.SpaceLow)
+		wantNoSpace(t, err, status.SpaceLow)
 		n.must("SET", "k", "w")
 	}, "v")
 }
@@ -346,7 +346,7 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 		for range kept {
 			n.must("SET", "k", "v")
 		}
-		s.set(storage.SpaceLow, "v")
+		s.set(status.SpaceLow, "v")
 		r.wait("log compaction", func() bool {
 			first, _ := r.disks["v"].FirstIndex()
 			last, _ := r.disks["v"].LastIndex()
@@ -363,8 +363,8 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 // The error must list node IDs, because operators do not know replica names.
 func TestNoSpaceErrorListsNodeIDsNotReplicaNames(t *testing.T) {
 	var e NoSpaceError
-	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})
-	e.add("b", storage.Space{Level: storage.SpaceFull})
+	e.add("a#7", status.Space{Level: status.SpaceLow, Free: 73 << 20})
+	e.add("b", status.Space{Level: status.SpaceFull})
 	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
 		t.Errorf("Where = %q, want %q", e.Where, want)
 	}

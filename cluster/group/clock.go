@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // clockRef ties the cluster clock in the state machine to local time.
@@ -42,7 +42,7 @@ type HeartbeatResponse struct {
 	Clock int64
 	Index uint64
 	// Space is the free space on the replica's disk.
-	Space storage.Space
+	Space status.Space
 	// LeaseGrant is how long the replica promises not to vote for another leader: see [lease]. It is 0 if the
 	// leader asked for no such promise, or the replica could not give one.
 	LeaseGrant time.Duration

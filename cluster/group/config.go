@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -69,7 +70,7 @@ type Config struct {
 	Subscribers func(Message) int
 	// Space returns the free space on Storage's disk. It is called before every write and must be fast. If it
 	// is nil, space is unlimited.
-	Space func() storage.Space
+	Space func() status.Space
 	// CheckACL returns an error reply if user may not run a command from a script. If it is nil, everything is
 	// allowed.
 	CheckACL func(user string, args [][]byte) resp.Value

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/scripts/harness/simnet"
 )
 
@@ -63,7 +63,7 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 		_, err = io.ReadFull(c, b)
 		return HeartbeatResponse{
 			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
-			Space: storage.Space{Level: storage.Level(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
+			Space: status.Space{Level: status.SpaceLevel(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
 	}
 	return heartbeatOnly(ask)

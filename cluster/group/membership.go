@@ -7,25 +7,25 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // changeTimeout is how long a membership change may wait for the previous one.
 const changeTimeout = 10 * time.Second
 
 // Configuration returns the group's members as known to this replica. It leaves Up unset.
-func (g *Group) Configuration() []placement.Member {
+func (g *Group) Configuration() []status.Member {
 	servers := g.Servers()
-	members := make([]placement.Member, len(servers))
+	members := make([]status.Member, len(servers))
 	for i, s := range servers {
-		members[i] = placement.Member{Name: string(s.ID), Voter: s.Suffrage == raft.Voter}
+		members[i] = status.Member{Name: string(s.ID), Voter: s.Suffrage == raft.Voter}
 	}
 	return members
 }
 
 // ProbeMembers sends a heartbeat to every member and returns the members with Up set. It is meant for the
 // leader. A member is up if it is in the leader's term, has applied index, and its disk is not full.
-func (g *Group) ProbeMembers(index uint64) []placement.Member {
+func (g *Group) ProbeMembers(index uint64) []status.Member {
 	term := g.raft.CurrentTerm()
 	members := g.Configuration()
 	type answer struct {
@@ -39,7 +39,7 @@ func (g *Group) ProbeMembers(index uint64) []placement.Member {
 			continue
 		}
 		g.cfg.Peers.Heartbeat(m.Name, false, func(p HeartbeatResponse, err error) {
-			readOnly <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != storage.SpaceFull}
+			readOnly <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull}
 		})
 	}
 	timeout := time.NewTimer(g.cfg.Timing.Election)
@@ -64,7 +64,7 @@ func (g *Group) membershipCommitted(lead *leadership) bool {
 	return lead != nil && !g.changingMembers.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
 }
 
-// SetChangeBlocker sets [Status.Changing], the reason why the next membership change has to wait.
+// SetChangeBlocker sets [status.Status.Changing], the reason why the next membership change has to wait.
 func (g *Group) SetChangeBlocker(waits string) { g.changeBlocker.Store(&waits) }
 
 // ChangeMembership performs one membership change and waits for it to commit. It must not be called

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -99,9 +100,9 @@ func TestPipelinedFollowerCatchesUpAfterEveryFault(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			runDistant(t, func(c *Config) {
-				c.Space = func() storage.Space {
+				c.Space = func() status.Space {
 					if full.Load() == c.Node {
-						return storage.Space{Level: storage.SpaceFull}
+						return status.Space{Level: status.SpaceFull}
 					}
 					return storage.UnlimitedSpace()
 				}

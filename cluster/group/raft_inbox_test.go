@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev is of the same term.
@@ -112,7 +112,7 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 		r.awaitConvergence()
 		full := r.follower()
 		must(t, full.Snapshot())
-		s.set(storage.SpaceFull, full.name)
+		s.set(status.SpaceFull, full.name)
 		for _, server := range r.servers {
 			if name := string(server.ID); name != n.name && name != full.name {
 				r.crash(name)
@@ -120,7 +120,7 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 		}
 		wrote := n.submit(n.request(call("SET", "k", "v")))
 		time.Sleep(10 * time.Minute)
-		s.set(storage.SpaceOK, full.name)
+		s.set(status.SpaceOK, full.name)
 		freed := time.Now()
 		r.wait("the write to complete", func() bool { return len(wrote) > 0 })
 		if out := <-wrote; out.err != nil {

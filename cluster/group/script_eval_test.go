@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -231,7 +231,7 @@ func TestLowDiskSpaceRejectsScriptOnlyAtItsFirstWrite(t *testing.T) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "v")
-		s.all(storage.SpaceLow)
+		s.all(status.SpaceLow)
 		if out := n.eval("SET KEYS[1] w", "k"); out.err != nil || !strings.HasPrefix(out.replies[0].Str, "MISCONF") {
 			t.Errorf("script starting with SET = %+v, want MISCONF", out)
 		}

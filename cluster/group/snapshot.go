@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // snapshotPoll is the longest time between two checks whether a snapshot is due.
@@ -38,7 +38,7 @@ func (g *Group) snapshots() {
 			return
 		}
 		wasLow := low
-		low = g.cfg.Space().Level != storage.SpaceOK
+		low = g.cfg.Space().Level != status.SpaceOK
 		urgent = low && (urgent || !wasLow) // compact the log as soon as the disk becomes low on space
 		g.adjustRetention(low)
 		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()

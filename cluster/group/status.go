@@ -10,7 +10,7 @@ import (
 
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 )
 
@@ -31,70 +31,9 @@ type counters struct {
 	restored      atomic.Int64 // duration of the last snapshot restore in µs; 0 if there was none
 }
 
-// Status is the state of a replica, with its statistics.
-type Status struct {
-	Group    string
-	Node     string
-	Replica  string // the name of the replica
-	Epoch    uint64
-	State    string // "leader", "follower", "candidate" or "shutdown"
-	Serving  bool   // the replica is leader and accepts requests
-	Term     uint64
-	Leader   string
-	Voters   []string // node IDs of the voters
-	Learners []string // node IDs of the learners
-	Replicas []string // replica names of all members
-	Settled  bool     // the replica is the leader, and its configuration is committed
-	Changing string   // on the leader: why the next membership change has to wait
-	Leases   bool     // lease reads are enabled: see [Config.LeaseGrant]
-	Leased   bool     // the leader holds a lease, or did a moment ago
-	LastLog  uint64   // index of the last entry in the log
-	Commit   uint64
-	Applied  uint64 // index of the last command applied
-	Digest   uint64 // the state's rolling digest after the last command applied
-	Clock    int64  // cluster clock, ms
-	Token    uint64 // the highest fencing token issued
-
-	Bytes  int64 // estimated memory used by the keys
-	Reaped int64 // number of keys expired since the replica started
-
-	Space storage.Space // free space on the replica's disk
-
-	LogWrite time.Duration // recent latency of log writes; 0 if unknown
-	DiskWait time.Duration // total time that commits were delayed only by this replica's disk
-	SlowDisk bool          // the disk was recently too slow for the node to lead any group; set by the node
-
-	LastContact time.Duration // time since the leader's last message; -1 if there was none, 0 on the leader itself
-
-	// Nodes of release 0.2.0 do not send the fields below.
-	Recent        uint64 `json:",omitempty"` // the last log index a few seconds ago
-	Done          uint64 `json:",omitempty"` // index of the last applied entry of any type
-	Peers         []Peer `json:",omitempty"` // on the leader: the progress of the other replicas
-	CachedScripts int    `json:",omitempty"` // number of scripts in the script cache
-
-	// Nodes of release 0.2.1 do not send the fields below.
-	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
-	// The next four fields are filled in by the node, not by this package.
-	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients
-	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap
-	MemoryLimit   int64  `json:",omitempty"` // the max_memory setting in bytes; 0 for no limit
-	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
-
-	Elected           int64 // how often the replica has become leader since the start
-	Entries, Requests int64 // numbers of entries and requests applied since the replica started
-	Scripts           int64 // runs of requests with scripts on this node, retries included
-	ScriptRetries     int64 // retries caused by a change to a key that the script had read
-	Waiting           int   // blocked calls queued on this leader
-	Snapshots         int64 // snapshots written since the start
-	SnapshotBytes     int64 // size of the last snapshot
-	SnapshotStall     time.Duration
-	SnapshotTook      time.Duration
-	RestoreTook       time.Duration
-}
-
 // Status returns the current status of the replica.
-func (g *Group) Status() Status {
-	s := Status{
+func (g *Group) Status() status.Status {
+	s := status.Status{
 		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: strings.ToLower(g.raft.State().String()),
 		Term: g.raft.CurrentTerm(), Leader: g.Leader(), LastLog: g.raft.LastIndex(), Commit: g.raft.CommitIndex(),
 		Elected: g.stats.elected.Load(), Entries: g.stats.entries.Load(), Requests: g.stats.requests.Load(), Snapshots: g.stats.snapshots.Load(),
@@ -177,14 +116,6 @@ func (g *Group) Servers() []raft.Server {
 }
 
 func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * time.Microsecond }
-
-// Members returns the group's members as listed in the status.
-func (s *Status) Members() (members []placement.Member) {
-	for _, name := range s.Replicas {
-		members = append(members, placement.Member{Name: name, Voter: slices.Contains(s.Voters, placement.ReplicaNode(name))})
-	}
-	return members
-}
 
 // Position returns this replica's latest vote and last applied entry. Applied entries are committed and are
 // never truncated. ok is false after a failed write, because the disk's contents are then unknown.

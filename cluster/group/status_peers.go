@@ -2,35 +2,23 @@ package group
 
 import (
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
-// Peer is the leader's view of another replica.
-type Peer struct {
-	Node    string
-	Replica string        // the replica's name
-	Voter   bool          // the replica counts toward the quorum
-	Last    uint64        // index of the last entry that the replica acknowledged; 0 if unknown
-	Filling bool          // the replica is being sent a snapshot
-	Space   storage.Space // last reported free space; known only for voters
-	Contact time.Duration // time since the replica's last response; -1 if there was none
-}
-
 // Peers returns the progress of the other replicas, or nil if this replica is not the leader.
-func (g *Group) Peers() []Peer {
+func (g *Group) Peers() []status.Peer {
 	if !g.IsLeader() {
 		return nil
 	}
-	var list []Peer
+	var list []status.Peer
 	for _, s := range g.Servers() {
 		if string(s.ID) != g.cfg.Replica {
 			name, p := string(s.ID), g.raft.Progress(s.ID)
-			list = append(list, Peer{
+			list = append(list, status.Peer{
 				Node: placement.ReplicaNode(name), Replica: name, Voter: s.Suffrage == raft.Voter,
 				Last: p.Match, Filling: p.Installing, Space: g.voterSpace(name), Contact: p.Contact,
 			})
@@ -39,7 +27,7 @@ func (g *Group) Peers() []Peer {
 	return list
 }
 
-// recentEnds is how many seconds [Status.Recent] trails the last log index, which is sampled once per second.
+// recentEnds is how many seconds [status.Status.Recent] trails the last log index, which is sampled once per second.
 const recentEnds = 3
 
 // logEnds holds the latest samples of the last log index, one per second. Under load every follower lags by the

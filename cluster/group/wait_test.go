@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/answer"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -500,7 +500,7 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var level atomic.Uint32
 		r.config = func(c *Config) {
-			c.Space = func() storage.Space { return storage.Space{Level: storage.Level(level.Load()), Room: 1 << 30} }
+			c.Space = func() status.Space { return status.Space{Level: status.SpaceLevel(level.Load()), Room: 1 << 30} }
 		}
 		n := r.open("v")
 		r.leader()
@@ -508,13 +508,13 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 		n.registerWaitProposer()
 		n.must("RPUSH", "there", "a")
 		w := n.waitFor(1, "BLPOP", "k", "0")
-		level.Store(uint32(storage.SpaceFull))
+		level.Store(uint32(status.SpaceFull))
 		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
 		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
 		n.queue.addReadyKeys(dbKey{0, "k"}) // force an entry for the key's waiters, although the key is not ready
 		w.want(t, "")
 		index, _ := n.Digest()
-		level.Store(uint32(storage.SpaceOK))
+		level.Store(uint32(status.SpaceOK))
 		w.want(t, "")
 		if now, _ := n.Digest(); now != index+1 {
 			t.Errorf("wrote %d entries after space was freed, want 1 for the ready key", now-index)
@@ -522,7 +522,7 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 		n.must("RPUSH", "k", "b")
 		w.want(t, "b")
 		n.must("RPUSH", "k", "c")
-		level.Store(uint32(storage.SpaceLow))
+		level.Store(uint32(status.SpaceLow))
 		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.spaceError(n.cfg.Space()).Error())
 		n.waitFor(5, "BLPOP", "k", "0").want(t, "c")
 	}, "v")

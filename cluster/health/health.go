@@ -10,8 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 const (
@@ -29,12 +28,12 @@ const noAnswer = "does not answer"
 
 // Report is what a [Survey] has learned about one replica.
 type Report struct {
-	Node, Region string
-	Voter        bool
-	Unreachable  bool // the node did not respond to the evaluating node
-	Reported     bool // the node returned the status of this replica
-	Opening      bool // the node responded, but has not opened the replica yet
-	group.Status      // the replica's own status; zero unless Reported
+	Node, Region  string
+	Voter         bool
+	Unreachable   bool // the node did not respond to the evaluating node
+	Reported      bool // the node returned the status of this replica
+	Opening       bool // the node responded, but has not opened the replica yet
+	status.Status      // the replica's own status; zero unless Reported
 }
 
 // Replica is the health of one replica.
@@ -75,7 +74,7 @@ type NeededNode struct{ Node, Why string }
 // partitioned from the evaluating node may still be replicating.
 func Evaluate(name, leader string, reports []Report) Group {
 	g := Group{Name: name, Leader: leader}
-	var lead *group.Status
+	var lead *status.Status
 	for i := range reports {
 		if reports[i].Node == leader && reports[i].Reported {
 			lead = &reports[i].Status
@@ -89,7 +88,7 @@ func Evaluate(name, leader string, reports []Report) Group {
 	case leader == "":
 		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
 	case lead == nil:
-	case lead.Space.Level != storage.SpaceOK: // older releases do not report why they reject writes
+	case lead.Space.Level != status.SpaceOK: // older releases do not report why they reject writes
 		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
 	case lead.Refusal != "":
 		g.RejectWrites(fmt.Sprintf("%s rejects writes: %s", leader, lead.Refusal))
@@ -106,7 +105,7 @@ func (g *Group) RejectWrites(why string) {
 }
 
 // EvaluateAtLeader assesses a group from its leader's status alone.
-func EvaluateAtLeader(lead *group.Status) Group {
+func EvaluateAtLeader(lead *status.Status) Group {
 	reports := []Report{{Node: lead.Node, Voter: true, Reported: true, Status: *lead}}
 	for _, p := range lead.Peers {
 		reports = append(reports, Report{Node: p.Node, Voter: p.Voter})
@@ -116,7 +115,7 @@ func EvaluateAtLeader(lead *group.Status) Group {
 
 // evaluateReplica assesses a replica from its leader's view, or failing that from its own report. lead is nil
 // if there is no leader.
-func evaluateReplica(r *Report, lead *group.Status) Replica {
+func evaluateReplica(r *Report, lead *status.Status) Replica {
 	s := Replica{Node: r.Node, Voter: r.Voter, down: !r.Reported}
 	disk, slow, filling, last := r.Space.Level, r.Space.Slow, false, r.LastLog
 	restarting := ""
@@ -135,7 +134,7 @@ func evaluateReplica(r *Report, lead *group.Status) Replica {
 		s.Trouble = restarting
 	case s.down:
 		s.Trouble = noAnswer
-	case disk != storage.SpaceOK: // check the disk before the lag, which a low disk may be causing
+	case disk != status.SpaceOK: // check the disk before the lag, which a low disk may be causing
 		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
 	case filling:
 		s.Trouble, s.Behind = "is receiving a snapshot", true
@@ -157,7 +156,7 @@ func evaluateReplica(r *Report, lead *group.Status) Replica {
 
 // restartProgress describes a node that has restarted since it last responded to the leader, or returns "". The
 // leader's information is then outdated: the node may have lost its replica and its vote.
-func (r *Report) restartProgress(p *group.Peer) string {
+func (r *Report) restartProgress(p *status.Peer) string {
 	switch {
 	case r.Opening:
 		return "has just started, and has not opened its replica"
@@ -171,7 +170,7 @@ func (r *Report) restartProgress(p *group.Peer) string {
 
 // peer returns the leader's view of the replica on another node. During a replacement the node has two, and the
 // voter is returned.
-func peer(lead *group.Status, node string) (found *group.Peer) {
+func peer(lead *status.Status, node string) (found *status.Peer) {
 	if lead == nil {
 		return nil
 	}
@@ -184,7 +183,7 @@ func peer(lead *group.Status, node string) (found *group.Peer) {
 }
 
 // recentIndex returns the log index that a replica must have reached to count as caught up.
-func recentIndex(lead *group.Status) uint64 {
+func recentIndex(lead *status.Status) uint64 {
 	if lead.Recent == 0 {
 		return lead.LastLog - min(lead.LastLog, legacyMaxLag)
 	}
@@ -193,7 +192,7 @@ func recentIndex(lead *group.Status) uint64 {
 
 // applyLag returns how many of the entries that the leader had committed a few seconds ago the replica has not
 // applied.
-func applyLag(s, lead *group.Status) uint64 {
+func applyLag(s, lead *status.Status) uint64 {
 	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // older releases do not report these indexes
 		return 0
 	}

@@ -6,8 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // leaderLog is the leader's last index in these tests, and recentLog is its last index a moment earlier. A
@@ -24,17 +23,17 @@ type scenario struct {
 // not report its peers.
 func healthyGroup(older bool) *scenario {
 	s := &scenario{leader: "a"}
-	lead := group.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
+	lead := status.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
 	if !older {
 		lead.Recent, lead.Done = recentLog, leaderLog
 	}
 	for _, node := range []string{"a", "b", "c", "learner"} {
-		r := Report{Node: node, Voter: node != "learner", Reported: true, Status: group.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
+		r := Report{Node: node, Voter: node != "learner", Reported: true, Status: status.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
 		if node == "a" {
 			r.Status = lead
 		} else if !older {
 			r.Done = leaderLog - 1
-			s.reports[0].Peers = append(s.reports[0].Peers, group.Peer{Node: node, Replica: node, Voter: r.Voter, Last: leaderLog - 1, Contact: time.Millisecond})
+			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: node, Replica: node, Voter: r.Voter, Last: leaderLog - 1, Contact: time.Millisecond})
 		}
 		s.reports = append(s.reports, r)
 	}
@@ -42,7 +41,7 @@ func healthyGroup(older bool) *scenario {
 }
 
 // on modifies both a node's own report and the leader's view of it.
-func (s *scenario) on(node string, report func(r *Report), peer func(p *group.Peer)) {
+func (s *scenario) on(node string, report func(r *Report), peer func(p *status.Peer)) {
 	for i := range s.reports {
 		if s.reports[i].Node == node {
 			report(&s.reports[i])
@@ -56,24 +55,24 @@ func (s *scenario) on(node string, report func(r *Report), peer func(p *group.Pe
 }
 
 func (s *scenario) dies(node string) {
-	s.on(node, func(r *Report) { *r = Report{Node: node, Voter: r.Voter, Unreachable: true} }, func(p *group.Peer) { p.Contact = time.Minute })
+	s.on(node, func(r *Report) { *r = Report{Node: node, Voter: r.Voter, Unreachable: true} }, func(p *status.Peer) { p.Contact = time.Minute })
 	if node == s.leader {
 		s.leader = ""
 	}
 }
 
-func (s *scenario) fills(node string, level storage.Level) {
-	s.on(node, func(r *Report) { r.Space.Level = level }, func(p *group.Peer) { p.Space.Level = level })
+func (s *scenario) fills(node string, level status.SpaceLevel) {
+	s.on(node, func(r *Report) { r.Space.Level = level }, func(p *status.Peer) { p.Space.Level = level })
 }
 
 func (s *scenario) slows(nodes ...string) {
 	for _, node := range nodes {
-		s.on(node, func(r *Report) { r.Space.Slow = true }, func(p *group.Peer) { p.Space.Slow = true })
+		s.on(node, func(r *Report) { r.Space.Slow = true }, func(p *status.Peer) { p.Space.Slow = true })
 	}
 }
 
 func (s *scenario) lags(node string, entries uint64) {
-	s.on(node, func(r *Report) { r.LastLog = leaderLog - entries }, func(p *group.Peer) { p.Last = leaderLog - entries })
+	s.on(node, func(r *Report) { r.LastLog = leaderLog - entries }, func(p *status.Peer) { p.Last = leaderLog - entries })
 }
 
 func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
@@ -89,13 +88,13 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		{"a follower is down", func(s *scenario) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
 		{"the learner is down", func(s *scenario) { s.dies("learner") }, "read write", 1, "", ""},
 		{"the learner is far behind", func(s *scenario) { s.lags("learner", 4000) }, "read write", 1, "", ""},
-		{"a disk is full", func(s *scenario) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
-		{"a full disk keeps a follower behind", func(s *scenario) { s.fills("b", storage.SpaceFull); s.lags("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
-		{"a disk is low", func(s *scenario) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
-		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") }, "read", -1, "a b",
+		{"a disk is full", func(s *scenario) { s.fills("b", status.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
+		{"a full disk keeps a follower behind", func(s *scenario) { s.fills("b", status.SpaceFull); s.lags("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
+		{"a disk is low", func(s *scenario) { s.fills("b", status.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
+		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, "read", -1, "a b",
 			"2 of its 3 voters must store entries, but b has a full disk, c does not answer"},
-		{"two disks are full", func(s *scenario) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a full disk"},
-		{"the leader's disk is full", func(s *scenario) { s.fills("a", storage.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
+		{"two disks are full", func(s *scenario) { s.fills("b", status.SpaceFull); s.fills("c", status.SpaceFull) }, "read", -1, "a", "c has a full disk"},
+		{"the leader's disk is full", func(s *scenario) { s.fills("a", status.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
 		{"a follower lags far behind", func(s *scenario) { s.lags("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
 		{"a follower lags slightly", func(s *scenario) { s.lags("b", 60) }, "read write", 1, "", ""},
 		{"a follower lags, and another node is down", func(s *scenario) { s.lags("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
@@ -104,7 +103,7 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c does not answer"},
 		{"two disks are slow, and a stop makes no difference", func(s *scenario) { s.slows("b", "c") }, "read write", 0, "", ""},
 		{"all disks are slow", func(s *scenario) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scenario) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
+		{"a disk is slow, and another one full", func(s *scenario) { s.slows("b"); s.fills("c", status.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
 		{"the learner's disk is slow", func(s *scenario) { s.slows("learner") }, "read write", 1, "", ""},
 		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
 		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
@@ -139,30 +138,30 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 		needed []string
 		says   string
 	}{
-		{"a snapshot is on its way", func(s *scenario) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
+		{"a snapshot is on its way", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
 		{"only the evaluating node cannot reach b", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b recently answered its leader, but does not answer the node that was queried"},
 		{"nobody has reached b for two seconds", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(p *group.Peer) { p.Contact = 2 * time.Second })
+			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(p *status.Peer) { p.Contact = 2 * time.Second })
 		}, true, []string{"a", "c"}, "b does not answer"},
-		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
-		{"a node that has just started executes its log", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 100 }, func(*group.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
+		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
+		{"a node that has just started executes its log", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
 		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b is new, and does not vote yet"},
 		{"the node has just started, and its former process has answered a moment ago", func(s *scenario) {
-			s.on("b", func(r *Report) { r.LastContact = -1 }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { r.LastContact = -1 }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b has just started, and has not heard from the leader"},
 		{"the node has just started, and has no replica yet", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b has just started, and has not opened its replica"},
 		{"the node has just started, and has executed nothing", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Done, r.Recent = 0, recentLog }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { r.Done, r.Recent = 0, recentLog }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b has yet to apply 4900 entries"},
 		{"the node was replaced, and its old replica still votes", func(s *scenario) {
-			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *group.Peer) { p.Contact = time.Minute })
-			s.reports[0].Peers = append(s.reports[0].Peers, group.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
+			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *status.Peer) { p.Contact = time.Minute })
+			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
 		}, true, []string{"a", "c"}, "b does not answer"},
 	} {
 		s := healthyGroup(false)
@@ -181,8 +180,8 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 // The leader alone reaches the same result as a node that queries all replicas.
 func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 	for name, setup := range map[string]func(s *scenario){
-		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", storage.SpaceFull) },
-		"one is full, one is down": func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") },
+		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", status.SpaceFull) },
+		"one is full, one is down": func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") },
 	} {
 		s := healthyGroup(false)
 		setup(s)

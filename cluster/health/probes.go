@@ -11,6 +11,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
+	"phonond/cluster/status"
 	"phonond/cluster/tasks"
 )
 
@@ -140,7 +141,7 @@ func (p *Probes) problems() (list []Problem) {
 }
 
 // leaderStatuses returns the status of each group's leader by group name, omitting leaders that do not respond.
-func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*group.Status {
+func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*status.Status {
 	ctx, cancel := context.WithTimeout(p.Tasks.Ctx, leaderTimeout)
 	defer cancel()
 	nodes := map[string]bool{}
@@ -148,8 +149,8 @@ func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*grou
 		nodes[g.Leader()] = true
 	}
 	delete(nodes, "")
-	leaders := map[string]*group.Status{}
-	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []group.Status {
+	leaders := map[string]*status.Status{}
+	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []status.Status {
 		all, _ := p.Survey.Node(ctx, id) // ignore the error: without the leader's response, readiness is Unknown
 		return all
 	})...) {

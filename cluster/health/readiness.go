@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // Severity ranks how a [Problem] affects a node's readiness.
@@ -37,7 +36,7 @@ type Problem struct {
 }
 
 // CheckLocal assesses a local replica. lead is the status of the group's leader, or nil if no leader responded.
-func CheckLocal(here, lead *group.Status) Problem {
+func CheckLocal(here, lead *status.Status) Problem {
 	if lead == nil {
 		return Problem{Unknown, fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group)}
 	}
@@ -60,7 +59,7 @@ func CheckLocal(here, lead *group.Status) Problem {
 // quorumImpaired reports whether too few voters have healthy disks to form a quorum. Replicas hold the same
 // data, so their disks tend to fill together. Marking all nodes unready would then only keep clients from
 // connecting to delete keys.
-func quorumImpaired(lead *group.Status) bool {
+func quorumImpaired(lead *status.Status) bool {
 	bad := one(diskImpaired(lead.Space))
 	for _, p := range lead.Peers {
 		bad += one(p.Voter && diskImpaired(p.Space))
@@ -68,7 +67,7 @@ func quorumImpaired(lead *group.Status) bool {
 	return len(lead.Voters)-bad < len(lead.Voters)/2+1
 }
 
-func diskImpaired(disk storage.Space) bool { return disk.Level != storage.SpaceOK || disk.Slow }
+func diskImpaired(disk status.Space) bool { return disk.Level != status.SpaceOK || disk.Slow }
 
 const (
 	// lagTolerance is how long a ready node may lag before it becomes unready. Busy nodes lag occasionally.

@@ -4,8 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
@@ -20,12 +19,12 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 		{"a voter lags", "b", func(s *scenario) { s.lags("b", 2300) }, Lagging, Lagging},
 		{"a learner lags", "learner", func(s *scenario) { s.lags("learner", 2300) }, Syncing, Syncing},
 		{"another node lags", "b", func(s *scenario) { s.lags("c", 2300) }, Healthy, Healthy},
-		{"the log is not executed yet", "b", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 7 }, func(*group.Peer) {}) }, Lagging, Lagging},
-		{"its disk is full", "b", func(s *scenario) { s.fills("b", storage.SpaceFull) }, DiskImpaired, DiskImpaired},
-		{"the leader's own disk is full", "a", func(s *scenario) { s.fills("a", storage.SpaceFull) }, DiskImpaired, DiskImpaired},
-		{"another node's disk is full", "c", func(s *scenario) { s.fills("b", storage.SpaceFull) }, Healthy, Healthy},
-		{"its disk is full, and another node is down", "b", func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") }, DiskImpaired, DiskImpaired},
-		{"most disks are full", "b", func(s *scenario) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, Healthy, DiskImpaired},
+		{"the log is not executed yet", "b", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {}) }, Lagging, Lagging},
+		{"its disk is full", "b", func(s *scenario) { s.fills("b", status.SpaceFull) }, DiskImpaired, DiskImpaired},
+		{"the leader's own disk is full", "a", func(s *scenario) { s.fills("a", status.SpaceFull) }, DiskImpaired, DiskImpaired},
+		{"another node's disk is full", "c", func(s *scenario) { s.fills("b", status.SpaceFull) }, Healthy, Healthy},
+		{"its disk is full, and another node is down", "b", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, DiskImpaired, DiskImpaired},
+		{"most disks are full", "b", func(s *scenario) { s.fills("b", status.SpaceFull); s.fills("c", status.SpaceFull) }, Healthy, DiskImpaired},
 		{"its disk is slow", "b", func(s *scenario) { s.slows("b") }, DiskImpaired, DiskImpaired},
 		{"another node's disk is slow", "c", func(s *scenario) { s.slows("b") }, Healthy, Healthy},
 		{"most disks are slow", "b", func(s *scenario) { s.slows("b", "c") }, Healthy, DiskImpaired},
@@ -34,7 +33,7 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 		for older, want := range map[bool]Severity{false: tt.want, true: tt.older} {
 			s := healthyGroup(older)
 			tt.setup(s)
-			var here, lead *group.Status
+			var here, lead *status.Status
 			for i := range s.reports {
 				if s.reports[i].Node == tt.node {
 					here = &s.reports[i].Status

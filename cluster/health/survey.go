@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -20,7 +20,7 @@ import (
 type Survey struct {
 	Peers *rpc.Peers
 	State *metadata.State
-	Local func() []group.Status // returns the status of each local replica
+	Local func() []status.Status // returns the status of each local replica
 	// Gated returns an error while all groups reject client commands, as during a restore.
 	Gated func() error
 	// Paused returns why this node is holding back its own clients' writes, or nil.
@@ -55,7 +55,7 @@ type GroupView struct {
 func (s *Survey) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// returns the status of the local replicas
-		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Local(), nil }),
+		"status": rpc.JSON(func(struct{}) ([]status.Status, error) { return s.Local(), nil }),
 		// returns this node's failed links, and whether it is ready
 		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Report(), nil }),
 		// fails if this node does not support the named command
@@ -64,20 +64,20 @@ func (s *Survey) Handlers() map[string]rpc.Handler {
 }
 
 // Node returns the status of each replica on a node, omitting replicas that predate a recovery.
-func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err error) {
+func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, err error) {
 	if node == s.Peers.Self {
 		all = s.Local()
 	} else {
-		if all, err = rpc.CallJSON[[]group.Status](ctx, s.Peers, node, "status", nil); err != nil {
+		if all, err = rpc.CallJSON[[]status.Status](ctx, s.Peers, node, "status", nil); err != nil {
 			return nil, err
 		}
 	}
 	state := s.State.Load()
-	return slices.DeleteFunc(all, func(r group.Status) bool { return metadata.ReplicaOutdated(state, r.Group, r.Replica) }), nil
+	return slices.DeleteFunc(all, func(r status.Status) bool { return metadata.ReplicaOutdated(state, r.Group, r.Replica) }), nil
 }
 
 // Nodes returns the status of the replicas on every reachable node, by node id.
-func (s *Survey) Nodes() map[string][]group.Status { return rpc.CallAll(s.Peers, s.Node) }
+func (s *Survey) Nodes() map[string][]status.Status { return rpc.CallAll(s.Peers, s.Node) }
 
 // Groups returns the status and health of all groups.
 func (s *Survey) Groups() []GroupView {
@@ -90,7 +90,7 @@ func (s *Survey) Groups() []GroupView {
 	return list
 }
 
-func (s *Survey) assess(state *system.State, statuses map[string][]group.Status) (list []GroupView) {
+func (s *Survey) assess(state *system.State, statuses map[string][]status.Status) (list []GroupView) {
 	gated := s.Gated()
 	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
 	running := s.running(unreachable, statuses)
@@ -121,7 +121,7 @@ func (s *Survey) assess(state *system.State, statuses map[string][]group.Status)
 }
 
 // add adds a node's replica to the view.
-func (g *GroupView) add(state *system.State, id string, statuses map[string][]group.Status) {
+func (g *GroupView) add(state *system.State, id string, statuses map[string][]status.Status) {
 	all, up := statuses[id]
 	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), Unreachable: !up}
 	if node := state.Node(id); node != nil {
@@ -146,7 +146,7 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]gr
 
 // findVoters takes the voters from the most up-to-date replica, whose status it returns, and records which of
 // them are down. During a membership change, they differ from the voters in the metadata.
-func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]group.Status) (latest group.Status) {
+func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.Status) (latest status.Status) {
 	here := map[string]bool{}
 	for id, all := range statuses {
 		for _, s := range all {

@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
@@ -30,7 +29,7 @@ func (s *Survey) CheckMigration(arriving, leaving map[string]int64) error {
 	return checkCapacity(s.Nodes(), arriving, leaving)
 }
 
-func checkCapacity(nodes map[string][]group.Status, bytesByGroup, leaving map[string]int64) error {
+func checkCapacity(nodes map[string][]status.Status, bytesByGroup, leaving map[string]int64) error {
 	var short []string
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
 		replicas, need, freed := nodes[node], int64(0), int64(0)
@@ -55,8 +54,8 @@ func checkCapacity(nodes map[string][]group.Status, bytesByGroup, leaving map[st
 	return nil
 }
 
-func diskHeadroom(s storage.Space) int64 {
-	if s.Level != storage.SpaceOK {
+func diskHeadroom(s status.Space) int64 {
+	if s.Level != status.SpaceOK {
 		return 0
 	}
 	return int64(cmp.Or(s.Headroom, s.Room)) // older releases report only Room
@@ -91,14 +90,14 @@ const startGrace = 5 * time.Second
 
 var errUnreachable = errors.New("these nodes would get replicas or votes, but do not answer")
 
-func checkNewReplicas(nodes map[string][]group.Status, before, after *system.State) error {
+func checkNewReplicas(nodes map[string][]status.Status, before, after *system.State) error {
 	sizes := map[string]int64{}
 	for _, replicas := range nodes {
 		for _, r := range replicas {
 			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // even an empty group needs space
 		}
 	}
-	added, unreachable := map[string][]group.Status{}, map[string]bool{}
+	added, unreachable := map[string][]status.Status{}, map[string]bool{}
 	for _, g := range after.Groups {
 		was := before.Group(g.Name)
 		if was == nil {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
 	"phonond/cluster/rpc"
+	"phonond/cluster/status"
 )
 
 // This file tells a group that has lost its leader or its quorum from one that this node merely cannot reach.
@@ -20,7 +20,7 @@ import (
 func justHeard(age time.Duration) bool { return age >= 0 && age <= shortContactTimeout }
 
 // heardLeader returns the leader that a follower has just heard from, or "".
-func heardLeader(s *group.Status) string {
+func heardLeader(s *status.Status) string {
 	if s.State == "follower" && justHeard(s.LastContact) {
 		return s.Leader
 	}
@@ -29,7 +29,7 @@ func heardLeader(s *group.Status) string {
 
 // running returns those of the unreachable nodes that have just exchanged Raft messages with a reachable one, or whose
 // small packets arrive.
-func (s *Survey) running(unreachable []string, statuses map[string][]group.Status) []string {
+func (s *Survey) running(unreachable []string, statuses map[string][]status.Status) []string {
 	heard := map[string]bool{}
 	for _, l := range s.Report().Links {
 		heard[l.Peer] = l.DropsLarge
@@ -47,14 +47,14 @@ func (s *Survey) running(unreachable []string, statuses map[string][]group.Statu
 
 // surveyAgain returns new statuses of the nodes that answered a survey. A node that crashed just before that survey was
 // still just heard from, so surveyAgain first waits until any such contact is too old to count.
-func (s *Survey) surveyAgain(first map[string][]group.Status, began time.Time) map[string][]group.Status {
+func (s *Survey) surveyAgain(first map[string][]status.Status, began time.Time) map[string][]status.Status {
 	const inFlight = shortContactTimeout / 4 // a crashed node's last message may have been on its way
 	select {
 	case <-s.Peers.Ctx.Done():
 	case <-time.After(time.Until(began.Add(shortContactTimeout + inFlight))):
 	}
 	statuses := maps.Clone(first)
-	maps.Copy(statuses, rpc.CallAll(s.Peers, func(ctx context.Context, node string) ([]group.Status, error) {
+	maps.Copy(statuses, rpc.CallAll(s.Peers, func(ctx context.Context, node string) ([]status.Status, error) {
 		if _, answered := first[node]; !answered {
 			return nil, errors.New(noAnswer)
 		}

@@ -3,21 +3,20 @@ package health
 import (
 	"fmt"
 
-	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // CheckRoom returns an error unless a node can take a vote, and new replicas of the groups in copies. nodes is a
 // result of [Survey.Nodes].
-func CheckRoom(nodes map[string][]group.Status, node string, copies []string) error {
+func CheckRoom(nodes map[string][]status.Status, node string, copies []string) error {
 	if len(nodes[node]) == 0 {
 		return fmt.Errorf("%s does not answer", node)
 	}
 	r := nodes[node][0] // any replica's status has the node's memory and disk figures
-	if r.Space.Level != storage.SpaceOK {
+	if r.Space.Level != status.SpaceOK {
 		return fmt.Errorf("%s has a %s disk", node, r.Space.Level)
 	}
-	var added []group.Status
+	var added []status.Status
 	for _, r.Group = range copies {
 		added = append(added, r)
 	}
@@ -27,5 +26,5 @@ func CheckRoom(nodes map[string][]group.Status, node string, copies []string) er
 			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // even an empty group needs space
 		}
 	}
-	return checkCapacity(map[string][]group.Status{node: added}, sizes, nil)
+	return checkCapacity(map[string][]status.Status{node: added}, sizes, nil)
 }

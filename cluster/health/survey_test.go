@@ -5,25 +5,25 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
 // During a membership change, the current voters determine the quorum, not the planned ones.
 func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 	spec := &system.Group{Name: "a", Voters: []string{"a3", "a4", "a5"}}
-	status := func(term uint64, voters ...string) []group.Status {
-		return []group.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters}}
+	report := func(term uint64, voters ...string) []status.Status {
+		return []status.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters}}
 	}
 	for name, tt := range map[string]struct {
-		statuses map[string][]group.Status
+		statuses map[string][]status.Status
 		away     string
 		spare    int
 		says     string
 	}{
-		"all are up":               {map[string][]group.Status{"a1": status(2, "a1", "a2", "a3"), "a2": status(2, "a1", "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 1, "election is in progress"},
-		"two are left":             {map[string][]group.Status{"a2": status(3, "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 0, "election is in progress"},
-		"one of two is down":       {map[string][]group.Status{"a3": status(3, "a2", "a3"), "a4": status(0)}, "a2", -1, "voters a2, a3 must be up; restart a2 with"},
+		"all are up":               {map[string][]status.Status{"a1": report(2, "a1", "a2", "a3"), "a2": report(2, "a1", "a2", "a3"), "a3": report(2, "a1", "a2", "a3")}, "", 1, "election is in progress"},
+		"two are left":             {map[string][]status.Status{"a2": report(3, "a2", "a3"), "a3": report(2, "a1", "a2", "a3")}, "", 0, "election is in progress"},
+		"one of two is down":       {map[string][]status.Status{"a3": report(3, "a2", "a3"), "a4": report(0)}, "a2", -1, "voters a2, a3 must be up; restart a2 with"},
 		"none is known to be left": {nil, "a3 a4 a5", -2, "restart a3, a4, a5 with"},
 	} {
 		g := &GroupView{Name: "a"}
@@ -60,7 +60,7 @@ func TestRunningVotersCountAlthoughTheyDoNotAnswer(t *testing.T) {
 
 func TestLeaseWarningNamesVotersThatGrantNoLease(t *testing.T) {
 	voter := func(node string, unreachable, leases bool) Report {
-		return Report{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: group.Status{Leases: leases}}
+		return Report{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: status.Status{Leases: leases}}
 	}
 	for want, others := range map[string][]Report{
 		"these do not answer: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/transport"
+	"phonond/cluster/identity"
 	"phonond/fsm/system"
 )
 
@@ -28,10 +28,10 @@ const (
 )
 
 // Find joins or bootstraps this node's cluster, and returns its bootstrap record and id.
-func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, error) {
+func (m *Membership) Find(ctx context.Context) (*Genesis, identity.ClusterID, error) {
 	g, err := m.findCluster(ctx)
 	if err != nil {
-		return nil, transport.ClusterID{}, err
+		return nil, identity.ClusterID{}, err
 	}
 	id, err := g.clusterID()
 	if err != nil {

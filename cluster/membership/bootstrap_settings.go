@@ -12,7 +12,6 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
-	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
 
@@ -21,13 +20,13 @@ func (m *Membership) settingsHash() string {
 	c := m.Config
 	// Keep the hash equal to that of release 0.1.0, which always spreads keys: omit the default placement if
 	// keys are spread, or if only one region can own keys.
-	var byDefault placement.Default
-	if c.DefaultPlacement != placement.DefaultSpread && len(c.Homes()) > 1 {
-		byDefault = placement.DefaultPrimary
+	var byDefault config.Placement
+	if c.DefaultPlacement != config.PlacementSpread && len(c.Homes()) > 1 {
+		byDefault = config.PlacementPrimary
 	}
 	b, err := json.Marshal(struct {
 		Name, Regions, Witnesses, Goal, Rules, Mirrors any
-		Default                                        placement.Default `json:",omitempty"`
+		Default                                        config.Placement  `json:",omitempty"`
 		Users                                          map[string]string `json:",omitempty"`
 	}{c.Cluster.Name, c.Regions, c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions(), byDefault, m.Users})
 	if err != nil {
@@ -44,8 +43,8 @@ func (m *Membership) bootstrapSettings() map[string]string {
 		"cluster.name":      c.Cluster.Name,
 		"regions":           fmt.Sprint(c.Regions),
 		"witness_regions":   cmp.Or(strings.Join(slices.Sorted(slices.Values(c.WitnessRegions)), ", "), "nothing"),
-		"survival_goal":     string(c.SurvivalGoal),
-		"default_placement": string(cmp.Or(c.DefaultPlacement, placement.DefaultPrimary)),
+		"survival_goal":     c.SurvivalGoal,
+		"default_placement": string(cmp.Or(c.DefaultPlacement, config.PlacementPrimary)),
 		"placement_rules":   cmp.Or(c.PlacementRules.Sorted().String(), "nothing"),
 		"mirror":            fmt.Sprint(c.Mirror.Regions()),
 		"resp.users_file":   usersFingerprint(m.Users),
@@ -93,13 +92,13 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 		compare("witness_regions", sorted(conf.WitnessRegions), sorted(intersect(s.Witnesses, conf.Regions.Names())), "use phononctl region to change it")
 	}
 	if conf.SurvivalGoal != config.Default().SurvivalGoal { // a default value may just mean that the setting is absent, so do not warn about it
-		compare("survival_goal", string(conf.SurvivalGoal), s.Goal, "use phononctl survive to change it")
+		compare("survival_goal", conf.SurvivalGoal, s.Goal, "use phononctl survive to change it")
 	}
 	if by := conf.DefaultPlacement; by != "" && len(s.Regions) > 1 {
 		compare("default_placement", string(by), string(metadata.DefaultPlacement(s)), "use phononctl place --default to change it")
 	}
 	if len(conf.PlacementRules) > 0 {
-		compare("placement_rules", conf.PlacementRules.Sorted().String(), config.Rules(metadata.PlacementRules(s)).Sorted().String(), "use phononctl place to change it")
+		compare("placement_rules", conf.PlacementRules.Sorted().String(), metadata.PlacementRules(s).Sorted().String(), "use phononctl place to change it")
 	}
 	return list
 }

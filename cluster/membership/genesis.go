@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"phonond/cluster/config"
+	"phonond/cluster/identity"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 )
@@ -30,7 +30,7 @@ type Genesis struct {
 // node whose id sorts first.
 func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
-	plan, err := placement.Plan(metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
+	plan, err := placement.Plan(metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, placement.Goal(conf.SurvivalGoal))
 	if err != nil {
 		return nil, nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}
@@ -39,7 +39,7 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 	g = &Genesis{
 		State: system.State{
 			Features: system.FeatureBase, Name: conf.Cluster.Name, ID: randomHex(16), Epoch: 1,
-			Goal: string(conf.SurvivalGoal), Witnesses: conf.WitnessRegions, Nodes: nodes,
+			Goal: conf.SurvivalGoal, Witnesses: conf.WitnessRegions, Nodes: nodes,
 		},
 		Seed: [2]uint64{binary.BigEndian.Uint64(seed[:8]), binary.BigEndian.Uint64(seed[8:])},
 	}
@@ -61,7 +61,7 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 func placeKeys(s *system.State, conf *config.Config) {
 	regions := conf.Homes()
 	s.Slots = metadata.SlotRanges(regions[:1])
-	if conf.DefaultPlacement == placement.DefaultSpread {
+	if conf.DefaultPlacement == config.PlacementSpread {
 		s.Slots = metadata.SlotRanges(regions)
 	}
 	for _, r := range conf.PlacementRules {
@@ -80,7 +80,7 @@ func placeKeys(s *system.State, conf *config.Config) {
 }
 
 // clusterID decodes the cluster id for package transport.
-func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
+func (g *Genesis) clusterID() (id identity.ClusterID, err error) {
 	b, err := hex.DecodeString(g.State.ID)
 	if err != nil || len(b) != len(id) {
 		return id, fmt.Errorf("%s: cluster id %q is malformed", genesisFile, g.State.ID)

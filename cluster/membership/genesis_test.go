@@ -49,7 +49,7 @@ func TestBootstrapCreatesValidMetadata(t *testing.T) {
 	if !slices.Equal(names, []string{placement.System, "east", "west"}) {
 		t.Errorf("groups = %v, want system, east, west", names)
 	}
-	n.Config.SurvivalGoal = placement.GoalRegion
+	n.Config.SurvivalGoal = config.GoalRegion
 	if _, _, err := Bootstrap(n.Config, three, nil); err == nil {
 		t.Error("Bootstrap accepted survival goal region with only two regions")
 	}
@@ -79,14 +79,14 @@ func TestRegionWithRedisMirrorGetsTwoReplicasAtBootstrap(t *testing.T) {
 
 func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 	for name, tt := range map[string]struct {
-		by       placement.Default
+		by       config.Placement
 		rules    config.Rules
 		features int
 		where    map[string]string
 	}{
 		"nothing set": {"", nil, system.FeatureBase, map[string]string{"foo": "east", "bar": "east"}},
 		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, system.FeatureBase, map[string]string{"foo": "east", "eu:1": "west"}},
-		"spread":      {placement.DefaultSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
+		"spread":      {config.PlacementSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
 		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{"foo": "west", "bar": "east", "queue:critical": "east"}},
 	} {
 		n := newMembership(t, three[0])

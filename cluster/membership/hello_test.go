@@ -16,7 +16,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/metadata"
-	"phonond/cluster/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -198,7 +197,7 @@ func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
 		"regions":   func(c *config.Config) { c.Regions[1].Hosts = []string{"w2:7379"} },
 		"order":     func(c *config.Config) { slices.Reverse(c.Regions) },
 		"witnesses": func(c *config.Config) { c.WitnessRegions = []string{"west"} },
-		"goal":      func(c *config.Config) { c.SurvivalGoal = placement.GoalRegion },
+		"goal":      func(c *config.Config) { c.SurvivalGoal = config.GoalRegion },
 		"rules":     func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "p", Region: "west"}} },
 		"mirrors":   func(c *config.Config) { c.Mirror = config.Mirrors{"west": {}} },
 	} {
@@ -295,7 +294,7 @@ func TestLateJoinerDoesNotSendBootstrapRecordToFoundingMember(t *testing.T) {
 // Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 0.1.0 are
 // compatible with nodes that spread keys.
 func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
-	mark := func(by placement.Default, regions int) string {
+	mark := func(by config.Placement, regions int) string {
 		n := newMembership(t, testNode("e1", "east"))
 		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]
 		return n.settingsHash()
@@ -310,10 +309,10 @@ func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
 		sum := sha256.Sum256(b)
 		return hex.EncodeToString(sum[:8])
 	}
-	if mark("", 2) != mark(placement.DefaultPrimary, 2) || mark("", 2) == mark(placement.DefaultSpread, 2) {
+	if mark("", 2) != mark(config.PlacementPrimary, 2) || mark("", 2) == mark(config.PlacementSpread, 2) {
 		t.Error("an unset default_placement must hash like primary, and unlike spread")
 	}
-	if mark(placement.DefaultSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
+	if mark(config.PlacementSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
 		t.Error("the hash must match that of 0.1.0 exactly when the placement is the same")
 	}
 }

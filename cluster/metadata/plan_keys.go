@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
@@ -83,12 +84,12 @@ func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error
 }
 
 // PlaceDefault changes the placement of keys that match no rule, and starts migrating them.
-func PlaceDefault(s *system.State, where placement.Default, mirrors HasMirror) error {
+func PlaceDefault(s *system.State, where config.Placement, mirrors HasMirror) error {
 	if s.Migration != nil {
 		return errMigrating
 	}
 	to := clonePlacement(s)
-	if where == placement.DefaultSpread {
+	if where == config.PlacementSpread {
 		to.Slots = spreadSlots(s)
 		return startMigration(s, to)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
@@ -83,7 +84,7 @@ func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 // Keys without a placement rule end up in the new primary region. A second migration is rejected meanwhile.
 func TestMigratingKeysFollowChangeOfPrimaryRegion(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
-	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {
+	for _, where := range []config.Placement{config.PlacementSpread, config.PlacementPrimary} {
 		if err := PlaceDefault(s, where, noMirrors); err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +102,7 @@ func TestMigratingKeysFollowChangeOfPrimaryRegion(t *testing.T) {
 		}
 		s.FinishMigration()
 		mustBeValid(t, s)
-		if owner := DefaultOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
+		if owner := DefaultOwner(s); where == config.PlacementPrimary && s.Group(owner).Home != primary {
 			t.Errorf("default owner is homed in %s, want primary region %s", s.Group(owner).Home, primary)
 		}
 	}

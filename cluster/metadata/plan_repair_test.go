@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
@@ -76,10 +77,10 @@ func roles(g *system.Group) string {
 // converge takes the steps from one plan of a group to the next, and calls check with the voters before and after
 // each. It returns what blocks the rest.
 func converge(from, to *system.Group, down []string, check func(before, after []string)) (blocker string) {
-	var members []placement.Member
+	var members []status.Member
 	for _, id := range slices.Concat(down, from.Replicas()) { // dead nodes first, as on a leader
-		if slices.Contains(from.Replicas(), id) && !slices.ContainsFunc(members, func(m placement.Member) bool { return m.Name == id }) {
-			members = append(members, placement.Member{Name: id, Voter: slices.Contains(from.Voters, id), Up: !slices.Contains(down, id)})
+		if slices.Contains(from.Replicas(), id) && !slices.ContainsFunc(members, func(m status.Member) bool { return m.Name == id }) {
+			members = append(members, status.Member{Name: id, Voter: slices.Contains(from.Voters, id), Up: !slices.Contains(down, id)})
 		}
 	}
 	voters := func() (ids []string) {
@@ -92,11 +93,11 @@ func converge(from, to *system.Group, down []string, check func(before, after []
 	}
 	for {
 		before, step := voters(), placement.NextStep("", members, to.Voters, to.Learners)
-		switch i := slices.IndexFunc(members, func(m placement.Member) bool { return m.Name == step.Name }); step.Action {
+		switch i := slices.IndexFunc(members, func(m status.Member) bool { return m.Name == step.Name }); step.Action {
 		case "":
 			return step.Blocker
 		case placement.Add:
-			members = append(members, placement.Member{Name: step.Name, Up: !slices.Contains(down, step.Name)})
+			members = append(members, status.Member{Name: step.Name, Up: !slices.Contains(down, step.Name)})
 		case placement.Remove:
 			members = slices.Delete(members, i, i+1)
 		default:

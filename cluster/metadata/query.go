@@ -5,7 +5,9 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
@@ -51,7 +53,7 @@ func ReplicaNames(g *system.Group) (voters, learners []string) {
 }
 
 // MembersMatch reports whether a group's Raft configuration matches its assignment in s.
-func MembersMatch(s *system.State, group string, members []placement.Member) bool {
+func MembersMatch(s *system.State, group string, members []status.Member) bool {
 	spec := s.Group(group)
 	if s.Features < system.FeatureMembers || spec == nil {
 		return true
@@ -66,20 +68,20 @@ func MembersMatch(s *system.State, group string, members []placement.Member) boo
 }
 
 // DefaultPlacement returns the placement of keys that match no rule.
-func DefaultPlacement(s *system.State) placement.Default {
+func DefaultPlacement(s *system.State) config.Placement {
 	if DefaultOwner(s) == "" {
-		return placement.DefaultSpread
+		return config.PlacementSpread
 	}
-	return placement.DefaultPrimary
+	return config.PlacementPrimary
 }
 
 // PlacementRules returns the cluster's placement rules. Each names a group or [placement.Everywhere].
-func PlacementRules(s *system.State) (rules []placement.Rule) {
+func PlacementRules(s *system.State) (rules config.Rules) {
 	for _, r := range s.Rules {
-		rules = append(rules, placement.Rule(r))
+		rules = append(rules, config.Rule(r))
 	}
 	for _, prefix := range s.Everywhere {
-		rules = append(rules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
+		rules = append(rules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
 	}
 	return rules
 }

@@ -16,7 +16,7 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -36,7 +36,7 @@ type Source struct {
 	Links        func() []transport.FailedLink
 	Restoring    func() bool
 	Mirrors      func() []mirrortoredis.Status
-	Disk         func() (space storage.Space, watched bool)
+	Disk         func() (space status.Space, watched bool)
 	Memory       func() (used, limit int64)
 	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // expiry times of the certificates, by use

@@ -15,7 +15,7 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -38,8 +38,8 @@ func source() Source {
 		Mirrors: func() []mirrortoredis.Status {
 			return []mirrortoredis.Status{{Group: "a", State: mirrortoredis.OK, LagMs: 1500, Waiting: 3}}
 		},
-		Disk: func() (storage.Space, bool) {
-			return storage.Space{Free: 5, Level: storage.SpaceFull, Slow: true}, true
+		Disk: func() (status.Space, bool) {
+			return status.Space{Free: 5, Level: status.SpaceFull, Slow: true}, true
 		},
 		Memory: func() (int64, int64) { return 7, 8 }, MemoryFull: func() bool { return true },
 		Certificates: func() map[string]time.Time {

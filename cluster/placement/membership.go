@@ -4,15 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-)
 
-// Member is a member of a group as its leader sees it.
-type Member struct {
-	Name  string
-	Voter bool
-	// Up is true if the replica responded in time and has the leader's last committed entry.
-	Up bool
-}
+	"phonond/cluster/status"
+)
 
 // Action is a kind of membership change.
 type Action string
@@ -40,7 +34,7 @@ type Step struct {
 //
 // leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
 // leadership first.
-func NextStep(leader string, members []Member, voters, learners []string) Step {
+func NextStep(leader string, members []status.Member, voters, learners []string) Step {
 	voting, up := 0, 0
 	for _, m := range members {
 		if m.Voter {
@@ -50,8 +44,8 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 			}
 		}
 	}
-	find := func(name string) *Member {
-		if i := slices.IndexFunc(members, func(m Member) bool { return m.Name == name }); i >= 0 {
+	find := func(name string) *status.Member {
+		if i := slices.IndexFunc(members, func(m status.Member) bool { return m.Name == name }); i >= 0 {
 			return &members[i]
 		}
 		return nil

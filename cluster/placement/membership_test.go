@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"phonond/cluster/status"
 )
 
 func TestReplicaNameRoundTrips(t *testing.T) {
@@ -21,10 +23,10 @@ func TestReplicaNameRoundTrips(t *testing.T) {
 
 // parse reads members such as "a b! c- d~": a voter, the leader, a voter that is down, and a learner. A
 // learner that is behind is "d~-".
-func parse(s string) (leader string, members []Member) {
+func parse(s string) (leader string, members []status.Member) {
 	for f := range strings.FieldsSeq(s) {
 		f, down := strings.CutSuffix(f, "-")
-		m := Member{Voter: true, Up: !down}
+		m := status.Member{Voter: true, Up: !down}
 		if name, learner := strings.CutSuffix(f, "~"); learner {
 			f, m.Voter = name, false
 		}
@@ -84,9 +86,9 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		names := strings.Fields("a b c d e f g h")
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-		var members []Member
+		var members []status.Member
 		for i, name := range names[:1+rnd.IntN(5)] {
-			members = append(members, Member{Name: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
+			members = append(members, status.Member{Name: name, Voter: i == 0 || rnd.IntN(4) > 0, Up: true})
 		}
 		leader := members[0].Name
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -134,11 +136,11 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 }
 
 // open reports whether the named replica can be running: its node must not have an older replica in the group.
-func open(members []Member, name string) bool {
-	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.Name == ReplicaNode(name) })
+func open(members []status.Member, name string) bool {
+	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m status.Member) bool { return m.Name == ReplicaNode(name) })
 }
 
-func majorityUp(members []Member) bool {
+func majorityUp(members []status.Member) bool {
 	voting, up := 0, 0
 	for _, m := range members {
 		if m.Voter {
@@ -151,11 +153,11 @@ func majorityUp(members []Member) bool {
 	return up >= quorum(voting)
 }
 
-func take(members []Member, s Step) []Member {
-	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == s.Name })
+func take(members []status.Member, s Step) []status.Member {
+	i := slices.IndexFunc(members, func(m status.Member) bool { return m.Name == s.Name })
 	switch s.Action {
 	case Add:
-		return append(members, Member{Name: s.Name, Up: true})
+		return append(members, status.Member{Name: s.Name, Up: true})
 	case Remove:
 		return slices.Delete(members, i, i+1)
 	}

@@ -23,16 +23,6 @@ const Everywhere = "everywhere"
 // MaxRules is the maximum number of placement rules. Every command matches its keys against all of them.
 const MaxRules = 256
 
-// Default is the placement of keys that match no rule.
-type Default string
-
-const (
-	// DefaultPrimary places such keys in the first region that is not a witness.
-	DefaultPrimary Default = "primary"
-	// DefaultSpread spreads such keys over all regions by slot.
-	DefaultSpread Default = "spread"
-)
-
 // Slots gives each region one range of slots, in the given order. The sizes of the ranges differ by at
 // most one. Without regions it returns nil.
 func Slots(regions []string) []Range {

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm/system"
@@ -31,7 +32,7 @@ type Leader struct {
 	Writes       *storage.SlowDiskDetector // detects slow writes on this node's disk
 	Slow         SlowDisk
 
-	Space  func() storage.Space           // returns the free space on this node's disk
+	Space  func() status.Space            // returns the free space on this node's disk
 	Groups func() map[string]*group.Group // returns the local replicas by group name
 }
 
@@ -56,7 +57,7 @@ func (l *Leader) Transfer(ctx context.Context, g *group.Group, to string) error 
 	if to == "" {
 		candidates = l.State.Load().Group(g.Name()).Leaders
 	}
-	target, err := l.pickTarget(g, candidates, storage.SpaceFull) // a leader with a full disk is better than none
+	target, err := l.pickTarget(g, candidates, status.SpaceFull) // a leader with a full disk is better than none
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -20,14 +21,14 @@ func (l *Leader) TransferIfUnfit() {
 	for l.Tasks.Pause(checkInterval, false) {
 		level := l.Space().Level
 		witness := slices.Contains(l.State.Load().Witnesses, l.Region)
-		if level == storage.SpaceOK && !witness {
+		if level == status.SpaceOK && !witness {
 			continue
 		}
 		for name, g := range l.Groups() {
 			if !g.IsLeader() || time.Now().Before(notBefore[name]) {
 				continue
 			}
-			target, err := l.pickTarget(g, l.State.Load().Group(name).Leaders, max(level, storage.SpaceLow)-1)
+			target, err := l.pickTarget(g, l.State.Load().Group(name).Leaders, max(level, status.SpaceLow)-1)
 			if err != nil {
 				continue
 			}
@@ -120,6 +121,6 @@ func (l *Leader) fasterTarget(name string, g *group.Group, write time.Duration) 
 		node := state.Node(id)
 		return !faster[id] || node == nil || node.Region != l.Region && write < slowerThanRemote
 	})
-	target, _ := l.pickTarget(g, candidates, storage.SpaceOK)
+	target, _ := l.pickTarget(g, candidates, status.SpaceOK)
 	return target
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
@@ -48,7 +48,7 @@ type misplacement struct {
 
 // returnTo transfers leadership to one of the candidates, if that is due.
 func (l *Leader) returnTo(g *group.Group, candidates []string, m *misplacement) {
-	target, _ := l.pickTarget(g, candidates, storage.SpaceOK)
+	target, _ := l.pickTarget(g, candidates, status.SpaceOK)
 	if target == "" {
 		m.notBefore = time.Now().Add(l.HomeDelay)
 		if m.pinned != "" && time.Since(m.fit) >= l.HomeDelay {

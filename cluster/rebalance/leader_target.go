@@ -9,7 +9,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // maxContactAge is how recently a transfer target must have heard from the leader.
@@ -21,7 +21,7 @@ var errNoTarget = errors.New("no other voter is healthy and up to date")
 // pickTarget returns the best candidate to take over leadership: a voter that is in contact with the leader,
 // has all committed entries, and whose disk is no fuller than the argument worst. Call it before every
 // transfer, because even a failing attempt blocks all requests.
-func (l *Leader) pickTarget(g *group.Group, candidates []string, worst storage.Level) (string, error) {
+func (l *Leader) pickTarget(g *group.Group, candidates []string, worst status.SpaceLevel) (string, error) {
 	mine := g.Status()
 	reason := errNoTarget
 	best := "" // the first candidate with the best disk level so far
@@ -51,7 +51,7 @@ func (l *Leader) pickTarget(g *group.Group, candidates []string, worst storage.L
 				continue
 			}
 			if s.Term == mine.Term && s.LastLog >= mine.Commit && s.LastContact >= 0 && s.LastContact < maxContactAge {
-				if level == storage.SpaceOK {
+				if level == status.SpaceOK {
 					return id, nil
 				}
 				best, worst = id, level-1
@@ -71,9 +71,9 @@ func (l *Leader) pickTarget(g *group.Group, candidates []string, worst storage.L
 }
 
 // diskLevel ranks a replica's disk for leadership. A slow disk ranks like a low one.
-func diskLevel(s group.Status) storage.Level {
+func diskLevel(s status.Status) status.SpaceLevel {
 	if s.SlowDisk {
-		return max(s.Space.Level, storage.SpaceLow)
+		return max(s.Space.Level, status.SpaceLow)
 	}
 	return s.Space.Level
 }

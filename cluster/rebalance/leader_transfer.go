@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 )
 
@@ -106,7 +107,7 @@ func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 		go func() {
 			for ctx.Err() == nil {
 				all, _ := l.Survey.Node(ctx, id)
-				if slices.ContainsFunc(all, func(s group.Status) bool { return s.Group == name && s.Serving && s.Term > term }) {
+				if slices.ContainsFunc(all, func(s status.Status) bool { return s.Group == name && s.Serving && s.Term > term }) {
 					found <- id
 					return
 				}

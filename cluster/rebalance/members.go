@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
 
@@ -89,7 +90,7 @@ func (c *changer) check(l *Leader, g *group.Group) {
 }
 
 func hasEvenVoters(g *group.Group) bool {
-	return len(slices.DeleteFunc(g.Configuration(), func(m placement.Member) bool { return !m.Voter }))%2 == 0
+	return len(slices.DeleteFunc(g.Configuration(), func(m status.Member) bool { return !m.Voter }))%2 == 0
 }
 
 // changeMember takes the next step of a membership change. It reads the latest metadata, because a stale copy
@@ -110,8 +111,8 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 	members := g.ProbeMembers(since)
 	// Dead nodes lose their votes first. A live voter that has merely missed this probe may still be needed.
 	dead := metadata.DeadNodes(s)
-	rank := func(m placement.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
-	slices.SortStableFunc(members, func(a, b placement.Member) int { return rank(b) - rank(a) })
+	rank := func(m status.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
+	slices.SortStableFunc(members, func(a, b status.Member) int { return rank(b) - rank(a) })
 	step = placement.NextStep(g.Replica(), members, voters, learners)
 	if step.Action == "" {
 		return step, nil

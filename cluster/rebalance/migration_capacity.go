@@ -10,7 +10,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -104,7 +104,7 @@ func (m *migration) checkCapacity(name string, size int64) error {
 	switch {
 	case err == nil && size < largeChunk:
 		return nil
-	case err == nil, m.returning && (noSpace && why.Level == storage.SpaceLow || errors.Is(err, group.ErrNoMemory)):
+	case err == nil, m.returning && (noSpace && why.Level == status.SpaceLow || errors.Is(err, group.ErrNoMemory)):
 		return m.fitsOnDisks(name, size)
 	}
 	return err
@@ -120,7 +120,7 @@ func (m *migration) fitsOnDisks(name string, size int64) error {
 	spec := m.State.Load().Group(name)
 	var short []string
 	fits, leaderFits := 0, false
-	if m.queryReplicas(m.Tasks.Ctx, spec, func(node string, s group.Status) bool {
+	if m.queryReplicas(m.Tasks.Ctx, spec, func(node string, s status.Status) bool {
 		switch {
 		case s.Group == "" || !slices.Contains(s.Voters, node):
 		case s.Space.Room < diskFactor*uint64(size):

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -84,7 +84,7 @@ func (m *migration) waitOffsite(ctx context.Context, name string) error {
 	want := uint64(0) // the leader's last index when the wait started
 	for len(away) > 0 {
 		logs := map[string]uint64{}
-		if m.queryReplicas(ctx, spec, func(node string, s group.Status) bool {
+		if m.queryReplicas(ctx, spec, func(node string, s status.Status) bool {
 			if logs[node] = s.LastLog; want == 0 && s.Serving {
 				want = s.LastLog
 			}
@@ -106,19 +106,19 @@ const offsitePollInterval = 20 * time.Millisecond
 
 // queryReplicas passes the status of each of a group's replicas to enough, until that returns true, and reports
 // whether it did. The status is zero for a node that does not respond within a second.
-func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enough func(node string, s group.Status) bool) bool {
+func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enough func(node string, s status.Status) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	nodes := spec.Replicas()
 	type answer struct {
 		node string
-		group.Status
+		status.Status
 	}
 	answers := make(chan answer, len(nodes))
 	for _, id := range nodes {
 		go func() {
 			all, _ := m.Survey.Node(ctx, id)
-			i := slices.IndexFunc(all, func(s group.Status) bool { return s.Group == spec.Name })
+			i := slices.IndexFunc(all, func(s status.Status) bool { return s.Group == spec.Name })
 			if i < 0 {
 				answers <- answer{node: id}
 				return

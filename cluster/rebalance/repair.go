@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 )
@@ -199,7 +200,7 @@ func (r *Repairer) markAlive(s *system.State, back []string) error {
 	if why := metadata.RepairSuspended(s); why != "" {
 		return errors.New(why)
 	}
-	leaders, returned := map[string]group.Status{}, strings.Join(back, ", ")
+	leaders, returned := map[string]status.Status{}, strings.Join(back, ", ")
 	for _, g := range r.Survey.Groups() {
 		for i, replica := range g.Replicas {
 			if replica.Node == g.Leader && replica.Settled {
@@ -234,7 +235,7 @@ func (r *Repairer) markAlive(s *system.State, back []string) error {
 
 // awaitChanges returns an error while a group has not completed a membership change, so that repairs happen one at a
 // time. It gives up after another delay, because the change may be waiting for the very node that has died.
-func (r *Repairer) awaitChanges(s *system.State, leaders map[string]group.Status) error {
+func (r *Repairer) awaitChanges(s *system.State, leaders map[string]status.Status) error {
 	for _, g := range s.Groups {
 		if lead, ok := leaders[g.Name]; !ok || metadata.MembersMatch(s, g.Name, lead.Members()) {
 			continue
@@ -275,8 +276,8 @@ func (r *Repairer) decide(observed []string, change func(before, s *system.State
 }
 
 // leaderStatuses returns the status of each group's leader, if its configuration is committed.
-func leaderStatuses(nodes map[string][]group.Status) map[string]group.Status {
-	leaders := map[string]group.Status{}
+func leaderStatuses(nodes map[string][]status.Status) map[string]status.Status {
+	leaders := map[string]status.Status{}
 	for _, replicas := range nodes {
 		for _, s := range replicas {
 			if s.Settled && s.Term > leaders[s.Group].Term {

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -129,7 +130,7 @@ func (m *Manager) CheckComplete() error {
 		if number == 0 {
 			continue
 		}
-		want := placement.Member{Name: placement.ReplicaName(m.node, number), Voter: slices.Contains(spec.Voters, m.node)}
+		want := status.Member{Name: placement.ReplicaName(m.node, number), Voter: slices.Contains(spec.Voters, m.node)}
 		if g := m.Groups()[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configuration(), want) {
 			if s.Settings[metadata.MembersPaused] != "" {
 				return fmt.Errorf("the replica of group %s is not copied while membership changes are paused: phononctl node resume", spec.Name)
@@ -151,7 +152,7 @@ func (m *Manager) deleteDelay() time.Duration { return time.Second + 2*m.Setting
 // removedByLeader reports whether the leader's configuration omits the replica; Raft does not notify a removed replica.
 // It queries all nodes, because the leader may be a node that is no longer assigned a replica.
 func (m *Manager) removedByLeader(g *group.Group) bool {
-	var leader group.Status
+	var leader status.Status
 	for _, all := range m.Survey.Nodes() {
 		for _, s := range all {
 			if s.Group == g.Name() && s.Settled && s.Term > leader.Term {

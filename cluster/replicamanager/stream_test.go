@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 	"phonond/scripts/harness/simnet"
 )
@@ -26,7 +27,7 @@ func TestRaftDialTimesOutQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := transport.New(transport.Config{
 			Network: blackhole{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
-			Self:    transport.Identity{ClusterName: "c", Region: "east", Node: "a"},
+			Self:    identity.Node{ClusterName: "c", Region: "east", Node: "a"},
 			Resolve: func(string) (string, bool) { return "b:1", true },
 		})
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -44,7 +44,7 @@ func (e *Error) rejectedForSpace() bool {
 		return false
 	}
 	why, ok := errors.AsType[*group.NoSpaceError](e.Cause)
-	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == storage.SpaceLow
+	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == status.SpaceLow
 }
 
 // reconnectHint makes go-redis close its connection, as do ioredis clients with the documented
@@ -114,7 +114,7 @@ var (
 // for a server that cannot persist data; no client library retries it.
 func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 	state, takes := "nearly full", "it accepts only commands that need no space"
-	if why.Level == storage.SpaceFull {
+	if why.Level == status.SpaceFull {
 		state, takes = "full", "it serves only reads"
 	}
 	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until space is freed, this request was not applied", name, state, why.Where, takes))

@@ -9,7 +9,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/rpc"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
 
@@ -34,13 +34,13 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 		{"stopped", always(errReply(group.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
 		{"no replica", always(errReply(rpc.ErrNoReplica)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"refused", always(errReply(rpc.ErrRejected)), "ERR", "ERR"},
-		{"no space", always(errReply(&group.NoSpaceError{Level: storage.SpaceFull, Where: "e"})), "MISCONF", "MISCONF"},
+		{"no space", always(errReply(&group.NoSpaceError{Level: status.SpaceFull, Where: "e"})), "MISCONF", "MISCONF"},
 		{"no space, without a reason", func(int) ([]byte, bool) { return []byte{10, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"lost, then no space", func(n int) ([]byte, bool) {
 			if n == 0 {
 				return nil, false
 			}
-			return errReply(&group.NoSpaceError{Level: storage.SpaceLow, Where: "e"}), true
+			return errReply(&group.NoSpaceError{Level: status.SpaceLow, Where: "e"}), true
 		}, "TIMEOUT", "MISCONF"},
 		{"an error of a newer version", func(int) ([]byte, bool) { return []byte{99, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"no reply", always(okReply()), "TIMEOUT", "CLUSTERDOWN"},

@@ -19,6 +19,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -141,8 +142,8 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
 		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, ParsePlan: func(string) (fsm.MigrationPlan, error) { return toWest{r.table.Load()}, nil }},
 		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
-		Space: func() storage.Space {
-			return storage.Space{Level: storage.Level(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
+		Space: func() status.Space {
+			return status.Space{Level: status.SpaceLevel(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
 		},
 		MemoryFull: r.memoryFull.Load,
 		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) },

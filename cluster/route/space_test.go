@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -23,7 +23,7 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 				for _, key := range []string{a, b, c} {
 					n.do("SET", key, "v")
 				}
-				r.level.Store(uint32(storage.SpaceLow))
+				r.level.Store(uint32(status.SpaceLow))
 				replies := n.Do(context.Background(), calls(
 					[]string{"GET", a}, []string{"SET", a, "w"}, []string{"GET", a}, []string{"DEL", a}, []string{"GET", a},
 					[]string{"EVALSHA", "c3f8721cbb97f72bc19e972846bd7aaf91901658", "1", b, "v"}, []string{"INCR", a}, []string{"DEL", b},
@@ -43,9 +43,9 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 				if text := replies[1].Str; !strings.Contains(text, "group east") || !strings.Contains(text, "e (7 MiB free)") || !strings.Contains(text, "not applied") {
 					t.Errorf("error = %q, want it to name the group and node and say \"not applied\"", text)
 				}
-				r.level.Store(uint32(storage.SpaceOK))
+				r.level.Store(uint32(status.SpaceOK))
 				n.do("MSET", b, "1", c, "2")
-				r.level.Store(uint32(storage.SpaceFull))
+				r.level.Store(uint32(status.SpaceFull))
 				for _, step := range [][]string{{"DEL", b, c}, {"SET", a, "x"}, {"MSET", a, "1", c, "2"}, {"FLUSHALL"}} {
 					if v := n.do(step...); !strings.HasPrefix(v.Str, permanent) {
 						t.Errorf("%v on a full disk = %+v, want MISCONF", step, v)
@@ -55,7 +55,7 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 					t.Errorf("GET on a full disk = %+v, want nil", v)
 				}
 				synctest.Wait() // without this, the leader's cached disk-full state could reject the next SET
-				r.level.Store(uint32(storage.SpaceOK))
+				r.level.Store(uint32(status.SpaceOK))
 				if v := n.do("SET", a, "x"); v.IsError() {
 					t.Errorf("SET after space was freed = %+v, want OK", v)
 				}
@@ -68,7 +68,7 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 	bubble(t, func(r *harness) {
 		asked := 0
-		low := errReply(&group.NoSpaceError{Level: storage.SpaceLow, Where: "e"})
+		low := errReply(&group.NoSpaceError{Level: status.SpaceLow, Where: "e"})
 		r.fakeNode("e", func(byte) ([]byte, bool) { asked++; return low, true })
 		r.start("x")
 		var all [][]string
@@ -106,7 +106,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 				t.Fatalf("EVAL %s = %+v, want success", text, v)
 			}
 		}
-		r.level.Store(uint32(storage.SpaceLow))
+		r.level.Store(uint32(status.SpaceLow))
 		todo := calls([]string{"EVAL", take, "1", free, "v", "100000"}, []string{"EVAL", release, "1", held, "v"})
 		if known := n.withBuiltins(todo); known == nil || known[0].Spec.Name != fsm.EvalAs || known[1].Spec.Name != fsm.EvalAs {
 			t.Fatal("scripts were not replaced by built-in ones")
@@ -124,7 +124,7 @@ func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
 		n := r.nodes["e"]
 		compiled := 0
 		n.cfg.Compile = func(string, string) (errReply resp.Value) { compiled++; return errReply }
-		r.level.Store(uint32(storage.SpaceLow))
+		r.level.Store(uint32(status.SpaceLow))
 		var all [][]string
 		for range 200 {
 			all = append(all, []string{"EVAL", fsm.LockScripts()[0], "1", r.keyIn("east", 0), "v", "1000"})

@@ -7,7 +7,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // ForGroup returns the client with which the local replica of a group reaches the other replicas.
@@ -100,8 +100,8 @@ func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
 	p.Term, p.Index = d.Uvarint(), d.Uvarint()
 	clock, n := binary.Varint(d.Rest)
 	d.take(n, n > 0)
-	p.Clock, p.Space = clock, storage.Space{Level: storage.Level(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
-	if d.Err != nil || p.Space.Level > storage.SpaceFull {
+	p.Clock, p.Space = clock, status.Space{Level: status.SpaceLevel(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
+	if d.Err != nil || p.Space.Level > status.SpaceFull {
 		return group.HeartbeatResponse{}, errFrame
 	}
 	p.LeaseGrant = time.Duration(d.Uvarint()) // optional, like the slow-disk flag after it

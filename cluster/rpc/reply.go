@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"phonond/cluster/group"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
 
@@ -94,7 +94,7 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	case codeNoSpace:
 		why, ok := errors.AsType[*group.NoSpaceError](a.Err)
 		if !ok {
-			why = &group.NoSpaceError{Level: storage.SpaceFull}
+			why = &group.NoSpaceError{Level: status.SpaceFull}
 		}
 		return append(append(b, byte(why.Level)), why.Where...)
 	default:
@@ -125,12 +125,12 @@ func decodeReply(b []byte) Reply {
 	}
 	if code != 0 {
 		switch a.Err = wireErrors[code]; {
-		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
+		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
 			a.Err = group.ErrUncertain
 		case code == codeNotLeader:
 			a.Term, _ = binary.Uvarint(b)
 		case code == codeNoSpace:
-			a.Err = &group.NoSpaceError{Level: storage.Level(b[0]), Where: string(b[1:])}
+			a.Err = &group.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
 		}
 		return a
 	}

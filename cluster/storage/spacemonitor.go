@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"phonond/cluster/status"
 )
 
 // spacePollInterval is how often free space is checked in the background. spaceCacheTTL is how stale the result
@@ -24,7 +26,7 @@ type SpaceMonitor struct {
 	log     *slog.Logger
 	Writes  SlowDiskDetector // detects slow log writes
 
-	now       atomic.Pointer[Space]
+	now       atomic.Pointer[status.Space]
 	checkedAt atomic.Int64  // time of the last check, in ns since start
 	wake      chan struct{} // wakes Run when a write finds the disk full
 
@@ -77,19 +79,19 @@ func (d *SpaceMonitor) watermarks(total uint64) watermarks {
 const logFraction = 32
 
 // level returns the level for an amount of free space. The previous level provides hysteresis.
-func (m watermarks) level(free uint64, was Level) Level {
+func (m watermarks) level(free uint64, was status.SpaceLevel) status.SpaceLevel {
 	switch {
-	case free < m.full, free < 2*m.full && was == SpaceFull:
-		return SpaceFull
-	case free < m.low, free < m.recovered && was != SpaceOK:
-		return SpaceLow
+	case free < m.full, free < 2*m.full && was == status.SpaceFull:
+		return status.SpaceFull
+	case free < m.low, free < m.recovered && was != status.SpaceOK:
+		return status.SpaceLow
 	}
-	return SpaceOK
+	return status.SpaceOK
 }
 
 // Space returns the state of the disk. It refreshes a stale result, unless another goroutine is already doing
 // so.
-func (d *SpaceMonitor) Space() Space {
+func (d *SpaceMonitor) Space() status.Space {
 	if d.Enabled() && time.Since(d.start).Nanoseconds()-d.checkedAt.Load() > int64(spaceCacheTTL) && d.mu.TryLock() {
 		d.refreshLocked()
 		d.mu.Unlock()
@@ -120,7 +122,7 @@ func (d *SpaceMonitor) refreshLocked() {
 	}
 	d.failed = false
 	was, m := *d.now.Load(), d.watermarks(total)
-	now := Space{Level: m.level(free, was.Level), Free: free}
+	now := status.Space{Level: m.level(free, was.Level), Free: free}
 	if free > m.full {
 		now.Room = free - m.full
 	}
@@ -132,11 +134,11 @@ func (d *SpaceMonitor) refreshLocked() {
 		return
 	}
 	switch now.Level {
-	case SpaceOK:
+	case status.SpaceOK:
 		d.log.Info("the disk has enough free space again", "dir", d.dir, "free", free)
-	case SpaceLow:
+	case status.SpaceLow:
 		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space", "dir", d.dir, "free", free, "below", m.low)
-	case SpaceFull:
+	case status.SpaceFull:
 		d.log.Error("the disk is full: this node stops writing until space is freed", "dir", d.dir, "free", free, "below", m.full)
 		select {
 		case d.wake <- struct{}{}:
@@ -168,7 +170,7 @@ func (d *SpaceMonitor) Run(ctx context.Context) {
 // operator, or the process that filled the disk, can free space.
 func (d *SpaceMonitor) WaitForSpace(ctx context.Context) error {
 	var logged time.Time
-	for d.Space().Level == SpaceFull {
+	for d.Space().Level == status.SpaceFull {
 		if time.Since(logged) > spaceLogInterval {
 			logged = time.Now()
 			d.log.Error("waiting for free disk space before starting", "dir", d.dir, "free", d.Space().Free)
@@ -199,3 +201,6 @@ func (d *SpaceMonitor) LogShare(groups int) int64 {
 	}
 	return int64(total / logFraction / uint64(groups))
 }
+
+// UnlimitedSpace returns the Space of a disk that is not monitored.
+func UnlimitedSpace() status.Space { return status.Space{Free: 1 << 62, Room: 1 << 62} }

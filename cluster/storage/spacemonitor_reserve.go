@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"phonond/cluster/status"
 )
 
 // reserveFile occupies space that the node releases when the disk fills up, so that it can continue even if
@@ -26,14 +28,14 @@ func (d *SpaceMonitor) maintainReserve() {
 	switch held := err == nil; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		d.log.Warn("failed to stat the disk reserve file", "error", err)
-	case held && now.Level == SpaceFull:
+	case held && now.Level == status.SpaceFull:
 		if err := os.Remove(path); err != nil {
 			d.log.Error("failed to delete the disk reserve file", "error", err)
 			return
 		}
 		d.refresh()
 		d.log.Warn("the disk is full: deleted the reserve file to free space", "file", path, "free", d.now.Load().Free)
-	case !held && now.Level == SpaceOK && now.Free >= m.recovered+m.reserve:
+	case !held && now.Level == status.SpaceOK && now.Free >= m.recovered+m.reserve:
 		if err := createReserve(path, int64(m.reserve)); err != nil {
 			d.log.Warn("failed to create the disk reserve file", "error", err)
 			return

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"phonond/cluster/status"
 )
 
 // fakeDisk simulates a disk on which other processes leave a given amount of space. The reserve file counts
@@ -69,22 +71,22 @@ func TestSpaceLevelsHaveHysteresis(t *testing.T) {
 	withMonitor(t, 64*mib, 0, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		for _, step := range []struct {
 			free uint64 // free disk space in MiB
-			want Level
+			want status.SpaceLevel
 		}{
-			{64, SpaceOK}, {63, SpaceLow}, {79, SpaceLow}, {80, SpaceOK},
-			{8, SpaceLow}, {7, SpaceFull}, {15, SpaceFull}, {16, SpaceLow}, {0, SpaceFull}, {900, SpaceOK},
+			{64, status.SpaceOK}, {63, status.SpaceLow}, {79, status.SpaceLow}, {80, status.SpaceOK},
+			{8, status.SpaceLow}, {7, status.SpaceFull}, {15, status.SpaceFull}, {16, status.SpaceLow}, {0, status.SpaceFull}, {900, status.SpaceOK},
 		} {
 			f.set(step.free*mib, nil)
 			time.Sleep(2 * spaceCacheTTL)
 			room := max(step.free, 8) - 8
-			if got := d.Space(); got != (Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
+			if got := d.Space(); got != (status.Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
 				t.Errorf("with %d MiB free: Space() = %+v, want level %v", step.free, got, step.want)
 			}
 		}
 		// A failed check leaves the level unchanged.
 		f.set(0, errors.New("stale file handle"))
 		time.Sleep(time.Minute)
-		if got := d.Space().Level; got != SpaceOK {
+		if got := d.Space().Level; got != status.SpaceOK {
 			t.Errorf("level after a failed check = %v, want it unchanged", got)
 		}
 	})
@@ -111,17 +113,17 @@ func TestReserveFileIsDeletedWhenDiskIsFull(t *testing.T) {
 		}
 		f.set(16*mib, nil) // another process takes everything but the reserve
 		time.Sleep(2 * spacePollInterval)
-		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceLow || s.Free != 16*mib {
+		if s := d.Space(); f.reserved() != -1 || s.Level != status.SpaceLow || s.Free != 16*mib {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
-		f.set(90*mib, nil) // enough for SpaceOK, but not for recreating the reserve
+		f.set(90*mib, nil) // enough for status.SpaceOK, but not for recreating the reserve
 		time.Sleep(2 * spacePollInterval)
-		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceOK {
+		if s := d.Space(); f.reserved() != -1 || s.Level != status.SpaceOK {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 		f.set(96*mib, nil)
 		time.Sleep(2 * spacePollInterval)
-		if s := d.Space(); f.reserved() != 16 || s.Level != SpaceOK || s.Free != 80*mib {
+		if s := d.Space(); f.reserved() != 16 || s.Level != status.SpaceOK || s.Free != 80*mib {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 	})
@@ -133,11 +135,11 @@ func TestFullDiskIsDetectedBetweenPolls(t *testing.T) {
 		time.Sleep(spacePollInterval / 2)
 		f.set(16*mib, nil)
 		time.Sleep(2 * spaceCacheTTL)
-		if got := d.Space().Level; got != SpaceFull {
+		if got := d.Space().Level; got != status.SpaceFull {
 			t.Errorf("level = %v, want full", got)
 		}
 		synctest.Wait()
-		if got := d.Space().Level; got != SpaceLow {
+		if got := d.Space().Level; got != status.SpaceLow {
 			t.Errorf("level = %v, want low after the reserve file is deleted", got)
 		}
 	})
@@ -163,7 +165,7 @@ func TestDisabledSpaceMonitorReportsOK(t *testing.T) {
 		"turned off":       NewSpaceMonitor(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
 		"no stat function": NewSpaceMonitor(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
 	} {
-		if got := d.Space(); got.Level != SpaceOK || d.Enabled() {
+		if got := d.Space(); got.Level != status.SpaceOK || d.Enabled() {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if _, err := os.Stat(filepath.Join(d.dir, reserveFile)); err == nil {

@@ -2,22 +2,13 @@ package transport
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/placement"
 )
-
-// ClusterID identifies a cluster. It is chosen at random when the cluster is created. Zero means that the node
-// has not joined a cluster.
-type ClusterID [16]byte
-
-// IsZero reports whether id is unset.
-func (id ClusterID) IsZero() bool { return id == ClusterID{} }
-
-func (id ClusterID) String() string { return hex.EncodeToString(id[:]) }
 
 // Service identifies the protocol that a connection carries.
 type Service byte
@@ -62,7 +53,7 @@ func (s Service) String() string {
 //	4 times a length byte and that many bytes: group, from, region, to
 type Preamble struct {
 	Service Service
-	Cluster ClusterID
+	Cluster identity.ClusterID
 	Epoch   uint64 // the group's epoch (raised by a recovery) as known to the dialler
 	Group   string // the Raft group, or for Relay the node to connect to; otherwise empty
 	From    string // the dialler's node id

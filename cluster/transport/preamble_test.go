@@ -6,9 +6,11 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"phonond/cluster/identity"
 )
 
-var samplePreamble = Preamble{Service: Raft, Cluster: ClusterID{1, 2, 3}, Epoch: 1<<48 + 5,
+var samplePreamble = Preamble{Service: Raft, Cluster: identity.ClusterID{1, 2, 3}, Epoch: 1<<48 + 5,
 	Group: "us-east-1", From: "node-1", Region: "us-east-1", To: "node-2"}
 
 func TestPreambleWireFormat(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 	"phonond/scripts/harness/simnet"
 )
@@ -31,8 +32,8 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 		"nothing wrong":                {dial: good},
 		"newer epoch":                  {dial: dial{"b", transport.Raft, "us", 9}},
 		"wrong cluster":                {caller: func(c *transport.Config) { c.Self.Cluster[0]++ }, dial: good, want: transport.ErrWrongCluster},
-		"caller has no cluster":        {caller: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
-		"callee has no cluster":        {callee: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
+		"caller has no cluster":        {caller: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
+		"callee has no cluster":        {callee: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
 		"neither has a cluster":        {caller: noCluster, callee: noCluster, dial: good, want: transport.ErrWrongCluster},
 		"hello, caller has no cluster": {caller: noCluster, dial: dial{"", transport.Hello, "", 0}},
 		"hello, callee has no cluster": {callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
@@ -89,7 +90,7 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 	}
 }
 
-func noCluster(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }
+func noCluster(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }
 
 func TestMalformedPreambleIsRejectedImmediately(t *testing.T) {
 	for name, bytes := range map[string]string{

@@ -5,26 +5,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
+
+	"phonond/cluster/identity"
 )
 
-// Identity identifies a node.
-type Identity struct {
-	Cluster     ClusterID // zero until the node belongs to a cluster, see Mux.SetCluster
-	ClusterName string    // the cluster's name as it appears in certificates; needed only with TLS
-	Region      string
-	Node        string // the node id
-}
-
-// URI returns the name that a node's certificate must have exactly once among its subject alternative
-// names: phonond://cluster/region/node. Addresses are not checked, so a node can move without a new
-// certificate.
-func (id Identity) URI() *url.URL {
-	return &url.URL{Scheme: "phonond", Host: id.ClusterName, Path: "/" + id.Region + "/" + id.Node}
-}
-
-func (id Identity) check(secure bool) error {
+func checkIdentity(id identity.Node, secure bool) error {
 	if !ValidName(id.Node) || !ValidName(id.Region) || secure && !ValidName(id.ClusterName) {
 		return fmt.Errorf("transport: node %q, region %q or cluster %q is not a valid name", id.Node, id.Region, id.ClusterName)
 	}
@@ -32,9 +18,9 @@ func (id Identity) check(secure bool) error {
 }
 
 // IdentityFromCert returns the identity in a certificate, which must contain exactly one, in the canonical form of
-// [Identity.URI]. Errors wrap ErrIdentity.
-func IdentityFromCert(cert *x509.Certificate) (Identity, error) {
-	var id Identity
+// [identity.Node.URI]. Errors wrap ErrIdentity.
+func IdentityFromCert(cert *x509.Certificate) (identity.Node, error) {
+	var id identity.Node
 	for _, uri := range cert.URIs {
 		if uri.Scheme != "phonond" {
 			continue
@@ -43,8 +29,8 @@ func IdentityFromCert(cert *x509.Certificate) (Identity, error) {
 			return id, fmt.Errorf("%w: the certificate names two nodes", ErrIdentity)
 		}
 		region, node, _ := strings.Cut(strings.TrimPrefix(uri.Path, "/"), "/")
-		id = Identity{ClusterName: uri.Host, Region: region, Node: node}
-		if id.check(true) != nil || id.URI().String() != uri.String() {
+		id = identity.Node{ClusterName: uri.Host, Region: region, Node: node}
+		if checkIdentity(id, true) != nil || id.URI().String() != uri.String() {
 			return id, fmt.Errorf("%w: %q is not phonond://cluster/region/node", ErrIdentity, uri)
 		}
 	}

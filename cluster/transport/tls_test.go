@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 	"phonond/scripts/harness/simnet"
 )
@@ -225,7 +226,7 @@ func TestNewRejectsInvalidTLSConfig(t *testing.T) {
 	} {
 		cfg := transport.Config{
 			Network: simnet.New().Host("a", "us"), Addr: ":7379",
-			Self: transport.Identity{ClusterName: "prod", Region: "us", Node: "a"},
+			Self: identity.Node{ClusterName: "prod", Region: "us", Node: "a"},
 			TLS:  ca.config(t, "phonond://prod/us/a"),
 		}
 		spoil(&cfg)

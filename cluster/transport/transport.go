@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/placement"
 )
 
@@ -64,7 +65,7 @@ type Config struct {
 	// TLS holds the node's certificate and the cluster's CAs in RootCAs, and in ClientCAs if those differ. Nil
 	// means plaintext, unauthenticated connections: use that only on loopback.
 	TLS  *tls.Config
-	Self Identity
+	Self identity.Node
 	Log  *slog.Logger
 	// Resolve returns a node's address for DialNode.
 	Resolve func(node string) (addr string, ok bool)
@@ -98,7 +99,7 @@ type Mux struct {
 	tunnels atomic.Int64            // the number of connections that this node relays
 
 	mu         sync.Mutex
-	cluster    ClusterID
+	cluster    identity.ClusterID
 	handshakes int
 	services   map[service]*listener
 	open       map[net.Conn]struct{} // all open network connections
@@ -125,7 +126,7 @@ func (s service) String() string {
 // New listens on the port and starts accepting connections. Connections for unregistered services are rejected
 // with ErrUnknownService.
 func New(cfg Config) (*Mux, error) {
-	if err := cfg.Self.check(cfg.TLS != nil); err != nil {
+	if err := checkIdentity(cfg.Self, cfg.TLS != nil); err != nil {
 		return nil, err
 	}
 	m := &Mux{
@@ -162,13 +163,13 @@ func New(cfg Config) (*Mux, error) {
 func (m *Mux) Addr() net.Addr { return m.listener.Addr() }
 
 // SetCluster sets the cluster id once the node has joined a cluster. Open connections are not rechecked.
-func (m *Mux) SetCluster(id ClusterID) {
+func (m *Mux) SetCluster(id identity.ClusterID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.cluster = id
 }
 
-func (m *Mux) clusterID() ClusterID {
+func (m *Mux) clusterID() identity.ClusterID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.cluster

@@ -13,11 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 	"phonond/scripts/harness/simnet"
 )
 
-var cluster = transport.ClusterID{1}
+var cluster = identity.ClusterID{1}
 
 // start creates a Mux on a simulated host named after the node. It belongs to cluster 1 unless adjust changes
 // that.
@@ -27,7 +28,7 @@ func start(t *testing.T, n *simnet.Network, node string, adjust func(*transport.
 	cfg := transport.Config{
 		Network: host,
 		Addr:    node + ":7379",
-		Self:    transport.Identity{Cluster: cluster, Region: "us", Node: node},
+		Self:    identity.Node{Cluster: cluster, Region: "us", Node: node},
 		Log:     slog.New(slog.DiscardHandler),
 		Resolve: func(node string) (string, bool) { return node + ":7379", node != "nobody" },
 	}

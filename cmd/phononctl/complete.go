@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 // topic is the help text of a command.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 // formats are the values of -o.

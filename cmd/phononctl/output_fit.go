@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 // table declares the columns of a table, in the order of its cells.

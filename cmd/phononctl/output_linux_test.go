@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"phonond/client/clienttest"
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 	"phonond/cmd/phononctl/backup"
 	"phonond/cmd/phononctl/transfer"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 	"phonond/cmd/phononctl/transfer"
 )
 

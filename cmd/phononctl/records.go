@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 const recordsName = "records"

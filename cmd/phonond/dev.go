@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/config/cli"
 	"phonond/cluster/config/input"
 	"phonond/cluster/membership"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
-	"phonond/cmd/cli"
 )
 
 var devHelp = cli.Page{
@@ -303,7 +303,7 @@ func (d *devCluster) configs(dir string) []*config.Config {
 			c := config.Default()
 			c.Node, c.Region = fmt.Sprintf("%s-%d", r.name, i+1), r.name
 			c.DataDir = filepath.Join(dir, c.Node)
-			c.SurvivalGoal, c.DefaultPlacement, c.PlacementRules = placement.Goal(d.goal), placement.Default(strings.ToLower(d.keys)), d.rules
+			c.SurvivalGoal, c.DefaultPlacement, c.PlacementRules = d.goal, config.Placement(strings.ToLower(d.keys)), d.rules
 			c.Cluster.Name, c.Reads = "dev", strings.ToLower(d.reads)
 			for _, rtt := range d.latency {
 				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionRoundTrips*rtt)

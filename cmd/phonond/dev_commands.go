@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 const devBanner = `type "kill NODE", "stop NODE", "start NODE", "nodes" or "help"; ctrl-C exits`

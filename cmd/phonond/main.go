@@ -13,7 +13,7 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 	"phonond/cmd/phonond/provision"
 	"phonond/cmd/release"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/pki"
 )
 
 // Rotating the RESP certificate and password must not disconnect existing clients.

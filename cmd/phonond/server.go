@@ -20,8 +20,8 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
+	"phonond/cluster/config/cli"
 	"phonond/cluster/membership"
-	"phonond/cmd/cli"
 	"phonond/cmd/release"
 )
 

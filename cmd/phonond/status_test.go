@@ -14,8 +14,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 )
 
 func TestStatusShowsExpiringCAAndSettingsThatAwaitRestart(t *testing.T) {
@@ -32,7 +32,7 @@ func TestStatusShowsExpiringCAAndSettingsThatAwaitRestart(t *testing.T) {
 	end := time.Now().Add(100 * time.Hour)
 	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "root", pki.Validity{From: end.AddDate(-1, 0, 0), To: end})
 	must(err)
-	must(ca.Node(filepath.Join(dir, "node"), transport.Identity{ClusterName: "phonond", Region: "east", Node: "a"}, pki.For(time.Hour)))
+	must(ca.Node(filepath.Join(dir, "node"), identity.Node{ClusterName: "phonond", Region: "east", Node: "a"}, pki.For(time.Hour)))
 	file := filepath.Join(dir, "phonond.yaml")
 	configure := func(more string) {
 		must(os.WriteFile(file, fmt.Appendf(nil, "data_dir: %[1]s/data\ncluster.tls: {cert: %[1]s/node.crt, key: %[1]s/node.key, ca: %[1]s/ca.crt}\n%s", dir, more), 0o600))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"phonond/cluster/config"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
@@ -99,5 +100,5 @@ func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) 
 	case len(s.Homes()) == 1:
 		return errors.New("the cluster has only one region for keys")
 	}
-	return metadata.PlaceDefault(s, placement.DefaultSpread, mirrors)
+	return metadata.PlaceDefault(s, config.PlacementSpread, mirrors)
 }

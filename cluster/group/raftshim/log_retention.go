@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // RetentionTime is how long the log is retained for an unresponsive follower.
@@ -20,7 +20,7 @@ const RetentionTime = 2 * time.Minute
 // reachable follower needs, unless the follower is too far behind or the disk is low on space.
 type retentionLog struct {
 	*stubLog
-	space       func() storage.Space
+	space       func() status.Space
 	maxRetained atomic.Uint64 // limit on the entries retained for a follower, in addition to raft's trailing entries
 
 	mu          sync.Mutex
@@ -31,7 +31,7 @@ type retentionLog struct {
 	lastContact map[raft.ServerID]time.Time // time of each replica's last response
 }
 
-func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionLog {
+func newRetentionLog(logs raft.LogStore, space func() status.Space) *retentionLog {
 	return &retentionLog{
 		stubLog: newStubLog(&logCache{LogStore: logs}), space: space,
 		followers: map[raft.ServerID]followerState{}, lastContact: map[raft.ServerID]time.Time{},
@@ -140,7 +140,7 @@ func (r *retentionLog) indexOf(command []byte) (index uint64, appended <-chan st
 // after an installation refers to.
 func (r *retentionLog) compactionLimit(to uint64) uint64 {
 	free := to - 1
-	if r.space().Level != storage.SpaceOK {
+	if r.space().Level != status.SpaceOK {
 		return free
 	}
 	r.mu.Lock()

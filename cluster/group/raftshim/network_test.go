@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -32,7 +33,7 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 	r := New(Config{Storage: storage.Memory(), Uptime: func() time.Duration { return 0 }})
 	ours := transport{
 		network: newNetwork(tcpStream{l}, time.Minute, nil), store: r.asyncLog, log: r.retentionLog, grants: &r.grants, failingWrites: new(sync.Map), idle: newIdleFollowers(new(raft.Config)),
-		space: func(string) storage.Space { return storage.Space{} },
+		space: func(string) status.Space { return status.Space{} },
 	}
 	defer ours.Close()
 	r.asyncLog.term.Store(3)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -37,8 +38,8 @@ type Config struct {
 	DiskStall  time.Duration  // a disk operation that takes longer is fatal
 	Pipeline   PipelineLimits // optional
 
-	Space     func() storage.Space               // free space on the local disk; called before every write
-	PeerSpace func(replica string) storage.Space // free space last reported by another voter
+	Space     func() status.Space               // free space on the local disk; called before every write
+	PeerSpace func(replica string) status.Space // free space last reported by another voter
 
 	// Essential reports whether a command must be written even if the disk is full.
 	Essential func(data []byte) bool

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -34,7 +35,7 @@ type guardedStore struct {
 	closer    io.Closer
 	path      string
 	limit     time.Duration
-	space     func() storage.Space
+	space     func() status.Space
 	fatal     func(error)
 
 	essential  func(data []byte) bool // reports whether a command must be written even to a full disk
@@ -66,7 +67,7 @@ type arrival struct {
 	at    time.Time
 }
 
-func newGuardedStore(s *storage.Storage, limit time.Duration, space func() storage.Space, fatal func(error)) *guardedStore {
+func newGuardedStore(s *storage.Storage, limit time.Duration, space func() status.Space, fatal func(error)) *guardedStore {
 	w := &guardedStore{
 		LogStore: s.Logs, stable: s.Stable, closer: s.Closer, path: s.Path, limit: limit, space: space, fatal: fatal, watchdogs: map[int]*time.Timer{},
 	}
@@ -224,7 +225,7 @@ func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
 	for _, l := range ls {
 		need += DiskUsage(len(l.Data))
 	}
-	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
+	return need <= space.Room && space.Level != status.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
 }
 
 // arrivalTime returns when an entry reached this replica, or the current time if that is unknown.
@@ -250,7 +251,7 @@ func (w *guardedStore) DeleteRange(from, to uint64) error {
 		return err
 	}
 	if to >= last {
-		if from > first && w.space().Level == storage.SpaceFull {
+		if from > first && w.space().Level == status.SpaceFull {
 			return ErrDiskFull
 		}
 		w.truncatedAt.Store(from)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/storage/atomicfile"
 )
@@ -70,7 +71,7 @@ func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 // Create starts a new snapshot, unless the disk is full.
 func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	space := s.w.space()
-	if space.Level == storage.SpaceFull {
+	if space.Level == status.SpaceFull {
 		return nil, ErrDiskFull
 	}
 	s.lock <- struct{}{}
@@ -182,7 +183,7 @@ type guardedSink struct {
 func (k *guardedSink) Write(b []byte) (n int, err error) {
 	if k.written += len(b); k.written >= spaceCheckBytes {
 		k.written = 0
-		if space := k.s.w.space(); space.Level == storage.SpaceFull || space.Room < k.spare {
+		if space := k.s.w.space(); space.Level == status.SpaceFull || space.Room < k.spare {
 			return 0, ErrDiskFull
 		}
 	}

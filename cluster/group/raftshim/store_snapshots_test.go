@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -20,7 +21,7 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	dir := t.TempDir()
 	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
 	must(t, err)
-	now := storage.Space{Room: 100 << 20}
+	now := status.Space{Room: 100 << 20}
 	w := guard(t, onDisk, &now)
 	defer w.close()
 	create := func() raft.SnapshotSink {
@@ -55,11 +56,11 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.TempSuffix {
 		t.Errorf("snapshot directories = %v, want only that of %s, which is still being written", names, other.ID())
 	}
-	now = storage.Space{Level: storage.SpaceFull}
+	now = status.Space{Level: status.SpaceFull}
 	if _, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("Create on a full disk = %v, want ENOSPC", err)
 	}
-	now = storage.Space{Room: 100 << 20}
+	now = status.Space{Room: 100 << 20}
 	if _, err := io.WriteString(other, "state"); err != nil {
 		t.Fatal(err)
 	}

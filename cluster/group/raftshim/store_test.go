@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -74,7 +75,7 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 // Raft truncates the log and then writes replacements. It does not notice if only the truncation succeeds, so
 // both must succeed or fail together.
 func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
-	now := storage.Space{Room: 1 << 20}
+	now := status.Space{Room: 1 << 20}
 	w := guard(t, storage.Memory(), &now)
 	has := func(want uint64) {
 		t.Helper()
@@ -84,16 +85,16 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 	}
 	log := func(index uint64) *raft.Log { return &raft.Log{Index: index, Type: raft.LogCommand, Data: []byte("x")} }
 	must(t, w.StoreLogs([]*raft.Log{log(1), log(2), log(3), log(4)}))
-	now = storage.Space{Level: storage.SpaceFull}
+	now = status.Space{Level: status.SpaceFull}
 	if err := w.DeleteRange(3, 4); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("truncation on a full disk = %v, want ErrDiskFull", err)
 	}
 	has(4)
 	must(t, w.DeleteRange(1, 1))          // compacting a prefix is allowed on a full disk
 	for _, from := range []uint64{3, 2} { // truncating from index 2 empties the log
-		now = storage.Space{Room: 1 << 20}
+		now = status.Space{Room: 1 << 20}
 		must(t, w.DeleteRange(from, 4))
-		now = storage.Space{Level: storage.SpaceFull}
+		now = status.Space{Level: status.SpaceFull}
 		must(t, w.StoreLogs([]*raft.Log{log(from)})) // the replacement is written despite the full disk: rejecting it would be unsafe
 		if err := w.StoreLog(log(from + 1)); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("StoreLog after the replacement entries = %v, want ErrDiskFull", err)
@@ -103,7 +104,7 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 }
 
 func TestFullDiskRejectsOrdinaryEntriesButAcceptsStartOfTerm(t *testing.T) {
-	now := storage.Space{Level: storage.SpaceFull}
+	now := status.Space{Level: status.SpaceFull}
 	w := guard(t, storage.Memory(), &now)
 	entry := func(data string) *raft.Log { return &raft.Log{Index: 1, Type: raft.LogCommand, Data: []byte(data)} }
 	must(t, w.StoreLog(&raft.Log{Index: 1, Type: raft.LogNoop}))
@@ -111,7 +112,7 @@ func TestFullDiskRejectsOrdinaryEntriesButAcceptsStartOfTerm(t *testing.T) {
 	if err := w.StoreLog(entry("x")); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("StoreLog on a full disk = %v, want ENOSPC", err)
 	}
-	now = storage.Space{Room: 1000}
+	now = status.Space{Room: 1000}
 	if err := w.StoreLogs([]*raft.Log{entry("x"), entry("x")}); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("StoreLogs beyond the free space = %v, want %v", err, ErrDiskFull)
 	}
@@ -119,8 +120,8 @@ func TestFullDiskRejectsOrdinaryEntriesButAcceptsStartOfTerm(t *testing.T) {
 }
 
 // guard wraps s in a store whose free space is *space, and that fails the test on a fatal error.
-func guard(t *testing.T, s *storage.Storage, space *storage.Space) *guardedStore {
-	w := newGuardedStore(s, time.Minute, func() storage.Space { return *space }, func(err error) { t.Errorf("unexpected call of Fatal: %v", err) })
+func guard(t *testing.T, s *storage.Storage, space *status.Space) *guardedStore {
+	w := newGuardedStore(s, time.Minute, func() status.Space { return *space }, func(err error) { t.Errorf("unexpected call of Fatal: %v", err) })
 	w.essential = func(data []byte) bool { return string(data) == "essential" }
 	return w
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/placement"
-	"phonond/cluster/storage"
+	"phonond/cluster/status"
 )
 
 // transport is raft's transport. It differs from the library's in these rules, which hold for single requests and
@@ -33,7 +33,7 @@ type transport struct {
 	inbox   *inbox
 	store   *asyncLog
 	log     *retentionLog // the log store that raft uses
-	space   func(node string) storage.Space
+	space   func(node string) status.Space
 	members func() raft.Configuration // returns the latest configuration in this replica's log
 	grants  *leaseGrants
 	idle    *idleFollowers
@@ -200,7 +200,7 @@ func isVoter(c raft.Configuration, id raft.ServerID) bool {
 
 // InstallSnapshot sends a snapshot to a follower that needs one. To raft, not sending it is a lost message.
 func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.space(string(id)).Level == storage.SpaceFull {
+	if t.space(string(id)).Level == status.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
 	}
 	if err := t.checkTerm(args.Term); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 )
 
@@ -83,8 +84,8 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 
 // If the follower's disk is full, the leader does not even read the snapshot.
 func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
-	trans := transport{space: func(node string) storage.Space {
-		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}
+	trans := transport{space: func(node string) status.Space {
+		return status.Space{Level: map[string]status.SpaceLevel{"full": status.SpaceFull}[node]}
 	}}
 	if err := trans.InstallSnapshot("full", "full", nil, nil, nil); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("InstallSnapshot = %v, want ErrDiskFull", err)
@@ -175,7 +176,7 @@ func TestNothingIsSentUnderAnEndedTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		trans.grants = &leaseGrants{uptime: func() time.Duration { return 0 }}
-		trans.space = func(string) storage.Space { return storage.Space{} }
+		trans.space = func(string) status.Space { return status.Space{} }
 		p := startPipeline(t, trans)
 		must(t, trans.store.SetUint64([]byte(keyTerm), 8))
 		_, pipelined := p.AppendEntries(entriesAfter(9, 1, 1), nil)

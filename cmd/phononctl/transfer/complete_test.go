@@ -18,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/pki"
 	"phonond/cmd/phononctl/transfer"
 	"phonond/scripts/harness/proctest"
 )

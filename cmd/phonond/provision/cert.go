@@ -14,9 +14,10 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/config/cli"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
-	"phonond/cmd/cli"
 )
 
 var certHelp = cli.Page{
@@ -156,8 +157,8 @@ func (m *certGenerator) checkOptions() error {
 func (m *certGenerator) nodeDir(id string) string     { return filepath.Join(m.dir, "nodes", id) }
 func (m *certGenerator) clientDir(name string) string { return filepath.Join(m.dir, "clients", name) }
 
-func (m *certGenerator) identity(n node) transport.Identity {
-	return transport.Identity{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
+func (m *certGenerator) identity(n node) identity.Node {
+	return identity.Node{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
 }
 
 // generate writes the files and returns the certificates' expiry time. Call [certGenerator.prepare] first.

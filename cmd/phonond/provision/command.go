@@ -9,7 +9,7 @@ import (
 	"io"
 	"strings"
 
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
 )
 
 // usageError is an invalid command line.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/pki"
 )
 
 // The shared files that nodes and clients get.

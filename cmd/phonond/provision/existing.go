@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config/input"
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 )
 
@@ -65,12 +66,12 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 }
 
 // issued returns the identities in the directory's node certificates, by node id.
-func (m *certGenerator) issued() (map[string]transport.Identity, error) {
+func (m *certGenerator) issued() (map[string]identity.Node, error) {
 	entries, err := os.ReadDir(filepath.Join(m.dir, "nodes"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	all := map[string]transport.Identity{}
+	all := map[string]identity.Node{}
 	for _, e := range entries {
 		if !e.IsDir() {
 			continue

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/transport/pki"
-	"phonond/cmd/cli"
+	"phonond/cluster/config/cli"
+	"phonond/cluster/pki"
 )
 
 var initHelp = cli.Page{

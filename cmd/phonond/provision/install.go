@@ -16,8 +16,8 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
+	"phonond/cluster/config/cli"
 	"phonond/cluster/transport"
-	"phonond/cmd/cli"
 )
 
 var installHelp = cli.Page{

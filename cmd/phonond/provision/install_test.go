@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 )
 
 func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
@@ -50,7 +50,7 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 	ca, _, err := pki.Open(filepath.Join(ours, "cluster-ca"), "", pki.Validity{})
 	if err == nil {
 		older := pki.Validity{From: time.Now().Add(-day), To: time.Now().Add(day)}
-		err = ca.Node(filepath.Join(a, "node"), transport.Identity{ClusterName: "prod", Region: "east", Node: "a"}, older)
+		err = ca.Node(filepath.Join(a, "node"), identity.Node{ClusterName: "prod", Region: "east", Node: "a"}, older)
 	}
 	if err != nil {
 		t.Fatal(err)

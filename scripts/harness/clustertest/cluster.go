@@ -90,7 +90,7 @@ type network interface {
 }
 
 // Spread is a value for Configure that spreads keys over all regions.
-func Spread(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }
+func Spread(c *config.Config) { c.DefaultPlacement = config.PlacementSpread }
 
 // node is one node of the cluster, running or not.
 type node struct {
@@ -216,7 +216,7 @@ func (c *Cluster) TryStart(name string) error {
 	c.mu.Lock()
 	conf.Regions = c.regions
 	c.mu.Unlock()
-	conf.SurvivalGoal = c.Goal
+	conf.SurvivalGoal = string(c.Goal)
 	conf.HTTP.Listen = config.Off
 	conf.Disk.Reserve = 0         // there is no real disk to reserve space on
 	conf.RESP.Password = password // clients on other hosts need a password

@@ -13,13 +13,14 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simdisk"
 )
 
 // appliedRequests returns how many requests the named group has applied.
-func appliedRequests(all []group.Status, name string) int64 {
+func appliedRequests(all []status.Status, name string) int64 {
 	for _, s := range all {
 		if s.Group == name {
 			return s.Requests

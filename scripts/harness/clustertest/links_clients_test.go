@@ -34,7 +34,7 @@ func withThreeRegions(t *testing.T, sizes [3]int, goal placement.Goal, test func
 		c.Configure = func(conf *config.Config) {
 			sentinelOn(conf)
 			for _, region := range linkRegions {
-				conf.PlacementRules = append(conf.PlacementRules, placement.Rule{Prefix: region + ":", Region: region})
+				conf.PlacementRules = append(conf.PlacementRules, config.Rule{Prefix: region + ":", Region: region})
 			}
 		}
 		c.Net.Latency("east", "west", 70*time.Millisecond)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 )
@@ -22,7 +22,7 @@ func (c *Cluster) members(name string) []string {
 		return nil
 	}
 	all := c.Node(leader).Statuses()
-	i := slices.IndexFunc(all, func(s group.Status) bool { return s.Group == name })
+	i := slices.IndexFunc(all, func(s status.Status) bool { return s.Group == name })
 	if i < 0 {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
+	"phonond/cluster/status"
 )
 
 // staleReads is a cluster with a READONLY connection to south-1, a distant node with a replica of every group.
@@ -48,7 +48,7 @@ func (c *staleReads) waitLocal() {
 }
 
 // replica returns the status of south-1's replica of group east.
-func (c *staleReads) replica() (status group.Status) {
+func (c *staleReads) replica() (status status.Status) {
 	for _, s := range c.Node("south-1").Statuses() {
 		if s.Group == "east" {
 			status = s
@@ -58,7 +58,7 @@ func (c *staleReads) replica() (status group.Status) {
 }
 
 // stall stops replication to south-1's replica of group east once the predicate holds for its status.
-func (c *staleReads) stall(what string, when func(group.Status) bool) {
+func (c *staleReads) stall(what string, when func(status.Status) bool) {
 	c.t.Helper()
 	c.Wait(what, func() bool { return when(c.replica()) })
 	c.Net.Cut("east-2", "south-1")
@@ -163,7 +163,7 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		c.stall("the backup is staged", func(s group.Status) bool { return s.Bytes > damaged })
+		c.stall("the backup is staged", func(s status.Status) bool { return s.Bytes > damaged })
 		restore.Wait()
 		c.expectKeys(readers, 3)
 	})
@@ -178,7 +178,7 @@ func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 		readers := c.readers("KEYS *", "DBSIZE", "SCAN 0 COUNT 100", "SORT_RO ids BY nosort GET w:*", "EXISTS w:1 w:2 w:3 ids")
 		before := c.replica()
 		c.admin.run("PHONON.PLACE PREFIX w: east")
-		c.stall("the migration to start", func(s group.Status) bool { return s.Applied > before.Applied })
+		c.stall("the migration to start", func(s status.Status) bool { return s.Applied > before.Applied })
 		if c.replica().Bytes != before.Bytes {
 			t.Error("the keys arrived before the replica was stalled")
 		}

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 )
 
 // Secrets are the certificates, gossip key and password that nodes require when they listen beyond loopback.
@@ -47,7 +47,7 @@ func (s *Secrets) file(name string) string { return filepath.Join(s.dir, name) }
 
 // Flags creates a node's certificate, and returns the flags that make the node use the secrets.
 func (s *Secrets) Flags(region, node string) ([]string, error) {
-	if err := s.ca.Node(s.file(node), transport.Identity{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
+	if err := s.ca.Node(s.file(node), identity.Node{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
 		return nil, err
 	}
 	return []string{

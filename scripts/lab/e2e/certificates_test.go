@@ -20,8 +20,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -40,7 +40,7 @@ type tlsCluster struct {
 // certify issues a node's certificates, replacing any old ones.
 func (r *tlsCluster) certify(id, region string, v pki.Validity) error {
 	path := filepath.Join(r.dir, id)
-	return errors.Join(r.ca.Node(path+"-node", transport.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
+	return errors.Join(r.ca.Node(path+"-node", identity.Node{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
 }
 
 // work increments a counter through each node in turn, until ctx is done.
@@ -196,7 +196,7 @@ func TestCARotationWithoutRestart(t *testing.T) {
 		must(t, os.Rename(file(name+".part"), file(name)))
 	}
 	certify := func(a *pki.Authority, id, region string) {
-		must(t, a.Node(file(id), transport.Identity{ClusterName: "proctest", Region: region, Node: id}, valid))
+		must(t, a.Node(file(id), identity.Node{ClusterName: "proctest", Region: region, Node: id}, valid))
 	}
 	put("ca.crt", oldText)
 	c := startCluster(t, proctest.Options{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/config"
 	"phonond/cluster/placement"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
@@ -510,7 +511,7 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
 		changes := [][]string{
 			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where},
-			{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
+			{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
 			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
 		}
@@ -520,7 +521,7 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
 			changes = [][]string{
 				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
-				{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
+				{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
 				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
 				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
 			}

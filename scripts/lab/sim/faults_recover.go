@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/appendworkload"
 )
@@ -162,7 +162,7 @@ func (r *run) redundant() bool {
 }
 
 // status returns the status of a group's replica on node, or the zero value if there is none.
-func (r *run) status(node, name string) (none group.Status) {
+func (r *run) status(node, name string) (none status.Status) {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
 			if s.Group == name {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/scripts/harness/clustertest"
@@ -127,7 +127,7 @@ func (w *monitor) allowAhead(by time.Duration) {
 // checkWallTime checks that no faulty clock has pushed a group's wall time ahead; two faulty clocks hardly ever
 // agree by chance. The first observation is exempt, because all clocks may have been wrong when the group
 // started. So is a leader with a stale log, whose successor may have corrected the time.
-func (w *monitor) checkWallTime(s group.Status, ahead time.Duration) {
+func (w *monitor) checkWallTime(s status.Status, ahead time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.group(s.Group, s.Replica)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -46,7 +46,7 @@ func (w *repairMonitor) expect(victim string) {
 }
 
 // observe records the contacts of the system group's leader.
-func (w *repairMonitor) observe(s group.Status) {
+func (w *repairMonitor) observe(s status.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	at, now := system.Version{RecoveryGen: s.Epoch, Epoch: s.Term}, time.Now()
@@ -54,7 +54,7 @@ func (w *repairMonitor) observe(s group.Status) {
 		return
 	}
 	w.leader = at
-	for _, p := range append(s.Peers, group.Peer{Node: s.Node}) {
+	for _, p := range append(s.Peers, status.Peer{Node: s.Node}) {
 		if now.Sub(w.heard[p.Node]) >= w.after-pollInterval && !w.heard[p.Node].IsZero() {
 			w.overdue[p.Node] = now
 		}

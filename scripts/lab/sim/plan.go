@@ -31,9 +31,9 @@ const (
 type plan struct {
 	regions                []clustertest.Region
 	goal                   placement.Goal
-	keys                   placement.Default // the default placement of keys
-	reads                  string            // the read mode: quorum or lease
-	everywhere             []string          // the read-everywhere prefixes
+	keys                   config.Placement // the default placement of keys
+	reads                  string           // the read mode: quorum or lease
+	everywhere             []string         // the read-everywhere prefixes
 	store                  simdisk.Kind
 	interRegionRTT         time.Duration // the round-trip time between regions
 	intraRegionRTT         time.Duration // the round-trip time within a region
@@ -104,7 +104,7 @@ func makePlan(o Options) (plan, error) {
 		return p, fmt.Errorf("unknown store %q: want bolt or wal", o.Store)
 	}
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
-	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
+	p.keys = []config.Placement{config.PlacementPrimary, config.PlacementSpread, config.PlacementSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
 	p.everywhere = append([]string{appendworkload.Everywhere}, [][]string{{}, {"h:"}, {"cached:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
 	for _, prefix := range append([]string{savedPrefix}, generator.Tags...) {

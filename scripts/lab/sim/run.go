@@ -124,7 +124,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		c.DefaultPlacement, c.Reads, c.RepairAfter = p.keys, p.reads, p.repairAfter
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
-				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
+				c.PlacementRules = append(c.PlacementRules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
 		}
 		c.Scripts.Steps, c.MaxStaleness, c.MaxMemory = maxSteps, suite.MaxStaleness, 1<<30

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/transport"
-	"phonond/cluster/transport/pki"
+	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -74,7 +74,7 @@ func Run(ctx context.Context, args []string) (err error) {
 			}
 			disks[id], h.DataDir = disk, disk.DataDir()
 			h.Flags = []string{"--cluster-tls-cert=" + path + ".crt", "--cluster-tls-key=" + path + ".key", "--cluster-tls-ca=" + filepath.Join(dir, "ca.crt"), "--wall-file=" + wallFile(dir, id)}
-			return h, ca.Node(path, transport.Identity{ClusterName: "proctest", Region: region, Node: id}, valid)
+			return h, ca.Node(path, identity.Node{ClusterName: "proctest", Region: region, Node: id}, valid)
 		},
 	}
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return watch(ctx, c, dir, disks) })

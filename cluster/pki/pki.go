@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"phonond/cluster/config/input"
+	"phonond/cluster/identity"
 	"phonond/cluster/transport"
 )
 
@@ -131,7 +132,7 @@ func create(path, name string, v Validity) (*Authority, error) {
 }
 
 // Node writes the certificate of a node to PATH.crt and PATH.key, for connections with other nodes.
-func (a *Authority) Node(path string, id transport.Identity, v Validity) error {
+func (a *Authority) Node(path string, id identity.Node, v Validity) error {
 	return a.issue(path, v, &x509.Certificate{
 		Subject: pkix.Name{CommonName: id.Node}, URIs: []*url.URL{id.URI()},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

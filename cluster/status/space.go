@@ -1,13 +1,13 @@
-package storage
+package status
 
 import "fmt"
 
-// Level classifies a disk's free space, which determines the requests that a group accepts.
-type Level uint8
+// SpaceLevel classifies a disk's free space, which determines the requests that a group accepts.
+type SpaceLevel uint8
 
 // The levels, from best to worst.
 const (
-	SpaceOK Level = iota
+	SpaceOK SpaceLevel = iota
 	// SpaceLow: requests that may grow the state are rejected. Deletions, lock renewals, expiry and reads still
 	// work.
 	SpaceLow
@@ -16,7 +16,7 @@ const (
 	SpaceFull
 )
 
-func (l Level) String() string {
+func (l SpaceLevel) String() string {
 	switch l {
 	case SpaceOK:
 		return "ok"
@@ -28,7 +28,7 @@ func (l Level) String() string {
 
 // Space is the free space of the disk that a node's replicas are on.
 type Space struct {
-	Level Level
+	Level SpaceLevel
 	Free  uint64 // bytes that any process may still write
 	Room  uint64 // bytes that may be written before the level is SpaceFull
 	Slow  bool   // writes are so slow that no group should depend on this disk
@@ -38,6 +38,3 @@ type Space struct {
 
 // Describe formats the space for operators.
 func (s Space) Describe() string { return fmt.Sprintf("%s, %d MiB free", s.Level, s.Free>>20) }
-
-// UnlimitedSpace returns the Space of a disk that is not monitored.
-func UnlimitedSpace() Space { return Space{Free: 1 << 62, Room: 1 << 62} }
