@@ -23,7 +23,7 @@ func (n *Node) newRouter() *route.Router {
 		n.peers.Register(handlers)
 	}
 	r := route.New(route.Config{
-		Peers: n.peers, Home: n.homeGroup(), Table: n.table.Load,
+		Peers: n.peers, Groups: n.localGroups, Home: n.homeGroup(), Table: n.table.Load,
 		Regions:    n.regionNames,
 		Replicas:   n.leaderCandidates,
 		Voters:     n.votersOf,

@@ -129,7 +129,11 @@ func (n *Node) requestsServed() int64 {
 func (n *Node) openPeers() {
 	n.peers = rpc.New(rpc.Config{
 		Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() },
-		Groups: n.localGroups, Commands: dataCommands, System: systemCommands, Log: n.log,
+		Started: n.isRunning, Commands: dataCommands, System: systemCommands, Log: n.log,
+		Replica: func(name string) (rpc.Replica, bool) {
+			g, ok := n.localGroups()[name]
+			return g, ok
+		},
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
 		},
@@ -141,11 +145,11 @@ func (n *Node) openPeers() {
 		Outdated: func(group string, number uint64) bool { return metadata.NumberOutdated(n.state.Load(), group, number) },
 	})
 	n.broker = pubsub.New(pubsub.Config{
-		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Uptime: n.cfg.Uptime, Server: func() *redisproto.Server { return n.resp },
+		Peers: n.peers, Groups: n.localGroups, State: &n.state, Tasks: &n.tasks, Uptime: n.cfg.Uptime, Server: func() *redisproto.Server { return n.resp },
 	})
 	n.localReads = followerread.New(followerread.Node{
 		Region: n.self.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
-		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoreGate.Load,
+		Peers: n.peers, Groups: n.localGroups, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoreGate.Load,
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // everywhere lists the read-everywhere prefixes, whose keys any replica may read locally: see package
-// cluster/followerread/everywhere. It is replicated, so that all replicas switch prefixes at the same entry. It is
+// cluster/group/everywhere. It is replicated, so that all replicas switch prefixes at the same entry. It is
 // immutable: commands replace it.
 type everywhere struct {
 	prefixes []everywherePrefix

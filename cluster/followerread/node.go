@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
@@ -22,6 +23,7 @@ type Node struct {
 	MaxAge    time.Duration        // maximum staleness of a bounded-staleness read
 	Uptime    func() time.Duration // a monotonic clock that keeps running while the machine is suspended
 	Peers     *rpc.Peers
+	Groups    func() map[string]*group.Group // the local replicas
 	State     *metadata.State
 	Tasks     *tasks.Tasks
 	Router    func() *route.Router // returns nil during startup
@@ -37,7 +39,7 @@ func New(n Node) *Reads {
 		Node: n, Position: n.Peers.Commands.Call("position"),
 		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
 		Replica: func(group string) Replica {
-			if g := n.Peers.Groups()[group]; g != nil {
+			if g := n.Groups()[group]; g != nil {
 				return g
 			}
 			return nil
@@ -122,7 +124,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 // leads, until the node stops.
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
-		for name, g := range n.Peers.Groups() {
+		for name, g := range n.Groups() {
 			if name == placement.System || !g.IsLeader() || !n.State.Supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
 				continue
 			}

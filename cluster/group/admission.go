@@ -2,7 +2,6 @@ package group
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,26 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 )
-
-// ErrNoSpace is wrapped by [NoSpaceError]. The request was not applied.
-var ErrNoSpace = errors.New("no space on disk")
-
-// NoSpaceError is returned for a request that was rejected because disks are low on space or full.
-type NoSpaceError struct {
-	Level status.SpaceLevel
-	Where string // the nodes whose disks are low or full, each with its free space
-}
-
-func (e *NoSpaceError) Error() string {
-	return fmt.Sprintf("%v: %s on %s", ErrNoSpace, e.Level, e.Where)
-}
-
-func (e *NoSpaceError) Unwrap() error { return ErrNoSpace }
 
 // The leader polls the voters' free space every spacePollInterval. A report is valid for spaceMaxAge.
 const (
@@ -44,7 +29,7 @@ type reportedSpaces struct {
 	mu     sync.Mutex
 	byNode map[string]reportedSpace
 	// rejection is the reason why the group rejects some or all writes, or nil.
-	rejection atomic.Pointer[NoSpaceError]
+	rejection atomic.Pointer[groupapi.NoSpaceError]
 }
 
 type reportedSpace struct {
@@ -70,7 +55,7 @@ func (g *Group) watchSpace() {
 			voters := g.otherVoters()
 			for _, node := range voters {
 				asked := time.Now()
-				g.cfg.Peers.Heartbeat(node, false, func(p HeartbeatResponse, err error) {
+				g.cfg.Peers.Heartbeat(node, false, func(p groupapi.HeartbeatResponse, err error) {
 					if err == nil {
 						g.roundTrips.note(node, time.Since(asked))
 						g.noteSpace(node, p.Space)
@@ -122,7 +107,7 @@ func (g *Group) voterSpace(node string) status.Space {
 //
 // Voters without a recent report are ignored. If the rest are not a quorum, only the leader's disk counts; the
 // group may then be unable to commit, but raft detects that itself.
-func (g *Group) updateAdmission() *NoSpaceError {
+func (g *Group) updateAdmission() *groupapi.NoSpaceError {
 	mine := g.cfg.Space()
 	known := []reportedSpace{{node: g.cfg.Replica, Space: mine}}
 	voters := g.voters()
@@ -139,15 +124,15 @@ func (g *Group) updateAdmission() *NoSpaceError {
 	if quorum := len(voters)/2 + 1; quorum <= len(known) {
 		level = max(level, known[quorum-1].Level)
 	}
-	var now *NoSpaceError
+	var now *groupapi.NoSpaceError
 	if level != status.SpaceOK {
-		now = &NoSpaceError{Level: level}
+		now = &groupapi.NoSpaceError{Level: level}
 		for _, h := range known {
-			now.add(h.node, h.Space)
+			addDisk(now, h.node, h.Space)
 		}
 	}
 	was := s.rejection.Swap(now)
-	if was.level() != level {
+	if levelOf(was) != level {
 		g.queue.wakeProposer() // keys may have expired while the disks were full
 		switch {
 		case !g.IsLeader():
@@ -160,8 +145,8 @@ func (g *Group) updateAdmission() *NoSpaceError {
 	return now
 }
 
-// add lists a replica's node in the error if its disk is low on space or full.
-func (e *NoSpaceError) add(replica string, s status.Space) {
+// addDisk lists a replica's node in the error if its disk is low on space or full.
+func addDisk(e *groupapi.NoSpaceError, replica string, s status.Space) {
 	if s.Level == status.SpaceOK {
 		return
 	}
@@ -171,7 +156,7 @@ func (e *NoSpaceError) add(replica string, s status.Space) {
 	e.Where += fmt.Sprintf("%s (%d MiB free)", placement.ReplicaNode(replica), s.Free>>20)
 }
 
-func (e *NoSpaceError) level() status.SpaceLevel {
+func levelOf(e *groupapi.NoSpaceError) status.SpaceLevel {
 	if e == nil {
 		return status.SpaceOK
 	}
@@ -180,8 +165,8 @@ func (e *NoSpaceError) level() status.SpaceLevel {
 
 // spaceError returns the reason why the group rejects some or all writes, or nil. mine is the current free
 // space on this node; that of the other voters comes from their latest reports.
-func (g *Group) spaceError(mine status.Space) *NoSpaceError {
-	if v := g.reportedSpaces.rejection.Load(); v.level() == status.SpaceOK && mine.Level == status.SpaceOK {
+func (g *Group) spaceError(mine status.Space) *groupapi.NoSpaceError {
+	if v := g.reportedSpaces.rejection.Load(); levelOf(v) == status.SpaceOK && mine.Level == status.SpaceOK {
 		return nil
 	}
 	return g.updateAdmission()
@@ -189,15 +174,11 @@ func (g *Group) spaceError(mine status.Space) *NoSpaceError {
 
 // spaceFull returns an error while the group rejects all writes.
 func (g *Group) spaceFull() error {
-	if why := g.spaceError(g.cfg.Space()); why.level() == status.SpaceFull {
+	if why := g.spaceError(g.cfg.Space()); levelOf(why) == status.SpaceFull {
 		return why
 	}
 	return nil
 }
-
-// ErrNoMemory is returned for a request that may grow the state while the leader is at its memory limit. The
-// request was not applied.
-var ErrNoMemory = errors.New("the leader's memory is full")
 
 // sampleWrite is a typical client write. Health reports use it to ask whether writes would be accepted.
 var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
@@ -206,17 +187,17 @@ var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, 
 // [sampleWrite], so they reflect every check added here.
 func (g *Group) admit(c *proposal) error {
 	if g.cfg.MemoryFull() && g.grows(c) {
-		return ErrNoMemory
+		return groupapi.ErrNoMemory
 	}
 	mine := g.cfg.Space()
 	why := g.spaceError(mine)
 	switch {
-	case why.level() == status.SpaceFull, why.level() == status.SpaceLow && g.grows(c):
+	case levelOf(why) == status.SpaceFull, levelOf(why) == status.SpaceLow && g.grows(c):
 		return why
 	case raftshim.DiskUsage(len(c.Request)) > mine.Room:
-		why := &NoSpaceError{Level: status.SpaceLow}
+		why := &groupapi.NoSpaceError{Level: status.SpaceLow}
 		mine.Level = status.SpaceLow // the free space does not suffice for this request
-		why.add(g.cfg.Replica, mine)
+		addDisk(why, g.cfg.Replica, mine)
 		return why
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -63,8 +64,8 @@ func (s *spaceHarness) all(level status.SpaceLevel) {
 // wantNoSpace checks that err is a NoSpaceError of the given level.
 func wantNoSpace(t *testing.T, err error, level status.SpaceLevel) {
 	t.Helper()
-	why, ok := errors.AsType[*NoSpaceError](err)
-	if !ok || !errors.Is(err, ErrNoSpace) || why.Level != level {
+	why, ok := errors.AsType[*groupapi.NoSpaceError](err)
+	if !ok || !errors.Is(err, groupapi.ErrNoSpace) || why.Level != level {
 		t.Fatalf("got error %v, want a NoSpaceError of level %v", err, level)
 	}
 }
@@ -362,9 +363,9 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 
 // The error must list node IDs, because operators do not know replica names.
 func TestNoSpaceErrorListsNodeIDsNotReplicaNames(t *testing.T) {
-	var e NoSpaceError
-	e.add("a#7", status.Space{Level: status.SpaceLow, Free: 73 << 20})
-	e.add("b", status.Space{Level: status.SpaceFull})
+	var e groupapi.NoSpaceError
+	addDisk(&e, "a#7", status.Space{Level: status.SpaceLow, Free: 73 << 20})
+	addDisk(&e, "b", status.Space{Level: status.SpaceFull})
 	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
 		t.Errorf("Where = %q, want %q", e.Where, want)
 	}
@@ -385,7 +386,7 @@ func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
 }
 
 func TestWriteRejectedByFullDiskIsReportedAsNotApplied(t *testing.T) {
-	if err := raftError(fmt.Errorf("store: %w", raftshim.ErrDiskFull)); err != ErrNotLeader {
-		t.Errorf("raftError = %v, want %v", err, ErrNotLeader)
+	if err := raftError(fmt.Errorf("store: %w", raftshim.ErrDiskFull)); err != groupapi.ErrNotLeader {
+		t.Errorf("raftError = %v, want %v", err, groupapi.ErrNotLeader)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 )
@@ -33,7 +34,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	g := (*Group)(m)
 	g.raft.AwaitDurable(l.Index)
 	done := g.apply(l)
-	if done != ErrStopped {
+	if done != groupapi.ErrStopped {
 		g.serveReadyKeys()
 		g.noteApplied(l.Index)
 	}
@@ -55,7 +56,7 @@ func (g *Group) apply(l *raft.Log) any {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.failed.Load() || g.raft.Err() != nil {
-		return ErrStopped
+		return groupapi.ErrStopped
 	}
 	var done applied
 	if err == nil {
@@ -72,7 +73,7 @@ func (g *Group) apply(l *raft.Log) any {
 		if g.fail() { // Config.Fatal may block, so call it outside the lock and off raft's goroutine
 			go g.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", g.cfg.Name, l.Index, g.cfg.Storage.Path, err))
 		}
-		return ErrStopped
+		return groupapi.ErrStopped
 	}
 	g.flushFeed()
 	g.holder.follow(g.machine)
@@ -109,7 +110,7 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.failed.Load() {
-		return nil, ErrStopped
+		return nil, groupapi.ErrStopped
 	}
 	s := &snapshot{g: g, s: g.machine.Snapshot()}
 	s.stall = time.Since(start)
@@ -179,14 +180,14 @@ type untilStopped struct {
 
 func (u untilStopped) Write(b []byte) (int, error) {
 	if u.group.stopped.Err() != nil {
-		return 0, ErrStopped
+		return 0, groupapi.ErrStopped
 	}
 	return u.Writer.Write(b)
 }
 
 func (u untilStopped) Read(b []byte) (int, error) {
 	if u.group.stopped.Err() != nil {
-		return 0, ErrStopped
+		return 0, groupapi.ErrStopped
 	}
 	return u.Reader.Read(b)
 }

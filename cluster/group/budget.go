@@ -3,6 +3,7 @@ package group
 import (
 	"sync/atomic"
 
+	"phonond/cluster/groupapi"
 	"phonond/redisproto/command"
 )
 
@@ -34,7 +35,7 @@ var shares = [...]int64{classBrief: 4, classScript: 2, classWaiter: 1}
 // overload. The limit on connections bounds their number.
 const freeReadBytes = 1 << 10
 
-// take charges n bytes, or returns [ErrBusy].
+// take charges n bytes, or returns [groupapi.ErrBusy].
 func (b *budget) take(c class, n int64) error {
 	own := b.used[c].Add(n) - n
 	total := own
@@ -45,7 +46,7 @@ func (b *budget) take(c class, n int64) error {
 	}
 	if total >= b.limit || own >= b.share(c) {
 		b.release(c, n)
-		return ErrBusy
+		return groupapi.ErrBusy
 	}
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"phonond/cluster/status"
+	"phonond/cluster/groupapi"
 )
 
 // clockRef ties the cluster clock in the state machine to local time.
@@ -33,29 +33,14 @@ func (g *Group) noteClock(index uint64) {
 	g.clockRef = clockRef{arrived: g.raft.ArrivalTime(index), index: index}
 }
 
-// HeartbeatResponse is a replica's reply to [Peers.Heartbeat]: its term, clock and disk space.
-type HeartbeatResponse struct {
-	// Term is the replica's Raft term, read after the heartbeat arrived. A voter raises its term before it
-	// votes, so if Term equals the leader's, the voter had not voted for a successor at that point.
-	Term uint64
-	// Clock is the replica's estimate of the cluster clock, in ms. Index is its last applied index.
-	Clock int64
-	Index uint64
-	// Space is the free space on the replica's disk.
-	Space status.Space
-	// LeaseGrant is how long the replica promises not to vote for another leader: see [lease]. It is 0 if the
-	// leader asked for no such promise, or the replica could not give one.
-	LeaseGrant time.Duration
-}
-
 // Heartbeat handles a heartbeat from the leader. If lease is true, the response includes a lease grant if
 // possible.
-func (g *Group) Heartbeat(lease bool) HeartbeatResponse {
+func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	var granted time.Duration
 	if lease && g.cfg.LeaseGrant > 0 {
 		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // promise not to vote before reading the term, so that no vote can come in between
 	}
-	p := HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	p.Clock, p.Index = g.estimateClock(), g.machine.Index()
@@ -123,15 +108,15 @@ func (g *Group) recoverClock() (clock int64, at time.Time) {
 		return clock, at
 	}
 	servers := g.Servers()
-	responses := make(chan HeartbeatResponse, len(servers))
+	responses := make(chan groupapi.HeartbeatResponse, len(servers))
 	for _, s := range servers {
 		if string(s.ID) == g.cfg.Replica {
-			responses <- HeartbeatResponse{}
+			responses <- groupapi.HeartbeatResponse{}
 			continue
 		}
-		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p HeartbeatResponse, err error) {
+		g.cfg.Peers.Heartbeat(string(s.ID), false, func(p groupapi.HeartbeatResponse, err error) {
 			if err != nil {
-				p = HeartbeatResponse{}
+				p = groupapi.HeartbeatResponse{}
 			} else {
 				// Refresh the replica's disk space, whose last report may date from an earlier leadership.
 				g.noteSpace(string(s.ID), p.Space)

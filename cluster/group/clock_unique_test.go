@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -94,16 +95,12 @@ func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 			if microsOf(out.replies[0]) != microsOf(out.replies[2]) {
 				t.Error("TIME advanced within a transaction")
 			}
-			read := make(chan confirmedRead, 1)
-			n.beginRead(true, func(at confirmedRead, err error) {
-				if err != nil {
-					t.Error(err)
-				}
-				read <- at
-			})
-			replies, err := unpack((<-read).Read([]command.Call{call("TIME"), call("TIME")}))
-			must(t, err)
-			for _, reply := range replies {
+			read := make(chan groupapi.Result, 1)
+			n.beginRead(true, func(res groupapi.Result) { read <- res })
+			res := <-read
+			res.Resolve([]command.Call{call("TIME"), call("TIME")})
+			must(t, res.Err)
+			for _, reply := range res.Replies {
 				later(microsOf(reply))
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
@@ -40,7 +41,7 @@ type Config struct {
 	// goroutine.
 	Fatal func(error)
 	// Peers sends RPCs to the other replicas. If it is nil, all reads go through the leader's log.
-	Peers Peers
+	Peers groupapi.Peers
 	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
 	// exited. If it is nil, failover waits for the election timeout.
 	FailoverOrder func(leader string) []string
@@ -91,7 +92,7 @@ type Config struct {
 	// FeatureLevel returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
 	FeatureLevel func() int
 	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
-	// that may grow the state with [ErrNoMemory]. It is called before every request and must be fast. If it is
+	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.
 	MemoryFull func() bool
 	// WallTime returns the wall-clock time to record in an entry, in Unix ms. last is the time that the group
@@ -103,15 +104,6 @@ type Config struct {
 	Timers       Timers
 	Tracer       Tracer // nil outside the simulation
 	Log          *slog.Logger
-}
-
-// Peers carries a replica's RPCs, other than Raft's own, to the other replicas of its group. Package rpc
-// implements it. The methods do not block and call done exactly once, with an error if there is no reply.
-type Peers interface {
-	// Heartbeat calls [Group.Heartbeat] on a replica. With lease, it also requests a lease grant.
-	Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error))
-	// Send delivers a read-lease message (package everywhere) to [Group.HandleLeaseMessage] on a replica.
-	Send(replica string, message []byte, done func(reply []byte, err error))
 }
 
 // Timing holds the timeouts of a group.
@@ -179,7 +171,7 @@ type Limits struct {
 	// 256.
 	TrailingEntries uint64
 	// QueueBytes limits the size of the requests that the leader has accepted and not yet answered. Further requests
-	// fail with [ErrBusy]: see [budget]. Default 64 MiB.
+	// fail with [groupapi.ErrBusy]: see [budget]. Default 64 MiB.
 	QueueBytes int64
 
 	// Only the simulation changes the following thresholds, to reach with few requests what otherwise takes a heavy

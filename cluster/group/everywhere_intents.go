@@ -5,8 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/everywhere"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -43,7 +44,7 @@ func (i *intent) missesAny(buckets fsm.Buckets) bool {
 }
 
 // widen adds key buckets to a request's write intent, and calls next once no replica reads them locally. If the
-// leadership ends first, the request fails with [ErrNotLeader]. On first use, widen wraps *done, the request's
+// leadership ends first, the request fails with [groupapi.ErrNotLeader]. On first use, widen wraps *done, the request's
 // result callback, so that it closes the intent.
 func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func(answer.Answer), next func()) {
 	if inner := *done; i.widened == 0 {
@@ -60,7 +61,7 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func(answer.Ans
 		if i.open = wider; ready {
 			next()
 		} else {
-			(*done)(answer.Failed(ErrNotLeader))
+			(*done)(answer.Failed(groupapi.ErrNotLeader))
 		}
 	})
 }
@@ -84,7 +85,7 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 }
 
 // submit queues a proposal once the replicas have stopped reading the given key buckets locally. Other requests
-// do not wait. If the leadership has ended, the proposal fails with [ErrNotLeader].
+// do not wait. If the leadership has ended, the proposal fails with [groupapi.ErrNotLeader].
 func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
 	if len(buckets) > 0 {
 		g.submitAfter(lead, c, buckets)
@@ -151,7 +152,7 @@ func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Annou
 func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err error)) {
 	lead := g.lead.Load()
 	if lead == nil {
-		done(nil, ErrNotLeader)
+		done(nil, groupapi.ErrNotLeader)
 		return
 	}
 	if r.Release {
@@ -164,7 +165,7 @@ func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err er
 	logged := func() bool { return g.Clock() > lead.clock }
 	g.readIndex(!logged(), func(err error) {
 		if err == nil && (g.lead.Load() != lead || !logged()) {
-			err = ErrNotLeader
+			err = groupapi.ErrNotLeader
 		}
 		if err != nil {
 			done(nil, err)

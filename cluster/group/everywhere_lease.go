@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/everywhere"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -119,7 +120,7 @@ func (g *Group) sendToLeader(r everywhere.Request, done func(answer []byte, err 
 	if _, leader := g.raft.LeaderWithID(); leader != "" {
 		g.sendLeaseMessage(string(leader), r.Append(nil), done)
 	} else {
-		done(nil, ErrNotLeader)
+		done(nil, groupapi.ErrNotLeader)
 	}
 }
 

@@ -47,6 +47,7 @@ import (
 
 	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
@@ -54,28 +55,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Request errors. Where a comment says that the request was not applied, that is guaranteed.
-var (
-	// ErrNotLeader is returned when this replica is not the leader, or lost the leadership before the request
-	// reached the log. The request was not applied, except that an entry in flight may still serve a blocking
-	// call.
-	ErrNotLeader = errors.New("not the leader")
-	// ErrUncertain is returned when the leadership was lost after the request reached the log. The next leader
-	// may or may not apply it. Retrying with the same request ID is safe and reveals the outcome.
-	ErrUncertain = errors.New("leadership lost; outcome unknown")
-	// ErrBusy is returned when the leader's [budget] is used up, or the request's proposer has too many
-	// unacknowledged requests. The request was not applied.
-	ErrBusy = errors.New("too many pending requests")
-	// ErrUnknownProposer is returned when the request's proposer ID is not registered with the group: see
-	// [fsm.Request]. This attempt was not applied.
-	ErrUnknownProposer = errors.New("proposer is not registered with the group")
-	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
-	ErrConflict = errors.New("a key in the read set has changed")
-	// errNotProposed means that a blocking call was left out of an entry, because it needs none.
-	errNotProposed = errors.New("blocking call not proposed")
-	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
-	ErrStopped = errors.New("group is stopped")
-)
+// errNotProposed means that a blocking call was left out of an entry, because it needs none.
+var errNotProposed = errors.New("blocking call not proposed")
 
 // proposal is an encoded request that waits to be proposed, or is in flight.
 type proposal struct {
@@ -263,14 +244,14 @@ func (g *Group) fail() bool {
 	g.lead.Store(nil)
 	g.expirer.end(nil)
 	g.failWaiters()
-	g.progress.end(ErrStopped)
+	g.progress.end(groupapi.ErrStopped)
 	return first
 }
 
 // Drain rejects new requests and waits for those in flight.
 func (g *Group) Drain() {
 	g.stop()
-	g.queue.close(ErrStopped)
+	g.queue.close(groupapi.ErrStopped)
 	g.failWaiters()
 	g.loops.Wait() // once the group's goroutines have exited, nothing more is proposed
 	// Wait for the entries in flight before raft shuts down, because their futures would never complete
@@ -292,7 +273,7 @@ func (g *Group) Isolate() { g.raft.Disconnect() }
 // halt stops everything but the storage.
 func (g *Group) halt() error {
 	g.Drain()
-	defer g.progress.end(ErrStopped)
+	defer g.progress.end(groupapi.ErrStopped)
 	return g.raft.Stop()
 }
 

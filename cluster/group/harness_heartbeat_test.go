@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/scripts/harness/simnet"
 )
@@ -15,7 +16,7 @@ const heartbeatPort = 7380
 
 // serveHeartbeats serves heartbeats for n, and returns the Peers through which n sends its own. They travel
 // over the simulated network, subject to its partitions and delays.
-func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
+func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) groupapi.Peers {
 	r.t.Helper()
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, heartbeatPort))
 	if err != nil {
@@ -42,12 +43,12 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			}()
 		}
 	}()
-	ask := func(node string, lease bool) (HeartbeatResponse, error) {
+	ask := func(node string, lease bool) (groupapi.HeartbeatResponse, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		c, err := host.Dial(ctx, fmt.Sprintf("%s:%d", node, heartbeatPort))
 		if err != nil {
-			return HeartbeatResponse{}, err
+			return groupapi.HeartbeatResponse{}, err
 		}
 		defer c.Close()
 		// The deadline exceeds every simulated delay, so late heartbeat responses do reach the leader.
@@ -57,11 +58,11 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			request = 1
 		}
 		if _, err := c.Write([]byte{request}); err != nil {
-			return HeartbeatResponse{}, err
+			return groupapi.HeartbeatResponse{}, err
 		}
 		b := make([]byte, 49)
 		_, err = io.ReadFull(c, b)
-		return HeartbeatResponse{
+		return groupapi.HeartbeatResponse{
 			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
 			Space: status.Space{Level: status.SpaceLevel(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
@@ -70,10 +71,12 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 }
 
 // heartbeatOnly is a [Peers] that sends heartbeats and fails all other messages.
-type heartbeatOnly func(replica string, lease bool) (HeartbeatResponse, error)
+type heartbeatOnly func(replica string, lease bool) (groupapi.HeartbeatResponse, error)
 
-func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error)) {
+func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(groupapi.HeartbeatResponse, error)) {
 	go func() { done(h(replica, lease)) }()
 }
 
-func (heartbeatOnly) Send(_ string, _ []byte, done func([]byte, error)) { done(nil, ErrUncertain) }
+func (heartbeatOnly) Send(_ string, _ []byte, done func([]byte, error)) {
+	done(nil, groupapi.ErrUncertain)
+}

@@ -12,13 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simnet"
-
-	"github.com/hashicorp/raft"
 )
 
 // harness runs the replicas of one group in memory and in virtual time.
@@ -255,7 +256,7 @@ func sendTo(results chan<- result) func(answer.Answer) {
 // send submits an attempt of a request, as a node does, and returns a channel for its outcome.
 func (n *replica) send(req fsm.Request, retry bool) <-chan result {
 	done := make(chan result, 2)
-	n.Submit(Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r Result) { done <- result{r.Replies, r.Err} })
+	n.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r groupapi.Result) { done <- result{r.Replies, r.Err} })
 	return done
 }
 

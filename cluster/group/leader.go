@@ -5,11 +5,12 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/followerread/everywhere"
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group/everywhere"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
-
-	"github.com/hashicorp/raft"
 )
 
 // leadership is a period in which this replica is leader and serves requests. It lies within one term, but a
@@ -34,7 +35,7 @@ func (l *leadership) now() int64 {
 func (g *Group) handleLeaderChange(leads bool) {
 	g.lead.Store(nil)
 	g.expirer.end(nil)
-	g.queue.fail(ErrNotLeader)
+	g.queue.fail(groupapi.ErrNotLeader)
 	g.failWaiters()
 	g.signalLeaderChange()
 	if leads {
@@ -129,7 +130,7 @@ func (g *Group) firstEntry(term uint64, requests ...fsm.Request) []byte {
 func (g *Group) endLeadership(l *leadership) {
 	if g.lead.CompareAndSwap(l, nil) {
 		g.expirer.end(l)
-		g.queue.fail(ErrNotLeader)
+		g.queue.fail(groupapi.ErrNotLeader)
 		g.failWaiters()
 		g.queue.wakeProposer()
 		g.signalLeaderChange()

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
-
-	"github.com/hashicorp/raft"
 )
 
 // The test writes increasing numbers under delays and partitions, including one-way partitions, and reads from
@@ -152,7 +153,7 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		calls := []*proposal{{Request: req.Append(nil), Done: func(a answer.Answer) { got = append(got, a.Err()) }}}
 		f := n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0)
 		n.complete(&proposed{lead: old, calls: calls, done: make(chan struct{})}, f, n.outcome(f, old))
-		if len(got) != 1 || !errors.Is(got[0], ErrNotLeader) {
+		if len(got) != 1 || !errors.Is(got[0], groupapi.ErrNotLeader) {
 			t.Errorf("request outcomes = %v, want one ErrNotLeader", got)
 		}
 		if v := n.must("GET", "k"); v.Str != "1" {
@@ -187,7 +188,7 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 			t.Errorf("transfer target %s is not the leader", target.name)
 		}
 		target.must("SET", "k", "v")
-		if _, err := n.do("SET", "k", "v"); !errors.Is(err, ErrNotLeader) {
+		if _, err := n.do("SET", "k", "v"); !errors.Is(err, groupapi.ErrNotLeader) {
 			t.Errorf("SET on the former leader = %v, want ErrNotLeader", err)
 		}
 	}, "n1", "n2", "n3", "l1")

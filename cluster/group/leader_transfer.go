@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 )
 
@@ -40,7 +41,7 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	}
 	lead := g.lead.Load()
 	if lead == nil {
-		return ErrNotLeader
+		return groupapi.ErrNotLeader
 	}
 	if g.transferring.Swap(true) {
 		return ErrTransferring
@@ -105,7 +106,7 @@ func (g *Group) catchUp(ctx context.Context, lead *leadership, target raft.Serve
 			return err
 		}
 		if answer.Term > lead.term {
-			return ErrNotLeader
+			return groupapi.ErrNotLeader
 		}
 		select {
 		case <-time.After(probeInterval):
@@ -123,12 +124,12 @@ func (g *Group) exchange(ctx context.Context, lead *leadership, f func() error) 
 	return g.whileLeading(ctx, lead, answered)
 }
 
-// whileLeading waits for a result from the given channel. It returns [ErrNotLeader] if lead ends first.
+// whileLeading waits for a result from the given channel. It returns [groupapi.ErrNotLeader] if lead ends first.
 func (g *Group) whileLeading(ctx context.Context, lead *leadership, answered <-chan error) error {
 	for {
 		changed := g.LeaderChanged()
 		if g.lead.Load() != lead {
-			return ErrNotLeader
+			return groupapi.ErrNotLeader
 		}
 		select {
 		case err := <-answered:

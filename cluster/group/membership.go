@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 )
@@ -38,7 +39,7 @@ func (g *Group) ProbeMembers(index uint64) []status.Member {
 			readOnly <- answer{i, m.Name == g.cfg.Replica}
 			continue
 		}
-		g.cfg.Peers.Heartbeat(m.Name, false, func(p HeartbeatResponse, err error) {
+		g.cfg.Peers.Heartbeat(m.Name, false, func(p groupapi.HeartbeatResponse, err error) {
 			readOnly <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull}
 		})
 	}

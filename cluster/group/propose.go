@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -32,7 +33,7 @@ const (
 func (g *Group) submitProposal(c *proposal) {
 	lead := g.lead.Load()
 	if lead == nil {
-		c.Done(answer.Failed(ErrNotLeader))
+		c.Done(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
 	if c.Clock {
@@ -122,7 +123,7 @@ func (p *proposer) step() bool {
 		due = p.lead.Load() == nil || p.sleep() == 0
 	}
 	if p.lead.Load() == nil {
-		p.queue.fail(ErrNotLeader)
+		p.queue.fail(groupapi.ErrNotLeader)
 		if due && p.leads && p.raft.State() == raft.Leader {
 			p.beginTerm()
 		}
@@ -139,7 +140,7 @@ func (p *proposer) step() bool {
 func (p *proposer) send(due bool) bool {
 	lead := p.lead.Load()
 	if lead == nil {
-		p.queue.fail(ErrNotLeader)
+		p.queue.fail(groupapi.ErrNotLeader)
 		return false
 	}
 	if err := p.spaceFull(); err != nil {
@@ -278,10 +279,10 @@ func (g *Group) outcome(f raft.ApplyFuture, lead *leadership) error {
 	switch done, ok := f.Response().(applied); {
 	case !ok: // the replica has failed and does not apply entries
 		g.endLeadership(lead)
-		return ErrUncertain
+		return groupapi.ErrUncertain
 	case done.void:
 		g.endLeadership(lead)
-		return ErrNotLeader
+		return groupapi.ErrNotLeader
 	}
 	return nil
 }
@@ -324,9 +325,9 @@ func raftError(err error) error {
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
 		errors.Is(err, raftshim.ErrDiskFull): // the entry was not written, and raft stepped down
-		return ErrNotLeader
+		return groupapi.ErrNotLeader
 	}
-	return ErrUncertain
+	return groupapi.ErrUncertain
 }
 
 // rearm wakes the proposer if an entry has set a deadline earlier than the one that its timer is armed for.

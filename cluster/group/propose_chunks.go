@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -91,7 +92,7 @@ func (q *queue) nextChunk() *proposal {
 	}
 	chunk.Done = func(a answer.Answer) {
 		if a.Status() != fsm.Applied && q.dropLarge(l) { // the request was not applied, because its last chunk is not in the log
-			l.Done(answer.Failed(ErrNotLeader))
+			l.Done(answer.Failed(groupapi.ErrNotLeader))
 		}
 	}
 	return chunk

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -92,8 +93,8 @@ func TestChunkedRequestIsNotAppliedIfLeaderIsLostMidway(t *testing.T) {
 		before := old.Status().Requests
 		r.wait("the first chunks", func() bool { return old.Status().Requests > before+4 })
 		r.net.Isolate(old.name)
-		if out := <-done; !errors.Is(out.err, ErrNotLeader) {
-			t.Errorf("large request = %v, want %v", out.err, ErrNotLeader)
+		if out := <-done; !errors.Is(out.err, groupapi.ErrNotLeader) {
+			t.Errorf("large request = %v, want %v", out.err, groupapi.ErrNotLeader)
 		}
 		next := r.leader(old.name)
 		if v, err := next.get("large"); err != nil || v.Str != "" {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
@@ -205,7 +206,7 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 				t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.stats.scripts.Load(), len(script))
 			}
 			r.net.Isolate(n.name)
-			if out := <-script; !errors.Is(out.err, ErrNotLeader) {
+			if out := <-script; !errors.Is(out.err, groupapi.ErrNotLeader) {
 				t.Errorf("script = %+v, want ErrNotLeader", out)
 			}
 		})

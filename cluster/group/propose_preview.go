@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -44,7 +45,7 @@ func (p *proposer) previewState(lead *leadership) (fsm.Machine, error) {
 				p.log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond", "error", err)
 			}
 			p.preview = preview{}
-			return nil, ErrNotLeader // a new leader has truncated the log
+			return nil, groupapi.ErrNotLeader // a new leader has truncated the log
 		}
 	}
 	return p.preview.Machine, nil

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 )
 
 // The bounds of one log entry. Every write waits for the entries before it, so entries must be quick to write.
@@ -64,7 +65,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	case q.closed != nil:
 		return q.closed
 	case !leads():
-		return ErrNotLeader
+		return groupapi.ErrNotLeader
 	}
 	q.bytes += int64(len(c.Request))
 	if len(c.Request) > q.entryBytes && c.waiter == nil && q.mayChunk() {
@@ -99,7 +100,7 @@ func (q *queue) addScript(e *evaluation) error {
 	case q.closed != nil:
 		return q.closed
 	case len(q.scripts) >= maxScriptQueue:
-		return ErrBusy
+		return groupapi.ErrBusy
 	}
 	q.scripts = append(q.scripts, e)
 	q.signalIfWorthwhile()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 )
 
 // sized returns a proposal of n bytes whose Done appends its error to outcomes.
@@ -22,15 +23,15 @@ func TestClosedQueueFailsItsRequests(t *testing.T) {
 	if err := q.addRead(func(err error) { outcomes = append(outcomes, err) }); err != nil {
 		t.Errorf("addRead: %v", err)
 	}
-	q.fail(ErrNotLeader)
+	q.fail(groupapi.ErrNotLeader)
 	if len(outcomes) != 3 {
 		t.Errorf("%d requests were failed, want 3", len(outcomes))
 	}
 	if err := q.addProposal(sized(1000, &outcomes)); err != nil {
 		t.Errorf("addProposal after fail: %v", err)
 	}
-	q.close(ErrStopped)
-	if err := q.addProposal(sized(1, &outcomes)); !errors.Is(err, ErrStopped) {
+	q.close(groupapi.ErrStopped)
+	if err := q.addProposal(sized(1, &outcomes)); !errors.Is(err, groupapi.ErrStopped) {
 		t.Errorf("addProposal on a closed queue = %v, want ErrStopped", err)
 	}
 	if len(outcomes) != 4 {
@@ -89,7 +90,7 @@ func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 			done := n.send(n.request(call("APPEND", "k", strings.Repeat("x", 500))), false)
 			select {
 			case out := <-done:
-				if !errors.Is(out.err, ErrBusy) {
+				if !errors.Is(out.err, groupapi.ErrBusy) {
 					t.Errorf("request above the limit = %v, want ErrBusy", out.err)
 				}
 				rejected++

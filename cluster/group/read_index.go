@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 )
 
 // roundTimeout returns how long a ReadIndex round may take before its reads go through the log instead: half of
@@ -30,7 +31,7 @@ func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 func (g *Group) readIndex(clock bool, done func(error)) {
 	lead := g.lead.Load()
 	if lead == nil {
-		done(ErrNotLeader)
+		done(groupapi.ErrNotLeader)
 		return
 	}
 	next := g.nextDeadline.Load()
@@ -112,7 +113,7 @@ func (g *Group) nextRound(update func(*readRounds)) {
 		time.AfterFunc(delay, func() { g.nextRound(func(rs *readRounds) { rs.scheduled = false }) })
 	}
 	rs.mu.Unlock()
-	finish(nil, orphans, ErrNotLeader)
+	finish(nil, orphans, groupapi.ErrNotLeader)
 	switch {
 	case r == nil:
 	case len(r.voters) == 0:
@@ -149,7 +150,9 @@ func (g *Group) askVoters(r *readRound, n int) {
 	}
 	g.readRounds.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Peers.Heartbeat(v, false, func(p HeartbeatResponse, err error) { g.countResponse(r, v, err == nil && p.Term == r.lead.term) })
+		g.cfg.Peers.Heartbeat(v, false, func(p groupapi.HeartbeatResponse, err error) {
+			g.countResponse(r, v, err == nil && p.Term == r.lead.term)
+		})
 	}
 }
 
@@ -208,7 +211,7 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 	r.timer.Stop()
 	if !confirmed || g.raft.CurrentTerm() != r.lead.term {
 		if g.spaceFull() != nil {
-			finish(nil, r.reads, ErrNotLeader) // the caller, package route, retries the reads
+			finish(nil, r.reads, groupapi.ErrNotLeader) // the caller, package route, retries the reads
 			return
 		}
 		for _, done := range r.reads {

@@ -8,8 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
 )
 
 // lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
@@ -68,7 +69,7 @@ func (g *Group) requestGrants(lead *leadership) {
 	l.noteGrant(asked, g.cfg.LeaseGrant)
 	l.mu.Unlock()
 	for _, v := range voters {
-		g.cfg.Peers.Heartbeat(v, true, func(p HeartbeatResponse, err error) {
+		g.cfg.Peers.Heartbeat(v, true, func(p groupapi.HeartbeatResponse, err error) {
 			if err == nil && p.LeaseGrant > 0 {
 				g.handleGrant(lead, v, p, asked)
 			}
@@ -82,7 +83,7 @@ func (l *lease) noteGrant(at, lease time.Duration) {
 }
 
 // handleGrant records a voter's grant, and extends the lease as far as a quorum of grants allows.
-func (g *Group) handleGrant(lead *leadership, voter string, p HeartbeatResponse, asked time.Duration) {
+func (g *Group) handleGrant(lead *leadership, voter string, p groupapi.HeartbeatResponse, asked time.Duration) {
 	l := &g.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,40 +141,39 @@ type confirmedRead struct {
 	g     *Group
 	lead  *leadership // the leadership whose lease must outlast the read; nil if a ReadIndex round confirmed it
 	clock bool        // whether the replies depend on the current time
+	done  func(groupapi.Result)
 }
 
-// beginRead calls done once read-only calls can be served linearizably. Without a valid lease it uses
-// [Group.readIndex]. clock is true if the replies depend on the time. On error, the confirmedRead is not ready.
-func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
-	lead := g.lead.Load()
-	next := g.nextDeadline.Load()
-	then := func(r confirmedRead) func(error) {
-		return func(err error) {
-			if err != nil {
-				r = confirmedRead{}
-			}
-			done(r, err)
-		}
-	}
+// beginRead calls done with a deferred read once read-only calls can be served linearizably. Without a valid lease it
+// uses [Group.readIndex]. clock is true if the replies depend on the time.
+func (g *Group) beginRead(clock bool, done func(groupapi.Result)) {
+	lead, next := g.lead.Load(), g.nextDeadline.Load()
+	read := &confirmedRead{g: g, clock: clock, done: done}
 	if lead != nil && !clock && g.leaseValid(lead) && (next == 0 || lead.now() <= next) {
-		g.whenApplied(g.raft.CommitIndex(), then(confirmedRead{g: g, lead: lead}))
+		read.lead = lead
+		g.whenApplied(g.raft.CommitIndex(), read.confirmed)
 		return
 	}
-	g.readIndex(clock, then(confirmedRead{g: g, clock: clock}))
+	g.readIndex(clock, read.confirmed)
 }
 
-// Ready reports whether the state can be read.
-func (r confirmedRead) Ready() bool { return r.g != nil }
+func (r *confirmedRead) confirmed(err error) {
+	if err != nil {
+		r.done(groupapi.Result{Err: err})
+		return
+	}
+	r.done(groupapi.Result{Deferred: r})
+}
 
-// Read executes read-only calls. It fails with [ErrNotLeader] if the lease has expired, because a new leader may
+// Read executes read-only calls. It fails with ErrNotLeader if the lease has expired, because a new leader may
 // have changed the state.
-func (r confirmedRead) Read(calls []command.Call) answer.Answer {
+func (r *confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
 	replies := r.g.Read(calls)
 	if r.lead != nil && !r.g.leaseValid(r.lead) {
-		return answer.Failed(ErrNotLeader)
+		return nil, groupapi.ErrNotLeader
 	}
 	if r.clock {
 		replies = r.g.exactTimes(calls, replies, false)
 	}
-	return answer.Confirm(nil).Replies(replies...)
+	return replies, nil
 }

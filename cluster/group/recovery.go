@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -44,7 +45,7 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 		if err := g.raft.GetLog(index, &l); err != nil {
 			return err
 		}
-		if l.Type == raft.LogCommand && g.apply(&l) == ErrStopped {
+		if l.Type == raft.LogCommand && g.apply(&l) == groupapi.ErrStopped {
 			return fmt.Errorf("recover group %s: cannot apply entry %d", g.cfg.Name, index)
 		}
 	}

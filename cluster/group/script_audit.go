@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -41,7 +42,7 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 // auditCalls writes the buffered calls to the audit log. outcome is that of the script's request.
 func (t *speculation) auditCalls(outcome answer.Answer) {
 	err := outcome.Err()
-	if outcome.Status() != fsm.Applied && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
+	if outcome.Status() != fsm.Applied && !errors.Is(err, groupapi.ErrUncertain) && !errors.Is(err, groupapi.ErrStopped) {
 		return // the script's effects were not applied, so there is nothing to audit
 	}
 	for _, a := range t.audited {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -85,7 +86,7 @@ func TestLockScriptOnForkDoesNotDependOnRejectedRequest(t *testing.T) {
 			rejected = n.send(fsm.Request{Kind: fsm.Run, ProposerID: 77, Seq: 1, Calls: []command.Call{interpreted, call("SCRIPT", "LOAD", text)}}, false)
 			released = n.send(n.request(interpreted, call("EVALSHA", sha, "1", "lock", "me")), false)
 		})
-		if out := <-rejected; !errors.Is(out.err, ErrUnknownProposer) {
+		if out := <-rejected; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
 			t.Fatalf("the first request = %+v, want ErrUnknownProposer", out)
 		}
 		out := <-released

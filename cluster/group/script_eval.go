@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -82,7 +83,7 @@ func (es *evaluations) finish(id requestID, a answer.Answer) {
 func (g *Group) beginScript(e *evaluation) {
 	lead, id, done := g.lead.Load(), requestID{e.Request.ProposerID, e.Request.Seq}, e.Done
 	if lead == nil {
-		done(answer.Failed(ErrNotLeader))
+		done(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
 	if lead.evaluations.join(id, done) {
@@ -99,7 +100,7 @@ func (g *Group) beginScript(e *evaluation) {
 
 // submitScript queues a request with scripts for its next run.
 func (g *Group) submitScript(e *evaluation) {
-	err := ErrNotLeader
+	err := groupapi.ErrNotLeader
 	if g.lead.Load() != nil {
 		if !e.refreshed && g.needsUnknownFunction(e.Request.Calls) {
 			e.refreshed = true
@@ -119,7 +120,7 @@ func (g *Group) submitScript(e *evaluation) {
 	}
 }
 
-// admitNonScripts returns [ErrNoMemory] if memory is full and one of the request's non-script calls may grow
+// admitNonScripts returns [groupapi.ErrNoMemory] if memory is full and one of the request's non-script calls may grow
 // the state. A script's own calls are checked one by one as it runs.
 func (g *Group) admitNonScripts(calls []command.Call) error {
 	if !g.cfg.MemoryFull() {
@@ -128,7 +129,7 @@ func (g *Group) admitNonScripts(calls []command.Call) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if slices.ContainsFunc(calls, func(c command.Call) bool { return !fsm.IsSpeculative(c) && g.machine.Grows(c) }) {
-		return ErrNoMemory
+		return groupapi.ErrNoMemory
 	}
 	return nil
 }
@@ -172,7 +173,7 @@ func (g *Group) try(t *evaluated) {
 	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
 	t.abortedEarlier = t.aborted
 	if g.stopped.Err() != nil {
-		t.err = ErrNotLeader // the script was aborted, and its effects are not proposed
+		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
 	} else if buckets := g.predict(t.speculation.effects); t.intent.missesAny(buckets) {
 		t.err = &noIntentError{buckets}
 	}
@@ -199,7 +200,7 @@ func (g *Group) finishSlow(t *evaluated) {
 }
 
 // proposeUnder proposes the effects of a script that ran under lead. If that leadership has ended, the proposal
-// fails with [ErrNotLeader]. The effects are charged, because they can be far larger than their request.
+// fails with [groupapi.ErrNotLeader]. The effects are charged, because they can be far larger than their request.
 func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 	size, done := int64(len(c.Request)), c.Done
 	err := g.spaceFull()
@@ -287,7 +288,7 @@ func (t *evaluated) confirmRead() {
 // sufficiently recent state. That state is committed unless the leadership has ended.
 func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
-		err = ErrNotLeader
+		err = groupapi.ErrNotLeader
 	}
 	c := answer.Confirm(err)
 	switch {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -304,7 +305,7 @@ func TestScriptInTransactionSeesEarlierWritesAndHonorsWatch(t *testing.T) {
 		}
 		again := n.request(call("EVAL", "SET copy no", "0"))
 		again.Kind, again.Reads = fsm.Exec, req.Reads
-		if out := <-n.evaluate(again); !errors.Is(out.err, ErrConflict) {
+		if out := <-n.evaluate(again); !errors.Is(out.err, groupapi.ErrConflict) {
 			t.Fatalf("EXEC after a watched key changed = %+v, want ErrConflict", out)
 		}
 		if v := n.must("GET", "copy"); v.Str != "2" {
@@ -495,7 +496,7 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 					return true
 				})
 			}
-			if out := <-slow; !errors.Is(out.err, ErrNotLeader) {
+			if out := <-slow; !errors.Is(out.err, groupapi.ErrNotLeader) {
 				t.Errorf("script from a lost leadership = %+v, want ErrNotLeader", out)
 			}
 			if v := n.must("GET", "k"); v.Str != "2" {
@@ -552,7 +553,7 @@ func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 			}
 		}
 		req := n.request(call("SET", "k", "no"), call("EVAL", "GET KEYS[1]", "1", "k"))
-		if out := <-n.evaluate(req); !errors.Is(out.err, ErrNoMemory) {
+		if out := <-n.evaluate(req); !errors.Is(out.err, groupapi.ErrNoMemory) {
 			t.Errorf("SET next to a script at the memory limit = %+v, want ErrNoMemory", out)
 		}
 	}, "v")

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -21,7 +22,7 @@ func (n *replica) openSession(name, ttl string) (id string) {
 // keepAlive sends a keep-alive for a session and returns the reply.
 func (n *replica) keepAlive(id string) (resp.Value, error) {
 	if !n.touchSession(id) {
-		return resp.Value{}, ErrNotLeader
+		return resp.Value{}, groupapi.ErrNotLeader
 	}
 	done := make(chan error, 1)
 	n.readIndex(false, func(err error) { done <- err })

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 )
 
@@ -64,7 +65,7 @@ func (g *Group) Snapshot() error {
 	case err := <-done:
 		return err
 	case <-g.stopped.Done():
-		return ErrStopped
+		return groupapi.ErrStopped
 	}
 }
 

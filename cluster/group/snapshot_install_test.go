@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 )
 
@@ -214,7 +215,7 @@ func TestCancelledOpenAbortsSnapshotRestore(t *testing.T) {
 			c.Storage.Snapshots, c.OpenContext = slowReads{c.Storage.Snapshots}, ctx
 		}
 		began := time.Now()
-		if _, err := r.tryOpen("v"); !errors.Is(err, ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {
+		if _, err := r.tryOpen("v"); !errors.Is(err, groupapi.ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {
 			t.Errorf("Open = %v, want an aborted snapshot restore", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {

@@ -5,98 +5,66 @@ import (
 	"slices"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// Request is one attempt to execute a batch of calls on the leader.
-type Request struct {
-	fsm.Request        // the request ID and calls; a read-only request sets only Calls
-	Encoded     []byte // the encoded fsm.Request, copied into the log as is; nil if the request is read-only
-	Retry       bool   // an earlier attempt may have been applied
-	// Wait is set for a blocking call; it identifies this attempt in [Group.EndWait] and
-	// [Group.CancelWait].
-	Wait *Wait
-}
-
-// Result is the outcome of a [Request].
-type Result struct {
-	Replies []resp.Value // one reply per call of the request
-	Err     error
-	// Scripted is set if the request ran scripts. Their error replies are arbitrary text and must not be
-	// interpreted as redirects.
-	Scripted bool
-	read     confirmedRead
-}
-
-// Deferred reports whether the result is a read that passed ReadIndex and awaits [Result.Resolve].
-func (r *Result) Deferred() bool { return r.read.Ready() }
-
-// Resolve executes a deferred read on the calling goroutine, so that reads run concurrently. It does nothing
-// for other results.
-func (r *Result) Resolve(calls []command.Call) {
-	if r.Deferred() {
-		r.Replies, r.Err = unpack(r.read.Read(calls))
-		r.read = confirmedRead{}
-	}
-}
-
-// unpack returns the replies of an answer, or one of this package's errors. It is the only origin of [ErrConflict]
-// and [ErrCancelled], which describe the state, and tell the caller that no attempt of the request was applied.
+// unpack returns the replies of an answer, or one of this package's errors. It is the only origin of [groupapi.ErrConflict]
+// and [groupapi.ErrCancelled], which describe the state, and tell the caller that no attempt of the request was applied.
 func unpack(a answer.Answer) ([]resp.Value, error) {
 	switch a.Status() {
 	case fsm.Applied, fsm.Duplicate:
 		return a.Replies(), nil
 	case fsm.UnknownProposer:
-		return nil, ErrUnknownProposer
+		return nil, groupapi.ErrUnknownProposer
 	case fsm.Conflict:
-		return nil, ErrConflict
+		return nil, groupapi.ErrConflict
 	case fsm.Overrun:
-		return nil, ErrBusy
+		return nil, groupapi.ErrBusy
 	case fsm.Waiting:
-		return nil, ErrCancelled
+		return nil, groupapi.ErrCancelled
 	case fsm.Void: // an earlier chunk of the request was not written
-		return nil, ErrNotLeader
+		return nil, groupapi.ErrNotLeader
 	}
-	if err := a.Err(); err != nil && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrCancelled) {
+	if err := a.Err(); err != nil && !errors.Is(err, groupapi.ErrConflict) && !errors.Is(err, groupapi.ErrCancelled) {
 		return nil, err
 	}
-	return nil, ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
+	return nil, groupapi.ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
 }
 
 // Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
 // proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
-func (g *Group) Submit(r Request, done func(Result)) {
+func (g *Group) Submit(r groupapi.Request, done func(groupapi.Result)) {
 	if g.cfg.Tracer == nil {
 		g.dispatch(r, done)
 		return
 	}
 	answered := g.cfg.Tracer.Submitted(r)
-	g.dispatch(r, func(res Result) {
+	g.dispatch(r, func(res groupapi.Result) {
 		answered(res.Err)
 		done(res)
 	})
 }
 
-func (g *Group) dispatch(r Request, done func(Result)) {
-	class, size := r.charge()
+func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
+	class, size := charge(&r)
 	if size > 0 {
 		if err := g.budget.take(class, size); err != nil {
-			done(Result{Err: err})
+			done(groupapi.Result{Err: err})
 			return
 		}
 	}
 	reply := func(a answer.Answer) {
 		g.budget.release(class, size)
 		replies, err := unpack(a)
-		done(Result{Replies: replies, Err: err, Scripted: class == classScript})
+		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == classScript})
 	}
 	clock := slices.ContainsFunc(r.Calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
 	switch {
 	case r.Wait != nil:
-		r.Wait.reply = reply
-		g.submitWait(r.Wait)
+		g.submitWait(&attempt{Wait: r.Wait, reply: reply})
 	case class == classScript:
 		g.beginScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: reply})
 	case r.Encoded != nil:
@@ -104,7 +72,7 @@ func (g *Group) dispatch(r Request, done func(Result)) {
 	case size == 0:
 		g.submitRead(r.Calls, clock, done)
 	default:
-		g.submitRead(r.Calls, clock, func(res Result) {
+		g.submitRead(r.Calls, clock, func(res groupapi.Result) {
 			g.budget.release(class, size)
 			done(res)
 		})
@@ -112,7 +80,7 @@ func (g *Group) dispatch(r Request, done func(Result)) {
 }
 
 // charge returns what a request costs in the leader's [budget].
-func (r *Request) charge() (c class, bytes int64) {
+func charge(r *groupapi.Request) (c class, bytes int64) {
 	switch {
 	case r.Wait != nil && r.Wait.Ended:
 		return classBrief, callBytes(r.Wait.Call.Call)
@@ -130,20 +98,20 @@ func (r *Request) charge() (c class, bytes int64) {
 }
 
 // submitRead records the session keep-alives among calls and starts a linearizable read.
-func (g *Group) submitRead(calls []command.Call, clock bool, done func(Result)) {
+func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.Result)) {
 	for _, c := range calls {
 		if c.Spec.Has(command.KeepAlive) && !g.touchSession(string(c.Args[1])) {
-			done(Result{Err: ErrNotLeader}) // the session is being expired; the retry will see the outcome
+			done(groupapi.Result{Err: groupapi.ErrNotLeader}) // the session is being expired; the retry will see the outcome
 			return
 		}
 	}
-	g.beginRead(clock, func(read confirmedRead, err error) { done(Result{read: read, Err: err}) })
+	g.beginRead(clock, done)
 }
 
 // submitWrite proposes a write, unless it is a no-op such as SET NX on an existing key. A no-op is served like
 // a read, after a ReadIndex round. A retry always goes through the log: the earlier attempt may be the one that
 // created the key.
-func (g *Group) submitWrite(r *Request, clock bool, done func(answer.Answer)) {
+func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.Answer)) {
 	p := &proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
 	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
 		g.submitProposal(p)

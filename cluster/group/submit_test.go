@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -22,10 +23,10 @@ func (n *replica) inOneBatch(submit func()) {
 }
 
 // sendWait submits a blocking call, as a node does.
-func (n *replica) sendWait(seq uint64, args ...string) (*Wait, <-chan result) {
+func (n *replica) sendWait(seq uint64, args ...string) (*groupapi.Wait, <-chan result) {
 	done := make(chan result, 2)
-	w := &Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now()}
-	n.Submit(Request{Wait: w}, func(r Result) { done <- result{r.Replies, r.Err} })
+	w := &groupapi.Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now()}
+	n.Submit(groupapi.Request{Wait: w}, func(r groupapi.Result) { done <- result{r.Replies, r.Err} })
 	return w, done
 }
 
@@ -39,7 +40,7 @@ func TestSlowScriptDoesNotCommitWhatItReadFromRejectedScript(t *testing.T) {
 			rejected = n.send(fsm.Request{Kind: fsm.Run, ProposerID: 77, Seq: 1, Calls: oneCall("EVAL", "INCR k", "0")}, false)
 			slow = n.send(fsm.Request{Kind: fsm.Run, ProposerID: n.proposerState.proposerID, Seq: 100, Calls: oneCall("EVAL", "GET k\nsleep 10ms\nSET copy $", "0")}, false)
 		})
-		if out := <-rejected; !errors.Is(out.err, ErrUnknownProposer) {
+		if out := <-rejected; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
 			t.Fatalf("the first script = %+v, want ErrUnknownProposer", out)
 		}
 		n.must("INCRBY", "k", "100")
@@ -107,7 +108,7 @@ func TestPartitionedLeaderReportsNoTimeoutAndNoConflict(t *testing.T) {
 		watching := n.request(call("EVAL", "INCR n", "0"))
 		watching.Kind, watching.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: 1 << 20}} // a version of the next leader
 		for name, done := range map[string]<-chan result{"BLPOP": popped, "LOCK.ACQUIRE": locked, "EXEC": n.send(watching, false)} {
-			if out := <-done; !errors.Is(out.err, ErrNotLeader) && !errors.Is(out.err, ErrUncertain) {
+			if out := <-done; !errors.Is(out.err, groupapi.ErrNotLeader) && !errors.Is(out.err, groupapi.ErrUncertain) {
 				t.Errorf("%s = %+v, want an error that makes the node retry", name, out)
 			}
 		}
@@ -162,7 +163,7 @@ func TestEverythingThatLeaderQueuesSharesOneBudget(t *testing.T) {
 			for i := range uint64(100) {
 				select {
 				case out := <-submit(i + 1):
-					if !errors.Is(out.err, ErrBusy) {
+					if !errors.Is(out.err, groupapi.ErrBusy) {
 						t.Fatalf("request %d = %+v, want it to wait or to fail with ErrBusy", i, out)
 					}
 				default:
@@ -191,7 +192,7 @@ func TestOversizedWaiterLeavesRoomForWrites(t *testing.T) {
 	must(t, b.take(classWaiter, 5000))
 	must(t, b.take(classScript, 5000))
 	must(t, b.take(classBrief, 250))
-	if err := b.take(classBrief, 1); !errors.Is(err, ErrBusy) {
+	if err := b.take(classBrief, 1); !errors.Is(err, groupapi.ErrBusy) {
 		t.Errorf("take beyond the limit = %v, want ErrBusy", err)
 	}
 }

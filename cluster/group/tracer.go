@@ -3,13 +3,14 @@ package group
 import (
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
 // Tracer observes a replica, so that the simulation can check it. The methods must not call the group.
 type Tracer interface {
 	// Submitted is called for each attempt of a request, and answered just before the attempt gets its result.
-	Submitted(r Request) (answered func(error))
+	Submitted(r groupapi.Request) (answered func(error))
 	// Applying is called before m applies an entry, and applied afterwards. state and term are the replica's; in the
 	// state [raft.Shutdown], the entry may be uncommitted: see [Group.Recover].
 	Applying(m fsm.Position, e *fsm.Entry, state raft.RaftState, term uint64) (applied func())

@@ -1,35 +1,19 @@
 package group
 
 import (
-	"errors"
 	"slices"
 	"time"
 
-	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/everywhere"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
 
-// ErrCancelled is returned for a blocking call that ended without being served. The call has not consumed
-// anything and never will.
-var ErrCancelled = errors.New("wait cancelled")
-
-// Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
-// the same leader or the next one.
-type Wait struct {
-	ProposerID, Seq uint64   // the request ID
-	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
-	Call            *fsm.BlockingCall
-	Since           time.Time // when the client started waiting
-	// Ended is true if the client has stopped waiting. The call then gets the reply of an earlier attempt that
-	// was served, or else is tried once, or else fails with ErrCancelled.
-	Ended bool
-	// Term is the latest term in which the sender knew of a leader, or 0 if the call was not delayed on its way. The
-	// leader of a later term rejects the call. Another leader may have answered it since, and the state machine keeps
-	// no trace of a blocking call once its reply is acknowledged, so it would run again.
-	Term uint64
-
+// attempt is one attempt of a blocking call, with the state of its reply.
+type attempt struct {
+	*groupapi.Wait
 	reply func(answer.Answer) // called once; must not block
 	// confirming is set when a ReadIndex round starts for the ended call, and confirmation when it ends. The waiter
 	// table's lock guards both.
@@ -39,9 +23,9 @@ type Wait struct {
 
 // submitWait serves a blocking call, immediately or once it is ready. If a waiter with the same ID exists, its
 // reply is redirected to this attempt.
-func (g *Group) submitWait(wait *Wait) {
+func (g *Group) submitWait(wait *attempt) {
 	if lead := g.lead.Load(); lead == nil || wait.Term != 0 && wait.Term < lead.term {
-		wait.reply(answer.Failed(ErrNotLeader))
+		wait.reply(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
 	if wait.Call.Reads {
@@ -77,7 +61,7 @@ func (g *Group) submitWait(wait *Wait) {
 	case next.known:
 		g.followUp(next)
 	case unknown:
-		wait.reply(answer.Failed(ErrUnknownProposer))
+		wait.reply(answer.Failed(groupapi.ErrUnknownProposer))
 	case errReply.IsError():
 		g.confirm(false, func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
 	case full != nil: // a later leader may have served an earlier attempt
@@ -158,7 +142,7 @@ func (g *Group) Waiters() int { return int(g.waiters.count.Load()) }
 
 // EndWait ends a blocking call whose client has stopped waiting. The call is served if it is ready, and
 // otherwise fails with ErrCancelled. EndWait does nothing if the call has been resent since.
-func (g *Group) EndWait(wait *Wait) {
+func (g *Group) EndWait(wait *groupapi.Wait) {
 	if wait.Call.Reads {
 		if w := g.waiters.endReader(wait); w != nil {
 			g.replyToReaders(w.ready, w)
@@ -169,7 +153,7 @@ func (g *Group) EndWait(wait *Wait) {
 }
 
 // endWait serves an ended call if it is ready. Otherwise it cancels the call, once c is decided.
-func (g *Group) endWait(wait *Wait, c answer.Confirmation) {
+func (g *Group) endWait(wait *groupapi.Wait, c answer.Confirmation) {
 	var next followUp
 	g.mu.RLock()
 	if w := g.waiters.find(wait); w != nil {
@@ -195,7 +179,9 @@ func (g *Group) decideDeferred() {
 
 // CancelWait ends a blocking call whose client can no longer receive a reply. Unlike EndWait it does not try to
 // serve the call, although an entry already in flight still may. The attempt fails without a ReadIndex round.
-func (g *Group) CancelWait(wait *Wait) { g.endWait(wait, answer.Confirm(ErrUncertain)) }
+func (g *Group) CancelWait(wait *groupapi.Wait) {
+	g.endWait(wait, answer.Confirm(groupapi.ErrUncertain))
+}
 
 // followUp does the work that is left after a change to the waiter table: it sends replies and proposes a call.
 // No lock may be held.
@@ -209,13 +195,13 @@ func (g *Group) followUp(next followUp) {
 // deliver is [Group.followUp] without the recheck of other waiters.
 func (g *Group) deliver(next followUp) {
 	if next.replaced != nil {
-		next.replaced.reply(answer.Failed(ErrUncertain))
+		next.replaced.reply(answer.Failed(groupapi.ErrUncertain))
 	}
 	if next.cancelled != nil {
 		next.cancelled.reply(next.cancelled.confirmation.Blocked())
 	}
 	if wait := next.confirm; wait != nil {
-		g.confirm(false, func(c answer.Confirmation) { g.endWait(wait, c) })
+		g.confirm(false, func(c answer.Confirmation) { g.endWait(wait.Wait, c) })
 	}
 	if w := next.propose; w != nil {
 		if buckets := g.predict([]command.Call{w.call.Call}); len(buckets) > 0 {
@@ -237,7 +223,7 @@ func (g *Group) proposal(w *waiter) *proposal {
 func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	lead := g.lead.Load()
 	if lead == nil {
-		g.entryDone(w, answer.Failed(ErrNotLeader))
+		g.entryDone(w, answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
 	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
@@ -250,7 +236,7 @@ func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 		if ready {
 			g.enqueue(lead, c)
 		} else {
-			c.Done(answer.Failed(ErrNotLeader))
+			c.Done(answer.Failed(groupapi.ErrNotLeader))
 		}
 	})
 }
@@ -338,10 +324,10 @@ func (g *Group) sessionChanged(s fsm.Session, ended bool) {
 	}
 }
 
-// failWaiters fails all waiters with [ErrNotLeader]. An entry in flight may still serve some of them; they get
+// failWaiters fails all waiters with [groupapi.ErrNotLeader]. An entry in flight may still serve some of them; they get
 // its replies when their nodes resend the calls to the next leader.
 func (g *Group) failWaiters() {
 	for _, wait := range g.waiters.clear() {
-		wait.reply(answer.Failed(ErrNotLeader))
+		wait.reply(answer.Failed(groupapi.ErrNotLeader))
 	}
 }

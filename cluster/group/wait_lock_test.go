@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 )
 
 // lockWait makes owner wait for the lock k. The reply is the granted TTL in ms.
@@ -112,7 +113,7 @@ func TestLockAcquireDoesNotWaitBehindCallOfSameOwner(t *testing.T) {
 		n.EndWait(other.Wait)
 		first.want(t, "60000")
 		again.want(t, "60000")
-		other.want(t, ErrCancelled.Error())
+		other.want(t, groupapi.ErrCancelled.Error())
 	})
 }
 
@@ -126,9 +127,9 @@ func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
 			holder = n.Read(oneCall("GET", "k"))[0].Str
 			reply(a)
 		}
-		n.submitWait(late.Wait)
+		n.submitWait(late.attempt)
 		n.EndWait(late.Wait)
-		late.want(t, ErrCancelled.Error())
+		late.want(t, groupapi.ErrCancelled.Error())
 		if holder != "first" {
 			t.Errorf("holder at the time of the timeout = %q, want first", holder)
 		}
@@ -303,8 +304,8 @@ func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
 		gone, over, next := n.lockWait(1, "gone", "60000"), n.lockWait(2, "over", "60000"), n.lockWait(3, "next", "60000")
 		n.CancelWait(gone.Wait)
 		n.EndWait(over.Wait)
-		gone.want(t, ErrUncertain.Error())
-		over.want(t, ErrCancelled.Error())
+		gone.want(t, groupapi.ErrUncertain.Error())
+		over.want(t, groupapi.ErrCancelled.Error())
 		n.must("LOCK.RELEASE", "k", token)
 		next.want(t, "60000")
 	})
@@ -325,7 +326,7 @@ func TestSharedWaitersProceedWhenExclusiveWaiterLeaves(t *testing.T) {
 				default:
 					again := newWait(1, "LOCK.ACQUIRE", "k", "w", "60000", "WAIT", "0")
 					again.Ended = true
-					n.submitWait(again.Wait)
+					n.submitWait(again.attempt)
 				}
 				reader.want(t, "60000")
 				last.want(t, "")

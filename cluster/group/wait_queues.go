@@ -181,7 +181,7 @@ func (t *waiterTable) takeFailing() (list []*waiter) {
 
 // removeFailing removes a failing waiter, and returns the attempt to reply to. If fails is false, its session has been
 // reopened, and it waits on. If its call is in flight, the entry's outcome decides.
-func (t *waiterTable) removeFailing(w *waiter, fails bool) *Wait {
+func (t *waiterTable) removeFailing(w *waiter, fails bool) *attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {

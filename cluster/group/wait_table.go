@@ -5,8 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/everywhere"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -29,7 +30,7 @@ type waiter struct {
 	targets []dbKey // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
 	state         waiterState
-	wait          *Wait              // the latest attempt, which receives the reply
+	wait          *attempt           // the latest attempt, which receives the reply
 	entries       int                // how many entries in flight contain the call
 	selectedIn    uint64             // number of the last [selection] of waiters for an entry that included this one
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
@@ -54,7 +55,7 @@ const (
 	stateAnswered
 )
 
-func newWaiter(w *Wait) *waiter {
+func newWaiter(w *attempt) *waiter {
 	c := w.Call
 	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
 	added := &waiter{id: requestID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
@@ -95,11 +96,11 @@ type waiterTable struct {
 
 // followUp is the work left for [Group.followUp] once the locks are released.
 type followUp struct {
-	known     bool    // the waiter is in the table and will get a reply
-	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
-	cancelled *Wait   // the attempt that ends unserved, as its confirmation allows
-	confirm   *Wait   // the ended attempt that needs a ReadIndex round before it can be cancelled
-	propose   *waiter // the waiter to include in the next entry
+	known     bool     // the waiter is in the table and will get a reply
+	replaced  *attempt // the attempt that a resend has replaced; it gets ErrUncertain
+	cancelled *attempt // the attempt that ends unserved, as its confirmation allows
+	confirm   *attempt // the ended attempt that needs a ReadIndex round before it can be cancelled
+	propose   *waiter  // the waiter to include in the next entry
 }
 
 // add puts a waiter in the table, unless the call was rejected. If a waiter
@@ -140,7 +141,7 @@ func (t *waiterTable) enter(w *waiter) {
 }
 
 // replace redirects a waiter's reply to a new attempt of the same call. t.mu must be held.
-func (t *waiterTable) replace(w *waiter, receiver *Wait, is readiness) followUp {
+func (t *waiterTable) replace(w *waiter, receiver *attempt, is readiness) followUp {
 	next := followUp{known: true}
 	if w.state == stateAnswered {
 		w.wait, w.state = receiver, stateInFlight
@@ -181,12 +182,12 @@ func (t *waiterTable) end(w *waiter, is readiness, next *followUp) {
 }
 
 // endWait ends the blocked call whose client has stopped waiting. It does nothing if the call was resent since.
-func (t *waiterTable) endWait(wait *Wait, is readiness, c answer.Confirmation) (next followUp) {
+func (t *waiterTable) endWait(wait *groupapi.Wait, is readiness, c answer.Confirmation) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.waiterOf(wait); w != nil {
 		if wait.Ended = true; c.Decided() {
-			wait.confirmation = c
+			w.wait.confirmation = c
 		}
 		t.end(w, is, &next)
 	}
@@ -211,16 +212,16 @@ func (t *waiterTable) endAgain(w *waiter, is readiness) (next followUp) {
 }
 
 // find returns the waiter whose current attempt is wait, or nil.
-func (t *waiterTable) find(wait *Wait) *waiter {
+func (t *waiterTable) find(wait *groupapi.Wait) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.waiterOf(wait)
 }
 
 // waiterOf returns the waiter whose current attempt is wait, or nil. t.mu must be held.
-func (t *waiterTable) waiterOf(wait *Wait) *waiter {
+func (t *waiterTable) waiterOf(wait *groupapi.Wait) *waiter {
 	w := t.byID[requestID{wait.ProposerID, wait.Seq}]
-	if w == nil || w.wait != wait || w.state == stateAnswered {
+	if w == nil || w.wait.Wait != wait || w.state == stateAnswered {
 		return nil
 	}
 	return w
@@ -244,7 +245,7 @@ func (w *waiter) joinEntry() {
 // entryDone records the outcome of an entry that contained a waiter's call. unserved is true if the entry did
 // not serve it. receiver is the attempt to reply to, or nil if the waiter stays queued or already has a reply.
 // recheck is true if other waiters may have become ready.
-func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, recheck bool) {
+func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w.entries--
@@ -277,7 +278,7 @@ func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, reche
 
 // remove takes a waiter out of its queues, and out of the table unless its call is still in flight. It returns
 // the attempt to reply to, or nil if the waiter already has a reply. t.mu must be held.
-func (t *waiterTable) remove(w *waiter) (receiver *Wait) {
+func (t *waiterTable) remove(w *waiter) (receiver *attempt) {
 	if w.state != stateAnswered {
 		t.dequeue(w)
 		w.intent.Close()
@@ -303,13 +304,13 @@ func (t *waiterTable) keepIntent(w *waiter, i *everywhere.Intent) bool {
 }
 
 // clear empties the table and returns the attempts that still need a reply.
-func (t *waiterTable) clear() []*Wait {
+func (t *waiterTable) clear() []*attempt {
 	if t.count.Load() == 0 {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var left []*Wait
+	var left []*attempt
 	for _, w := range t.byID {
 		if w.state != stateAnswered {
 			left = append(left, w.wait)

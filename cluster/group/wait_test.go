@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -23,7 +24,7 @@ func TestSwapDBRechecksBlockedPopsInBothDatabases(t *testing.T) {
 	for db, key := range []string{"a", "b", "c"} {
 		c := call("BLPOP", key, "0")
 		c.DB = db
-		w.add(newWaiter(&Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}), blocked, false)
+		w.add(newWaiter(&attempt{Wait: &groupapi.Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}}), blocked, false)
 	}
 	w.changed(2, "c")
 	w.swapped(0, 2)
@@ -37,7 +38,7 @@ const waitProposer = 1 << 41
 
 // blockedCall is a blocking call and the channel of its replies.
 type blockedCall struct {
-	*Wait
+	*attempt
 	got chan result
 }
 
@@ -52,13 +53,14 @@ func (n *replica) registerWaitProposer() {
 // waitFor submits a blocking call with sequence number seq to this replica.
 func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 	w := newWait(seq, args...)
-	n.submitWait(w.Wait)
+	n.submitWait(w.attempt)
 	return w
 }
 
 func newWait(seq uint64, args ...string) *blockedCall {
 	w := &blockedCall{got: make(chan result, 2)}
-	w.Wait = &Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), reply: func(a answer.Answer) {
+	wait := &groupapi.Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now()}
+	w.attempt = &attempt{Wait: wait, reply: func(a answer.Answer) {
 		replies, err := unpack(a)
 		w.got <- result{append(slices.Clip(replies), resp.Value{})[:1], err}
 	}}
@@ -208,7 +210,7 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 				if tt.make != nil {
 					n.must(tt.make...)
 				}
-				n.submitWait(wait.Wait)
+				n.submitWait(wait.attempt)
 				wait.want(t, "")
 				n.must(tt.do...)
 				if tt.name == "blmpop" {
@@ -260,7 +262,7 @@ func TestWaitersAreServedOldestFirst(t *testing.T) {
 		oldest := newWait(3, "BLPOP", "b", "0")
 		oldest.Since = old.Since.Add(-time.Hour)
 		for _, w := range []*blockedCall{young, old, oldest} {
-			n.submitWait(w.Wait)
+			n.submitWait(w.attempt)
 		}
 		// The request first deletes key a, on which only the newest of the blocked calls waits.
 		out := <-n.submit(n.request(call("DEL", "a"), call("RPUSH", "b", "1"), call("RPUSH", "b", "2"), call("RPUSH", "b", "3")))
@@ -314,7 +316,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w, v := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0")
 		n.CancelWait(w.Wait)
-		w.want(t, ErrUncertain.Error())
+		w.want(t, groupapi.ErrUncertain.Error())
 		n.must("RPUSH", "k", "a")
 		v.want(t, "a")
 		w.want(t, "") // the call gets no second reply
@@ -333,7 +335,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		<-pushed
 		<-deleted
 		served.want(t, "b")
-		empty.want(t, ErrUncertain.Error())
+		empty.want(t, groupapi.ErrUncertain.Error())
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
 			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
 		}
@@ -350,9 +352,9 @@ func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 		n.CancelWait(cancelled.Wait)
 		n.waitFor(3, "BLPOP", "k", "0")
 		again.Ended = true
-		n.submitWait(again.Wait)
+		n.submitWait(again.attempt)
 		ended.want(t, "a")
-		cancelled.want(t, ErrUncertain.Error())
+		cancelled.want(t, groupapi.ErrUncertain.Error())
 		again.want(t, "b")
 		if v := n.must("LRANGE", "k", "0", "-1"); len(v.Elems) != 1 || n.Waiters() != 0 || len(n.waiters.byID) != 0 {
 			t.Errorf("%d elements remain, %d waiters are blocked and %d are in the table; want 1, 0, 0", len(v.Elems), n.Waiters(), len(n.waiters.byID))
@@ -366,26 +368,26 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
 		again := newWait(1, "BLPOP", "k", "0")
-		n.submitWait(again.Wait)
-		before.want(t, ErrUncertain.Error())
+		n.submitWait(again.attempt)
+		before.want(t, groupapi.ErrUncertain.Error())
 		n.CancelWait(before.Wait) // the connection of the first attempt breaks
 		n.must("RPUSH", "k", "a")
 		again.want(t, "a")
 		// A third attempt of the same call gets the same reply.
 		third := newWait(1, "BLPOP", "k", "0")
-		n.submitWait(third.Wait)
+		n.submitWait(third.attempt)
 		third.want(t, "a")
 		over := newWait(1, "BLPOP", "k", "0")
 		over.Ended = true
-		n.submitWait(over.Wait)
+		n.submitWait(over.attempt)
 		over.want(t, "a")
 		// A call may time out before any leader has received it.
 		n.must("RPUSH", "l", "a")
 		for i, key := range []string{"l", "l", "first"} {
 			late := newWait(uint64(2+i), "BLPOP", key, "0")
 			late.Ended = true
-			n.submitWait(late.Wait)
-			late.want(t, []string{"a", ErrCancelled.Error(), resp.ErrWrongType.Str}[i])
+			n.submitWait(late.attempt)
+			late.want(t, []string{"a", groupapi.ErrCancelled.Error(), resp.ErrWrongType.Str}[i])
 		}
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
 			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
@@ -400,7 +402,7 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 	for _, over := range []bool{false, true} {
 		g := &Group{machine: fsm.New(fsm.Config{Table: dataTable})}
 		first := newWait(1, "BLPOP", "k", "0")
-		g.waiters.add(newWaiter(first.Wait), blocked, false)
+		g.waiters.add(newWaiter(first.attempt), blocked, false)
 		g.cfg.Limits = Limits{}.withDefaults()
 		g.queue = newQueue(g.cfg.Limits)
 		var entries [][]*proposal
@@ -408,11 +410,11 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
 		}
 		entries[0][0].Done(answer.Logged(fsm.Outcome{Status: fsm.UnknownProposer}))
-		if out := <-first.got; !errors.Is(out.err, ErrUnknownProposer) {
+		if out := <-first.got; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
 			t.Fatalf("first attempt = %+v, want ErrUnknownProposer", out)
 		}
 		again := newWait(1, "BLPOP", "k", "0")
-		if next := g.waiters.add(newWaiter(again.Wait), blocked, false); !next.known {
+		if next := g.waiters.add(newWaiter(again.attempt), blocked, false); !next.known {
 			t.Fatal("waiter left the table while its call was in flight")
 		}
 		if over {
@@ -445,10 +447,10 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 			t.Fatal("a partitioned leader acknowledged a write")
 		}
 		for _, w := range all {
-			w.want(t, ErrNotLeader.Error())
+			w.want(t, groupapi.ErrNotLeader.Error())
 		}
 		late := n.waitFor(99, "BLPOP", "k", "0")
-		late.want(t, ErrNotLeader.Error())
+		late.want(t, groupapi.ErrNotLeader.Error())
 
 		next := r.leader(n.name)
 		next.must("SET", "another", "request")
@@ -456,7 +458,7 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 			w := newWait(uint64(i+1), "BLPOP", "k", "0")
 			w.Since = all[i].Since
 			all[i] = w
-			next.submitWait(w.Wait)
+			next.submitWait(w.attempt)
 		}
 		next.must("RPUSH", "k", "0", "1", "2", "3", "4")
 		for i, w := range all[:5] {
@@ -483,9 +485,9 @@ func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 				}
 				got := first.poll()
 				again := newWait(1, "BLPOP", "k", "0")
-				next.submitWait(again.Wait)
+				next.submitWait(again.attempt)
 				again.want(t, "x") // the same element, whether or not the first reply arrived
-				if got != "" && got != "x" && got != ErrNotLeader.Error() && got != ErrStopped.Error() {
+				if got != "" && got != "x" && got != groupapi.ErrNotLeader.Error() && got != groupapi.ErrStopped.Error() {
 					t.Errorf("first attempt got %q, want x or a leadership error", got)
 				}
 				if left := next.must("LLEN", "k").Int; left != 0 {
@@ -532,7 +534,7 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 	limits := Limits{}.withDefaults()
 	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
 	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), blocked, false)
+		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").attempt), blocked, false)
 	}
 	var calls []*proposal
 	for range 4000 {
@@ -556,7 +558,7 @@ func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
 	limits := Limits{}.withDefaults()
 	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
 	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), blocked, false)
+		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").attempt), blocked, false)
 	}
 	calls := []*proposal{{Calls: oneCall("SET", "k", "v")}}
 	for b.Loop() {
@@ -572,7 +574,7 @@ func TestListMovedFromOtherDatabaseServesBlockedPopBeforeNextCommand(t *testing.
 				n.must("RPUSH", "k", "a")
 				wait := newWait(1, "BLPOP", "k", "0")
 				wait.Call.DB = 1
-				n.submitWait(wait.Wait)
+				n.submitWait(wait.attempt)
 				behind := call("LLEN", "k")
 				behind.DB = 1
 				out := <-n.submit(n.request(call(bring...), behind))

@@ -2,6 +2,7 @@ package group
 
 import (
 	"phonond/cluster/group/answer"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -10,7 +11,7 @@ import (
 // calls whose stream or consumer group was deleted, which get an error.
 
 // waitToRead serves an XREAD call, immediately or once it is ready.
-func (g *Group) waitToRead(wait *Wait) {
+func (g *Group) waitToRead(wait *attempt) {
 	if wait.Ended {
 		g.followUp(g.waiters.dropReader(requestID{wait.ProposerID, wait.Seq}))
 		g.confirm(false, func(c answer.Confirmation) { wait.reply(g.readBlocking(c, wait.Call, true)) })
@@ -23,7 +24,7 @@ func (g *Group) waitToRead(wait *Wait) {
 	next := g.waiters.add(added, blocked, false)
 	g.mu.RUnlock()
 	g.followUp(next)
-	if w := g.waiters.find(wait); added.ready && w != nil {
+	if w := g.waiters.find(wait.Wait); added.ready && w != nil {
 		g.replyToReaders(true, w)
 	}
 	if g.lead.Load() == nil {
@@ -84,7 +85,7 @@ func (t *waiterTable) ofStream(k dbKey) (list []*waiter) {
 
 // removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the Wait to reply
 // to. It returns nil if the waiter stays, already has a reply, or is in an entry in flight.
-func (t *waiterTable) removeReader(w *waiter, ready bool) *Wait {
+func (t *waiterTable) removeReader(w *waiter, ready bool) *attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byID[w.id] != w || w.state != stateWaiting || !ready && !w.wait.Ended {
@@ -95,7 +96,7 @@ func (t *waiterTable) removeReader(w *waiter, ready bool) *Wait {
 
 // endReader records that the client of an XREAD has stopped waiting, and returns its waiter. It returns nil if
 // the call has been resent or already has a reply.
-func (t *waiterTable) endReader(wait *Wait) *waiter {
+func (t *waiterTable) endReader(wait *groupapi.Wait) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w := t.waiterOf(wait)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/groupapi"
 	"phonond/redisproto/resp"
 )
 
@@ -77,24 +78,24 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 			w.wantEntries(t, "")
 		}
 		n.EndWait(w.Wait)
-		w.wantEntries(t, ErrCancelled.Error())
+		w.wantEntries(t, groupapi.ErrCancelled.Error())
 		n.must("DEL", "s")
 		replaced := n.waitFor(5, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		n.must("SET", "s", "v")
 		n.EndWait(replaced.Wait)
-		replaced.wantEntries(t, ErrCancelled.Error())
+		replaced.wantEntries(t, groupapi.ErrCancelled.Error())
 		n.must("DEL", "s")
 		n.must("XADD", "s", "5", "a", "b")
 		again := n.waitFor(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		repeated := newWait(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
-		n.submitWait(repeated.Wait)
-		again.wantEntries(t, ErrUncertain.Error())
+		n.submitWait(repeated.attempt)
+		again.wantEntries(t, groupapi.ErrUncertain.Error())
 		n.must("XADD", "s", "6", "a", "b")
 		repeated.wantEntries(t, "s 6-0 ")
-		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", ErrCancelled.Error()}} { // a call is tried once, however short its timeout
+		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", groupapi.ErrCancelled.Error()}} { // a call is tried once, however short its timeout
 			ended := newWait(3, "XREAD", "BLOCK", "1", "STREAMS", "s", tt.id)
 			ended.Ended = true
-			n.submitWait(ended.Wait)
+			n.submitWait(ended.attempt)
 			ended.wantEntries(t, tt.want)
 		}
 		n.must("SET", "text", "v")

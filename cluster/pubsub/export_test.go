@@ -74,7 +74,7 @@ func (p *pair) start(name string, old bool) *testNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	running := &tasks.Tasks{Ctx: ctx}
 	peers := rpc.New(rpc.Config{
-		Self: name, Log: slog.New(slog.DiscardHandler), Groups: func() map[string]*group.Group { return map[string]*group.Group{} },
+		Self: name, Log: slog.New(slog.DiscardHandler), Started: func() bool { return true },
 		Dial: func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := host.Dial(ctx, to+":7379")
 			return countingConn{c, &n.sent}, err

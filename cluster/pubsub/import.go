@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/redisproto"
 )
@@ -163,7 +163,7 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 	defer cancel()
 	request := appendStream(nil, b.cfg.Peers.Self, stream)
 	reply, err := b.cfg.Peers.Call(ctx, p.id, methodLease, request)
-	if errors.Is(err, group.ErrUncertain) { // a broken connection does not mean that the node is dead
+	if errors.Is(err, groupapi.ErrUncertain) { // a broken connection does not mean that the node is dead
 		reply, err = b.cfg.Peers.Call(ctx, p.id, methodLease, request)
 	}
 	p.unresponsive.Store(!b.cfg.Peers.Peer(p.id).Alive()) // an older release fails the request, but is alive

@@ -177,7 +177,7 @@ func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 
 // ledGroups returns the region groups that this node leads.
 func (h *invalidator) ledGroups() (names []string) {
-	for name, g := range h.Peers.Groups() { // reloaded, since the poll may have waited for a while
+	for name, g := range h.Groups() { // reloaded, since the poll may have waited for a while
 		if name != placement.System && g.IsLeader() {
 			names = append(names, name)
 		}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
@@ -22,6 +23,7 @@ import (
 // Config holds the parts of the node that a [Broker] uses.
 type Config struct {
 	Peers  *rpc.Peers
+	Groups func() map[string]*group.Group // the local replicas
 	State  *metadata.State
 	Tasks  *tasks.Tasks
 	Uptime func() time.Duration      // a monotonic clock that keeps running during machine suspend

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/cluster/status"
 	"phonond/fsm"
@@ -77,7 +77,7 @@ const sizesSample = 1 << 20
 func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
 	g := m.Groups()[q.Group]
 	if g == nil || !g.IsLeader() {
-		return nil, group.ErrNotLeader
+		return nil, groupapi.ErrNotLeader
 	}
 	places, err := q.Places.places(0)
 	if err != nil {
@@ -100,11 +100,11 @@ func (m *migration) checkCapacity(name string, size int64) error {
 		return err
 	}
 	_, err := m.probe(name, "move.room")
-	why, noSpace := errors.AsType[*group.NoSpaceError](err)
+	why, noSpace := errors.AsType[*groupapi.NoSpaceError](err)
 	switch {
 	case err == nil && size < largeChunk:
 		return nil
-	case err == nil, m.returning && (noSpace && why.Level == status.SpaceLow || errors.Is(err, group.ErrNoMemory)):
+	case err == nil, m.returning && (noSpace && why.Level == status.SpaceLow || errors.Is(err, groupapi.ErrNoMemory)):
 		return m.fitsOnDisks(name, size)
 	}
 	return err

@@ -58,7 +58,7 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 		if r.cfg.Supports(command.LevelJobs) || !returnsData(c) {
 			return Writes
 		}
-		if g := r.peers.Groups()[group]; g != nil && g.IsLeader() {
+		if g := r.cfg.Groups()[group]; g != nil && g.IsLeader() {
 			return Writes
 		}
 		return Unbatched

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/cluster/status"
 	"phonond/fsm"
@@ -32,7 +32,9 @@ func (e *Error) Error() string {
 }
 
 // readTimedOut reports whether a read was sent to a node that did not reply.
-func (e *Error) readTimedOut() bool { return e.Request == 0 && errors.Is(e.Cause, group.ErrUncertain) }
+func (e *Error) readTimedOut() bool {
+	return e.Request == 0 && errors.Is(e.Cause, groupapi.ErrUncertain)
+}
 
 func (e *Error) Unwrap() error { return e.Cause }
 
@@ -43,8 +45,8 @@ func (e *Error) rejectedForSpace() bool {
 	if e.Maybe {
 		return false
 	}
-	why, ok := errors.AsType[*group.NoSpaceError](e.Cause)
-	return errors.Is(e.Cause, group.ErrNoMemory) || ok && why.Level == status.SpaceLow
+	why, ok := errors.AsType[*groupapi.NoSpaceError](e.Cause)
+	return errors.Is(e.Cause, groupapi.ErrNoMemory) || ok && why.Level == status.SpaceLow
 }
 
 // reconnectHint makes go-redis close its connection, as do ioredis clients with the documented
@@ -69,20 +71,20 @@ func (e *Error) Reply() resp.Value {
 		return errMigrating
 	case e.Maybe:
 		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time, it may or may not be applied", e.Group, e.Request))
-	case errors.Is(e.Cause, group.ErrBusy):
+	case errors.Is(e.Cause, groupapi.ErrBusy):
 		text := fmt.Sprintf("TRYAGAIN group %s has too many requests waiting, this one was not applied", e.Group)
 		if errors.Is(e.Cause, errNoLeader) {
 			return resp.Outage(text)
 		}
 		return resp.Err(text)
-	case errors.Is(e.Cause, group.ErrConflict):
+	case errors.Is(e.Cause, groupapi.ErrConflict):
 		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read, nothing was applied", e.Group))
-	case errors.Is(e.Cause, group.ErrNoMemory):
+	case errors.Is(e.Cause, groupapi.ErrNoMemory):
 		return resp.ErrNoMemory
 	case errors.Is(e.Cause, rpc.ErrRejected):
 		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not support this command; it may run an older release. Nothing was applied", e.Group))
 	}
-	if why, ok := errors.AsType[*group.NoSpaceError](e.Cause); ok {
+	if why, ok := errors.AsType[*groupapi.NoSpaceError](e.Cause); ok {
 		return noSpaceReply(e.Group, why)
 	}
 	if e.readTimedOut() {
@@ -112,7 +114,7 @@ var (
 
 // noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix
 // for a server that cannot persist data; no client library retries it.
-func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
+func noSpaceReply(name string, why *groupapi.NoSpaceError) resp.Value {
 	state, takes := "nearly full", "it accepts only commands that need no space"
 	if why.Level == status.SpaceFull {
 		state, takes = "full", "it serves only reads"
@@ -141,16 +143,16 @@ var errOutcomes = []struct {
 }{
 	{errPartitioned, partitioned}, // must precede ErrUnreachable, which it wraps
 	{rpc.ErrUnreachable, unsent},
-	{group.ErrNotLeader, retryable},
-	{group.ErrBusy, retryable},
+	{groupapi.ErrNotLeader, retryable},
+	{groupapi.ErrBusy, retryable},
 	{rpc.ErrNoReplica, retryable},
-	{group.ErrUnknownProposer, unregistered},
-	{group.ErrConflict, conflict},
-	{group.ErrCancelled, conflict},
+	{groupapi.ErrUnknownProposer, unregistered},
+	{groupapi.ErrConflict, conflict},
+	{groupapi.ErrCancelled, conflict},
 	{rpc.ErrRejected, permanent},
 	{rpc.ErrTooLarge, permanent},
-	{group.ErrNoSpace, permanent},
-	{group.ErrNoMemory, permanent},
+	{groupapi.ErrNoSpace, permanent},
+	{groupapi.ErrNoMemory, permanent},
 }
 
 // classify returns the outcome of an attempt that failed with err.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/cluster/status"
 	"phonond/redisproto/resp"
@@ -26,21 +26,21 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 		write, read string // expected reply prefixes
 	}{
 		{"applied", always(okReply(resp.Int(7))), "", ""},
-		{"not leader", always(errReply(group.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
-		{"leader lost", always(errReply(group.ErrUncertain)), "TIMEOUT", "CLUSTERDOWN"},
-		{"busy", always(errReply(group.ErrBusy)), "TRYAGAIN", "TRYAGAIN"},
-		{"unknown proposer", always(errReply(group.ErrUnknownProposer)), "CLUSTERDOWN", "CLUSTERDOWN"},
-		{"conflict", always(errReply(group.ErrConflict)), "TRYAGAIN", "TRYAGAIN"},
-		{"stopped", always(errReply(group.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
+		{"not leader", always(errReply(groupapi.ErrNotLeader)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"leader lost", always(errReply(groupapi.ErrUncertain)), "TIMEOUT", "CLUSTERDOWN"},
+		{"busy", always(errReply(groupapi.ErrBusy)), "TRYAGAIN", "TRYAGAIN"},
+		{"unknown proposer", always(errReply(groupapi.ErrUnknownProposer)), "CLUSTERDOWN", "CLUSTERDOWN"},
+		{"conflict", always(errReply(groupapi.ErrConflict)), "TRYAGAIN", "TRYAGAIN"},
+		{"stopped", always(errReply(groupapi.ErrStopped)), "TIMEOUT", "CLUSTERDOWN"},
 		{"no replica", always(errReply(rpc.ErrNoReplica)), "CLUSTERDOWN", "CLUSTERDOWN"},
 		{"refused", always(errReply(rpc.ErrRejected)), "ERR", "ERR"},
-		{"no space", always(errReply(&group.NoSpaceError{Level: status.SpaceFull, Where: "e"})), "MISCONF", "MISCONF"},
+		{"no space", always(errReply(&groupapi.NoSpaceError{Level: status.SpaceFull, Where: "e"})), "MISCONF", "MISCONF"},
 		{"no space, without a reason", func(int) ([]byte, bool) { return []byte{10, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"lost, then no space", func(n int) ([]byte, bool) {
 			if n == 0 {
 				return nil, false
 			}
-			return errReply(&group.NoSpaceError{Level: status.SpaceLow, Where: "e"}), true
+			return errReply(&groupapi.NoSpaceError{Level: status.SpaceLow, Where: "e"}), true
 		}, "TIMEOUT", "MISCONF"},
 		{"an error of a newer version", func(int) ([]byte, bool) { return []byte{99, 0}, true }, "TIMEOUT", "CLUSTERDOWN"},
 		{"no reply", always(okReply()), "TIMEOUT", "CLUSTERDOWN"},
@@ -54,17 +54,17 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 			if n == 0 {
 				return nil, false
 			}
-			return errReply(group.ErrNotLeader), true
+			return errReply(groupapi.ErrNotLeader), true
 		}, "TIMEOUT", "CLUSTERDOWN"},
 		{"lost, then conflict", func(n int) ([]byte, bool) {
 			if n == 0 {
 				return nil, false
 			}
-			return errReply(group.ErrConflict), true
+			return errReply(groupapi.ErrConflict), true
 		}, "TIMEOUT", "TRYAGAIN"},
 		{"not leader, then applied", func(n int) ([]byte, bool) {
 			if n < 5 {
-				return errReply(group.ErrNotLeader), true
+				return errReply(groupapi.ErrNotLeader), true
 			}
 			return okReply(resp.Int(7)), true
 		}, "", ""},

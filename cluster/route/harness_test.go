@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
 	"phonond/cluster/status"
@@ -110,7 +111,8 @@ func addr(name string) string { return fmt.Sprintf("%s:%d", name, linkPort) }
 
 func (r *harness) config(name string, groups map[string]*group.Group) Config {
 	peers := rpc.New(rpc.Config{
-		Self: name, Groups: func() map[string]*group.Group { return groups }, Commands: dataTable, Log: slog.New(slog.DiscardHandler),
+		Self: name, Commands: dataTable, Log: slog.New(slog.DiscardHandler), Started: func() bool { return groups != nil },
+		Replica: func(group string) (rpc.Replica, bool) { return groups[group], groups[group] != nil },
 		Dial: func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := r.net.Host(name, "").Dial(ctx, addr(to))
 			if err == nil && r.wrap != nil {
@@ -121,7 +123,7 @@ func (r *harness) config(name string, groups map[string]*group.Group) Config {
 	})
 	members := func(g string) []string { return []string{r.leads[g]} }
 	return Config{
-		Peers: peers, Home: "east", Table: r.table.Load, Replicas: members, Voters: members,
+		Peers: peers, Groups: func() map[string]*group.Group { return groups }, Home: "east", Table: r.table.Load, Replicas: members, Voters: members,
 		Regions:    func() []string { return []string{"east", "west"} },
 		Generation: func(string) uint64 { return 0 },
 		Commands:   dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
@@ -147,7 +149,7 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 		},
 		MemoryFull: r.memoryFull.Load,
 		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) },
-		Peers: struct{ group.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
+		Peers: struct{ groupapi.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
 		Fatal: func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})
 	if err != nil {
@@ -183,9 +185,9 @@ func (r *harness) close() {
 const frameWrite, frameReply, framePing = 1, 3, 5
 
 func okReply(replies ...resp.Value) []byte {
-	return rpc.Reply{Result: group.Result{Replies: replies}}.Append(nil)
+	return rpc.Reply{Result: groupapi.Result{Replies: replies}}.Append(nil)
 }
-func errReply(err error) []byte { return rpc.Reply{Result: group.Result{Err: err}}.Append(nil) }
+func errReply(err error) []byte { return rpc.Reply{Result: groupapi.Result{Err: err}}.Append(nil) }
 
 // fakeNode starts a scripted node. answer returns the reply payload for a frame, or nil for no reply; ok false
 // breaks the connection.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
@@ -44,7 +44,7 @@ func TestPipelineAtMemoryLimitStillRunsCommandsThatNeedNoMemory(t *testing.T) {
 // A leader applies a pipeline and fails before replying; the next leader rejects the retry because it is out of
 // memory. Resending the calls that need no memory under a new id would apply them twice.
 func TestPossiblyAppliedPipelineIsNotPartlyResentAfterOOMError(t *testing.T) {
-	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: status.SpaceLow}} {
+	for _, cause := range []error{groupapi.ErrNoMemory, &groupapi.NoSpaceError{Level: status.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
 			if e := (&Error{Maybe: maybe, Cause: cause}); e.rejectedForSpace() == maybe {
 				t.Errorf("rejectedForSpace(%v) != %v", e, !maybe)

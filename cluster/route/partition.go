@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 )
 
@@ -33,10 +33,10 @@ func (r *Router) isPartitioned(name string) bool {
 
 // busyCause returns why too many requests to a group are in flight: it is overloaded, or they all wait for a leader.
 func (r *Router) busyCause(name string) error {
-	if g := r.peers.Groups()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
-		return fmt.Errorf("%w: %w", group.ErrBusy, errNoLeader)
+	if g := r.cfg.Groups()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
+		return fmt.Errorf("%w: %w", groupapi.ErrBusy, errNoLeader)
 	}
-	return group.ErrBusy
+	return groupapi.ErrBusy
 }
 
 // worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
@@ -53,7 +53,7 @@ func (r *Router) worthAsking(node string, q *request) bool {
 // servesDespitePartition reports whether a group seems partitioned, and yet answers a linearizable read. A blocking
 // call asks this first, because it cannot fail fast once it has reached a replica, such as a deposed leader.
 func (r *Router) servesDespitePartition(ctx context.Context, name string) bool {
-	return leaderUnknown(r.peers.Groups()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
+	return leaderUnknown(r.cfg.Groups()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
 }
 
 // probeVoters pings the voters of a group in the background.
@@ -66,10 +66,10 @@ func (r *Router) probeVoters(name string) {
 }
 
 // abandon gives up on the attempt. It returns [rpc.ErrUnreachable] if the request was never sent, and
-// [group.ErrUncertain] otherwise.
+// [groupapi.ErrUncertain] otherwise.
 func (a *attempt) abandon() error {
 	if a.frame != 0 && a.peer.Withdraw(a.frame) {
 		return rpc.ErrUnreachable
 	}
-	return group.ErrUncertain
+	return groupapi.ErrUncertain
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
@@ -81,8 +82,8 @@ type attempt struct {
 	began      time.Time
 	generation uint64 // the number of the group's last disaster recovery when the attempt started
 	peer       *rpc.Peer
-	frame      uint64      // the id of the frame sent to peer, or 0
-	wait       *group.Wait // set for a blocking call
+	frame      uint64         // the id of the frame sent to peer, or 0
+	wait       *groupapi.Wait // set for a blocking call
 }
 
 // Bounds of the exponential backoff between attempts. A node with a replica also retries as soon as the leader
@@ -96,7 +97,7 @@ const (
 // executes the request at most once.
 func (r *Router) deliver(ctx context.Context, q *request) {
 	if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
-		q.err = &Error{Group: q.group, Cause: group.ErrNotLeader}
+		q.err = &Error{Group: q.group, Cause: groupapi.ErrNotLeader}
 		return
 	}
 	if !q.readOnly && q.ids == nil { // a blocking call already has its id
@@ -123,7 +124,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			return
 		}
 		q.recordFailure(is)
-		if leaderUnknown(r.peers.Groups()[q.group]) && is != permanent {
+		if leaderUnknown(r.cfg.Groups()[q.group]) && is != permanent {
 			r.probeVoters(q.group)
 		}
 		if ctx.Err() != nil || is == permanent || is == conflict || is == partitioned && !q.maybeApplied {
@@ -202,9 +203,9 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 		case <-changed:
 			// A remote node may hang while the group elects a new leader. The local replica always replies, so
 			// only remote attempts are abandoned.
-			g := r.peers.Groups()[q.group]
+			g := r.cfg.Groups()[q.group]
 			if g == nil { // the local replica was removed
-				return nil, group.ErrUncertain
+				return nil, groupapi.ErrUncertain
 			}
 			changed = g.LeaderChanged()
 			if leader := g.Leader(); leader != "" && leader != a.node && a.node != r.peers.Self {
@@ -226,7 +227,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 	if r.cfg.Generation(q.group) != a.generation {
 		// The group was recovered during the attempt. The reply may come from a leader that predates the
 		// recovery and has not learned of it; the writes that it acknowledges are lost.
-		return nil, group.ErrUncertain
+		return nil, groupapi.ErrUncertain
 	}
 	if a.node != r.peers.Self {
 		r.noteLeader(q, a, got)
@@ -236,18 +237,18 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 	case got.Err != nil:
 		return nil, got.Err
 	case len(got.Replies) != len(q.calls):
-		return nil, group.ErrUncertain // malformed reply
+		return nil, groupapi.ErrUncertain // malformed reply
 	}
 	return fsm.CompletedReplies(got.Replies, got.Scripted)
 }
 
 // noteLeader updates the cached leader of the group from a reply.
 func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
-	if !leaderUnknown(r.peers.Groups()[q.group]) {
+	if !leaderUnknown(r.cfg.Groups()[q.group]) {
 		return // no cache is needed: the local replica knows the leader
 	}
 	leader := got.Leader
-	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownProposer) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
+	if got.Err == nil || errors.Is(got.Err, groupapi.ErrUnknownProposer) || errors.Is(got.Err, groupapi.ErrConflict) || errors.Is(got.Err, groupapi.ErrCancelled) {
 		leader = a.node // only a leader gives these replies
 	}
 	r.mu.Lock()
@@ -261,13 +262,13 @@ func (r *Router) try(q *request) *attempt {
 	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
 		q.markStale()
 	}
-	req := group.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied}
+	req := groupapi.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied}
 	req.Calls = q.calls
 	if q.wait != nil {
 		a.wait = new(q.wait.Wait)
 		req.Wait = a.wait
 	}
-	g := r.peers.Groups()[q.group]
+	g := r.cfg.Groups()[q.group]
 	if g != nil {
 		a.changed = g.LeaderChanged()
 		if g.IsLeader() {
@@ -280,13 +281,13 @@ func (r *Router) try(q *request) *attempt {
 	searching := leaderUnknown(g) // any replica can supply a leader hint
 	switch {
 	case searching && r.isPartitioned(q.group) && !r.worthAsking(a.node, q):
-		a.finish(group.Result{Err: errPartitioned})
+		a.finish(groupapi.Result{Err: errPartitioned})
 	case a.node == "":
-		a.finish(group.Result{Err: errNoLeader})
+		a.finish(groupapi.Result{Err: errNoLeader})
 	case g != nil && searching && !q.readOnly && !q.maybeApplied && !r.peers.Peer(a.node).Alive():
 		// The local replica has lost its leader, so this node may be partitioned. A write sent over a connection
 		// that is silently dead would have an unknown outcome.
-		a.finish(group.Result{Err: rpc.ErrUnreachable})
+		a.finish(groupapi.Result{Err: rpc.ErrUnreachable})
 	default:
 		if a.wait != nil {
 			a.wait.Term = r.knownTerm(q.group, g)
@@ -297,7 +298,7 @@ func (r *Router) try(q *request) *attempt {
 	return a
 }
 
-func (a *attempt) finish(res group.Result) { a.reply <- rpc.Reply{Result: res} }
+func (a *attempt) finish(res groupapi.Result) { a.reply <- rpc.Reply{Result: res} }
 
 // markStale makes a request that predates a recovery of its group fail with a conflict, because the state that
 // it relies on may be lost. If an earlier attempt was applied and survived, the client still gets its replies.

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/group"
 	"phonond/cluster/rpc"
 	"phonond/cluster/sessionlease"
 	"phonond/fsm"
@@ -24,6 +25,8 @@ import (
 type Config struct {
 	Peers *rpc.Peers
 	Home  string // the group for keyless commands when keys are spread over regions
+	// Groups returns the local replicas by group name, as an immutable map.
+	Groups func() map[string]*group.Group
 	// Table returns the current slot table. It must not block.
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.

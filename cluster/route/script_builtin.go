@@ -88,7 +88,7 @@ func (r *Router) sourceOf(c *command.Call) (sha, text string) {
 		return shaOf(source), string(source)
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
-	if g := r.peers.Groups()[owner]; g != nil {
+	if g := r.cfg.Groups()[owner]; g != nil {
 		sha, text, _ = g.Script(*c, false)
 	}
 	return sha, text

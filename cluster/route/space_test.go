@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -68,7 +68,7 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 	bubble(t, func(r *harness) {
 		asked := 0
-		low := errReply(&group.NoSpaceError{Level: status.SpaceLow, Where: "e"})
+		low := errReply(&groupapi.NoSpaceError{Level: status.SpaceLow, Where: "e"})
 		r.fakeNode("e", func(byte) ([]byte, bool) { asked++; return low, true })
 		r.start("x")
 		var all [][]string

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -114,7 +114,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		return q, resp.Value{}
 	}})
 	switch {
-	case errors.Is(err, group.ErrConflict) && len(watched) > 0:
+	case errors.Is(err, groupapi.ErrConflict) && len(watched) > 0:
 		return resp.NullArray
 	case q == nil:
 		return reply
@@ -155,7 +155,7 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 		return &request{group: name, calls: calls, pinnedAddress: r.address(name)}, resp.Value{}
 	}})
 	switch {
-	case errors.Is(err, group.ErrConflict):
+	case errors.Is(err, groupapi.ErrConflict):
 		return resp.Null
 	case q == nil:
 		return reply

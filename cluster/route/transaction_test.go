@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -257,7 +258,7 @@ func TestPoppedElementIsNotPushedBackAfterDisasterRecovery(t *testing.T) {
 		if v := e.Undo(ctx, undo); v.Int != 1 {
 			t.Fatalf("WATCH across groups = %+v, want CROSSSLOT", v)
 		}
-		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, pinnedAddress: "east#7"}); !errors.Is(err, group.ErrConflict) {
+		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, pinnedAddress: "east#7"}); !errors.Is(err, groupapi.ErrConflict) {
 			t.Errorf("undo for another recovery generation: %v, want ErrConflict", err)
 		}
 		if v := e.do("LLEN", key); v.Int != 1 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -15,9 +16,9 @@ import (
 
 // wait is the state of a blocking call that is shared by all its attempts.
 type wait struct {
-	group.Wait                  // the template for each attempt
-	client     context.Context  // canceled when the client stops waiting
-	stalled    func(resp.Value) // see [Router.Wait]
+	groupapi.Wait                  // the template for each attempt
+	client        context.Context  // canceled when the client stops waiting
+	stalled       func(resp.Value) // see [Router.Wait]
 }
 
 // stopped returns a channel that is closed when the client stops waiting, so that the leader can be notified.
@@ -82,7 +83,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call, re
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: seq, Done: done, Calls: []command.Call{c}}
-	w := &wait{Wait: group.Wait{ProposerID: ws.proposer, Seq: seq, Done: done, Call: call}, client: client}
+	w := &wait{Wait: groupapi.Wait{ProposerID: ws.proposer, Seq: seq, Done: done, Call: call}, client: client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
@@ -132,7 +133,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 		return q, resp.Value{}
 	}})
 	switch {
-	case errors.Is(err, group.ErrCancelled):
+	case errors.Is(err, groupapi.ErrCancelled):
 		return resp.Value{}, false
 	case q == nil:
 		return reply, true
@@ -156,7 +157,7 @@ func (r *Router) withGrace(ctx context.Context) (context.Context, context.Cancel
 func (r *Router) endWait(q *request, a *attempt) {
 	switch {
 	case a.node == r.peers.Self:
-		if g := r.peers.Groups()[q.group]; g != nil {
+		if g := r.cfg.Groups()[q.group]; g != nil {
 			g.EndWait(a.wait)
 		}
 	case a.frame != 0:
@@ -164,7 +165,7 @@ func (r *Router) endWait(q *request, a *attempt) {
 	}
 }
 
-// knownTerm returns the value for [group.Wait.Term] in a forwarded call. g is the local replica, or nil. No leader has
+// knownTerm returns the value for [groupapi.Wait.Term] in a forwarded call. g is the local replica, or nil. No leader has
 // term 1, so a node that knows of none learns the term from the first reply.
 func (r *Router) knownTerm(name string, g *group.Group) uint64 {
 	term, address := uint64(1), r.address(name)

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/redisproto/resp"
 )
@@ -66,11 +66,11 @@ func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			r.fakeNode(name, func(byte) ([]byte, bool) {
 				elsewhere.Add(1)
-				return rpc.Reply{Result: group.Result{Err: group.ErrNotLeader}, Leader: "leader"}.Append(nil), true
+				return rpc.Reply{Result: groupapi.Result{Err: groupapi.ErrNotLeader}, Leader: "leader"}.Append(nil), true
 			})
 		}
 		r.fakeNode("leader", func(kind byte) ([]byte, bool) {
-			a := errReply(group.ErrUnknownProposer)
+			a := errReply(groupapi.ErrUnknownProposer)
 			switch {
 			case kind == frameWrite:
 				opened.Add(1)

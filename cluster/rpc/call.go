@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // Handler serves one method of [Peers.Call]. It must return within seconds.
@@ -62,7 +62,7 @@ func (p *Peers) dispatch(method string, in []byte) ([]byte, error) {
 }
 
 // Call invokes a method on a node, which may be this one, and waits for the reply. Calls are not ordered. The
-// error of a remote handler arrives as [group.ErrUncertain].
+// error of a remote handler arrives as [groupapi.ErrUncertain].
 //
 // If this node learns of a recovery meanwhile, the reply may reflect a replaced replica, so Call repeats the call.
 // The method must therefore be idempotent.
@@ -99,7 +99,7 @@ func (p *Peers) serveCall(payload []byte) Reply {
 	out, err := p.dispatch(method, in)
 	if err != nil {
 		p.Log.Debug("RPC handler failed", "name", method, "error", err)
-		return failed(group.ErrUncertain)
+		return failed(groupapi.ErrUncertain)
 	}
 	return Reply{data: out}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -27,11 +27,11 @@ func GroupAddress(name string, generation uint64) string {
 	return name
 }
 
-// Forward sends a request to [group.Group.Submit] on the peer; address is a [GroupAddress]. done is called once,
+// Forward sends a request to the peer's replica; address is a [GroupAddress]. done is called once,
 // unless the request is withdrawn, and must not block. The result is the frame id, or 0 if nothing was sent.
 //
 // If the address has changed when the reply arrives, the caller must treat the outcome as unknown.
-func (l *Peer) Forward(address string, r *group.Request, done func(Reply)) (id uint64) {
+func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (id uint64) {
 	kind := frameWrite
 	switch {
 	case r.Wait != nil:
@@ -69,10 +69,10 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 		done(failed(err))
 		return
 	case !g.IsLeader():
-		done(withLeader(g, group.Result{Err: group.ErrNotLeader}))
+		done(withLeader(g, groupapi.Result{Err: groupapi.ErrNotLeader}))
 		return
 	}
-	r := group.Request{Retry: f.kind == frameRetry}
+	r := groupapi.Request{Retry: f.kind == frameRetry}
 	if f.kind == frameRead {
 		r.Calls, body, err = fsm.DecodeCalls(body)
 	} else {
@@ -84,14 +84,14 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 		done(failed(ErrRejected))
 		return
 	}
-	g.Submit(r, func(res group.Result) {
-		if res.Deferred() {
-			go func(res group.Result) {
+	g.Submit(r, func(res groupapi.Result) {
+		if res.Deferred != nil {
+			go func(res groupapi.Result) {
 				res.Resolve(calls)
 				done(Reply{Result: res})
 			}(res)
 		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok { // a wrong-group redirect means that no script has run
-			done(Reply{Result: group.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
+			done(Reply{Result: groupapi.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
 		} else {
 			done(withLeader(g, res))
 		}
@@ -99,8 +99,8 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 }
 
 // withLeader returns the reply for res, with a leader hint if the local replica g is not the leader.
-func withLeader(g *group.Group, res group.Result) Reply {
-	if errors.Is(res.Err, group.ErrNotLeader) {
+func withLeader(g Replica, res groupapi.Result) Reply {
+	if errors.Is(res.Err, groupapi.ErrNotLeader) {
 		return Reply{Result: res, Leader: g.Leader(), Term: g.TermWithLeader()}
 	}
 	return Reply{Result: res}
@@ -126,7 +126,7 @@ func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
 
 // cutAddress parses the [GroupAddress] at the start of payload. It returns the local replica and the rest of
 // payload.
-func (p *Peers) cutAddress(payload []byte) (name string, g *group.Group, body []byte, err error) {
+func (p *Peers) cutAddress(payload []byte) (name string, g Replica, body []byte, err error) {
 	name, body, err = cutString(payload)
 	if err != nil {
 		return "", nil, nil, ErrRejected
@@ -138,7 +138,8 @@ func (p *Peers) cutAddress(payload []byte) (name string, g *group.Group, body []
 			return "", nil, nil, ErrRejected
 		}
 	}
-	if g = p.Groups()[name]; g == nil || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{name, generation}) {
+	g, ok := p.Replica(name)
+	if !ok || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{name, generation}) {
 		return "", nil, nil, ErrNoReplica
 	}
 	return name, g, body, nil

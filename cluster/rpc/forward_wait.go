@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -17,8 +17,8 @@ type remoteWaits struct {
 }
 
 type remoteWait struct {
-	group *group.Group
-	wait  *group.Wait
+	group Replica
+	wait  *groupapi.Wait
 }
 
 func (ws *remoteWaits) add(id uint64, w remoteWait) {
@@ -81,12 +81,12 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	since := time.Now().Add(-time.Duration(min(age, maxAge)) * time.Microsecond)
 	since, ok := p.waitSources.admit(&req, ws, f.id, since)
 	if !ok {
-		done(failed(group.ErrUncertain))
+		done(failed(groupapi.ErrUncertain))
 		return
 	}
-	w := &group.Wait{ProposerID: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended, Term: req.Acked}
+	w := &groupapi.Wait{ProposerID: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended, Term: req.Acked}
 	ws.add(f.id, remoteWait{g, w})
-	g.Submit(group.Request{Wait: w}, func(res group.Result) {
+	g.Submit(groupapi.Request{Wait: w}, func(res groupapi.Result) {
 		ws.remove(f.id)
 		done(withLeader(g, res))
 	})

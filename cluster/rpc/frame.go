@@ -28,7 +28,7 @@ const (
 	frameCancel                         // no payload; the client of the frameWait with this id has stopped waiting
 	frameNotify                         // payload: sending node, its run id, notification body
 	frameChunk                          // one chunk of a large reply, which ends with a frameReply; see [largeReplies]
-	frameMessage                        // payload: group, replica, message; see [group.Peers]
+	frameMessage                        // payload: group, replica, message; see [groupapi.Peers]
 )
 
 // maxFrame is the largest payload in bytes. It fits the largest command that a client may send.

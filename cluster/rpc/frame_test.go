@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
@@ -82,8 +82,8 @@ func FuzzDecodeReply(f *testing.F) {
 
 var sampleReplies = []Reply{
 	{},
-	{Result: group.Result{Err: group.ErrNotLeader}, Leader: "east-1"},
-	{Result: group.Result{Replies: []resp.Value{resp.OK, resp.Int(-3), resp.Str("x"), resp.Null, resp.List(resp.Int(1), resp.EmptyArray)}}},
+	{Result: groupapi.Result{Err: groupapi.ErrNotLeader}, Leader: "east-1"},
+	{Result: groupapi.Result{Replies: []resp.Value{resp.OK, resp.Int(-3), resp.Str("x"), resp.Null, resp.List(resp.Int(1), resp.EmptyArray)}}},
 	{data: []byte(`{"group":"east"}`)},
 }
 
@@ -108,7 +108,7 @@ func TestReplyEncodingRoundTrips(t *testing.T) {
 			t.Errorf("%v decodes as %v", err, got.Err)
 		}
 	}
-	if got := decodeReply(failed(io.EOF).Append(nil)); !errors.Is(got.Err, group.ErrUncertain) {
+	if got := decodeReply(failed(io.EOF).Append(nil)); !errors.Is(got.Err, groupapi.ErrUncertain) {
 		t.Errorf("error without a code decodes as %v, want ErrUncertain", got.Err)
 	}
 }
@@ -129,7 +129,7 @@ func FuzzCutString(f *testing.F) {
 func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 	for _, grant := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := group.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: status.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: grant}
+			p := groupapi.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: status.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: grant}
 			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
 				t.Errorf("%+v decodes as %+v, %v", p, got, err)
 			}
@@ -138,7 +138,7 @@ func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 }
 
 func FuzzDecodeHeartbeat(f *testing.F) {
-	f.Add(appendHeartbeat(nil, group.HeartbeatResponse{Term: 3, Index: 99, Clock: 1 << 40, Space: status.Space{Level: status.SpaceLow, Free: 1 << 30, Room: 7}}))
+	f.Add(appendHeartbeat(nil, groupapi.HeartbeatResponse{Term: 3, Index: 99, Clock: 1 << 40, Space: status.Space{Level: status.SpaceLow, Free: 1 << 30, Room: 7}}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodeHeartbeat(b)
@@ -153,12 +153,12 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 
 // A decoded NoSpaceError must keep its level and node list, which operators need.
 func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
-	sent := &group.NoSpaceError{Level: status.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
-	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
+	sent := &groupapi.NoSpaceError{Level: status.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
+	got, ok := errors.AsType[*groupapi.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
 	if !ok || *got != *sent {
 		t.Errorf("%+v decodes as %+v", sent, got)
 	}
-	if got := decodeReply([]byte{codeNoSpace, 0, byte(status.SpaceFull) + 1}); !errors.Is(got.Err, group.ErrUncertain) {
+	if got := decodeReply([]byte{codeNoSpace, 0, byte(status.SpaceFull) + 1}); !errors.Is(got.Err, groupapi.ErrUncertain) {
 		t.Errorf("unknown space level decodes as %v, want ErrUncertain", got.Err)
 	}
 	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {

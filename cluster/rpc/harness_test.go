@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -83,8 +84,8 @@ func (r *harness) newPeers(name string) *Peers {
 	host := r.net.Host(name, "")
 	p := New(Config{
 		Self: name, Commands: dataTable, Log: slog.New(slog.DiscardHandler),
-		Groups: func() map[string]*group.Group { return map[string]*group.Group{"east": r.east} },
-		Dial:   func(ctx context.Context, to string) (net.Conn, error) { return host.Dial(ctx, to+":7379") },
+		Started: func() bool { return true }, Replica: func(name string) (Replica, bool) { return r.east, name == "east" },
+		Dial: func(ctx context.Context, to string) (net.Conn, error) { return host.Dial(ctx, to+":7379") },
 	})
 	r.t.Cleanup(p.Close)
 	return p
@@ -102,7 +103,7 @@ const proposer = 7
 
 func (r *harness) submit(req fsm.Request) {
 	done := make(chan error, 1)
-	r.east.Submit(group.Request{Request: req, Encoded: req.Append(nil)}, func(res group.Result) { done <- res.Err })
+	r.east.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil)}, func(res groupapi.Result) { done <- res.Err })
 	if err := <-done; err != nil {
 		r.t.Fatal(err)
 	}

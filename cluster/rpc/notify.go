@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // maxUnacked bounds the bytes of unacknowledged notifications to one peer, so that a slow peer cannot exhaust
@@ -18,7 +18,7 @@ const (
 // A node that knows that a recovery has replaced origin rejects the notification with [ErrNoReplica].
 //
 // done is called once, with the acknowledgement or an error, and must not block. If too many bytes are
-// unacknowledged, nothing is sent and the error is [group.ErrBusy].
+// unacknowledged, nothing is sent and the error is [groupapi.ErrBusy].
 func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []byte, err error)) {
 	if len(body) > maxFrame/2 {
 		done(nil, ErrTooLarge)
@@ -32,7 +32,7 @@ func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []
 	}
 	l.mu.Unlock()
 	if busy {
-		done(nil, group.ErrBusy)
+		done(nil, groupapi.ErrBusy)
 		return
 	}
 	l.sendFrom(origin, frameNotify, func(b []byte) []byte {

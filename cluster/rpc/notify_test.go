@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 func notify(p *Peers, to, text string) <-chan Reply {
 	got := make(chan Reply, 2) // a second reply would be a bug, but must not block
-	p.Notify(to, Origin{}, []byte(text), func(out []byte, err error) { got <- Reply{Result: group.Result{Err: err}, data: out} })
+	p.Notify(to, Origin{}, []byte(text), func(out []byte, err error) { got <- Reply{Result: groupapi.Result{Err: err}, data: out} })
 	return got
 }
 
@@ -83,7 +83,7 @@ func TestUnacknowledgedNotificationsAreBounded(t *testing.T) {
 		}
 		busy := 0
 		for _, got := range waiting {
-			if a := <-got; errors.Is(a.Err, group.ErrBusy) {
+			if a := <-got; errors.Is(a.Err, groupapi.ErrBusy) {
 				busy++
 			} else if a.Err == nil {
 				t.Error("a partitioned node acknowledged a notification")

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // Limits of a peer connection.
@@ -88,7 +88,7 @@ func (l *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte,
 	}
 	if len(l.out) > maxQueued {
 		l.mu.Unlock()
-		done(failed(group.ErrBusy))
+		done(failed(groupapi.ErrBusy))
 		return 0
 	}
 	l.next++
@@ -237,7 +237,7 @@ func (l *Peer) write(c *clientConn) {
 			return
 		}
 		if c.broken || len(l.pending) > 0 && time.Since(c.seen) > deadTimeout {
-			finish := l.fail(c, group.ErrUncertain)
+			finish := l.fail(c, groupapi.ErrUncertain)
 			l.mu.Unlock()
 			finish()
 			return
@@ -357,7 +357,7 @@ func (c *clientConn) Read(b []byte) (int, error) {
 // closeBroken closes a broken connection. Requests sent over it may have been applied.
 func (l *Peer) closeBroken(c *clientConn) {
 	l.mu.Lock()
-	finish := l.fail(c, group.ErrUncertain)
+	finish := l.fail(c, groupapi.ErrUncertain)
 	l.mu.Unlock()
 	finish()
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // When the route to a peer changes, a connection that still works is replaced without losing a frame:
@@ -14,7 +14,7 @@ import (
 //  1. The new connection is dialled while the old one stays in use.
 //  2. New frames are held for one round trip, until the peer has answered a ping on the old connection. It handles
 //     frames in order, so no frame on the new connection can overtake one on the old.
-//  3. Blocking calls fail with [group.ErrUncertain]. They are resent, and keep their queue positions.
+//  3. Blocking calls fail with [groupapi.ErrUncertain]. They are resent, and keep their queue positions.
 //  4. The old connection is closed when its other frames have their replies.
 
 // drainTimeout bounds how long a replaced connection waits for replies.
@@ -132,7 +132,7 @@ func (l *Peer) failFrames(ids []uint64) {
 		delete(l.pending, id)
 		l.mu.Unlock()
 		if ok {
-			q.done(Reply{Result: group.Result{Err: group.ErrUncertain}, Leader: l.node})
+			q.done(Reply{Result: groupapi.Result{Err: groupapi.ErrUncertain}, Leader: l.node})
 		}
 	}
 }

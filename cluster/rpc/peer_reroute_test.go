@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -44,7 +44,7 @@ func TestSupersededConnectionIsReplacedWithoutLoss(t *testing.T) {
 		called, waited := make(chan error, 1), make(chan error, 1)
 		go func() { _, err := r.x.Call(t.Context(), "e", "slow", nil); called <- err }()
 		wait := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
-		r.x.Peer("e").Forward("east", &group.Request{Request: wait, Encoded: wait.Append(nil), Wait: &group.Wait{Since: time.Now()}}, func(a Reply) { waited <- a.Err })
+		r.x.Peer("e").Forward("east", &groupapi.Request{Request: wait, Encoded: wait.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}}, func(a Reply) { waited <- a.Err })
 
 		var sent []string
 		for i := range 400 {
@@ -64,7 +64,7 @@ func TestSupersededConnectionIsReplacedWithoutLoss(t *testing.T) {
 		if !slices.Equal(r.received, sent) || !old.closed.Load() {
 			t.Fatalf("the old connection is closed: %v; received %v", old.closed.Load(), r.received)
 		}
-		if err := <-waited; !errors.Is(err, group.ErrUncertain) {
+		if err := <-waited; !errors.Is(err, groupapi.ErrUncertain) {
 			t.Errorf("the blocking call = %v, want an error that has it resent", err)
 		}
 	})

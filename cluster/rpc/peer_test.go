@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // sendCall sends a call frame with a raw payload and returns a channel for the reply.
@@ -59,9 +59,9 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 			r.net.Cut("x", "p")
 		}, ErrUnreachable, DialTimeout, DialTimeout},
 		{"silence", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, true }) },
-			group.ErrUncertain, deadTimeout, deadTimeout + 2*pingInterval},
+			groupapi.ErrUncertain, deadTimeout, deadTimeout + 2*pingInterval},
 		{"connection lost", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, false }) },
-			group.ErrUncertain, 0, 0},
+			groupapi.ErrUncertain, 0, 0},
 		{"slow but alive", func(r *harness) {
 			r.fake("p", func(f frame) ([]byte, bool) {
 				if f.kind == framePing {
@@ -150,7 +150,7 @@ func TestSendQueueIsBounded(t *testing.T) {
 		}
 		busy := 0
 		for _, got := range waiting {
-			if a := <-got; errors.Is(a.Err, group.ErrBusy) {
+			if a := <-got; errors.Is(a.Err, groupapi.ErrBusy) {
 				busy++
 			}
 		}

@@ -21,17 +21,32 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
+
+// Replica is the local replica of a group, as other nodes use it. Package group documents the methods.
+type Replica interface {
+	Replica() string
+	IsLeader() bool
+	Leader() string
+	TermWithLeader() uint64
+	Submit(r groupapi.Request, done func(groupapi.Result))
+	EndWait(*groupapi.Wait)
+	CancelWait(*groupapi.Wait)
+	Heartbeat(lease bool) groupapi.HeartbeatResponse
+	HandleLeaseMessage(message []byte, done func(reply []byte, err error))
+}
 
 // Config configures [Peers].
 type Config struct {
 	Self  string          // this node's id
 	Ctx   context.Context // canceled when this node stops
 	Nodes func() []string // returns the ids of all nodes
-	// Groups returns the local replicas by group name, as an immutable map. It returns nil during startup.
-	Groups   func() map[string]*group.Group
+	// Started reports whether the node has opened its replicas.
+	Started func() bool
+	// Replica returns the local replica of a group. ok is false if there is none.
+	Replica  func(group string) (r Replica, ok bool)
 	Commands fsm.Table // the commands of region groups
 	System   fsm.Table // the commands of the system group
 	// Dial connects to the RPC service of another node.
@@ -77,9 +92,6 @@ func New(cfg Config) *Peers {
 	return p
 }
 
-// Started reports whether this node has opened its groups.
-func (p *Peers) Started() bool { return p.Groups() != nil }
-
 // Peer returns the client for another node.
 func (p *Peers) Peer(node string) *Peer {
 	p.mu.Lock()
@@ -105,7 +117,7 @@ func (p *Peers) Close() {
 	p.stopDialing()
 	for _, l := range peers {
 		l.mu.Lock()
-		finish := l.fail(l.conn, group.ErrUncertain)
+		finish := l.fail(l.conn, groupapi.ErrUncertain)
 		l.mu.Unlock()
 		finish()
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // recoverEast makes p know that group east was recovered as generation 10.
@@ -75,7 +75,7 @@ func TestRequestForReplacedGenerationIsRejected(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.x.OnRecovery = func([]byte) {}
 		recoverEast(r.e)
-		read := group.Request{}
+		read := groupapi.Request{}
 		read.Calls = calls("GET", "k")
 		got := make(chan Reply, 1)
 		r.x.Peer("e").Forward(GroupAddress("east", 0), &read, func(a Reply) { got <- a })

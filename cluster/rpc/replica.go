@@ -5,13 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 )
 
 // ForGroup returns the client with which the local replica of a group reaches the other replicas.
-func (p *Peers) ForGroup(name string) group.Peers { return groupPeers{p, name} }
+func (p *Peers) ForGroup(name string) groupapi.Peers { return groupPeers{p, name} }
 
 type groupPeers struct {
 	peers *Peers
@@ -30,14 +30,14 @@ func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(
 	}, done)
 }
 
-func (g groupPeers) Heartbeat(replica string, lease bool, done func(group.HeartbeatResponse, error)) {
+func (g groupPeers) Heartbeat(replica string, lease bool, done func(groupapi.HeartbeatResponse, error)) {
 	var body []byte
 	if lease {
 		body = []byte{1}
 	}
 	g.send(frameHeartbeat, replica, body, func(r Reply) {
 		if r.Err != nil {
-			done(group.HeartbeatResponse{}, r.Err)
+			done(groupapi.HeartbeatResponse{}, r.Err)
 			return
 		}
 		done(decodeHeartbeat(r.data))
@@ -62,12 +62,12 @@ func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
 		done(failed(err))
 		return
 	}
-	g.HandleLeaseMessage(message, func(b []byte, err error) { done(Reply{Result: group.Result{Err: err}, data: b}) })
+	g.HandleLeaseMessage(message, func(b []byte, err error) { done(Reply{Result: groupapi.Result{Err: err}, data: b}) })
 }
 
 // cutReplica returns the local replica that payload addresses, and the rest of payload. Release 0.1.0 omits the
 // replica name: its replicas are all named after their nodes.
-func (p *Peers) cutReplica(payload []byte) (g *group.Group, rest []byte, err error) {
+func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	name, rest, err := cutString(payload)
 	replica := p.Self
 	if err == nil && len(rest) > 0 {
@@ -76,13 +76,14 @@ func (p *Peers) cutReplica(payload []byte) (g *group.Group, rest []byte, err err
 	if err != nil {
 		return nil, nil, ErrRejected
 	}
-	if g = p.Groups()[name]; g == nil || g.Replica() != replica {
+	g, ok := p.Replica(name)
+	if !ok || g.Replica() != replica {
 		return nil, nil, ErrNoReplica
 	}
 	return g, rest, nil
 }
 
-func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
+func appendHeartbeat(b []byte, p groupapi.HeartbeatResponse) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
 	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
@@ -95,14 +96,14 @@ func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
 	return b
 }
 
-func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
+func decodeHeartbeat(b []byte) (p groupapi.HeartbeatResponse, err error) {
 	d := Decoder{Rest: b}
 	p.Term, p.Index = d.Uvarint(), d.Uvarint()
 	clock, n := binary.Varint(d.Rest)
 	d.take(n, n > 0)
 	p.Clock, p.Space = clock, status.Space{Level: status.SpaceLevel(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
 	if d.Err != nil || p.Space.Level > status.SpaceFull {
-		return group.HeartbeatResponse{}, errFrame
+		return groupapi.HeartbeatResponse{}, errFrame
 	}
 	p.LeaseGrant = time.Duration(d.Uvarint()) // optional, like the slow-disk flag after it
 	p.Space.Slow = len(d.Rest) > 0

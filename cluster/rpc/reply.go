@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/redisproto/resp"
 )
@@ -24,34 +24,34 @@ var (
 
 // wireErrors maps the error codes of the wire format to errors.
 var wireErrors = map[byte]error{
-	codeNotLeader: group.ErrNotLeader,
-	2:             group.ErrUncertain,
-	3:             group.ErrBusy,
-	4:             group.ErrUnknownProposer,
-	5:             group.ErrConflict,
-	6:             group.ErrStopped,
+	codeNotLeader: groupapi.ErrNotLeader,
+	2:             groupapi.ErrUncertain,
+	3:             groupapi.ErrBusy,
+	4:             groupapi.ErrUnknownProposer,
+	5:             groupapi.ErrConflict,
+	6:             groupapi.ErrStopped,
 	7:             ErrNoReplica,
 	8:             ErrRejected,
 	9:             ErrTooLarge,
-	codeNoSpace:   group.ErrNoSpace,
-	11:            group.ErrCancelled,
-	12:            group.ErrNoMemory,
+	codeNoSpace:   groupapi.ErrNoSpace,
+	11:            groupapi.ErrCancelled,
+	12:            groupapi.ErrNoMemory,
 }
 
 const (
 	codeNotLeader = 1  // may be followed by the term of the leader hint
-	codeNoSpace   = 10 // followed by the level and the node list of a [group.NoSpaceError]
+	codeNoSpace   = 10 // followed by the level and the node list of a [groupapi.NoSpaceError]
 )
 
 // Reply is the reply to a frame.
 type Reply struct {
-	group.Result
+	groupapi.Result
 	Leader string // leader hint from a replying node that is not the leader
-	Term   uint64 // with [group.ErrNotLeader]: the term of that leader, or 0
+	Term   uint64 // with [groupapi.ErrNotLeader]: the term of that leader, or 0
 	data   []byte // the result of an RPC other than a forwarded request
 }
 
-func failed(err error) Reply { return Reply{Result: group.Result{Err: err}} }
+func failed(err error) Reply { return Reply{Result: groupapi.Result{Err: err}} }
 
 // maxPrealloc bounds the replies for which decodeReply allocates before it has decoded them.
 const maxPrealloc = 4096
@@ -92,9 +92,9 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 		}
 		return b
 	case codeNoSpace:
-		why, ok := errors.AsType[*group.NoSpaceError](a.Err)
+		why, ok := errors.AsType[*groupapi.NoSpaceError](a.Err)
 		if !ok {
-			why = &group.NoSpaceError{Level: status.SpaceFull}
+			why = &groupapi.NoSpaceError{Level: status.SpaceFull}
 		}
 		return append(append(b, byte(why.Level)), why.Where...)
 	default:
@@ -121,22 +121,22 @@ func decodeReply(b []byte) Reply {
 	d := Decoder{Rest: b}
 	code, a := d.Byte(), Reply{Leader: string(d.Bytes())}
 	if b = d.Rest; d.Err != nil {
-		return failed(group.ErrUncertain)
+		return failed(groupapi.ErrUncertain)
 	}
 	if code != 0 {
 		switch a.Err = wireErrors[code]; {
 		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
-			a.Err = group.ErrUncertain
+			a.Err = groupapi.ErrUncertain
 		case code == codeNotLeader:
 			a.Term, _ = binary.Uvarint(b)
 		case code == codeNoSpace:
-			a.Err = &group.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
+			a.Err = &groupapi.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
 		}
 		return a
 	}
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n > uint64(len(b)) {
-		return failed(group.ErrUncertain)
+		return failed(groupapi.ErrUncertain)
 	}
 	b = b[used:]
 	decode := resp.DecodeBinary
@@ -150,7 +150,7 @@ func decodeReply(b []byte) Reply {
 	for range n {
 		v, rest, err := decode(b)
 		if err != nil {
-			return failed(group.ErrUncertain)
+			return failed(groupapi.ErrUncertain)
 		}
 		a.Replies, b = append(a.Replies, v), rest
 	}

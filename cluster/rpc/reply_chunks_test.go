@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -82,11 +82,11 @@ func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 	defer s.fail(errFrame)
 	defer here.Close()
 	read := func(id uint64) frame { return frame{kind: frameRead, id: id} }
-	short := Reply{Result: group.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 60_000))}}}
+	short := Reply{Result: groupapi.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 60_000))}}}
 	for id := range uint64(8) {
 		s.reply(read(id), short)
 	}
-	s.reply(read(100), Reply{Result: group.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 500_000))}}})
+	s.reply(read(100), Reply{Result: groupapi.Result{Replies: []resp.Value{resp.Str(strings.Repeat("x", 500_000))}}})
 	r := bufio.NewReader(here)
 	for shorts := 0; ; {
 		f, err := readFrame(r)

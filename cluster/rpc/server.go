@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 )
 
 // Per-connection limits of the server.
@@ -190,7 +190,7 @@ func (s *serverConn) reply(f frame, a Reply) {
 	case s.err != nil:
 		return
 	case size > limit:
-		s.add(f.id, Reply{Result: group.Result{Err: ErrTooLarge}, Leader: a.Leader})
+		s.add(f.id, Reply{Result: groupapi.Result{Err: ErrTooLarge}, Leader: a.Leader})
 	case size <= smallReply:
 		s.add(f.id, a)
 	default:

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -86,7 +86,7 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
 			t.Errorf("SET in a read frame = %+v, want an error reply", a)
 		}
-		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, group.ErrUnknownProposer) {
+		if a := w.roundTrip(frameWrite, named("east", good)); !errors.Is(a.Err, groupapi.ErrUnknownProposer) {
 			t.Errorf("request from an unregistered proposer = %+v, want ErrUnknownProposer", a)
 		}
 		if r.east.Read(calls("DBSIZE"))[0].Int != 0 {
@@ -198,12 +198,12 @@ func TestCanceledBlockingCallLeavesNoStateOnServer(t *testing.T) {
 	bubble(t, func(r *harness) {
 		req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
 		peer, got := r.x.Peer("e"), make(chan Reply, 1)
-		id := peer.Forward("east", &group.Request{Encoded: req.Append(nil), Wait: &group.Wait{Since: time.Now()}}, func(a Reply) { got <- a })
+		id := peer.Forward("east", &groupapi.Request{Encoded: req.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}}, func(a Reply) { got <- a })
 		time.Sleep(time.Minute)
 		peer.Cancel(id)
 		a := <-got
 		synctest.Wait()
-		if !errors.Is(a.Err, group.ErrCancelled) || len(peer.pending) > 0 {
+		if !errors.Is(a.Err, groupapi.ErrCancelled) || len(peer.pending) > 0 {
 			t.Errorf("got %v and %d pending frames, want ErrCancelled and none", a.Err, len(peer.pending))
 		}
 		for c := range r.e.conns {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 )
 
@@ -43,7 +43,7 @@ type replicaTracer struct {
 	group string
 }
 
-func (replicaTracer) Submitted(group.Request) func(error) { return func(error) {} }
+func (replicaTracer) Submitted(groupapi.Request) func(error) { return func(error) {} }
 
 func (replicaTracer) Recovered(fsm.Snapshot) {}
 

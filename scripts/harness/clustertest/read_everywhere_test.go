@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/everywhere"
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 )

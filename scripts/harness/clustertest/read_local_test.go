@@ -9,7 +9,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
-	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/everywhere"
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 )

@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -41,7 +42,7 @@ type tracer struct {
 	witness        *witness.Replica
 }
 
-func (t tracer) Submitted(r group.Request) (answered func(error)) {
+func (t tracer) Submitted(r groupapi.Request) (answered func(error)) {
 	if t.witness == nil {
 		return func(error) {}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -42,7 +43,7 @@ func newWriter(g *group.Group) (*writer, error) {
 }
 
 func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
-	w.g.Submit(group.Request{Encoded: req.Append(nil)}, func(r group.Result) {
+	w.g.Submit(groupapi.Request{Encoded: req.Append(nil)}, func(r groupapi.Result) {
 		out <- result{r.Replies, r.Err, time.Since(since)}
 	})
 }

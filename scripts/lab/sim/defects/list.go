@@ -86,7 +86,7 @@ var typical = []Defect{
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
 			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n",
-			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n		if errors.Is(err, ErrUncertain) {\n			err = ErrNotLeader\n		}\n",
+			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n		if errors.Is(err, groupapi.ErrUncertain) {\n			err = groupapi.ErrNotLeader\n		}\n",
 		}},
 	},
 	{
@@ -336,7 +336,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its write intent",
-		File: "cluster/followerread/everywhere/intent.go",
+		File: "cluster/group/everywhere/intent.go",
 		Edits: []Edit{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
@@ -351,7 +351,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "intent-closed-early", What: "a write intent is closed when its write is proposed instead of applied",
-		File: "cluster/followerread/everywhere/intent.go",
+		File: "cluster/group/everywhere/intent.go",
 		Edits: []Edit{
 			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
 			{"\tl.index = max(l.index, index)\n", ""},
@@ -392,7 +392,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait for its predecessor's leases to expire",
-		File:   "cluster/followerread/everywhere/ledger.go",
+		File:   "cluster/group/everywhere/ledger.go",
 		Edits:  []Edit{{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"}},
 		Faults: "region-cut,cut,transfer", Workload: "order",
 	},
@@ -404,31 +404,31 @@ var typical = []Defect{
 	},
 	{
 		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",
-		File:   "cluster/followerread/everywhere/lease.go",
+		File:   "cluster/group/everywhere/lease.go",
 		Edits:  []Edit{{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"}},
 		Faults: "disk-stall-cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
-		File:   "cluster/followerread/everywhere/ledger.go",
+		File:   "cluster/group/everywhere/ledger.go",
 		Edits:  []Edit{{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "}},
 		Faults: "region-cut,cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read for write intents",
-		File:     "cluster/followerread/everywhere/lease.go",
+		File:     "cluster/group/everywhere/lease.go",
 		Edits:    []Edit{{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"}},
 		Workload: "order",
 	},
 	{
 		Name: "everywhere-expiry", What: "a replica serves a key that may have expired on the leader",
-		File:     "cluster/followerread/everywhere/lease.go",
+		File:     "cluster/group/everywhere/lease.go",
 		Edits:    []Edit{{"if f.Deadline != 0 && ", "if false && "}},
 		Workload: "order",
 	},
 	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
-		File:   "cluster/followerread/everywhere/lease.go",
+		File:   "cluster/group/everywhere/lease.go",
 		Edits:  []Edit{{"g.LeaseDuration - g.LeaseDuration/drift", "g.LeaseDuration + g.LeaseDuration/drift + g.LeaseDuration/5"}},
 		Faults: "region-cut", Workload: "order",
 	},

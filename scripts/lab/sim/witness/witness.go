@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/fsm/lua"
 	"phonond/redisproto/command"
@@ -157,7 +158,7 @@ func (r *Replica) Recovered(s fsm.Snapshot) {
 }
 
 // Submitted implements [group.Tracer].
-func (r *Replica) Submitted(q group.Request) (answered func(error)) {
+func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	original, _, _ := fsm.DecodeRequest(bytes.Clone(q.Encoded)) // a read stays empty
@@ -202,7 +203,7 @@ func (r *Replica) Submitted(q group.Request) (answered func(error)) {
 			}
 		}
 		switch s := r.latest; {
-		case (err != nil || q.Encoded != nil || q.Wait != nil) && err != group.ErrConflict && err != group.ErrCancelled:
+		case (err != nil || q.Encoded != nil || q.Wait != nil) && err != groupapi.ErrConflict && err != groupapi.ErrCancelled:
 		case s != nil && s.until != 0 && s.until < from:
 			r.Report("stale read: replica %s answered %s (%v) from %v, which was outdated at %v", r.name, showCalls(original.Calls), err, s, s.until)
 		case a.answered-r.silence() < from: // the replica would have answered alike if it had been deposed
