@@ -19,6 +19,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/acl"
+	"phonond/redisproto/command"
 )
 
 // maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
@@ -45,7 +46,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.WriteTimeout = conf.RESP.WriteTimeout
 	rc.Debug = conf.RESP.Debug
 	rc.CloseOnOutage = conf.RESP.CloseOnOutage
-	rc.Databases = fsm.Databases
+	rc.Databases = command.Databases
 	rc.Logger, rc.Audit = n.log, n.audit.Record
 	rc.Commands, rc.Mode = n.commands(), admin.Mode(conf)
 	rc.Settings = admin.ConfigParams{

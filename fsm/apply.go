@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -40,10 +41,10 @@ type applying struct {
 }
 
 // request executes request i of the entry.
-func (a *applying) request(i int, r *Request) (err error) {
+func (a *applying) request(i int, r *oplog.Request) (err error) {
 	out := &a.outcomes[i]
 	defer func() { a.sum.request(r, out.Status) }()
-	if r.Kind == Chunk {
+	if r.Kind == oplog.Chunk {
 		whole, missing, err := a.addChunk(r)
 		switch {
 		case err != nil:
@@ -59,12 +60,12 @@ func (a *applying) request(i int, r *Request) (err error) {
 		a.sum.skipLongStrings = true
 		defer func() { a.sum.skipLongStrings, a.mainArgument = false, nil }()
 	}
-	if r.Kind == RegisterProposer {
+	if r.Kind == oplog.RegisterProposer {
 		a.registerProposer(r)
 		out.Status = Applied
 		return nil
 	}
-	if r.Kind == FromLeader {
+	if r.Kind == oplog.FromLeader {
 		if err := a.checkCommands(r.Calls); err != nil {
 			return err
 		}
@@ -98,7 +99,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 		return err
 	}
 	if redirect := a.Misrouted(r.Calls); redirect != nil {
-		if r.Kind == Effects { // reply Conflict instead: the leader reruns the scripts, which then get the redirect
+		if r.Kind == oplog.Effects { // reply Conflict instead: the leader reruns the scripts, which then get the redirect
 			out.Status = Conflict
 			return nil
 		}
@@ -107,21 +108,21 @@ func (a *applying) request(i int, r *Request) (err error) {
 		return nil
 	}
 	switch {
-	case r.Kind == Effects && a.Fenced(r.Calls...):
+	case r.Kind == oplog.Effects && a.Fenced(r.Calls...):
 		out.Status = Conflict
 		return nil
-	case r.Kind == Exec && a.Fenced(r.Calls...):
+	case r.Kind == oplog.Exec && a.Fenced(r.Calls...):
 		out.Replies, out.Status = slices.Repeat([]resp.Value{ErrRestoring}, len(r.Calls)), Applied
 		o.finish(r.Seq, out.Replies)
 		return nil
-	case r.Kind == Wait:
+	case r.Kind == oplog.Wait:
 		a.wait(i, o, r)
 		return nil
 	}
 	if *out = a.execute(r); out.Status != Applied {
 		return nil
 	}
-	if r.Kind == Effects {
+	if r.Kind == oplog.Effects {
 		out.Replies = r.Replies
 	}
 	o.finish(r.Seq, out.Replies)
@@ -132,7 +133,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 func (m *machine) checkCommands(calls []command.Call) error {
 	for _, c := range calls {
 		if m.table.lookup(c.Args) == nil {
-			return fmt.Errorf("%w: unknown command %q", ErrEntry, printable(c.Args))
+			return fmt.Errorf("%w: unknown command %q", oplog.ErrEntry, printable(c.Args))
 		}
 	}
 	return nil
@@ -140,13 +141,13 @@ func (m *machine) checkCommands(calls []command.Call) error {
 
 // execute executes the calls of a request. Blocked calls are retried after each call if the request's kind is
 // Run, and otherwise once at the end.
-func (a *applying) execute(r *Request) Outcome {
+func (a *applying) execute(r *oplog.Request) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
 	replies, wrote := make([]resp.Value, len(r.Calls)), false
 	budget, writeBudget := a.cfg.ReadReplyBytes, writeReplyFactor*a.cfg.ReadReplyBytes
-	if r.Kind != Run && r.Kind != FromLeader {
+	if r.Kind != oplog.Run && r.Kind != oplog.FromLeader {
 		budget = maxExecReplyBytes
 	}
 	if a.cfg.Executing != nil && len(r.Calls) == 0 {
@@ -156,28 +157,28 @@ func (a *applying) execute(r *Request) Outcome {
 		if a.cfg.Executing != nil {
 			a.cfg.Executing(r, i, a.machine)
 		}
-		a.atomic = r.Kind == Exec || r.Kind == Effects
+		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
 		reply, writes := a.call(&r.Calls[i])
 		a.atomic = false
 		if a.missing != nil && !wrote {
 			return Outcome{Status: NoIntent, Missing: a.missing}
 		}
-		if a.missing != nil && r.Kind == Run {
+		if a.missing != nil && r.Kind == oplog.Run {
 			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
 		if wrote = wrote || writes; !writes {
 			if budget -= reply.Size(); budget < 0 {
-				if r.Kind == Run {
+				if r.Kind == oplog.Run {
 					break
 				}
 				reply = errExecReplyTooLong
 			}
 		}
 		replies[i] = reply
-		if r.Kind == Run {
+		if r.Kind == oplog.Run {
 			a.serve()
 		}
-		if r.Kind == Run && writes && a.level >= command.LevelJobs {
+		if r.Kind == oplog.Run && writes && a.level >= command.LevelJobs {
 			if writeBudget -= reply.Size(); writeBudget < 0 {
 				break
 			}

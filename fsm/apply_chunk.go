@@ -1,20 +1,11 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"phonond/fsm/oplog"
 )
-
-// A large request may be logged in chunks, interleaved with other requests, so that no entry is slow to
-// replicate or to write. The machine reassembles the chunks, and executes the request with the last one.
-
-// requestChunk is a fragment of an encoded request.
-type requestChunk struct {
-	whole uint64 // the length of the encoded request
-	from  uint64 // offset of data in the encoded request
-	data  []byte
-}
 
 // partialRequest is a chunked request whose last chunk has not been applied yet.
 type partialRequest struct {
@@ -30,35 +21,11 @@ const maxPartialRequests = 2
 // maxPreallocBytes limits the buffer allocated up front for a declared request length.
 const maxPreallocBytes = 64 << 20
 
-// AppendChunk appends to b a [Chunk] request that carries request[from:to].
-func AppendChunk(b, request []byte, from, to int) []byte {
-	d := decoder{b: request}
-	kind, proposer, seq := d.byte(), d.uint64(), d.uvarint()
-	if d.err != nil || RequestKind(kind) == Chunk {
-		panic("fsm: AppendChunk: request is malformed or already a chunk")
-	}
-	p := Request{Kind: Chunk, ProposerID: proposer, Seq: seq, chunk: requestChunk{uint64(len(request)), uint64(from), request[from:to]}}
-	return p.Append(b)
-}
-
-func (p *requestChunk) append(b []byte) []byte {
-	b = binary.AppendUvarint(b, p.whole)
-	b = binary.AppendUvarint(b, p.from)
-	return appendString(b, p.data)
-}
-
-func (d *decoder) chunk(p *requestChunk) {
-	*p = requestChunk{d.uvarint(), d.uvarint(), d.bytes()}
-	if left := p.whole - p.from; d.err == nil && (p.from > p.whole || uint64(len(p.data)) > left || len(p.data) == 0) {
-		d.fail("invalid chunk: offset %d, length %d, request length %d", p.from, len(p.data), p.whole)
-	}
-}
-
 // addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
 // chunk never reached the log.
-func (m *machine) addChunk(r *Request) (whole *Request, missing bool, err error) {
+func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool, err error) {
 	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
-	if r.chunk.from == 0 {
+	if r.Fragment.From == 0 {
 		if i >= 0 {
 			m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
 		}
@@ -66,22 +33,22 @@ func (m *machine) addChunk(r *Request) (whole *Request, missing bool, err error)
 			m.partialRequests = m.partialRequests[1:]
 		}
 		i = len(m.partialRequests)
-		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.chunk.whole, maxPreallocBytes)), r.chunk.whole})
+		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.Fragment.Whole, maxPreallocBytes)), r.Fragment.Whole})
 	}
-	if i < 0 || m.partialRequests[i].whole != r.chunk.whole || uint64(len(m.partialRequests[i].data)) != r.chunk.from {
+	if i < 0 || m.partialRequests[i].whole != r.Fragment.Whole || uint64(len(m.partialRequests[i].data)) != r.Fragment.From {
 		return nil, true, nil
 	}
 	u := &m.partialRequests[i]
-	u.data = append(u.data, r.chunk.data...)
+	u.data = append(u.data, r.Fragment.Data...)
 	if uint64(len(u.data)) < u.whole {
 		return nil, false, nil
 	}
-	joined, rest, err := DecodeRequest(u.data)
+	joined, rest, err := oplog.DecodeRequest(u.data)
 	switch {
 	case err != nil:
 		return nil, false, err
-	case len(rest) > 0 || joined.Kind == Chunk || joined.Kind == RegisterProposer:
-		return nil, false, fmt.Errorf("%w: reassembled chunks are not a valid request", ErrEntry)
+	case len(rest) > 0 || joined.Kind == oplog.Chunk || joined.Kind == oplog.RegisterProposer:
+		return nil, false, fmt.Errorf("%w: reassembled chunks are not a valid request", oplog.ErrEntry)
 	}
 	m.mainArgument = mainArgument(&joined, u.data)
 	m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
@@ -90,7 +57,7 @@ func (m *machine) addChunk(r *Request) (whole *Request, missing bool, err error)
 
 // mainArgument returns the argument that fills nearly all of a reassembled request's buffer, or nil. Nothing else
 // uses that buffer, and it never changes, so a key may keep the argument instead of a copy.
-func mainArgument(r *Request, buffer []byte) []byte {
+func mainArgument(r *oplog.Request, buffer []byte) []byte {
 	for _, c := range r.Calls {
 		for _, arg := range c.Args {
 			if len(arg) > cap(buffer)-cap(buffer)/16 {

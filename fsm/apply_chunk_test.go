@@ -5,29 +5,26 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
 // largeRequest returns a SET request split into chunks.
-func largeRequest(seq uint64, value string) (chunks []Request) {
+func largeRequest(seq uint64, value string) (chunks []oplog.Request) {
 	return inChunks(10, seq, callOf(0, "SET", "large", value))
 }
 
 // inChunks returns a request split into chunks of size bytes.
-func inChunks(size int, seq uint64, calls ...command.Call) (chunks []Request) {
-	whole := (&Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
+func inChunks(size int, seq uint64, calls ...command.Call) (chunks []oplog.Request) {
+	whole := (&oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: seq, Acked: 1, Calls: calls}).Append(nil)
 	for from := 0; from < len(whole); from += size {
-		r, rest, err := DecodeRequest(AppendChunk(nil, whole, from, min(from+size, len(whole))))
+		r, rest, err := oplog.DecodeRequest(oplog.AppendChunk(nil, whole, from, min(from+size, len(whole))))
 		if err != nil || len(rest) > 0 {
 			panic("cannot decode chunk")
 		}
 		chunks = append(chunks, r)
 	}
 	return chunks
-}
-
-func chunkEntry() *Entry {
-	return &Entry{Epoch: 1, Term: 8, Stamp: 123458, Wall: testWall, Requests: largeRequest(3, "a long value")[1:3]}
 }
 
 // machineWithChunks returns a machine that has applied the first two chunks of a request.

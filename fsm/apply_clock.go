@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -26,7 +27,7 @@ const mayJump = -1
 // wall time in the entries, on which most nodes agree. A new leader may step it forward with the first entry
 // that advances the cluster clock in its term, because only wall clocks can tell how long a whole group was
 // down. [SetTime] also sets it.
-func (m *machine) advance(e *Entry, term uint64) {
+func (m *machine) advance(e *oplog.Entry, term uint64) {
 	m.entryWall = e.Wall
 	passed := max(e.Stamp-m.clock, 0)
 	m.clock += passed

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -98,7 +99,7 @@ func (o *proposer) finish(seq uint64, replies []resp.Value) {
 }
 
 // registerProposer registers a proposer. It is idempotent.
-func (m *machine) registerProposer(r *Request) {
+func (m *machine) registerProposer(r *oplog.Request) {
 	if m.proposers[r.ProposerID] == nil {
 		m.proposers[r.ProposerID] = &proposer{id: r.ProposerID, node: r.Node}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -137,7 +138,7 @@ func (d *digest) reply(v resp.Value) {
 	d.spill()
 }
 
-func (d *digest) request(r *Request, s Status) {
+func (d *digest) request(r *oplog.Request, s Status) {
 	d.buf = append(d.buf, digestRequest, byte(s))
 	d.buf = binary.BigEndian.AppendUint64(d.buf, r.ProposerID)
 	d.buf = binary.AppendUvarint(d.buf, r.Seq)

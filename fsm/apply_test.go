@@ -6,15 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
 
 // next returns the harness's next request of the given kind, with one call per line.
-func (r *harness) next(kind RequestKind, lines ...string) Request {
+func (r *harness) next(kind oplog.RequestKind, lines ...string) oplog.Request {
 	r.seq++
-	req := Request{Kind: kind, ProposerID: testProposer, Seq: r.seq}
+	req := oplog.Request{Kind: kind, ProposerID: testProposer, Seq: r.seq}
 	for _, line := range lines {
 		req.Calls = append(req.Calls, callOf(0, strings.Fields(line)...))
 	}
@@ -49,11 +50,11 @@ var stillWaiting = fmt.Sprint("status ", Waiting)
 func TestExecFailsIfWatchedKeyChanged(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "1")
-	exec := r.next(Exec, "INCR k", "GET k")
+	exec := r.next(oplog.Exec, "INCR k", "GET k")
 	exec.Reads = []command.KeyVersion{{Key: []byte("k"), Version: r.m.Version(0, []byte("k"))}, {Key: []byte("none")}}
 	r.want(r.apply(exec), ":2 $1 2")
 	r.want(r.apply(exec), ":2 $1 2") // a duplicate is not executed again
-	late := r.next(Exec, "INCR k")
+	late := r.next(oplog.Exec, "INCR k")
 	late.Reads = exec.Reads
 	version := r.m.StateVersion()
 	r.want(r.apply(late), fmt.Sprint("status ", Conflict))
@@ -79,7 +80,7 @@ func TestExecConflictsWithInFlightWrites(t *testing.T) {
 			for _, line := range tt.before {
 				r.do(strings.Fields(line)...)
 			}
-			onTheirWay, exec := r.next(Run, tt.on...), r.next(Exec, "INCR k")
+			onTheirWay, exec := r.next(oplog.Run, tt.on...), r.next(oplog.Exec, "INCR k")
 			exec.Reads = []command.KeyVersion{watched}
 			outcomes := r.apply(onTheirWay, exec)
 			if outcomes[1].Status != Conflict {
@@ -92,7 +93,7 @@ func TestExecConflictsWithInFlightWrites(t *testing.T) {
 func TestExecLimitsReplySize(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 1<<20))
-	exec := r.next(Exec)
+	exec := r.next(oplog.Exec)
 	for range 40 {
 		exec.Calls = append(exec.Calls, callOf(0, "GET", "k"))
 	}
@@ -109,7 +110,7 @@ func TestExecLimitsReplySize(t *testing.T) {
 func TestScriptEffectsConflictIfStateChanged(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "1")
-	effects := r.next(Effects, "SET k 2")
+	effects := r.next(oplog.Effects, "SET k 2")
 	effects.Replies = []resp.Value{resp.Str("found out")}
 	effects.StateVersion = r.m.StateVersion()
 	other := effects
@@ -157,9 +158,9 @@ func TestBlockedCallIsServedByLaterWriteInSameLogEntry(t *testing.T) {
 			if tt.make != "" {
 				r.line(tt.make)
 			}
-			var reqs []Request
+			var reqs []oplog.Request
 			for _, text := range tt.requests {
-				kind := map[string]RequestKind{"W": Wait, "R": Run, "X": Exec, "E": Effects}[text[:1]]
+				kind := map[string]oplog.RequestKind{"W": oplog.Wait, "R": oplog.Run, "X": oplog.Exec, "E": oplog.Effects}[text[:1]]
 				reqs = append(reqs, r.next(kind, strings.Split(text[2:], "; ")...))
 			}
 			r.want(r.apply(reqs...), tt.want...)
@@ -170,8 +171,8 @@ func TestBlockedCallIsServedByLaterWriteInSameLogEntry(t *testing.T) {
 
 func TestBlockedCallIsServedOnce(t *testing.T) {
 	r := newHarness(t)
-	wait := r.next(Wait, "BLPOP k 0")
-	push := r.next(Run, "RPUSH k a b")
+	wait := r.next(oplog.Wait, "BLPOP k 0")
+	push := r.next(oplog.Run, "RPUSH k a b")
 	stranger := wait
 	stranger.ProposerID++
 	unknown := fmt.Sprint("status ", UnknownProposer)
@@ -189,7 +190,7 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 		t.Error("reply is not cached after a snapshot restore")
 	}
 	// A later Wait request must acknowledge the earlier reply, even if it stays blocked itself.
-	later := r.next(Wait, "BLPOP none 0")
+	later := r.next(oplog.Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), stillWaiting)
 	if _, known := r.m.CachedOutcome(testProposer, wait.Seq); known {
@@ -209,7 +210,7 @@ func TestForkMatchesStateSeenByNextEntry(t *testing.T) {
 		r.clock += 600
 		wall := testWall + r.clock + ahead
 		f := r.m.Fork(r.clock, wall).(*machine)
-		e := r.entry(r.next(Effects, "SET new v"))
+		e := r.entry(r.next(oplog.Effects, "SET new v"))
 		e.Wall = wall
 		f.Try(callOf(0, "SET", "new", "v"))
 		if _, err := r.m.Apply(r.m.Index()+1, 1, e); err != nil {

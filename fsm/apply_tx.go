@@ -150,7 +150,7 @@ type txn struct {
 	trackingID string // client-side caching id of the caller: see [command.Call.TrackingID]
 	keys       []stagedKey
 	index      map[dbKey]int // position of each staged key in keys; nil while there are few
-	flushed    [Databases]bool
+	flushed    [command.Databases]bool
 	swapped    [2]int // the two databases that SWAPDB exchanges; equal if there is no swap
 	events     []Event
 	edits      []collection        // the collections that the command is editing
@@ -214,7 +214,7 @@ func (t *txn) reset(m *machine, db int) {
 	t.keys = t.keys[:0]
 	t.index = nil
 	t.swapped = [2]int{}
-	t.flushed = [Databases]bool{}
+	t.flushed = [command.Databases]bool{}
 	t.events, t.unversionedChanges = nil, unversionedChanges{}
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
@@ -434,7 +434,7 @@ func (t *txn) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
 func (t *txn) keepScripts() {
 	t.finishEdit(false)
 	clear(t.keys)
-	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
+	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [command.Databases]bool{}, 0, nil
 	t.sessions, t.drained, t.lockEvents, t.audits, t.migration = stagedSessions{}, nil, nil, nil, nil
 	t.receipts, t.evicted = nil, 0
 }

@@ -268,7 +268,7 @@ func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit | absoluteBit))
 	i.db = int(d.byte())
 	i.key = d.string()
-	if i.db >= Databases {
+	if i.db >= command.Databases {
 		d.failf("database %d out of range", i.db)
 	}
 	if !i.more {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -67,7 +69,7 @@ func loaded(t *testing.T, m *machine, size int, ms int64) *harness {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
 	r := &harness{t: t, m: newMachine(c), clock: 70}
-	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
 	}
@@ -97,7 +99,7 @@ func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 	for _, size := range []int{1, 1000, BackupBlock} {
 		to := loaded(t, from.m, size, 0)
 		checkInvariants(t, to.m)
-		for db := range Databases {
+		for db := range command.Databases {
 			if got, want := to.call(callOf(db, "DBSIZE")), from.call(callOf(db, "DBSIZE")); !equal(got, want) {
 				t.Errorf("blocks of %d bytes: database %d has %s keys, want %s", size, db, show(got), show(want))
 			}
@@ -117,7 +119,7 @@ func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 	}
 }
 
-func sameValue(a, b Image) bool {
+func sameValue(a, b changefeed.Image) bool {
 	if a.Type() != b.Type() || a.Len() != b.Len() {
 		return false
 	}

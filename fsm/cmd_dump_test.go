@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/oplog"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/resp"
 )
@@ -41,7 +42,7 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
 	to.m = newMachine(cfg)
-	to.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	to.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	for _, s := range dumpSamples {
 		from.line(s.make)
 		dump := from.do("DUMP", s.key).Str

@@ -127,7 +127,7 @@ func ParseDB(arg []byte) (db int, errReply resp.Value) {
 		return 0, resp.ErrNotInteger
 	case n != int64(int32(n)):
 		return 0, errNotInt32
-	case n < 0 || n >= Databases:
+	case n < 0 || n >= command.Databases:
 		return 0, resp.ErrDBIndex
 	}
 	return int(n), resp.Value{}
@@ -201,7 +201,7 @@ func flushallCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[1:]) {
 		return resp.ErrSyntax
 	}
-	for db := range Databases {
+	for db := range command.Databases {
 		t.flush(db)
 	}
 	return resp.OK
@@ -253,7 +253,7 @@ func swapdbCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.Err("ERR invalid second DB index")
 	}
-	if min(first, second) < 0 || max(first, second) >= Databases {
+	if min(first, second) < 0 || max(first, second) >= command.Databases {
 		return resp.ErrDBIndex
 	}
 	t.swapped = [2]int{first, second}

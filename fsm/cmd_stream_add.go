@@ -1,8 +1,6 @@
 package fsm
 
-import (
-	"phonond/redisproto/resp"
-)
+import "phonond/redisproto/resp"
 
 // streamTrim holds the trimming options of XADD and XTRIM.
 type streamTrim struct {

@@ -42,7 +42,7 @@ func (b *streamBlock) bytes() int64 { return streamBlockBytes + int64(len(b.data
 func newStreamBlock[T string | []byte](id streamID, elems []T) *streamBlock {
 	data := binary.AppendUvarint(nil, uint64(len(elems)/2))
 	for i := 0; i < len(elems); i += 2 {
-		data = appendString(data, elems[i])
+		data = appendText(data, elems[i])
 	}
 	return withEntry(&streamBlock{first: id, last: id, data: data}, id, elems)
 }
@@ -63,15 +63,19 @@ func withEntry[T string | []byte](b *streamBlock, id streamID, elems []T) *strea
 	if hasNamesOf(b, elems) {
 		entry = append(entry, 0)
 		for i := 1; i < len(elems); i += 2 {
-			entry = appendString(entry, elems[i])
+			entry = appendText(entry, elems[i])
 		}
 	} else {
 		entry = binary.AppendUvarint(entry, uint64(len(elems)/2))
 		for _, e := range elems {
-			entry = appendString(entry, e)
+			entry = appendText(entry, e)
 		}
 	}
 	return b.append(id, entry)
+}
+
+func appendText[T string | []byte](b []byte, s T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
 // appendIDAfter appends id, delta-encoded against the preceding id last.

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -31,7 +32,7 @@ func (m *machine) Version(db int, key []byte) uint64 {
 func (m *machine) StateVersion() uint64 { return m.version }
 
 // readsUnchanged reports whether everything that a request has read is unchanged.
-func (m *machine) readsUnchanged(r *Request) bool {
+func (m *machine) readsUnchanged(r *oplog.Request) bool {
 	if r.StateVersion != 0 && r.StateVersion != m.version {
 		return false
 	}
@@ -52,8 +53,8 @@ const deletionSlots = 1024
 // deletions records the state versions of the latest deletions. It is replicated, because all replicas must
 // agree on whether a transaction runs.
 type deletions struct {
-	byHash     [deletionSlots]uint64 // version of the last deletion, by hash of database and key
-	byDatabase [Databases]uint64     // version of the last FLUSHDB or SWAPDB that may have deleted keys, by database
+	byHash     [deletionSlots]uint64     // version of the last deletion, by hash of database and key
+	byDatabase [command.Databases]uint64 // version of the last FLUSHDB or SWAPDB that may have deleted keys, by database
 }
 
 // lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was

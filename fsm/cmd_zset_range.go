@@ -1,8 +1,6 @@
 package fsm
 
-import (
-	"phonond/redisproto/resp"
-)
+import "phonond/redisproto/resp"
 
 // rangeBy is the unit of a range's bounds: rank, score or member name.
 type rangeBy byte

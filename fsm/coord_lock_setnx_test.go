@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -109,18 +110,18 @@ func BenchmarkSetNXLockAndRelease(b *testing.B) {
 	take, drop := r.entry(), r.entry()
 	for i := range clients {
 		key, token := fmt.Sprint("lock:", i), fmt.Sprint("token-", i)
-		take.Requests = append(take.Requests, Request{Kind: Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")}})
-		drop.Requests = append(drop.Requests, Request{Kind: Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "EVAL", release, "1", key, token)}})
+		take.Requests = append(take.Requests, oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")}})
+		drop.Requests = append(drop.Requests, oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "EVAL", release, "1", key, token)}})
 	}
 	b.ReportAllocs()
 	cpu := cpuTime()
 	for n := 0; n < b.N; n += clients {
-		for _, e := range []*Entry{take, drop} {
+		for _, e := range []*oplog.Entry{take, drop} {
 			for i := range e.Requests {
 				r.seq++
 				e.Requests[i].Seq, e.Requests[i].Acked = r.seq, max(r.seq, 1000)-999
 			}
-			decoded, err := DecodeEntry(e.Append(nil))
+			decoded, err := oplog.DecodeEntry(e.Append(nil))
 			if err != nil {
 				b.Fatal(err)
 			}

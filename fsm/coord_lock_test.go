@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -241,7 +242,7 @@ func TestLockWaitQueueDoesNotAffectDigest(t *testing.T) {
 	r := newHarness(t)
 	follower := restored(t, r.m)
 	r.m.cfg.Queue = func(int, string) []QueuedCall { return make([]QueuedCall, maxReadReplyBytes/50) }
-	e := r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{
+	e := r.entry(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{
 		callOf(0, "SET", "k", "me"), callOf(0, "LOCK.INFO", "k"), callOf(0, "SET", "l", "you"),
 	}})
 	for _, m := range []*machine{r.m, follower} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -183,7 +184,7 @@ func (d *snapshotReader) receipt(now int64) *receipt {
 		db: int(d.byte()), resource: resource(d.string()), owner: d.string(), at: now - d.varint(),
 		count: int(d.uvarint()), last: d.byte() == 1, modifications: d.varint(), generation: d.uvarint(),
 	}
-	if r.db >= Databases {
+	if r.db >= command.Databases {
 		d.failf("database %d out of range", r.db)
 	}
 	return r

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -31,7 +32,7 @@ func (r *harness) join(resource, owner string) (generation int64) {
 func (r *harness) idle(ms int64) {
 	r.clock += ms
 	r.apply()
-	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 }
 
 func wantOutcome(t testing.TB, got resp.Value, want string) {

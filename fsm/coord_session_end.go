@@ -3,6 +3,7 @@ package fsm
 import (
 	"iter"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -27,7 +28,7 @@ type grant struct {
 // staged changes.
 func (m *machine) grantsOf(id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
-		for db, more := 0, id != ""; db < Databases && more; db++ {
+		for db, more := 0, id != ""; db < command.Databases && more; db++ {
 			m.ks[db].sessionKeys.each(id, func(key string, token uint64) bool {
 				more = yield(grant{db, key, token})
 				return more
@@ -106,7 +107,7 @@ func (t *txn) removeSession(s sessionState, reason string) {
 // endOrphans releases the grants whose session no longer exists in this group. Such grants arrive when a
 // session ends while its keys are migrating here.
 func (t *txn) endOrphans() {
-	for db := range Databases {
+	for db := range command.Databases {
 		index := t.machine().ks[db].sessionKeys
 		index.sessions(func(id string) {
 			if t.session(id) != nil || t.draining(id) {

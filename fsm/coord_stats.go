@@ -3,6 +3,7 @@ package fsm
 import (
 	"strings"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -36,7 +37,7 @@ func (m *machine) Stats() (sum Stats) {
 
 func (m *machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 
-func (m *machine) databaseStats() (all [Databases]Stats) {
+func (m *machine) databaseStats() (all [command.Databases]Stats) {
 	for db := range all {
 		r := &m.ks[db].rankings
 		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references}

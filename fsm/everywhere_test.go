@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,28 +38,28 @@ func (r *harness) bucketsOf(keys ...string) (s Buckets) {
 }
 
 // applyWith applies requests in a log entry that first declares the given write intents.
-func (r *harness) applyWith(intents Buckets, reqs ...Request) []Outcome {
-	declare := Request{Kind: FromLeader, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
-	return r.apply(append([]Request{declare}, reqs...)...)[1:]
+func (r *harness) applyWith(intents Buckets, reqs ...oplog.Request) []Outcome {
+	declare := oplog.Request{Kind: oplog.FromLeader, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
+	return r.apply(append([]oplog.Request{declare}, reqs...)...)[1:]
 }
 
 func TestUndeclaredWriteToReadEverywhereKeyChangesNothing(t *testing.T) {
 	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
 	for _, tc := range []struct {
-		kind  RequestKind
+		kind  oplog.RequestKind
 		calls []string
 		keys  []string // keys whose write must be declared; nil means all keys
 	}{
-		{Run, []string{"SET c:a 2"}, []string{"c:a"}},
-		{Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},
-		{Run, []string{"INCR plain", "MSET c:a 2 c:b 2"}, []string{"c:a", "c:b"}},
-		{Exec, []string{"INCR plain", "LMOVE list c:list LEFT LEFT"}, []string{"c:list"}},
-		{Effects, []string{"INCR plain", "PEXPIRE c:a 1"}, []string{"c:a"}},
-		{FromLeader, []string{"session.stop s@eu expired 200"}, []string{"c:lock"}},
-		{Exec, []string{"INCR plain", "session.stop s@eu expired 200"}, []string{"c:lock"}},
-		{Exec, []string{"INCR plain", "FLUSHALL"}, nil},
-		{Run, []string{"SWAPDB 0 1"}, nil},
-		{Run, []string{GuardEverywhere}, nil},
+		{oplog.Run, []string{"SET c:a 2"}, []string{"c:a"}},
+		{oplog.Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},
+		{oplog.Run, []string{"INCR plain", "MSET c:a 2 c:b 2"}, []string{"c:a", "c:b"}},
+		{oplog.Exec, []string{"INCR plain", "LMOVE list c:list LEFT LEFT"}, []string{"c:list"}},
+		{oplog.Effects, []string{"INCR plain", "PEXPIRE c:a 1"}, []string{"c:a"}},
+		{oplog.FromLeader, []string{"session.stop s@eu expired 200"}, []string{"c:lock"}},
+		{oplog.Exec, []string{"INCR plain", "session.stop s@eu expired 200"}, []string{"c:lock"}},
+		{oplog.Exec, []string{"INCR plain", "FLUSHALL"}, nil},
+		{oplog.Run, []string{"SWAPDB 0 1"}, nil},
+		{oplog.Run, []string{GuardEverywhere}, nil},
 	} {
 		t.Run(strings.Join(tc.calls, ","), func(t *testing.T) {
 			r := guardedHarness(t, setup...)
@@ -82,8 +83,8 @@ func TestUndeclaredWriteToReadEverywhereKeyChangesNothing(t *testing.T) {
 
 func TestBlockedCallOnReadEverywhereKeyWaitsForWriteIntent(t *testing.T) {
 	r := guardedHarness(t)
-	wait := r.next(Wait, "BLMOVE list c:list LEFT LEFT 0")
-	out := r.apply(wait, r.next(Run, "RPUSH list a"))
+	wait := r.next(oplog.Wait, "BLMOVE list c:list LEFT LEFT 0")
+	out := r.apply(wait, r.next(oplog.Run, "RPUSH list a"))
 	if out[0].Status != NoIntent || out[1].Status != Applied {
 		t.Fatalf("outcomes = %+v, want NoIntent and Applied", out)
 	}
@@ -104,7 +105,7 @@ func TestReadEverywherePrefixesOfOlderReleaseDoNotRestrictWrites(t *testing.T) {
 func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 	r := guardedHarness(t)
 	r.m = restored(t, r.m)
-	if out := r.apply(r.next(Run, "SET c:a 1"))[0]; out.Status != NoIntent {
+	if out := r.apply(r.next(oplog.Run, "SET c:a 1"))[0]; out.Status != NoIntent {
 		t.Errorf("outcome = %+v, want NoIntent", out)
 	}
 }
@@ -126,7 +127,7 @@ func TestLocalReadReportsEveryKeyItLookedUp(t *testing.T) {
 func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
-	begin, version := r.next(Run, "move.begin 1 places"), r.m.StateVersion()
+	begin, version := r.next(oplog.Run, "move.begin 1 places"), r.m.StateVersion()
 	if out := r.apply(begin)[0]; !slices.Equal(out.Missing, Buckets{AllKeys}) {
 		t.Fatalf("outcome = %+v, want a missing intent for AllKeys", out)
 	}

@@ -157,7 +157,7 @@ func (r streamReader) streamBlock(master streamID, elems []string) *streamBlock 
 	in.int()
 	data := binary.AppendUvarint(nil, uint64(len(names)))
 	for _, name := range names {
-		data = appendString(data, name)
+		data = appendText(data, name)
 	}
 	first, last := streamID{}, streamID{}
 	for n := 0; len(in.elems) > 0; {
@@ -184,7 +184,7 @@ func (r streamReader) streamBlock(master streamID, elems []string) *streamBlock 
 		}
 		data = binary.AppendUvarint(appendIDAfter(data, last, id), uint64(own))
 		for _, v := range values {
-			data = appendString(data, v)
+			data = appendText(data, v)
 		}
 		last = id
 	}

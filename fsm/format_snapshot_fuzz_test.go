@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -166,7 +167,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	score := make([]byte, 8)
 	none := []byte{0}
 	empty := snapshotBytes(t, newMachine(testConfig()))
-	header := empty[:len(empty)-8-2-3-Databases]
+	header := empty[:len(empty)-8-2-3-command.Databases]
 	for _, tt := range []struct {
 		what                         string
 		proposers, scripts, database []byte
@@ -201,7 +202,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // the remaining bytes of an encoded proposer with one cached reply
 		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
 	} {
-		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))
+		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, command.Databases-1))
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
 		m, err := restore(testConfig(), bytes.NewReader(b), nil)
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -78,16 +79,16 @@ func randomLog(rnd *rand.Rand, entries int) [][]byte {
 	seq, clock := uint64(0), int64(1000)
 	for i := range entries {
 		clock += rnd.Int64N(2000)
-		e := &Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: testWall + clock + rnd.Int64N(5000)}
+		e := &oplog.Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: testWall + clock + rnd.Int64N(5000)}
 		if i == 0 {
-			e.Requests = append(e.Requests, Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n"})
+			e.Requests = append(e.Requests, oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n"})
 		}
 		if i == entries/3 {
-			e.Requests = append(e.Requests, Request{Kind: FromLeader, Calls: Call(SetLevel, fmt.Sprint(FirstLoggedLevel))})
+			e.Requests = append(e.Requests, oplog.Request{Kind: oplog.FromLeader, Calls: Call(SetLevel, fmt.Sprint(FirstLoggedLevel))})
 		}
 		for range 1 + rnd.IntN(8) {
 			seq++
-			req := Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: max(seq, 20) - 19}
+			req := oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: seq, Acked: max(seq, 20) - 19}
 			if rnd.IntN(10) == 0 {
 				req.Seq -= uint64(rnd.IntN(10)) // some requests are duplicates, some are stale
 			}
@@ -124,7 +125,7 @@ func randomCall(rnd chooser) command.Call {
 
 func applyBytes(t testing.TB, m *machine, b []byte) []Outcome {
 	t.Helper()
-	e, err := DecodeEntry(b)
+	e, err := oplog.DecodeEntry(b)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
@@ -31,15 +32,15 @@ type harness struct {
 
 func newHarness(t testing.TB) *harness {
 	r := &harness{t: t, m: newMachine(testConfig()), clock: 1000}
-	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
 
-func (r *harness) entry(reqs ...Request) *Entry {
-	return &Entry{Epoch: r.m.Epoch(), Term: 1, Stamp: r.clock, Wall: testWall + r.clock, Requests: reqs}
+func (r *harness) entry(reqs ...oplog.Request) *oplog.Entry {
+	return &oplog.Entry{Epoch: r.m.Epoch(), Term: 1, Stamp: r.clock, Wall: testWall + r.clock, Requests: reqs}
 }
 
-func (r *harness) apply(reqs ...Request) []Outcome {
+func (r *harness) apply(reqs ...oplog.Request) []Outcome {
 	r.t.Helper()
 	out, err := r.m.Apply(r.m.Index()+1, 1, r.entry(reqs...))
 	if err != nil {
@@ -52,7 +53,7 @@ func (r *harness) apply(reqs ...Request) []Outcome {
 func (r *harness) run(calls ...command.Call) []resp.Value {
 	r.t.Helper()
 	r.seq++
-	out := r.apply(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
+	out := r.apply(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
 	if out[0].Status != Applied {
 		r.t.Fatalf("%v: status %d, want Applied", calls, out[0].Status)
 	}

@@ -6,7 +6,7 @@
 // The package never uses a clock, the network, files or Raft.
 //
 // No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
-// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [Image]
+// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [changefeed.Image]
 // are interfaces.
 //
 // Files are grouped by prefix:
@@ -30,6 +30,8 @@ import (
 	"fmt"
 	"sync"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -56,7 +58,7 @@ type Config struct {
 	// Replaced is called after FLUSHDB, FLUSHALL and SWAPDB if they have changed any key.
 	Replaced func()
 	// Changes, if not nil, receives the changed keys for the mirror.
-	Changes *Changes
+	Changes *changefeed.Feed
 	// SessionChanged is called for each session that was opened, changed or ended, when the command
 	// commits.
 	SessionChanged func(s Session, ended bool)
@@ -88,9 +90,9 @@ type Config struct {
 	// PackedElements, unless 0, lowers the number of elements up to which a collection is packed. If it is negative,
 	// none is. Replicas may differ in it.
 	PackedElements int
-	// Executing is called before call i of a logged request, other than a [Wait], or with 0 if it has no calls. Only
+	// Executing is called before call i of a logged request, other than a [oplog.Wait], or with 0 if it has no calls. Only
 	// a copy of state may be changed or kept.
-	Executing func(r *Request, i int, state Fork)
+	Executing func(r *oplog.Request, i int, state Fork)
 }
 
 // machine implements [Machine] and [Fork].
@@ -176,7 +178,7 @@ func newMachine(cfg Config) *machine {
 // further entries while expired keys remain.
 const maxExpiries = 256
 
-func (m *machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
+func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 	if err := m.check(e); err != nil {
 		return nil, err
 	}
@@ -217,7 +219,7 @@ func (m *machine) expire() {
 }
 
 // check compares the leader's digest of an earlier entry with this replica's.
-func (m *machine) check(e *Entry) error {
+func (m *machine) check(e *oplog.Entry) error {
 	c := m.recent[e.CheckIndex%recentDigests]
 	if e.CheckIndex != 0 && c.index == e.CheckIndex && c.digest != e.CheckDigest {
 		return fmt.Errorf("%w: after entry %d the leader has digest %016x, this replica %016x",
@@ -318,7 +320,7 @@ func (m *machine) databasesChanged(dbs ...int) {
 	}
 	for _, db := range dbs {
 		if m.cfg.Changes != nil {
-			m.cfg.Changes.addDatabase(m.change(db, ""))
+			m.cfg.Changes.AddDatabase(m.change(db, ""))
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -42,7 +44,7 @@ func benchApply(b *testing.B, keys int, call func(rnd *rand.Rand) command.Call) 
 
 // benchApplyWithChanges is benchApply with an optional change feed, which is drained every few thousand
 // changes.
-func benchApplyWithChanges(b *testing.B, keys int, changes *Changes, call func(rnd *rand.Rand) command.Call) {
+func benchApplyWithChanges(b *testing.B, keys int, changes *changefeed.Feed, call func(rnd *rand.Rand) command.Call) {
 	r := filled(b, keys)
 	r.m.cfg.Changes = changes
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -52,8 +54,8 @@ func benchApplyWithChanges(b *testing.B, keys int, changes *Changes, call func(r
 		e := r.entry()
 		for range requests {
 			r.seq++
-			e.Requests = append(e.Requests, Request{
-				Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: max(r.seq, 1000) - 999, Calls: []command.Call{call(rnd)},
+			e.Requests = append(e.Requests, oplog.Request{
+				Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: max(r.seq, 1000) - 999, Calls: []command.Call{call(rnd)},
 			})
 		}
 		entries[i] = e.Append(nil)
@@ -62,7 +64,7 @@ func benchApplyWithChanges(b *testing.B, keys int, changes *Changes, call func(r
 	cpu := cpuTime()
 	b.ResetTimer()
 	for _, bytes := range entries {
-		e, err := DecodeEntry(bytes)
+		e, err := oplog.DecodeEntry(bytes)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -76,12 +78,12 @@ func benchApplyWithChanges(b *testing.B, keys int, changes *Changes, call func(r
 	b.ReportMetric(float64(cpuTime()-cpu)/float64(b.N), "cpu-ns/op")
 }
 
-// BenchmarkApplyWithChangeFeed measures the overhead of [Changes]: with no feed, with a feed that tracks no
+// BenchmarkApplyWithChangeFeed measures the overhead of [changefeed.Feed]: with no feed, with a feed that tracks no
 // key, and with a feed that tracks all keys and is drained periodically.
 func BenchmarkApplyWithChangeFeed(b *testing.B) {
 	const keys = benchKeys / 10
-	for name, changes := range map[string]*Changes{
-		"none": nil, "unwanted": NewChanges(func(int, string) bool { return false }, keys), "wanted": NewChanges(func(int, string) bool { return true }, keys),
+	for name, changes := range map[string]*changefeed.Feed{
+		"none": nil, "unwanted": changefeed.New(func(int, string) bool { return false }, keys), "wanted": changefeed.New(func(int, string) bool { return true }, keys),
 	} {
 		b.Run(name, func(b *testing.B) {
 			benchApplyWithChanges(b, keys, changes, func(rnd *rand.Rand) command.Call {

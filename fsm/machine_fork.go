@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -11,7 +12,7 @@ import (
 func (m *machine) Fork(stamp, wall int64) Fork {
 	f := m.clone()
 	f.loggedVersion = m.version
-	f.advance(&Entry{Stamp: stamp, Wall: wall}, f.term)
+	f.advance(&oplog.Entry{Stamp: stamp, Wall: wall}, f.term)
 	f.detach()
 	f.expire() // as the next entry will
 	return f

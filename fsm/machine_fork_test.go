@@ -96,7 +96,7 @@ func TestForksRunConcurrentlyWithApply(t *testing.T) {
 }
 
 func BenchmarkFork(b *testing.B) {
-	for _, databases := range []int{1, Databases} {
+	for _, databases := range []int{1, command.Databases} {
 		b.Run(fmt.Sprintf("databases=%d", databases), func(b *testing.B) {
 			r := newHarness(b)
 			for db := range databases {

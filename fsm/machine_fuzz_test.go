@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,12 +38,12 @@ type logWriter struct {
 // entry generates the next entry. It varies the proposers (known or unknown), the requests (new, duplicate,
 // late, early, acknowledged), the timestamp (still, advancing, jumping, going back), the term and epoch
 // (current or stale), and whether the entry carries a digest to check.
-func (w *logWriter) entry() *Entry {
+func (w *logWriter) entry() *oplog.Entry {
 	w.stamp += pick[int64](w, 0, 1, 150, 1000, 30_000, -400, ProposerIdleTimeout+1)
 	if w.oneIn(8) {
 		w.term++
 	}
-	e := &Entry{
+	e := &oplog.Entry{
 		Epoch: w.m.epoch, Term: w.term, Stamp: w.stamp,
 		Wall: testWall + w.stamp + pick[int64](w, 0, 900, -900, 3_600_000, -3_600_000),
 	}
@@ -62,11 +63,11 @@ func (w *logWriter) entry() *Entry {
 	return e
 }
 
-func (w *logWriter) request() Request {
+func (w *logWriter) request() oplog.Request {
 	i := w.IntN(len(w.seq))
-	r := Request{Kind: Run, ProposerID: uint64(i), Seq: w.seq[i] + 1}
+	r := oplog.Request{Kind: oplog.Run, ProposerID: uint64(i), Seq: w.seq[i] + 1}
 	if r.Seq == 1 || w.oneIn(16) {
-		r.Kind, r.Node = RegisterProposer, "n"
+		r.Kind, r.Node = oplog.RegisterProposer, "n"
 		if r.Seq == 1 {
 			w.seq[i]++
 		}
@@ -92,15 +93,15 @@ func (w *logWriter) request() Request {
 	}
 	switch {
 	case w.oneIn(6):
-		r.Kind, r.Calls = Wait, []command.Call{w.waitCall()}
+		r.Kind, r.Calls = oplog.Wait, []command.Call{w.waitCall()}
 		for range w.IntN(3) {
 			r.Done = append(r.Done, uint64(w.IntN(int(r.Seq)+1)))
 		}
 		return r
 	case w.oneIn(6):
-		r.Kind = Exec
+		r.Kind = oplog.Exec
 	case w.oneIn(6):
-		r.Kind, r.Replies = Effects, []resp.Value{resp.Int(w.IntN(9))}
+		r.Kind, r.Replies = oplog.Effects, []resp.Value{resp.Int(w.IntN(9))}
 		r.StateVersion = pick(w, 0, w.m.version, w.m.version+1)
 	}
 	for range w.IntN(maxFuzzCalls) {
@@ -145,7 +146,7 @@ func (w *logWriter) write(t *testing.T) {
 // applied applies the entry of a step and returns the outcomes.
 func applied(t *testing.T, m *machine, s *fuzzStep) string {
 	t.Helper()
-	e, err := DecodeEntry(s.entry)
+	e, err := oplog.DecodeEntry(s.entry)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"io"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -18,9 +20,9 @@ type Machine interface {
 	Expiry
 	Statistics
 
-	// Apply executes an entry and returns the outcomes of its requests, in order. An error wraps [ErrEntry] or
+	// Apply executes an entry and returns the outcomes of its requests, in order. An error wraps [oplog.ErrEntry] or
 	// [ErrDiverged], and the machine must not be used after it.
-	Apply(index, term uint64, e *Entry) ([]Outcome, error)
+	Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error)
 	// TakeEvents returns and clears the events of the last entry, in order, limited to the classes from
 	// [Config.Events]. Events are not replicated state: replaying an entry after a restart emits them again.
 	TakeEvents() []Event
@@ -107,11 +109,11 @@ type Keys interface {
 	// Backup returns a backup of the current state.
 	Backup() Backup
 	// Image returns the current value of a key. ok is false if the key does not exist or has expired.
-	Image(db int, key string) (i Image, ok bool)
+	Image(db int, key string) (i changefeed.Image, ok bool)
 	// Images calls f for a page of about count keys of a database, starting at cursor. It returns the next cursor,
 	// or 0 at the end.
-	Images(db int, cursor uint64, count int, f func(key string, i Image)) (next uint64)
-	// DeletedSince reports whether any key of a database may have been deleted after state version since. Databases
+	Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64)
+	// DeletedSince reports whether any key of a database may have been deleted after state version since. command.Databases
 	// share the deletion table, so a deletion in another database can cause a false positive.
 	DeletedSince(db int, since uint64) bool
 	// ReplacedSince reports whether a database may have been flushed or swapped after state version since. It checks

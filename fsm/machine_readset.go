@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -49,7 +50,7 @@ func (r *ReadSet) ValidLater() bool {
 }
 
 // Guard makes req conditional on the read set.
-func (r *ReadSet) Guard(req *Request) {
+func (r *ReadSet) Guard(req *oplog.Request) {
 	req.Reads = append(r.keys[:len(r.keys):len(r.keys)], req.Reads...)
 	if r.everyKey {
 		req.StateVersion = r.stateVersion

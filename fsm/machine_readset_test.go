@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"phonond/fsm/oplog"
 )
 
 func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
@@ -34,11 +36,11 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 		m := newMachine(Config{Table: DataCommands()})
 		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"),
 			Call("XADD", "jobs", "1-1", "f", "v"), Call("XGROUP", "CREATE", "jobs", "g", "0"), Call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">"))
-		if _, err := m.Apply(1, 1, &Entry{Epoch: 1, Term: 1, Requests: []Request{{Kind: FromLeader, Calls: setup}}}); err != nil {
+		if _, err := m.Apply(1, 1, &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: setup}}}); err != nil {
 			t.Fatal(err)
 		}
 		var reads ReadSet
-		var req Request
+		var req oplog.Request
 		fork := m.Fork(0, 0)
 		fork.Track(&reads)
 		fork.Try(Call(strings.Fields(line)...)[0])

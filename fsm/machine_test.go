@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // request returns a request with one call.
-func (r *harness) request(seq, acked uint64, args ...string) Request {
-	return Request{Kind: Run, ProposerID: testProposer, Seq: seq, Acked: acked, Calls: []command.Call{callOf(0, args...)}}
+func (r *harness) request(seq, acked uint64, args ...string) oplog.Request {
+	return oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: seq, Acked: acked, Calls: []command.Call{callOf(0, args...)}}
 }
 
 func wantStatus(t *testing.T, got Outcome, want Status) {
@@ -80,7 +81,7 @@ func TestIdleProposerExpires(t *testing.T) {
 
 func TestTooManyUnackedRequestsAreRejected(t *testing.T) {
 	r := newHarness(t)
-	reqs := make([]Request, MaxUnacked)
+	reqs := make([]oplog.Request, MaxUnacked)
 	for i := range reqs {
 		reqs[i] = r.request(uint64(i+1), 1, "GET", "n")
 	}
@@ -93,9 +94,9 @@ func TestEntryFromOtherTermOrEpochIsIgnored(t *testing.T) {
 	r := newHarness(t)
 	clock := r.m.Clock()
 	r.clock += 1000
-	for _, e := range []*Entry{
-		{Epoch: 1, Term: 2, Stamp: r.clock, Requests: []Request{r.request(1, 1, "INCR", "n")}},
-		{Epoch: 2, Term: 1, Stamp: r.clock, Requests: []Request{r.request(1, 1, "INCR", "n")}},
+	for _, e := range []*oplog.Entry{
+		{Epoch: 1, Term: 2, Stamp: r.clock, Requests: []oplog.Request{r.request(1, 1, "INCR", "n")}},
+		{Epoch: 2, Term: 1, Stamp: r.clock, Requests: []oplog.Request{r.request(1, 1, "INCR", "n")}},
 	} {
 		out, err := r.m.Apply(r.m.Index()+1, 1, e)
 		if err != nil {
@@ -211,7 +212,7 @@ func TestWallTimeSlewsAndJumpsOnlyInNewTerm(t *testing.T) {
 		t.Helper()
 		r.clock += passed
 		before := r.m.wall
-		e := &Entry{Epoch: 1, Term: term, Stamp: r.clock, Wall: before + passed + ahead}
+		e := &oplog.Entry{Epoch: 1, Term: term, Stamp: r.clock, Wall: before + passed + ahead}
 		if _, err := r.m.Apply(r.m.Index()+1, term, e); err != nil {
 			t.Fatal(err)
 		}
@@ -297,7 +298,7 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 	a, b := newHarness(t), newHarness(t)
 	a.m, b.m = newMachine(cfg), newMachine(cfg)
 	for _, r := range []*harness{a, b} {
-		r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+		r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 		r.do("SET", "k", "v")
 		version, sum := r.m.version, r.m.Snapshot().Sum()
 		wantReply(t, r.do("PANICS", "k"), resp.ErrInternal)
@@ -346,8 +347,8 @@ func TestDigestCoversCallArguments(t *testing.T) {
 func TestUnknownCommandStopsTheReplica(t *testing.T) {
 	r := newHarness(t)
 	_, err := r.m.Apply(r.m.Index()+1, 1, r.entry(r.request(1, 1, "FROMTHEFUTURE", "k")))
-	if !errors.Is(err, ErrEntry) {
-		t.Fatalf("error %v, want %v", err, ErrEntry)
+	if !errors.Is(err, oplog.ErrEntry) {
+		t.Fatalf("error %v, want %v", err, oplog.ErrEntry)
 	}
 }
 
@@ -360,7 +361,7 @@ func TestRequestRunsCallsInOrder(t *testing.T) {
 func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 	r := newHarness(t)
 	r.seq++
-	e, err := DecodeEntry(r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Acked: 1, Calls: []command.Call{
+	e, err := oplog.DecodeEntry(r.entry(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 1, Acked: 1, Calls: []command.Call{
 		callOf(0, "SET", "s", "value"), callOf(0, "HSET", "h", "f", "value"), callOf(0, "RPUSH", "l", "value"),
 		callOf(0, "SADD", "u", "value"), callOf(0, "ZADD", "z", "1", "value"),
 	}}).Append(nil))

@@ -295,7 +295,7 @@ func parseSlot(arg []byte) (slot int, ok bool) {
 
 func parseDatabase(arg []byte) (db int, ok bool) {
 	n, ok := parseInt(arg)
-	return int(n), ok && n >= 0 && n < Databases
+	return int(n), ok && n >= 0 && n < command.Databases
 }
 
 // AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
@@ -492,7 +492,7 @@ func (t *txn) commitMigration() {
 		m.version++
 	}
 	if closes && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they are redirected
-		for db := range Databases {
+		for db := range command.Databases {
 			m.cfg.Swapped(db, db)
 		}
 	}

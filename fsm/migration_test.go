@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,7 +38,7 @@ func migratingHarness(t *testing.T, group string) *harness {
 	c := migrationConfig()
 	c.Group = group
 	r := &harness{t: t, m: newMachine(c)}
-	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
 		t.Fatalf("MOVE.BEGIN = %+v, want OK", v)
 	}
@@ -144,8 +145,8 @@ func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	r := migratingHarness(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
-		Request{Kind: Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
-		Request{Kind: Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
+		oplog.Request{Kind: oplog.Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
+		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
 	)
 	if out[0].Status != Applied || !strings.HasPrefix(out[0].Replies[0].Str, "ELSEWHERE ") {
 		t.Errorf("outcome of the blocked call = %+v, want a wrong-group redirect", out[0])
@@ -235,7 +236,7 @@ func BenchmarkMigration(b *testing.B) {
 		c := migrationConfig()
 		c.Group = group
 		harnesses[group] = &harness{t: b, m: newMachine(c)}
-		harnesses[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+		harnesses[group].apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	}
 	from, to := harnesses["eu"], harnesses["us"]
 	for i := 0; i < all; {

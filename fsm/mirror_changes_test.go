@@ -1,12 +1,15 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -15,12 +18,12 @@ import (
 type copier struct {
 	t       *testing.T
 	m       *machine
-	changes *Changes
+	changes *changefeed.Feed
 	target  *harness
 	at      map[dbKey]string // by key in the target: its deadline, and whether it is a held lock
 
 	busy  bool // the changes in taken have not been written to the target yet
-	taken []Change
+	taken []changefeed.Change
 	steps []func()
 
 	reading uint64 // value that cursor gets once the pending copy steps have run
@@ -30,7 +33,7 @@ type copier struct {
 }
 
 // held formats the metadata of a key that is compared along with its value.
-func held(i Image) string { return fmt.Sprint(i.(*image).expiry(), i.Held()) }
+func held(i changefeed.Image) string { return fmt.Sprint(i.(*image).expiry(), i.Held()) }
 
 // take takes up to n changes and reads their values. If the change feed has a gap, it reads all databases.
 func (c *copier) take(n int) {
@@ -42,7 +45,7 @@ func (c *copier) take(n int) {
 		c.gaps++
 		c.changes.KeepOldValues(false)
 		c.changes.Done(c.m.StateVersion())
-		for db := range Databases {
+		for db := range command.Databases {
 			c.readAll(db)
 		}
 	}
@@ -67,11 +70,11 @@ func (c *copier) readAll(db int) {
 		maps.DeleteFunc(c.at, func(k dbKey, _ string) bool { return k.db == db })
 	})
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
-		cursor = c.m.Images(db, cursor, 3, func(key string, _ Image) { c.read(&Change{DB: db, Key: key}) })
+		cursor = c.m.Images(db, cursor, 3, func(key string, _ changefeed.Image) { c.read(&changefeed.Change{DB: db, Key: key}) })
 	}
 }
 
-func (c *copier) read(ch *Change) {
+func (c *copier) read(ch *changefeed.Change) {
 	var commands [][]any
 	now, there := c.m.Image(ch.DB, ch.Key)
 	if there {
@@ -130,8 +133,8 @@ func (c *copier) requeue() {
 func (c *copier) compare() {
 	c.t.Helper()
 	keys := 0
-	for db := range Databases {
-		c.m.Images(db, 0, 1<<30, func(key string, i Image) {
+	for db := range command.Databases {
+		c.m.Images(db, 0, 1<<30, func(key string, i changefeed.Image) {
 			keys++
 			got, ok := c.target.m.Image(db, key)
 			if !ok || formatValue(got) != formatValue(i) || c.at[dbKey{db, key}] != held(i) {
@@ -149,7 +152,7 @@ func (c *copier) compare() {
 }
 
 // formatValue formats a value.
-func formatValue(i Image) string {
+func formatValue(i changefeed.Image) string {
 	if i == nil {
 		return "nothing"
 	}
@@ -175,18 +178,15 @@ func FuzzChanges(f *testing.F) {
 		f.Add(randomTape(i, 20_000), uint8(i%32))
 	}
 	f.Fuzz(func(t *testing.T, program []byte, limit uint8) {
-		changes := NewChanges(func(int, string) bool { return true }, int(limit))
-		if limit == 0 {
-			changes.limit = 1000 // more keys than the test ever creates
-		}
-		changes.minKept = 0
+		changes := changefeed.New(func(int, string) bool { return true }, cmp.Or(int(limit), 1000)) // the test creates fewer keys
+		changes.MinKept = 0
 		cfg := testConfig()
 		cfg.Changes = changes
 		w := &logWriter{tape: &tape{program}, m: newMachine(cfg), term: 1, stamp: 1000}
 		c := &copier{t: t, m: w.m, changes: changes, target: newHarness(t), at: map[dbKey]string{}}
 		for w.more() {
 			e := w.entry()
-			if r := &e.Requests[len(e.Requests)-1]; w.oneIn(3) && r.Kind != Wait {
+			if r := &e.Requests[len(e.Requests)-1]; w.oneIn(3) && r.Kind != oplog.Wait {
 				r.Calls = append(r.Calls, callOf(w.IntN(2), strings.Fields(pick(w, indirectWrites...))...))
 			}
 			s := fuzzStep{entry: e.Append(nil), term: w.term}
@@ -218,86 +218,11 @@ func FuzzChanges(f *testing.F) {
 	})
 }
 
-// listed returns the listed changes without removing them.
-func listed(c *Changes) string {
-	list := c.Take(100)
-	var text []string
-	for _, ch := range list {
-		text = append(text, fmt.Sprintf("%d%s%d", ch.DB, map[bool]string{true: "*", false: ch.Key}[ch.All], ch.Version))
-	}
-	c.Return(list)
-	return strings.Join(text, " ")
-}
-
-func TestChangeFeedListsEachKeyOnceByLastWrite(t *testing.T) {
-	r := newHarness(t)
-	c := NewChanges(func(_ int, key string) bool { return key != "unwanted" }, 4)
-	r.m.cfg.Changes = c
-	var first, second []Change
-	for i, step := range []struct {
-		do    func()
-		want  string
-		since uint64
-	}{
-		{func() {
-			r.do("SET", "a", "1")
-			r.do("SET", "b", "1")
-			r.do("SET", "unwanted", "1")
-			r.do("SET", "a", "2")
-		}, "0b2 0a4", 0},
-		{func() { first = c.Take(1) }, "0a4", 2},
-		{func() { second = c.Take(1) }, "", 4},
-		{func() { r.do("DEL", "a"); c.Return(second) }, "0a5", 2}, // the returned change is superseded by the newer DEL
-		{func() { c.Return(first) }, "0b2 0a5", 0},
-		{func() { c.Done(2) }, "0a5", 2},
-		{func() { c.Return(first) }, "0a5", 2}, // the returned change is dropped: Done has marked it as copied
-		{func() { r.do("FLUSHDB"); r.do("SET", "c", "1") }, "0*6 0c7", 2},
-		{func() { r.do("SWAPDB", "0", "3"); r.call(callOf(3, "SET", "c", "1")) }, "0*8 3*8 3c9", 2},
-		{func() { first = c.Take(2); r.call(callOf(3, "FLUSHDB")); c.Return(first) }, "0*8 3*10", 2},
-		{func() { r.do("MSET", "a", "1", "b", "1", "c", "1", "d", "1") }, "0*8 3*10 0a11 0b12 0c13 0d14", 2},
-		{func() { r.do("SET", "e", "1") }, "", 15},
-		{func() { r.do("SET", "a", "1"); c.Return(first) }, "0a16", 15},
-		{func() { c.Restart(r.m) }, "", 16},
-		{func() { c.Done(18); r.do("SET", "a", "1"); r.do("FLUSHDB"); r.do("SET", "b", "1") }, "0b19", 18},                 // changes already marked Done are ignored
-		{func() { r.do("SET", "a", "1"); first = c.Take(1); c.Restart(newMachine(testConfig())); c.Return(first) }, "", 0}, // a change taken before Restart is dropped
-	} {
-		step.do()
-		since := c.Since()
-		if got := listed(c); got != step.want || since != step.since {
-			t.Fatalf("step %d: changes %q since %d, want %q since %d", i, got, since, step.want, step.since)
-		}
-	}
-	select {
-	case <-c.Wait():
-	default:
-		t.Error("Wait channel was not signalled")
-	}
-}
-
-// One call of Done must remove a bounded number of changes, because it blocks Apply.
-func TestChangeFeedDiscardsCopiedChangesInBoundedBatches(t *testing.T) {
-	r := newHarness(t)
-	c := NewChanges(func(int, string) bool { return true }, 3*maxDoneBatch)
-	r.m.cfg.Changes = c
-	for i := range 2*maxDoneBatch + 1 {
-		r.do("SET", fmt.Sprint(i), "1")
-	}
-	for _, want := range []struct {
-		more  bool
-		left  int
-		since uint64
-	}{{true, maxDoneBatch + 1, maxDoneBatch}, {true, 1, 2 * maxDoneBatch}, {false, 0, 2*maxDoneBatch + 1}} {
-		if more := c.Done(r.m.StateVersion()); more != want.more || c.Len() != want.left || c.Since() != want.since {
-			t.Errorf("Done = %v with %d changes left since %d, want %+v", more, c.Len(), c.Since(), want)
-		}
-	}
-}
-
 func TestChangeFeedKeepsOldValuesForComputingDiffs(t *testing.T) {
 	r := newHarness(t)
-	c := NewChanges(func(int, string) bool { return true }, 10)
+	c := changefeed.New(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
-	large := strings.Repeat("x", minPatched)
+	large := strings.Repeat("x", int(c.MinKept))
 	known := func() bool {
 		t.Helper()
 		list := c.Take(1)
@@ -345,9 +270,9 @@ func TestChangeFeedKeepsOldValuesForComputingDiffs(t *testing.T) {
 // The mirror may send a diff instead of a whole value only until the old value expires in its Redis.
 func TestMirrorDiffIsValidOnlyUntilOldValueExpires(t *testing.T) {
 	r := newHarness(t)
-	c := NewChanges(func(int, string) bool { return true }, 10)
+	c := changefeed.New(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
-	r.do("SET", "k", strings.Repeat("x", minPatched))
+	r.do("SET", "k", strings.Repeat("x", int(c.MinKept)))
 	for _, tt := range []struct {
 		args  []string
 		until bool
@@ -375,7 +300,7 @@ func TestMirrorDiffIsValidOnlyUntilOldValueExpires(t *testing.T) {
 // Recording a change must not allocate if the key is untracked or already listed.
 func TestUntrackedKeyChangeDoesNotAllocate(t *testing.T) {
 	m, old := newMachine(testConfig()), &item[record]{}
-	c := NewChanges(func(_ int, key string) bool { return key == "wanted" }, 10)
+	c := changefeed.New(func(_ int, key string) bool { return key == "wanted" }, 10)
 	m.feedChange(c, 0, "wanted", old)
 	if n := testing.AllocsPerRun(100, func() { m.feedChange(c, 0, "unwanted", old); m.feedChange(c, 0, "wanted", old) }); n != 0 {
 		t.Errorf("recording a change allocates %v times, want 0", n)

@@ -3,44 +3,9 @@ package fsm
 import (
 	"iter"
 	"math"
+
+	"phonond/fsm/changefeed"
 )
-
-// Image is the value of a key at one moment. It is immutable, and can be read while the machine
-// applies further entries.
-type Image interface {
-	// Type returns the type of the value as TYPE prints it.
-	Type() string
-	// Len returns the number of elements, or the length of a string in bytes.
-	Len() int
-	// Bytes estimates the memory of the value, in bytes.
-	Bytes() int64
-	// Version returns the key's version, which increases with every write to the key.
-	Version() uint64
-	// ExpireAt returns the Unix time in ms at which the key expires, 0 for never.
-	ExpireAt() int64
-	// Held reports whether the key has holders (of a lock, permits or references), or is probably a lock: a string
-	// with a TTL that was stored by SET NX or a similar command.
-	Held() bool
-	// Elements yields the value's contents for comparison: field and value for a hash, member and formatted score
-	// for a sorted set, each element of a list or set, or the string itself. For a stream it yields the id, field
-	// names and values of each entry.
-	Elements() iter.Seq2[string, string]
-
-	// Build returns Redis commands that create the value, without its deadline, under a key that does not exist. All
-	// arguments are strings. A command has at most about [buildBytes] bytes and [buildElements] elements, unless a
-	// single element is longer.
-	Build(key string) iter.Seq[[]any]
-	// Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
-	// and are empty if only the deadline changed. ok is false if the old value is unknown, or if sending i whole is
-	// no more expensive.
-	//
-	// Always set the deadline after the commands, in the same transaction. If the key has just expired in the
-	// target, the commands create a partial value, which the past deadline then deletes.
-	Patch(c *Change, key string) (commands [][]any, ok bool)
-	// PatchDeadline returns the Unix time in ms at which the old value expires in the target, and by which the
-	// commands of [Image.Patch] must therefore have run. 0 means no limit.
-	PatchDeadline(c *Change) int64
-}
 
 type image struct {
 	record
@@ -48,7 +13,26 @@ type image struct {
 	expireAt int64 // deadline in Unix ms, 0 for never
 }
 
-func (m *machine) Image(db int, key string) (i Image, ok bool) {
+// change returns the change that the current command makes to a key.
+func (m *machine) change(db int, key string) changefeed.Change {
+	return changefeed.Change{DB: db, Key: key, Version: m.version, Index: m.applyingIndex, Clock: m.clock}
+}
+
+// feedChange adds a key that has just been changed or deleted to c. old is its previous item, or nil.
+func (m *machine) feedChange(c *changefeed.Feed, db int, key string, old *item[record]) {
+	if !c.Covers(db, key) {
+		return
+	}
+	c.Add(m.change(db, key), func() changefeed.Image {
+		// An old value stored by the current entry is not kept: its collection may have been edited in place.
+		if old == nil || m.owns(&old.val) || old.val.size() < c.MinKept || m.expired(&old.val) || old.val.held() {
+			return nil
+		}
+		return m.imageOf(&old.val)
+	})
+}
+
+func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
 	n := m.ks[db].keys.get([]byte(key))
 	if n == nil || m.expired(&n.val) {
 		return nil, false
@@ -64,7 +48,7 @@ func (m *machine) imageOf(e *record) *image {
 	return i
 }
 
-func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i Image)) (next uint64) {
+func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {
 	return m.ks[db].keys.scan(cursor, count, func(key string, e record) {
 		if !m.expired(&e) {
 			f(key, m.imageOf(&e))

@@ -5,11 +5,9 @@ import (
 	"strconv"
 
 	"github.com/tidwall/btree"
-)
 
-// minPatched is the size in bytes from which a value is sent as a patch. Smaller values are just as fast to
-// send whole.
-const minPatched = 4 << 10
+	"phonond/fsm/changefeed"
+)
 
 // maxPatchElements limits the elements that a patch may change, because it runs as one transaction, which
 // blocks the target Redis.
@@ -20,9 +18,9 @@ const maxPatchElements = 16 * buildElements
 // value.
 const minPatchedTTL = 60_000
 
-func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
-	was, _ := c.atTarget.(*record)
-	if was == nil || was.kind() != i.kind() || was.packed() || i.packed() || // a pack is smaller than minPatched
+func (i *image) Patch(c *changefeed.Change, key string) (commands [][]any, ok bool) {
+	was, _ := c.Old.(*image)
+	if was == nil || was.kind() != i.kind() || was.packed() || i.packed() || // a pack is smaller than Feed.MinKept
 		was.expiry() != 0 && was.expiry() != i.expiry() && i.taken.clockOf(was.expiry()) < i.taken.clock+minPatchedTTL {
 		return nil, false
 	}
@@ -52,8 +50,8 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	return commands, p.left >= 0
 }
 
-func (i *image) PatchDeadline(c *Change) int64 {
-	if was, _ := c.atTarget.(*record); was != nil && was.expiry() != 0 && was.expiry() != i.expiry() {
+func (i *image) PatchDeadline(c *changefeed.Change) int64 {
+	if was, _ := c.Old.(*image); was != nil && was.expiry() != 0 && was.expiry() != i.expiry() {
 		return i.taken.unixOf(was.expiry())
 	}
 	return 0

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/changefeed"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -30,7 +31,7 @@ func TestMirrorCommandsReproduceStreamsInRedis(t *testing.T) {
 	}
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 2))
-	changes := NewChanges(func(int, string) bool { return true }, 10)
+	changes := changefeed.New(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes
 	patched, names := 0, []string{"a", "b", "c"}
 	for step := range 200 {

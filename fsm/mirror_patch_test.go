@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"phonond/fsm/changefeed"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -51,7 +52,7 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 	for key, forms := range edits {
 		t.Run(key, func(t *testing.T) {
 			r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 1))
-			changes := NewChanges(func(int, string) bool { return true }, 10)
+			changes := changefeed.New(func(int, string) bool { return true }, 10)
 			r.m.cfg.Changes = changes
 			for i := range 1000 {
 				r.do(map[string][]string{
@@ -140,7 +141,7 @@ func BenchmarkPatch(b *testing.B) {
 	for _, fields := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint("fields=", fields), func(b *testing.B) {
 			r := newHarness(b)
-			changes := NewChanges(func(int, string) bool { return true }, 10)
+			changes := changefeed.New(func(int, string) bool { return true }, 10)
 			r.m.cfg.Changes = changes
 			for i := range fields {
 				r.do("HSET", "h", fmt.Sprint("field:", i), "1")
@@ -163,7 +164,7 @@ func BenchmarkPatch(b *testing.B) {
 // Images are read after releasing the lock under which they were taken. The test relies on the race detector.
 func TestCapturedKeyValuesAreReadableDuringApply(t *testing.T) {
 	r := newHarness(t)
-	changes := NewChanges(func(int, string) bool { return true }, 10)
+	changes := changefeed.New(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes
 	var mu sync.RWMutex
 	done := make(chan struct{})
@@ -180,7 +181,7 @@ func TestCapturedKeyValuesAreReadableDuringApply(t *testing.T) {
 	for running := true; running || changes.Len() > 0; {
 		mu.RLock()
 		list := changes.Take(3)
-		images := make([]Image, len(list))
+		images := make([]changefeed.Image, len(list))
 		for i := range list {
 			images[i], _ = r.m.Image(0, list[i].Key)
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
@@ -297,8 +298,8 @@ func TestChangedHookReportsWritingClient(t *testing.T) {
 	expect("a swap of empty databases")
 	r.seq++
 	r.apply(
-		Request{Kind: Wait, ProposerID: testProposer, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
-		Request{Kind: Run, ProposerID: testProposer, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
+		oplog.Request{Kind: oplog.Wait, ProposerID: testProposer, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
+		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
 	)
 	r.seq++
 	expect("a served waiter", "q by pusher", "q by waiter")

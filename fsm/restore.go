@@ -179,7 +179,7 @@ func (t *txn) commitRestore() {
 		m.restoring = nil
 	}
 	if fences && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they get ErrRestoring
-		for db := range Databases {
+		for db := range command.Databases {
 			m.cfg.Swapped(db, db)
 		}
 	}
@@ -210,7 +210,7 @@ func (e *encoder) restoring(s *stagedRestore) {
 		e.uvarint(n)
 	}
 	if s.stored == nil {
-		e.byte(Databases)
+		e.byte(command.Databases)
 	} else {
 		e.byte(byte(s.stored.db))
 		e.string(s.stored.key)
@@ -231,10 +231,10 @@ func (d *snapshotReader) restoring() *stagedRestore {
 	}
 	s.ID, s.Prefix, s.number, s.block = d.string(), d.string(), d.uvarint(), d.uvarint()
 	deleted, hash, stored := d.uvarint(), d.uvarint(), d.byte()
-	if d.err == nil && (s.Phase > RestoreApplying || deleted > Databases || stored > Databases) {
+	if d.err == nil && (s.Phase > RestoreApplying || deleted > command.Databases || stored > command.Databases) {
 		d.failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
 	}
-	if s.deleted = (keyCursor{int(deleted), hash}); stored < Databases {
+	if s.deleted = (keyCursor{int(deleted), hash}); stored < command.Databases {
 		s.stored = &dbKey{int(stored), d.string()}
 	}
 	for _, chunks := range []*[]string{&s.keys, &s.nodelists} {

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // scanStep is the number of keys that one restore command scans. It bounds the delay for other requests.
 const scanStep = 8192
 
-// keyCursor is a position among the keys of all databases. At the end, db is [Databases].
+// keyCursor is a position among the keys of all databases. At the end, db is [command.Databases].
 type keyCursor struct {
 	db   int
 	hash uint64
@@ -19,10 +20,10 @@ type keyCursor struct {
 
 // scanKeys calls f for some keys of one database, and returns the position after them.
 func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) keyCursor {
-	for at.db < Databases && m.ks[at.db].keys.len() == 0 {
+	for at.db < command.Databases && m.ks[at.db].keys.len() == 0 {
 		at = keyCursor{db: at.db + 1}
 	}
-	if at.db == Databases {
+	if at.db == command.Databases {
 		return at
 	}
 	next := m.ks[at.db].keys.scan(at.hash, scanStep, func(key string, e record) {
@@ -64,7 +65,7 @@ func (e *record) outlivesRestore(key string) bool {
 func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 	var at keyCursor
 	if len(args[2]) > 0 {
-		if _, err := fmt.Sscan(string(args[2]), &at.db, &at.hash); err != nil || at.db < 0 || at.db >= Databases {
+		if _, err := fmt.Sscan(string(args[2]), &at.db, &at.hash); err != nil || at.db < 0 || at.db >= command.Databases {
 			return resp.ErrSyntax
 		}
 	}
@@ -80,7 +81,7 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 		}
 	})
 	cursor := ""
-	if at.db < Databases {
+	if at.db < command.Databases {
 		cursor = fmt.Sprint(at.db, at.hash)
 	}
 	return resp.Fields("cursor", cursor, "database", database, "deleted", deleted, "bytes", bytes, "held", resp.Strs(held...))
@@ -96,7 +97,7 @@ func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	}
 	s.Phase = RestoreApplying
 	switch {
-	case s.deleted.db < Databases:
+	case s.deleted.db < command.Databases:
 		s.deleted = t.machine().scanKeys(s.deleted, func(db int, key string, e *record) {
 			if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {
 				t.delete([]byte(key))

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"phonond/fsm/oplog"
 )
 
 // blocksOf returns the items of a backup, in blocks of about size bytes.
@@ -68,7 +70,7 @@ func TestInPlaceRestoreReplacesKeysMatchingPrefix(t *testing.T) {
 	if got := r.do("GET", "p:long").Str; got != long {
 		t.Errorf("value spanning several blocks has %d bytes, want %d", len(got), len(long))
 	}
-	r.want(r.apply(r.next(Run, "LLEN p:list", "GET p:held", "GET other", "EXISTS p:released", "DBSIZE")), ":3 $4 mine $3 new :0 :4")
+	r.want(r.apply(r.next(oplog.Run, "LLEN p:list", "GET p:held", "GET other", "EXISTS p:released", "DBSIZE")), ":3 $4 mine $3 new :0 :4")
 	if n, _ := r.m.DBSize(3); n != 0 || r.m.restoring != nil {
 		t.Errorf("database 3 has %d keys and restore state is %+v, want both empty", n, r.m.Restoring())
 	}
@@ -150,11 +152,11 @@ func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 		}
 	}
 	loading := "-" + ErrRestoring.Str
-	r.want(r.apply(r.next(Run, "INCR other", "INCR p:k", "INCR other")), ":3 "+loading+" :4")
-	r.want(r.apply(r.next(Exec, "INCR other", "INCR p:k")), loading+" "+loading)
-	r.want(r.apply(r.next(Effects, "INCR other", "INCR p:k")), fmt.Sprint("status ", Conflict))
-	r.want(r.apply(r.next(Exec, "DEL p:plain", "SET p:plain next NX PX 1000", "GET other")), ":1 +OK $1 4")
-	r.want(r.apply(r.next(Wait, "BLPOP p:list 0")), loading)
+	r.want(r.apply(r.next(oplog.Run, "INCR other", "INCR p:k", "INCR other")), ":3 "+loading+" :4")
+	r.want(r.apply(r.next(oplog.Exec, "INCR other", "INCR p:k")), loading+" "+loading)
+	r.want(r.apply(r.next(oplog.Effects, "INCR other", "INCR p:k")), fmt.Sprint("status ", Conflict))
+	r.want(r.apply(r.next(oplog.Exec, "DEL p:plain", "SET p:plain next NX PX 1000", "GET other")), ":1 +OK $1 4")
+	r.want(r.apply(r.next(oplog.Wait, "BLPOP p:list 0")), loading)
 	r.restoreStep(RestorePrepare, "id")
 	r.restoreStep(RestoreApply, "id")
 	wantReply(t, r.do("KEYS", "*"), ErrRestoring)
@@ -163,7 +165,7 @@ func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 func TestRestoreNeedsWriteIntentForAllKeysBeforeBlockingClients(t *testing.T) {
 	r := guardedHarness(t)
 	r.stage("", nil)
-	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
+	if out := r.apply(r.next(oplog.Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
 		t.Errorf("outcome = %+v, want a missing intent for AllKeys", out)
 	}
 }

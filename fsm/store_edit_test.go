@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -109,7 +111,7 @@ func contents(m *machine) string { return imagesOf(m)() }
 func imagesOf(m *machine) func() string {
 	var lines []func() string
 	for db := range 2 {
-		m.Images(db, 0, math.MaxInt, func(key string, i Image) {
+		m.Images(db, 0, math.MaxInt, func(key string, i changefeed.Image) {
 			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), elementsOf(&i.(*image).record)) })
 		})
 	}
@@ -152,8 +154,8 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg.PackedElements = []int{-1, 4, 0}[seed%3]
 	r.m = newMachine(cfg)
 	for _, m := range []*machine{r.m, r.copies} {
-		changes, n := NewChanges(func(int, string) bool { return true }, 1000), 0
-		changes.minKept = 0
+		changes, n := changefeed.New(func(int, string) bool { return true }, 1000), 0
+		changes.MinKept = 0
 		m.cfg.Changes = changes
 		m.cfg.Changed = func(int, string, string) {
 			if n++; n%5 == 0 { // simulate that another node has copied these changes to the mirror's Redis
@@ -164,12 +166,12 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 			}
 		}
 	}
-	r.applyBoth(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r.applyBoth(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
 
 // applyBoth applies an entry to both machines and compares them.
-func (r *editHarness) applyBoth(reqs ...Request) {
+func (r *editHarness) applyBoth(reqs ...oplog.Request) {
 	r.t.Helper()
 	e := r.entry(reqs...)
 	for _, m := range []*machine{r.copies, r.m} {
@@ -183,13 +185,13 @@ func (r *editHarness) applyBoth(reqs ...Request) {
 	}
 	old := r.copies.cfg.Changes.Take(math.MaxInt)
 	for i, c := range r.m.cfg.Changes.Take(math.MaxInt) {
-		if c.atTarget != nil && fmt.Sprint(elementsOf(c.atTarget.(*record))) != fmt.Sprint(elementsOf(old[i].atTarget.(*record))) {
-			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(c.atTarget.(*record)))
+		if c.Old != nil && fmt.Sprint(elementsOf(&c.Old.(*image).record)) != fmt.Sprint(elementsOf(&old[i].Old.(*image).record)) {
+			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(&c.Old.(*image).record))
 		}
 	}
 }
 
-func describe(reqs []Request) string {
+func describe(reqs []oplog.Request) string {
 	var b strings.Builder
 	for _, c := range reqs[0].Calls {
 		fmt.Fprintf(&b, "%d %s\n", c.DB, c.Args)
@@ -227,7 +229,7 @@ func TestInPlaceEditsAreInvisibleToCopies(t *testing.T) {
 		r := newEditHarness(t, seed)
 		for range 40 {
 			r.seq++
-			r.applyBoth(Request{Kind: Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
+			r.applyBoth(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
 			r.keep(imagesOf(r.m))
 			if r.rnd.IntN(2) == 0 {
 				r.script()

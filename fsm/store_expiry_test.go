@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -19,7 +20,7 @@ func raiseLevel(r *harness) *harness {
 func (r *harness) resume(ms int64) {
 	r.t.Helper()
 	r.clock++
-	e := &Entry{Epoch: r.m.Epoch(), Term: r.m.term + 1, Stamp: r.clock, Wall: r.m.wall + ms}
+	e := &oplog.Entry{Epoch: r.m.Epoch(), Term: r.m.term + 1, Stamp: r.clock, Wall: r.m.wall + ms}
 	if _, err := r.m.Apply(r.m.Index()+1, e.Term, e); err != nil {
 		r.t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func TestUnixTimeBecomesTTLBelowLoggedLevel(t *testing.T) {
 func TestReadsWaitForFirstWallTimeOfTerm(t *testing.T) {
 	r := raiseLevel(newHarness(t))
 	r.must(fmt.Sprint("SET k v PXAT ", testWall+11_000))
-	first := &Entry{Epoch: r.m.Epoch(), Term: 2, Stamp: r.clock, Wall: testWall + 60_000}
+	first := &oplog.Entry{Epoch: r.m.Epoch(), Term: 2, Stamp: r.clock, Wall: testWall + 60_000}
 	if _, err := r.m.Apply(r.m.Index()+1, 2, first); err != nil {
 		t.Fatal(err)
 	}

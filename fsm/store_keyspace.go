@@ -5,10 +5,9 @@ import (
 	"unsafe"
 
 	"github.com/tidwall/btree"
-)
 
-// Databases is the number of databases that clients can choose from with SELECT.
-const Databases = 16
+	"phonond/redisproto/command"
+)
 
 // record is the value and metadata of a key. It is immutable: commands replace it. There may be many millions,
 // so rarely used fields live in [extras].
@@ -95,7 +94,7 @@ func (k kind) String() string {
 	return [...]string{"string", "list", "set", "zset", "hash", "stream"}[k]
 }
 
-type keyspace [Databases]database
+type keyspace [command.Databases]database
 
 // database holds keys and their secondary indexes. An empty database is never modified: the first write
 // replaces it (see makeWritable), so clones can share empty databases.

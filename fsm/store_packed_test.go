@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/oplog"
 	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -72,7 +73,7 @@ func TestPackedAndLargeCollectionsAreIndistinguishable(t *testing.T) {
 			for _, r := range others {
 				if got := resp.List(r.run(calls...)...); !equal(got, want) || r.m.Digest() != large.m.Digest() || r.m.Bytes() != large.m.Bytes() {
 					t.Fatalf("seed %d, limit %d: replies, digests or sizes differ after\n%sgot  %s\nwant %s",
-						seed, r.m.cfg.PackedElements, describe([]Request{{Calls: calls}}), show(got), show(want))
+						seed, r.m.cfg.PackedElements, describe([]oplog.Request{{Calls: calls}}), show(got), show(want))
 				}
 				if n%50 == 0 {
 					checkInvariants(t, r.m)

@@ -3,22 +3,23 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // waiter is a blocking call in the current entry that has not been served yet. The machine forgets it after the
-// entry: see [Wait].
+// entry: see [oplog.Wait].
 type waiter struct {
 	at       int // index of the call's request in the entry
 	proposer *proposer
-	request  *Request
+	request  *oplog.Request
 	call     *BlockingCall
 }
 
 // wait serves a blocking call if possible, and otherwise queues it, because a later request in the same entry
 // may unblock it.
-func (a *applying) wait(at int, o *proposer, r *Request) {
+func (a *applying) wait(at int, o *proposer, r *oplog.Request) {
 	a.outcomes[at].Status = Waiting
 	a.waiters = append(a.waiters, waiter{at, o, r, ParseBlocking(r.Calls[0])})
 	if a.served == a.version { // nothing changed since the older blocked calls were tried, so try only the new one

@@ -16,8 +16,8 @@ import (
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
 	"phonond/cluster/tasks"
-	"phonond/fsm"
 	"phonond/redisproto"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -233,7 +233,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	// Clients send INFO when they connect, so a quick reply that omits a group is better than a late one.
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
-	var sizes [fsm.Databases]struct{ keys, expires, ttls int64 }
+	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
 	for _, reply := range tasks.Map(c.owners(), func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
 		for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 			size := &sizes[db.Elems[0].Int]

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/fsm"
+	"phonond/redisproto/command"
 	"phonond/redisproto/glob"
 )
 
@@ -325,8 +325,8 @@ func (v databases) check() error {
 		to := (*v.p)[from]
 		other, twice := taken[to]
 		switch {
-		case from < 0 || from >= fsm.Databases:
-			return fmt.Errorf("there is no database %d in the cluster, only 0 to %d", from, fsm.Databases-1)
+		case from < 0 || from >= command.Databases:
+			return fmt.Errorf("there is no database %d in the cluster, only 0 to %d", from, command.Databases-1)
 		case to < 0: // only negative numbers are rejected: the upper bound depends on the Redis's configuration
 			return fmt.Errorf("there is no database %d in a Redis", to)
 		case twice:

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/rpc"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -138,13 +138,13 @@ func (q readRequest) append(b []byte) []byte {
 		latest = 1
 	}
 	b = append(b, latest)
-	return fsm.AppendCalls(b, q.calls)
+	return oplog.AppendCalls(b, q.calls)
 }
 
 func parseRequest(b []byte) (q readRequest, err error) {
 	d := rpc.Decoder{Rest: b}
 	q.group, q.seen.epoch, q.seen.index, q.latest = string(d.Bytes()), d.Uvarint(), d.Uvarint(), d.Uvarint() == 1
-	calls, rest, err := fsm.DecodeCalls(d.Rest) // fails if an earlier field was malformed
+	calls, rest, err := oplog.DecodeCalls(d.Rest) // fails if an earlier field was malformed
 	if err != nil || len(rest) > 0 || len(calls) == 0 {
 		return q, errRequest
 	}

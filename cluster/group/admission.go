@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // The leader polls the voters' free space every spacePollInterval. A report is valid for spaceMaxAge.
@@ -181,7 +182,7 @@ func (g *Group) spaceFull() error {
 }
 
 // sampleWrite is a typical client write. Health reports use it to ask whether writes would be accepted.
-var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
+var sampleWrite = proposal{Request: (&oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
 
 // admit returns an error if there is not enough disk space or memory for a request. Health reports call it with
 // [sampleWrite], so they reflect every check added here.
@@ -206,7 +207,7 @@ func (g *Group) admit(c *proposal) error {
 // grows reports whether a request may grow the state. Registering a proposer does not count, although it takes
 // a little space: deletions need a registered proposer, and must work while disks are low on space.
 func (g *Group) grows(c *proposal) bool {
-	r, _, err := fsm.DecodeRequest(c.Request)
+	r, _, err := oplog.DecodeRequest(c.Request)
 	if err != nil {
 		return true // unreachable: the leader queues only valid requests
 	}

@@ -16,7 +16,7 @@ import (
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -372,11 +372,11 @@ func TestNoSpaceErrorListsNodeIDsNotReplicaNames(t *testing.T) {
 }
 
 func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
-	encode := func(e fsm.Entry) []byte { return appendChecksum(e.Append(nil)) }
+	encode := func(e oplog.Entry) []byte { return appendChecksum(e.Append(nil)) }
 	for name, data := range map[string][]byte{
-		"first entry": encode(fsm.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
-		"tick":        encode(fsm.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
-		"request":     encode(fsm.Entry{Requests: []fsm.Request{{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
+		"first entry": encode(oplog.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
+		"tick":        encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
+		"request":     encode(oplog.Entry{Requests: []oplog.Request{{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
 		"corrupt":     []byte("x"),
 	} {
 		if got, want := opensTerm(data), name == "first entry"; got != want {

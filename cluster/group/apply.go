@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // raftFSM adapts a Group to raft's state machine interfaces.
@@ -42,7 +43,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 }
 
 // decode decodes a Raft command, and also returns its size in the log.
-func (g *Group) decode(l *raft.Log) (e *fsm.Entry, size int, err error) {
+func (g *Group) decode(l *raft.Log) (e *oplog.Entry, size int, err error) {
 	complete, err := g.raft.Expand(l)
 	if err != nil {
 		return nil, 0, err
@@ -207,7 +208,7 @@ func appendChecksum(entry []byte) []byte {
 }
 
 // decodeChecked verifies the checksum of an entry and decodes it.
-func decodeChecked(data []byte) (*fsm.Entry, error) {
+func decodeChecked(data []byte) (*oplog.Entry, error) {
 	if len(data) < 4 {
 		return nil, errChecksum
 	}
@@ -215,5 +216,5 @@ func decodeChecked(data []byte) (*fsm.Entry, error) {
 	if crc32.Checksum(entry, castagnoli) != sum {
 		return nil, errChecksum
 	}
-	return fsm.DecodeEntry(entry)
+	return oplog.DecodeEntry(entry)
 }

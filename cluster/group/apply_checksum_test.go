@@ -6,18 +6,18 @@ import (
 	"reflect"
 	"testing"
 
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
 // Any bytes from the log store are either rejected or decode to an entry that survives a round trip. The
 // checksum detects every change to one byte or to four consecutive bytes.
 func FuzzDecodeChecked(f *testing.F) {
-	e := &fsm.Entry{Epoch: 1, Term: 7, Stamp: 1000, Requests: []fsm.Request{
-		{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"},
-		{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: []command.Call{{Args: [][]byte{[]byte("SET"), []byte("k"), []byte("v")}}}},
+	e := &oplog.Entry{Epoch: 1, Term: 7, Stamp: 1000, Requests: []oplog.Request{
+		{Kind: oplog.RegisterProposer, ProposerID: 1, Node: "n"},
+		{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: []command.Call{{Args: [][]byte{[]byte("SET"), []byte("k"), []byte("v")}}}},
 	}}
-	for i, b := range [][]byte{e.Append(nil), (&fsm.Entry{}).Append(nil), {}, appendChecksum(e.Append(nil)), make([]byte, 40)} {
+	for i, b := range [][]byte{e.Append(nil), (&oplog.Entry{}).Append(nil), {}, appendChecksum(e.Append(nil)), make([]byte, 40)} {
 		f.Add(b, uint16(10*i), uint32(1)<<i)
 	}
 	f.Fuzz(func(t *testing.T, b []byte, at uint16, damage uint32) {
@@ -51,7 +51,7 @@ func checkDecode(t *testing.T, data []byte) {
 	t.Helper()
 	e, err := decodeChecked(data)
 	if err != nil {
-		if e != nil || !errors.Is(err, errChecksum) && !errors.Is(err, fsm.ErrEntry) {
+		if e != nil || !errors.Is(err, errChecksum) && !errors.Is(err, oplog.ErrEntry) {
 			t.Fatalf("decodeChecked(%x) = %v, %v; want no entry and a checksum or format error", data, e, err)
 		}
 		return

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm"
-	"phonond/redisproto/resp"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
 )
 
 // The test runs random histories with crashes, restarts, partitions and leadership transfers. All replicas
@@ -72,8 +72,8 @@ func (r *harness) changeLeaders(rnd *rand.Rand) {
 				if n.IsLeader() {
 					proposerID++
 					id := uint64(1e6 + proposerID)
-					n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: id, Node: n.name})
-					n.submit(fsm.Request{Kind: fsm.Run, ProposerID: id, Seq: 1, Calls: oneCall("SET", "k", "v", "PX", "1000")})
+					n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: n.name})
+					n.submit(oplog.Request{Kind: oplog.Run, ProposerID: id, Seq: 1, Calls: oneCall("SET", "k", "v", "PX", "1000")})
 				}
 			}
 		}

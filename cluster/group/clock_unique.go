@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/answer"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -89,7 +89,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool
 
 // withExactTimes makes the TIME replies of a proposal unique: see [Group.exactTimes].
 func (g *Group) withExactTimes(c *proposal) {
-	done, inTx := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
+	done, inTx := c.Done, oplog.RequestKind(c.Request[0]) == oplog.Exec
 	c.Done = func(a answer.Answer) {
 		done(a.Refine(func(replies []resp.Value) []resp.Value { return g.exactTimes(c.Calls, replies, inTx) }))
 	}

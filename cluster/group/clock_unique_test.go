@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -89,7 +89,7 @@ func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 			later(microsOf(out.replies[2]))
 
 			req = n.request(call("TIME"), call("SET", "k", "1"), call("TIME"))
-			req.Kind = fsm.Exec
+			req.Kind = oplog.Exec
 			out = <-n.submit(req)
 			later(microsOf(out.replies[0]))
 			if microsOf(out.replies[0]) != microsOf(out.replies[2]) {

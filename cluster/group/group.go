@@ -60,7 +60,7 @@ var errNotProposed = errors.New("blocking call not proposed")
 
 // proposal is an encoded request that waits to be proposed, or is in flight.
 type proposal struct {
-	// Request is the request as [fsm.Request.Append] encodes it. It must be valid, because it is
+	// Request is the request as [oplog.Request.Append] encodes it. It must be valid, because it is
 	// copied into the log unchanged.
 	Request []byte
 	// Calls are the decoded commands of a write. They determine which waiters the entry may serve, and whether

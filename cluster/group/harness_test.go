@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/group/answer"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simnet"
@@ -254,14 +255,14 @@ func sendTo(results chan<- result) func(answer.Answer) {
 }
 
 // send submits an attempt of a request, as a node does, and returns a channel for its outcome.
-func (n *replica) send(req fsm.Request, retry bool) <-chan result {
+func (n *replica) send(req oplog.Request, retry bool) <-chan result {
 	done := make(chan result, 2)
 	n.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r groupapi.Result) { done <- result{r.Replies, r.Err} })
 	return done
 }
 
 // submit proposes a request and returns a channel for its outcome.
-func (n *replica) submit(req fsm.Request) <-chan result {
+func (n *replica) submit(req oplog.Request) <-chan result {
 	done := make(chan result, 2) // capacity 2, so that an erroneous second call of Done does not block
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
 	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: sendTo(done)})
@@ -269,16 +270,16 @@ func (n *replica) submit(req fsm.Request) <-chan result {
 }
 
 // request returns the next request of the replica's proposer.
-func (n *replica) request(calls ...command.Call) fsm.Request {
+func (n *replica) request(calls ...command.Call) oplog.Request {
 	n.proposerState.seq++
-	return fsm.Request{Kind: fsm.Run, ProposerID: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
+	return oplog.Request{Kind: oplog.Run, ProposerID: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
 }
 
 // do executes one command through the log.
 func (n *replica) do(args ...string) (resp.Value, error) {
 	n.harness.t.Helper()
 	if !n.proposerState.opened {
-		if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: n.proposerState.proposerID, Node: n.name}); out.err != nil {
+		if out := <-n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: n.proposerState.proposerID, Node: n.name}); out.err != nil {
 			return resp.Value{}, out.err
 		}
 		n.proposerState.opened = true

@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // leadership is a period in which this replica is leader and serves requests. It lies within one term, but a
@@ -106,7 +107,7 @@ func (g *Group) raiseFirstToken(term uint64) bool {
 	if !unused || g.cfg.CanRaiseTokens == nil || !g.cfg.CanRaiseTokens() {
 		return true
 	}
-	raise := fsm.Request{Kind: fsm.FromLeader, Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))}
+	raise := oplog.Request{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))}
 	f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term, raise)}, 0)
 	if f.Error() != nil {
 		return false
@@ -117,10 +118,10 @@ func (g *Group) raiseFirstToken(term uint64) bool {
 
 // firstEntry encodes an entry that a leader proposes before it serves requests. It does not advance the cluster clock,
 // whose value is known only after all earlier entries are applied.
-func (g *Group) firstEntry(term uint64, requests ...fsm.Request) []byte {
+func (g *Group) firstEntry(term uint64, requests ...oplog.Request) []byte {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	e := fsm.Entry{Term: term, Stamp: g.machine.Clock(), Wall: g.wallAt(g.machine.Clock()), Epoch: g.machine.Epoch(), Requests: requests}
+	e := oplog.Entry{Term: term, Stamp: g.machine.Clock(), Wall: g.wallAt(g.machine.Clock()), Epoch: g.machine.Epoch(), Requests: requests}
 	return appendChecksum(e.Append(nil))
 }
 

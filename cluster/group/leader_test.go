@@ -17,7 +17,7 @@ import (
 	"phonond/cluster/group/answer"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -128,8 +128,8 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 // once executes one command under a new proposer ID.
 func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
 	id := uint64(1e6 + proposerID)
-	open := n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: id, Node: n.name})
-	run := n.submit(fsm.Request{Kind: fsm.Run, ProposerID: id, Seq: 1, Calls: oneCall(args...)})
+	open := n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: n.name})
+	run := n.submit(oplog.Request{Kind: oplog.Run, ProposerID: id, Seq: 1, Calls: oneCall(args...)})
 	<-open
 	out := <-run
 	if out.err != nil {
@@ -345,4 +345,4 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 }
 
 // incr is a request from an unregistered proposer. Its entry is applied, but the request is rejected.
-var incr = (&fsm.Request{Kind: fsm.Run, ProposerID: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)
+var incr = (&oplog.Request{Kind: oplog.Run, ProposerID: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)

@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -232,7 +233,7 @@ func (p *proposer) raiseLevel(logged int) *proposal {
 
 // leaderProposal returns a proposal for calls of the leader itself, whose replies nobody needs.
 func leaderProposal(calls []command.Call) *proposal {
-	r := fsm.Request{Kind: fsm.FromLeader, Calls: calls}
+	r := oplog.Request{Kind: oplog.FromLeader, Calls: calls}
 	return &proposal{Request: r.Append(nil), Done: func(answer.Answer) {}}
 }
 
@@ -262,7 +263,7 @@ func (g *Group) entry(term uint64, timestamp, wall int64, calls []*proposal) []b
 		requests[i] = c.Request
 		bytes += len(c.Request)
 	}
-	e := fsm.Entry{Term: term, Stamp: timestamp, Wall: wall}
+	e := oplog.Entry{Term: term, Stamp: timestamp, Wall: wall}
 	g.mu.RLock()
 	e.Epoch, e.CheckIndex, e.CheckDigest = g.machine.Epoch(), g.machine.Index(), g.machine.Digest()
 	g.mu.RUnlock()

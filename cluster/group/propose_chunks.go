@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // Requests larger than one entry are split into chunks, one per entry, alongside other requests. A huge entry
@@ -84,7 +85,7 @@ func (q *queue) nextChunk() *proposal {
 	from, to := l.sent, min(l.sent+q.chunkSize(), len(l.Request))
 	l.sent = to
 	q.bytes -= int64(to - from)
-	chunk := &proposal{Request: fsm.AppendChunk(nil, l.Request, from, to)}
+	chunk := &proposal{Request: oplog.AppendChunk(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
 		chunk.Calls, chunk.Done, chunk.complete = l.Calls, l.Done, l.proposal
@@ -121,13 +122,13 @@ func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, c
 		}
 		complete, from, size := c.Request, 0, p.queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
-			chunk := &proposal{Request: fsm.AppendChunk(nil, complete, from, from+size)}
+			chunk := &proposal{Request: oplog.AppendChunk(nil, complete, from, from+size)}
 			// Wait for each chunk, or raft would batch them into one large write. If one fails, the last chunk
 			// has no effect.
 			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}
 		}
-		c.Request = fsm.AppendChunk(nil, complete, from, len(complete))
+		c.Request = oplog.AppendChunk(nil, complete, from, len(complete))
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // longestEntry returns the size of the largest entry in a replica's log.
@@ -143,7 +143,7 @@ func TestLargeScriptWritesAreSplitOverSeveralLogEntries(t *testing.T) {
 		n.must("SET", "k", "v")
 		for _, text := range []string{"", "sleep 1s\n"} {
 			req := n.request(call("EVAL", text+"SET KEYS[1] "+large, "1", "large"))
-			req.Kind = fsm.Exec
+			req.Kind = oplog.Exec
 			if out := <-n.evaluate(req); out.err != nil || out.replies[0].IsError() {
 				t.Fatalf("EVAL = %+v, want success", out)
 			}

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -44,7 +45,7 @@ func runDistant(t *testing.T, configure func(*Config), test func(r *harness, n *
 }
 
 // unacked returns a request that does not acknowledge earlier ones, so that they can be in flight together.
-func (n *replica) unacked(args ...string) fsm.Request {
+func (n *replica) unacked(args ...string) oplog.Request {
 	req := n.request(call(args...))
 	req.Acked = 1
 	return req
@@ -188,7 +189,7 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 			req := n.unacked("EVAL", "GET KEYS[1]", "1", "k")
 			if watched {
 				n.View(func(m fsm.State) {
-					req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: m.Version(0, []byte("k"))}}
+					req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: m.Version(0, []byte("k"))}}
 				})
 			}
 			n.queue.mu.Lock()

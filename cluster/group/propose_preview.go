@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // previewLifetime is how long a preview is reused. Each change makes it share less memory with the real state.
@@ -77,7 +78,7 @@ func (p *proposer) previewEntry(index uint64) error {
 	}
 	outcomes, err := p.preview.Apply(index, l.Term, e)
 	for i, out := range outcomes {
-		if r := &e.Requests[i]; r.Kind == fsm.Wait && out.Status == fsm.Applied {
+		if r := &e.Requests[i]; r.Kind == oplog.Wait && out.Status == fsm.Applied {
 			p.waiters.noteServed(requestID{r.ProposerID, r.Seq})
 		}
 	}

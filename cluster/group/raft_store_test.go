@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/storage"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // peer is a voter that the test drives directly.
@@ -194,7 +194,7 @@ func TestHungDiskWriteStopsReplica(t *testing.T) {
 // A replica that skipped the entry would diverge. Nothing is cached after a restart, so every entry is read
 // from disk once a leader is elected.
 func TestCorruptLogEntryStopsReplica(t *testing.T) {
-	sealedBy := func(l *raft.Log, change func(*fsm.Entry)) {
+	sealedBy := func(l *raft.Log, change func(*oplog.Entry)) {
 		e, err := decodeChecked(l.Data)
 		must(t, err)
 		change(e)
@@ -209,17 +209,17 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errChecksum, storage.DamageAdvice},
 		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errChecksum, storage.DamageAdvice},
 		{"newer version", func(l *raft.Log) error {
-			sealedBy(l, func(*fsm.Entry) {})
+			sealedBy(l, func(*oplog.Entry) {})
 			entry := l.Data[:len(l.Data)-4]
-			entry[0] = fsm.EntryVersion + 1
+			entry[0] = oplog.EntryVersion + 1
 			l.Data = appendChecksum(entry)
 			return nil
-		}, fsm.ErrEntry, "format version 2"},
+		}, oplog.ErrEntry, "format version 2"},
 		{"unreadable", func(*raft.Log) error { return errDisk }, errDisk, "reading entry"},
 		{"unknown command", func(l *raft.Log) error {
-			sealedBy(l, func(e *fsm.Entry) { e.Requests[0].Calls[0].Args[0] = []byte("NOSUCH") })
+			sealedBy(l, func(e *oplog.Entry) { e.Requests[0].Calls[0].Args[0] = []byte("NOSUCH") })
 			return nil
-		}, fsm.ErrEntry, `"NOSUCH`},
+		}, oplog.ErrEntry, `"NOSUCH`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			runGroup(t, func(r *harness) {

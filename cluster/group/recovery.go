@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -56,7 +57,7 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 	}
 	defer func() { err = errors.Join(err, to.Storage.Close()) }()
 	if to.Calls != nil {
-		e := fsm.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.wallAt(m.Clock()), Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: to.Calls}}}
+		e := oplog.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.wallAt(m.Clock()), Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: to.Calls}}}
 		end.Index++
 		done, err := m.Apply(end.Index, end.Term, &e)
 		if err != nil {

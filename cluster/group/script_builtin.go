@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/group/answer"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -23,7 +24,7 @@ type builtinScript struct {
 // asBuiltin returns the request as a builtinScript, or nil if the Lua interpreter must run it.
 func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
-	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
+	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != oplog.Run || len(e.Request.Reads) > 0 {
 		return nil
 	}
 	c := calls[0]

@@ -7,6 +7,7 @@ import (
 	"phonond/cluster/group/answer"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -30,7 +31,7 @@ const (
 // A slow script's effects go into a later entry, if that can validate its read set. Otherwise it runs again. Its
 // result is discarded once the leadership has ended, because the entries that were in flight may be lost.
 type evaluation struct {
-	Request fsm.Request
+	Request oplog.Request
 	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even if
 	// it writes nothing, because only the log can tell whether that attempt was applied and with which replies.
 	// No entry is needed if this replica already has the replies.
@@ -163,14 +164,14 @@ func (g *Group) try(t *evaluated) {
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // if the log applies these, the router resends the calls
 		return
 	}
-	if t.Request.Kind == fsm.Exec && t.fork.Fenced(t.Request.Calls...) {
+	if t.Request.Kind == oplog.Exec && t.fork.Fenced(t.Request.Calls...) {
 		t.replies = slices.Repeat([]resp.Value{fsm.ErrRestoring}, len(t.Request.Calls))
 		return
 	}
 	ctx, running, end := g.runningScripts.begin(g.stopped)
 	defer end()
 	t.ctx, t.running, t.aborted = ctx, running, t.abortedEarlier
-	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
+	t.replies = t.run(t.Request.Calls, t.Request.Kind == oplog.Exec)
 	t.abortedEarlier = t.aborted
 	if g.stopped.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -103,7 +104,7 @@ func runScripted(t *testing.T, test func(r *harness)) {
 }
 
 // evaluate submits a request with scripts.
-func (n *replica) evaluate(req fsm.Request) <-chan result {
+func (n *replica) evaluate(req oplog.Request) <-chan result {
 	done := make(chan result, 2)
 	n.beginScript(&evaluation{Request: req, Done: sendTo(done)})
 	return done
@@ -114,10 +115,10 @@ func (n *replica) evaluate(req fsm.Request) <-chan result {
 func (n *replica) evaluateAsOtherProposer(calls ...command.Call) <-chan result {
 	n.harness.t.Helper()
 	const proposerID = 1 << 40
-	if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposerID, Node: n.name}); out.err != nil {
+	if out := <-n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: proposerID, Node: n.name}); out.err != nil {
 		n.harness.t.Fatal(out.err)
 	}
-	return n.evaluate(fsm.Request{Kind: fsm.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
+	return n.evaluate(oplog.Request{Kind: oplog.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
 }
 
 // eval runs a script with one key.
@@ -298,13 +299,13 @@ func TestScriptInTransactionSeesEarlierWritesAndHonorsWatch(t *testing.T) {
 		n.must("SET", "k", "1")
 		version := n.machine.Version(0, []byte("k"))
 		req := n.request(call("INCR", "k"), call("EVAL", "GET KEYS[1]\nSET copy $", "1", "k"), call("GET", "copy"))
-		req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: version}}
+		req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: version}}
 		out := <-n.evaluate(req)
 		if out.err != nil || len(out.replies) != 3 || out.replies[2].Str != "2" {
 			t.Fatalf("EXEC = %+v, want 3 replies ending in 2", out)
 		}
 		again := n.request(call("EVAL", "SET copy no", "0"))
-		again.Kind, again.Reads = fsm.Exec, req.Reads
+		again.Kind, again.Reads = oplog.Exec, req.Reads
 		if out := <-n.evaluate(again); !errors.Is(out.err, groupapi.ErrConflict) {
 			t.Fatalf("EXEC after a watched key changed = %+v, want ErrConflict", out)
 		}
@@ -451,7 +452,7 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 		if killed := n.KillScripts(); killed != 0 {
 			t.Errorf("KillScripts = %d with no script running, want 0", killed)
 		}
-		for _, kind := range []fsm.RequestKind{fsm.Run, fsm.Exec} {
+		for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
 			req := n.request(call("INCR", "k"), call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), call("INCR", "k"))
 			req.Kind = kind
 			slow := n.evaluate(req)
@@ -460,7 +461,7 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 			if out.err != nil || out.replies[1].Str != "ERR "+errKilled.Error() {
 				t.Fatalf("killed script = %+v, want the SCRIPT KILL error", out)
 			}
-			if last := out.replies[2]; kind == fsm.Run && last.Kind != resp.None || kind == fsm.Exec && last.Int != 4 {
+			if last := out.replies[2]; kind == oplog.Run && last.Kind != resp.None || kind == oplog.Exec && last.Int != 4 {
 				t.Errorf("call after the killed script = %+v, want it executed only in a transaction", last)
 			}
 		}
@@ -569,7 +570,7 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 			long + "GET none": "ERR " + errEffectsTooLarge.Error(),
 			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): errLongReply.Str,
 		} {
-			for _, kind := range []fsm.RequestKind{fsm.Run, fsm.Exec} {
+			for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
 				before := n.must("INCR", "n").Int
 				req := n.request(call("EVAL", text, "1", "k"), call("INCR", "n"))
 				req.Kind = kind
@@ -577,7 +578,7 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 				if out.err != nil || out.replies[0].Str != want {
 					t.Errorf("oversized script = %v, %.100s; want %s", out.err, out.replies[0].Str, want)
 				}
-				if last := out.replies[1]; kind == fsm.Run && last.Kind != resp.None || kind == fsm.Exec && last.Int != before+1 {
+				if last := out.replies[1]; kind == oplog.Run && last.Kind != resp.None || kind == oplog.Exec && last.Int != before+1 {
 					t.Errorf("call after the oversized script = %+v, want it executed only in a transaction", last)
 				}
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -71,10 +72,10 @@ func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
 		s.lead.Load().clock -= (24 * time.Hour).Milliseconds() // stops the cluster clock, so that no reply depends on timing
 		for _, spec := range clientCommands(dataTable.Specs()) {
 			for _, example := range s.examples(spec) {
-				s.check(example, fsm.Run, false)
-				s.check(example, fsm.Exec, false)
+				s.check(example, oplog.Run, false)
+				s.check(example, oplog.Exec, false)
 				if !spec.Has(command.NoScript) {
-					s.check(example, fsm.Run, true)
+					s.check(example, oplog.Run, true)
 				}
 			}
 		}
@@ -217,14 +218,14 @@ func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value
 			calls[i] = call(strings.Fields(innerScript)...)
 		}
 	}
-	e := fsm.Entry{Epoch: m.Epoch(), Term: m.Term(), Stamp: m.Clock(), Wall: m.Clock() + m.Offset(), Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: calls}}}
+	e := oplog.Entry{Epoch: m.Epoch(), Term: m.Term(), Stamp: m.Clock(), Wall: m.Clock() + m.Offset(), Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: calls}}}
 	outcomes, err := m.Apply(m.Index()+1, m.Term(), &e)
 	must(t, err)
 	return outcomes[0].Replies
 }
 
 // check runs a command behind the slow script in one request, or as the script's last command.
-func (s *serialTest) check(line string, kind fsm.RequestKind, inScript bool) {
+func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 	s.reset()
 	t, initial := s.harness.t, s.machine.Preview()
 	claim, tested, other := s.calls(serialScript)[0], s.calls(line)[0], s.calls(serialOther)
@@ -235,7 +236,7 @@ func (s *serialTest) check(line string, kind fsm.RequestKind, inScript bool) {
 	}
 	slow := s.send(req, false)
 	time.Sleep(2 * slowScriptThreshold)
-	theirs, ours := <-s.send(fsm.Request{Kind: fsm.FromLeader, Calls: other}, false), <-slow
+	theirs, ours := <-s.send(oplog.Request{Kind: oplog.FromLeader, Calls: other}, false), <-slow
 	if ours.err != nil || theirs.err != nil {
 		t.Fatalf("%s: %v; the other client: %v", line, ours.err, theirs.err)
 	}
@@ -248,7 +249,7 @@ func (s *serialTest) check(line string, kind fsm.RequestKind, inScript bool) {
 	}
 	got, serial := outcome(s.machine, ours.replies[len(ours.replies)-1], theirs.replies), []string{}
 	for before := range 3 { // how many of the two commands precede the other client's
-		if before == 1 && (kind == fsm.Exec || inScript) {
+		if before == 1 && (kind == oplog.Exec || inScript) {
 			continue
 		}
 		m, pair := initial.Preview(), []command.Call{claim, tested}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -184,9 +185,9 @@ func sizeOf(args [][]byte) (n int) {
 }
 
 // request encodes the log request that applies the scripts' writes on every replica.
-func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
-	r := fsm.Request{
-		Kind: fsm.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
+func (t *speculation) request(of *oplog.Request, replies []resp.Value) []byte {
+	r := oplog.Request{
+		Kind: oplog.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
 		Reads: of.Reads, Calls: t.effects, Replies: replies,
 	}
 	t.reads.Guard(&r)

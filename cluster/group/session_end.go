@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/group/answer"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -105,7 +106,7 @@ func (g *Group) drainEverywhere(lead *leadership, ids []string, buckets fsm.Buck
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
 // the given leadership has ended, it proposes nothing.
 func (g *Group) proposeForSessions(lead *leadership, buckets fsm.Buckets, name string, ids []string, args ...string) error {
-	req := fsm.Request{Kind: fsm.FromLeader}
+	req := oplog.Request{Kind: oplog.FromLeader}
 	for _, id := range ids {
 		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call(append([]string{name, id}, args...)...))
 	}

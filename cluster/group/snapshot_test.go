@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -44,13 +45,13 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// A restored snapshot does not list the keys that changed. The reader of fsm.Changes (the mirror) learns that
+// A restored snapshot does not list the keys that changed. The reader of changefeed.Feed (the mirror) learns that
 // it may have missed changes, and sees the state that includes them.
 func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		var changes *fsm.Changes
+		var changes *changefeed.Feed
 		r.config = func(c *Config) {
-			changes = fsm.NewChanges(func(int, string) bool { return true }, 10)
+			changes = changefeed.New(func(int, string) bool { return true }, 10)
 			c.Machine.Changes = changes
 		}
 		n := r.open("v")

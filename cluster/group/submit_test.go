@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,8 +38,8 @@ func TestSlowScriptDoesNotCommitWhatItReadFromRejectedScript(t *testing.T) {
 		n.must("SET", "k", "0")
 		var rejected, slow <-chan result
 		n.inOneBatch(func() {
-			rejected = n.send(fsm.Request{Kind: fsm.Run, ProposerID: 77, Seq: 1, Calls: oneCall("EVAL", "INCR k", "0")}, false)
-			slow = n.send(fsm.Request{Kind: fsm.Run, ProposerID: n.proposerState.proposerID, Seq: 100, Calls: oneCall("EVAL", "GET k\nsleep 10ms\nSET copy $", "0")}, false)
+			rejected = n.send(oplog.Request{Kind: oplog.Run, ProposerID: 77, Seq: 1, Calls: oneCall("EVAL", "INCR k", "0")}, false)
+			slow = n.send(oplog.Request{Kind: oplog.Run, ProposerID: n.proposerState.proposerID, Seq: 100, Calls: oneCall("EVAL", "GET k\nsleep 10ms\nSET copy $", "0")}, false)
 		})
 		if out := <-rejected; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
 			t.Fatalf("the first script = %+v, want ErrUnknownProposer", out)
@@ -77,7 +78,7 @@ func TestRetriedScriptIsAppliedAndPublishedOnce(t *testing.T) {
 				r.leader().must("SCRIPT", "LOAD", script)
 				n.must("SET", "k", "0")
 				req := n.request(call("EVAL", script, "0"))
-				req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: n.machine.Version(0, []byte("k"))}}
+				req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: n.machine.Version(0, []byte("k"))}}
 				var first, retry <-chan result
 				if together {
 					n.inOneBatch(func() { first, retry = n.send(req, false), n.send(req, true) })
@@ -106,7 +107,7 @@ func TestPartitionedLeaderReportsNoTimeoutAndNoConflict(t *testing.T) {
 		n.EndWait(pop)
 		n.EndWait(lock)
 		watching := n.request(call("EVAL", "INCR n", "0"))
-		watching.Kind, watching.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: 1 << 20}} // a version of the next leader
+		watching.Kind, watching.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: 1 << 20}} // a version of the next leader
 		for name, done := range map[string]<-chan result{"BLPOP": popped, "LOCK.ACQUIRE": locked, "EXEC": n.send(watching, false)} {
 			if out := <-done; !errors.Is(out.err, groupapi.ErrNotLeader) && !errors.Is(out.err, groupapi.ErrUncertain) {
 				t.Errorf("%s = %+v, want an error that makes the node retry", name, out)
@@ -142,7 +143,7 @@ func TestTransactionWithScriptDoesNotOvertakeLockWaiter(t *testing.T) {
 		n.take("reader", "60000", "SHARED")
 		n.sendWait(1, "LOCK.ACQUIRE", "k", "writer", "60000", "WAIT", "0")
 		req := n.request(call("EVAL", "INCR n", "0"), call("LOCK.ACQUIRE", "k", "late", "60000", "SHARED"))
-		req.Kind = fsm.Exec
+		req.Kind = oplog.Exec
 		if out := <-n.send(req, false); out.err != nil || out.replies[1].Kind != resp.NilArray {
 			t.Errorf("EXEC = %+v, want no grant", out)
 		}

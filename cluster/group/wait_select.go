@@ -77,7 +77,7 @@ func (g *Group) waitersFor(calls, queued []*proposal, readyKeys []dbKey) []*prop
 					c.addQueued(queue)
 				}
 			case command.EveryDatabase:
-				for db := range fsm.Databases {
+				for db := range command.Databases {
 					k := dbKey{db, string(keys[len(keys)-1])}
 					c.add(t.pops[k], 1)
 					c.addGroups(t.streams[k], 1)

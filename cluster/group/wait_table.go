@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/group/everywhere"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -57,7 +58,7 @@ const (
 
 func newWaiter(w *attempt) *waiter {
 	c := w.Call
-	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
+	r := oplog.Request{Kind: oplog.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
 	added := &waiter{id: requestID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
 	if !c.Queued {
 		all, _ := c.Spec.Keys(nil, c.Args)

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -45,7 +46,7 @@ type blockedCall struct {
 // registerWaitProposer registers waitProposer with the group.
 func (n *replica) registerWaitProposer() {
 	n.harness.t.Helper()
-	if out := <-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: waitProposer, Node: n.name}); out.err != nil {
+	if out := <-n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: waitProposer, Node: n.name}); out.err != nil {
 		n.harness.t.Fatal(out.err)
 	}
 }
@@ -280,7 +281,7 @@ func TestWaitersAreServedOnlyAfterWholeTransaction(t *testing.T) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		v := n.waitFor(2, "BLPOP", "k", "0")
 		req := n.request(call("RPUSH", "k", "a"), call("RPUSH", "k", "b"), call("LPUSH", "k", "c"), call("RPOP", "k"))
-		req.Kind = fsm.Exec
+		req.Kind = oplog.Exec
 		if out := <-n.submit(req); out.err != nil || out.replies[3].Str != "b" {
 			t.Fatalf("EXEC = %+v, want RPOP to return b", out)
 		}
@@ -474,8 +475,8 @@ func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				first := n.waitFor(1, "BLPOP", "k", "0")
 				const proposerID = 1 << 42
-				<-n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposerID})
-				push := fsm.Request{Kind: fsm.Run, ProposerID: proposerID, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
+				<-n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: proposerID})
+				push := oplog.Request{Kind: oplog.Run, ProposerID: proposerID, Seq: 1, Calls: oneCall("RPUSH", "k", "x")}
 				n.submit(push)
 				time.Sleep(time.Duration(after) * time.Millisecond / 2)
 				r.crash(n.name)

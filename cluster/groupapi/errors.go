@@ -20,7 +20,7 @@ var (
 	// unacknowledged ones. The request was not applied.
 	ErrBusy = errors.New("too many pending requests")
 	// ErrUnknownProposer is returned when the request's proposer ID is not registered with the group: see
-	// [fsm.Request]. This attempt was not applied.
+	// [oplog.Request]. This attempt was not applied.
 	ErrUnknownProposer = errors.New("proposer is not registered with the group")
 	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
 	ErrConflict = errors.New("a key in the read set has changed")

@@ -7,23 +7,24 @@ import (
 
 	"phonond/cluster/status"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // Request is one attempt to execute a batch of calls on the leader.
 type Request struct {
-	fsm.Request        // the request ID and calls; a read-only request sets only Calls
-	Encoded     []byte // the encoded fsm.Request, copied into the log as is; nil if the request is read-only
-	Retry       bool   // an earlier attempt may have been applied
-	Wait        *Wait  // set for a blocking call; the pointer identifies this attempt when the client stops waiting
+	oplog.Request        // the request ID and calls; a read-only request sets only Calls
+	Encoded       []byte // the encoded oplog.Request, copied into the log as is; nil if the request is read-only
+	Retry         bool   // an earlier attempt may have been applied
+	Wait          *Wait  // set for a blocking call; the pointer identifies this attempt when the client stops waiting
 }
 
 // Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
 // the same leader or the next one. Once it is submitted, only the leader may access its fields.
 type Wait struct {
 	ProposerID, Seq uint64   // the request ID
-	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
+	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [oplog.Request]
 	Call            *fsm.BlockingCall
 	Since           time.Time // when the client started waiting
 	// Ended is true if the client has stopped waiting. The call then gets the reply of an earlier attempt that

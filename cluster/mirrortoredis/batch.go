@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/fsm"
+	"phonond/fsm/changefeed"
 )
 
 // batch accumulates the commands of the next transaction.
@@ -92,7 +92,7 @@ func (d *batch) all() [][]any {
 
 // put adds the commands that write a key's value to the target Redis. It sends only a delta if change is
 // non-nil and the previous value is known, and the whole value otherwise.
-func (c *copier) put(ctx context.Context, d *batch, db int, key string, i fsm.Image, change *fsm.Change) error {
+func (c *copier) put(ctx context.Context, d *batch, db int, key string, i changefeed.Image, change *changefeed.Change) error {
 	to, ok := c.database(db)
 	if !ok {
 		c.noteMissingDatabase(db)
@@ -131,7 +131,7 @@ func (c *copier) put(ctx context.Context, d *batch, db int, key string, i fsm.Im
 
 // putLarge builds a value under a temporary key over several transactions and then renames it, so readers never
 // see a partial value. The temporary key expires if the copy is abandoned.
-func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i fsm.Image) error {
+func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i changefeed.Image) error {
 	part := c.cursorKey() + ":part"
 	if !d.empty() {
 		if err := c.commit(ctx, d); err != nil {
@@ -166,7 +166,7 @@ func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i f
 	return nil
 }
 
-func expire(d *batch, db int, key string, i fsm.Image) {
+func expire(d *batch, db int, key string, i changefeed.Image) {
 	if at := i.ExpireAt(); at != 0 {
 		d.do(db, "PEXPIREAT", key, at)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/fsm"
+	"phonond/fsm/changefeed"
 	"phonond/redisproto/externalredis"
 )
 
@@ -28,7 +28,7 @@ const ttlTolerance = 1000
 // item is a key with its value.
 type item struct {
 	key   string
-	image fsm.Image
+	image changefeed.Image
 }
 
 // differing compares keys against a target database and returns those that differ.
@@ -94,7 +94,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 }
 
 // compareKey compares one key. If toCopy is false, it checks that the key is absent from the target.
-func (v *verifier) compareKey(ctx context.Context, to int, key string, i fsm.Image, toCopy bool) (difference, error) {
+func (v *verifier) compareKey(ctx context.Context, to int, key string, i changefeed.Image, toCopy bool) (difference, error) {
 	if toCopy {
 		found := map[string]difference{}
 		err := v.compareAll(ctx, to, []item{{key, i}}, found)
@@ -111,7 +111,7 @@ func (v *verifier) compareKey(ctx context.Context, to int, key string, i fsm.Ima
 }
 
 // equal reports whether a value is equal to the target's reply.
-func equal(i fsm.Image, reply any) bool {
+func equal(i changefeed.Image, reply any) bool {
 	kind := i.Type()
 	var ours []string
 	for element, value := range i.Elements() {

@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
-	"phonond/fsm"
+	"phonond/redisproto/command"
 	"phonond/redisproto/externalredis"
 	"phonond/redisproto/glob"
 )
@@ -321,7 +321,7 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 	p := conn.redis.Pipeline()
 	found := map[int]*redis.Cmd{}
-	for db := range fsm.Databases {
+	for db := range command.Databases {
 		if to, ok := t.database(db); ok && found[to] == nil {
 			found[to] = p.Do(ctx, "SELECT", to)
 		}

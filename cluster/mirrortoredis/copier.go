@@ -10,7 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
 )
 
 // Copier timing.
@@ -35,7 +36,7 @@ type copier struct {
 	mirror  *mirror
 	group   string
 	source  Source
-	changes *fsm.Changes
+	changes *changefeed.Feed
 	log     *slog.Logger
 	stop    context.CancelFunc // cancels run; set by [Mirror.Add]
 	stopped chan struct{}      // closed when run has returned
@@ -76,7 +77,7 @@ type copier struct {
 	comparison   Comparison // result of the latest comparison: see [Mirror.Verified]
 }
 
-func newCopier(m *mirror, s Source, changes *fsm.Changes) *copier {
+func newCopier(m *mirror, s Source, changes *changefeed.Feed) *copier {
 	return &copier{
 		mirror: m, group: s.Name(), source: s, changes: changes, log: m.cfg.Log.With("group", s.Name()),
 		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout, storedStatus: storedStatus{role: Standby, state: OK},
@@ -327,7 +328,7 @@ func (c *copier) checkKeys(ctx context.Context) error {
 	if err := c.checkOtherGroups(ctx); err != nil || c.resync.Load() {
 		return err
 	}
-	for db := range fsm.Databases {
+	for db := range command.Databases {
 		to, ok := c.database(db)
 		for from := ""; ok && from != "0"; {
 			keys, next, err := c.scan(ctx, c.conn, to, max(from, "0"))

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 )
 
 // maxUncovered caps how many keys per database are listed as examples of data that the settings do not copy.
@@ -22,7 +23,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 		}
 		var payloads []string
 		v.source.View(func(m fsm.State) {
-			cursor = m.Images(db, cursor, pageSize, func(key string, _ fsm.Image) {
+			cursor = m.Images(db, cursor, pageSize, func(key string, _ changefeed.Image) {
 				if name, ok := fsm.ResourceOf(key); ok && strings.HasSuffix(key, ".nodelist") {
 					if i, ok := payload(m, db, name); ok && i.Type() == "string" {
 						payloads = append(payloads, name)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/redisproto/command"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -62,8 +63,8 @@ func TestResendingListAfterClockShiftDoesNotDuplicateAppends(t *testing.T) {
 	for i := range 1000 {
 		list = append(list, fmt.Sprint("element ", i))
 	}
-	c.do(fsm.Databases-1, list...)
-	c.do(fsm.Databases-1, "PEXPIRE", "list.1", "100000000")
+	c.do(command.Databases-1, list...)
+	c.do(command.Databases-1, "PEXPIRE", "list.1", "100000000")
 	m, r := c.prepare("a", Target{Addresses: []string{addr}})
 	r.follow(0)
 	b := &advancingReplica{replica: r}
@@ -72,7 +73,7 @@ func TestResendingListAfterClockShiftDoesNotDuplicateAppends(t *testing.T) {
 
 	c.term, c.ahead = 2, 2*maxDrift // simulate a new leader whose clock is ahead
 	for i := range 200 {
-		c.do(fsm.Databases-1, "RPUSH", "list.1", fmt.Sprint("later ", i))
+		c.do(command.Databases-1, "RPUSH", "list.1", fmt.Sprint("later ", i))
 	}
 	b.upTo.Store(int64(len(c.entries)))
 	await(t, "all entries", func() bool { return int(r.index()) == len(c.entries) })

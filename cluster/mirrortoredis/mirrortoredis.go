@@ -5,7 +5,7 @@
 // # How a copy works
 //
 // Copying is asynchronous: client writes never wait for it. As a group applies log entries, its state machine
-// records the names of the changed keys in a change list ([fsm.Changes]). The mirror reads their current values
+// records the names of the changed keys in a change list ([changefeed.Feed]). The mirror reads their current values
 // from the local replica and writes them to the target.
 //
 // Writer: for each group, one node in the region copies the keys. The others stand by.
@@ -54,6 +54,8 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
 )
 
 // Target specifies the Redis to write to and the keys to copy.
@@ -96,7 +98,7 @@ func (t *Target) selection(missingDBs []int) string {
 // cursorDB returns the target database that holds the mirror's progress hashes (cursors).
 func (t *Target) cursorDB() int {
 	cursorDB := -1
-	for db := range fsm.Databases {
+	for db := range command.Databases {
 		if to, ok := t.database(db); ok && (cursorDB < 0 || to < cursorDB) {
 			cursorDB = to
 		}
@@ -156,7 +158,7 @@ type Mirror interface {
 	Wanted(db int, key string) bool
 	// Add starts copying the keys of a group. c is the list in which the group's state machine records
 	// its changes.
-	Add(s Source, c *fsm.Changes)
+	Add(s Source, c *changefeed.Feed)
 	// Remove stops copying a group's keys on this node, and waits until the copier has stopped reading the replica.
 	Remove(group string)
 	// Status returns the state of each group's copy.
@@ -232,7 +234,7 @@ func (m *mirror) Wanted(db int, key string) bool {
 	return ok && m.filter.copies(key)
 }
 
-func (m *mirror) Add(s Source, c *fsm.Changes) {
+func (m *mirror) Add(s Source, c *changefeed.Feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := newCopier(m, s, c)

@@ -13,6 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
 	"phonond/redisproto/externalredis"
 	"phonond/scripts/harness/proctest"
 )
@@ -153,8 +155,8 @@ func (c content) equal(o content) bool {
 func contents(r *replica, prefix string) map[string]content {
 	all := map[string]content{}
 	r.View(func(m fsm.State) {
-		for db := range fsm.Databases {
-			m.Images(db, 0, 1<<30, func(key string, i fsm.Image) {
+		for db := range command.Databases {
+			m.Images(db, 0, 1<<30, func(key string, i changefeed.Image) {
 				if strings.Contains(key, ".") && !i.Held() {
 					var list []string
 					for a, b := range i.Elements() {

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 	"phonond/redisproto/externalredis"
 )
 
@@ -123,7 +124,7 @@ const minFragment = fsm.BackupBlock / 8
 // ownsChange reports whether this group is responsible for copying a change. A migrated key is copied as soon as
 // it is stored, which is before the group serves it, unless it may be incomplete. The resync after the migration
 // copies it then.
-func (c *copier) ownsChange(m fsm.State, ch *fsm.Change) bool {
+func (c *copier) ownsChange(m fsm.State, ch *changefeed.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true
 	}
@@ -149,6 +150,6 @@ func (c *copier) isExtra(m fsm.State, db int, key string) bool {
 }
 
 // isCopied reports whether a key stored by this group belongs in the target.
-func (c *copier) isCopied(m fsm.State, db int, key string, i fsm.Image) bool {
+func (c *copier) isCopied(m fsm.State, db int, key string, i changefeed.Image) bool {
 	return c.mirror.Wanted(db, key) && copiesValue(key, i) && m.Serves([]byte(key))
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -22,7 +24,7 @@ type cluster struct {
 	t       *testing.T
 	name    string
 	epoch   uint64
-	entries []*fsm.Entry
+	entries []*oplog.Entry
 	began   time.Time
 	term    uint64
 	ahead   int64 // how many ms the leader's wall clock is ahead
@@ -41,8 +43,8 @@ func (c *cluster) do(db int, args ...string) {
 		call.Args = append(call.Args, []byte(a))
 	}
 	now := time.Now()
-	c.entries = append(c.entries, &fsm.Entry{
-		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: []command.Call{call}}},
+	c.entries = append(c.entries, &oplog.Entry{
+		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{call}}},
 	})
 }
 
@@ -51,7 +53,7 @@ type replica struct {
 	c       *cluster
 	mu      sync.RWMutex
 	machine fsm.Machine
-	changes *fsm.Changes
+	changes *changefeed.Feed
 
 	generation uint64
 	outdated   []uint64     // the disaster recoveries that the replica's node considers superseded
@@ -79,7 +81,7 @@ func (r *replica) Now() (clock int64) {
 
 // newReplica returns a replica that has applied nothing.
 func (c *cluster) newReplica(m *mirror) *replica {
-	r := &replica{c: c, changes: fsm.NewChanges(m.Wanted, 100_000)}
+	r := &replica{c: c, changes: changefeed.New(m.Wanted, 100_000)}
 	r.machine = fsm.New(r.config())
 	return r
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 )
 
 // An in-place restore deletes keys and stores them again over many log entries. Clients cannot see the states in
@@ -17,7 +18,7 @@ var errRestoring = errors.New("a restore is replacing keys")
 func replacing(m fsm.State) bool { return m.Restoring().Phase == fsm.RestoreApplying }
 
 // postpone leaves a change to a sweep if a restore is replacing its key, and reports whether it did.
-func (c *copier) postpone(m fsm.State, ch *fsm.Change) bool {
+func (c *copier) postpone(m fsm.State, ch *changefeed.Change) bool {
 	if ch.All || !replacing(m) || !fsm.RestoreCovers(m.Restoring().Prefix, ch.Key) {
 		return false
 	}

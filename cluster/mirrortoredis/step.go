@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 )
 
 // pageSize is the number of keys read per call of [Source.View]. It is small because View blocks the apply loop.
@@ -16,18 +17,18 @@ const pageSize = 128
 type position struct{ version, index uint64 }
 
 // positionBefore returns the position just before a change.
-func positionBefore(ch *fsm.Change) position { return position{ch.Version - 1, ch.Index - 1} }
+func positionBefore(ch *changefeed.Change) position { return position{ch.Version - 1, ch.Index - 1} }
 
 // pendingChange is a change taken from the change list, with the key's value at that moment.
 type pendingChange struct {
-	change fsm.Change
-	image  fsm.Image
+	change changefeed.Change
+	image  changefeed.Image
 	toCopy bool // false if the key must be deleted from the target
 }
 
 // payload returns a key's value and whether to copy it. Missing keys, locks and other keys with holders must
 // not be in the target.
-func payload(m fsm.State, db int, key string) (i fsm.Image, toCopy bool) {
+func payload(m fsm.State, db int, key string) (i changefeed.Image, toCopy bool) {
 	i, ok := m.Image(db, key)
 	return i, ok && copiesValue(key, i)
 }
@@ -71,7 +72,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	done, err := c.copyAll(ctx, list, end)
 	c.update(func(n *storedStatus) { n.copying = 0 })
 	if err != nil {
-		var back []fsm.Change
+		var back []changefeed.Change
 		for _, s := range list[done:] {
 			back = append(back, s.change)
 		}
@@ -152,9 +153,9 @@ func (c *copier) advance(ctx context.Context, d *batch, to position) error {
 func (c *copier) freeMemory(ctx context.Context) error {
 	// Update the cursor first, or a standby node would consider this one dead and take over.
 	err := c.deleteByScript(ctx, nil)
-	var rest [][]fsm.Change
+	var rest [][]changefeed.Change
 	for left := c.changes.Len(); left > 0 && err == nil; left -= pageSize {
-		var changes, later []fsm.Change
+		var changes, later []changefeed.Change
 		var gone []dbKey
 		c.source.View(func(m fsm.State) {
 			changes = c.changes.Take(pageSize)

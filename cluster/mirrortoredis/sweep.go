@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
 )
 
 // sweep reconciles one target database with the cluster when the change list is insufficient. The writer runs
@@ -56,7 +58,7 @@ func (c *copier) resume() {
 func (c *copier) findGaps(m fsm.State) {
 	if known := c.changes.Since(); known > c.reached.version {
 		since := c.reached.version
-		for db := range fsm.Databases {
+		for db := range command.Databases {
 			if m.ReplacedSince(db, since) {
 				c.addSweep(sweep{db: db, from: c.reached, findExtra: true})
 			} else {
@@ -67,7 +69,7 @@ func (c *copier) findGaps(m fsm.State) {
 	}
 	if drift := m.Offset() - c.offset; max(drift, -drift) > maxDrift {
 		c.offset = m.Offset()
-		for db := range fsm.Databases {
+		for db := range command.Databases {
 			c.addSweep(sweep{db: db, from: c.reached, onlyExpiring: true})
 		}
 	}
@@ -80,7 +82,7 @@ const maxDrift = 300
 // starts over if this one does not finish.
 func (c *copier) startResync() {
 	c.sweeps, c.reached = nil, position{version: c.changes.Since()}
-	for db := range fsm.Databases {
+	for db := range command.Databases {
 		c.addSweep(sweep{db: db, findExtra: true})
 	}
 }
@@ -128,7 +130,7 @@ func (c *copier) sweep(ctx context.Context) error {
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
 	var list []item
 	err = c.viewComplete(func(m fsm.State) {
-		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i fsm.Image) {
+		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i changefeed.Image) {
 			s.read++
 			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
 				list = append(list, item{key, i})

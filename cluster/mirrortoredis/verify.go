@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/changefeed"
 	"phonond/redisproto/command"
 )
 
@@ -85,7 +86,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	v := &verifier{c, conn}
 	c.updateComparison(func(r *Comparison) { r.Keys = v.keys() })
 	var suspects []dbKey
-	for db := range fsm.Databases {
+	for db := range command.Databases {
 		if err := v.findUncovered(ctx, db); err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 // keys returns how many keys the group has, whether they are copied or not.
 func (v *verifier) keys() (n uint64) {
 	v.source.View(func(m fsm.State) {
-		for db := range fsm.Databases {
+		for db := range command.Databases {
 			n += uint64(size(m, db))
 		}
 	})
@@ -128,7 +129,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		var list []item
 		v.source.View(func(m fsm.State) {
-			cursor = m.Images(db, cursor, pageSize, func(key string, i fsm.Image) {
+			cursor = m.Images(db, cursor, pageSize, func(key string, i changefeed.Image) {
 				if v.isCopied(m, db, key, i) {
 					list = append(list, item{key, i})
 				}
@@ -203,7 +204,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 	for n := 0; n < len(suspects); n += pageSize {
 		for _, s := range suspects[n:min(n+pageSize, len(suspects))] {
 			to, _ := v.mirror.cfg.Target.database(s.db)
-			var i fsm.Image
+			var i changefeed.Image
 			var toCopy bool
 			v.source.View(func(m fsm.State) { i, toCopy = payload(m, s.db, s.key) })
 			differs, err := v.compareKey(ctx, to, s.key, i, toCopy)
@@ -231,7 +232,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 }
 
 // expires reports whether a key is about to expire, or may just have expired in the target.
-func (v *verifier) expires(i fsm.Image) bool {
+func (v *verifier) expires(i changefeed.Image) bool {
 	var now int64
 	clock := v.source.Now()
 	v.source.View(func(m fsm.State) { now = clock + m.Offset() })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // chunk is a range of slots whose keys migrate together. Commands on those keys wait meanwhile.
@@ -185,7 +186,7 @@ const clearBatch = 4000
 // clear deletes migrated keys from the source. Its last entry also records that all slots below slot are done, and so
 // follows all others, and the step after if that is not nil.
 func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
-	var byDB [fsm.Databases][]string
+	var byDB [command.Databases][]string
 	for _, k := range keys {
 		byDB[k.DB] = append(byDB[k.DB], k.Key)
 	}

@@ -23,7 +23,7 @@ import (
 	"phonond/cluster/route"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
-	"phonond/fsm"
+	"phonond/fsm/changefeed"
 	"phonond/fsm/system"
 )
 
@@ -145,7 +145,7 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 		Timing:        m.Timing(spec.Home), LeaseGrant: m.leaseGrant(), PriorLeaseGrant: m.priorGrant, Uptime: m.Uptime, Fatal: m.Fatal, Log: m.Log,
 	}
 	if m.Mirror != nil && spec.Name != placement.System {
-		conf.Machine.Changes = fsm.NewChanges(m.Mirror.Wanted, maxMirrorBacklog)
+		conf.Machine.Changes = changefeed.New(m.Mirror.Wanted, maxMirrorBacklog)
 	}
 	opened, err := m.OpenGroup(&conf, g)
 	if err != nil {

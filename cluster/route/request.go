@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -24,16 +25,16 @@ type request struct {
 	at            []int // the index of each call in the pipeline
 	full          bool  // no more calls may be added
 	readOnly      bool
-	kind          fsm.RequestKind
+	kind          oplog.RequestKind
 	watched       []command.KeyVersion
 	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
 	wait          *wait  // set for a blocking call
 
-	ids          *requestIDs // the source of the request id; nil for reads
-	decoded      fsm.Request // the request to send; zero for reads
-	body         []byte      // the encoding of the field decoded; nil for reads
-	maybeApplied bool        // some attempt may have been applied
-	leaderServes bool        // see [Router.servesDespitePartition]
+	ids          *requestIDs   // the source of the request id; nil for reads
+	decoded      oplog.Request // the request to send; zero for reads
+	body         []byte        // the encoding of the field decoded; nil for reads
+	maybeApplied bool          // some attempt may have been applied
+	leaderServes bool          // see [Router.servesDespitePartition]
 
 	replies []resp.Value // replies to the first len(replies) calls
 	err     error        // why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached
@@ -168,7 +169,7 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 		return &Error{Group: q.group, Cause: r.busyCause(q.group)}
 	}
 	q.ids = ids
-	q.decoded = fsm.Request{Kind: cmp.Or(q.kind, fsm.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.decoded = oplog.Request{Kind: cmp.Or(q.kind, oplog.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
 }

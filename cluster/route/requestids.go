@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // maxInFlight bounds this node's in-flight requests per group. It is half the group's deduplication window, so
@@ -90,7 +91,7 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	if ids.registeredAt.After(began) {
 		return
 	}
-	req := fsm.Request{Kind: fsm.RegisterProposer, ProposerID: ids.proposer, Node: r.peers.Self}
+	req := oplog.Request{Kind: oplog.RegisterProposer, ProposerID: ids.proposer, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
 	if _, err := r.await(ctx, q, r.try(q)); err == nil {
 		ids.registeredAt = time.Now()

@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -107,7 +108,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
 			return nil, errReply
 		}
-		q := &request{group: name, calls: calls, kind: fsm.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
+		q := &request{group: name, calls: calls, kind: oplog.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
 		if len(watched) > 0 {
 			q.pinnedAddress = watched[0].Group // versions are not comparable across recoveries
 		}

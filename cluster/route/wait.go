@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -82,7 +83,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call, re
 	}
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
-	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: seq, Done: done, Calls: []command.Call{c}}
+	req := oplog.Request{Kind: oplog.Wait, ProposerID: ws.proposer, Seq: seq, Done: done, Calls: []command.Call{c}}
 	w := &wait{Wait: groupapi.Wait{ProposerID: ws.proposer, Seq: seq, Done: done, Call: call}, client: client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }

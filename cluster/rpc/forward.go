@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -50,7 +51,7 @@ func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
 		}
 		if b = AppendString(b, address); kind == frameRead {
-			return fsm.AppendCalls(b, r.Calls)
+			return oplog.AppendCalls(b, r.Calls)
 		}
 		if w := r.Wait; w != nil && w.Term != 0 { // a wait has no use for Acked, and releases that lack the term ignore it
 			withTerm := r.Request
@@ -74,13 +75,13 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 	}
 	r := groupapi.Request{Retry: f.kind == frameRetry}
 	if f.kind == frameRead {
-		r.Calls, body, err = fsm.DecodeCalls(body)
+		r.Calls, body, err = oplog.DecodeCalls(body)
 	} else {
 		r.Encoded = body
-		r.Request, body, err = fsm.DecodeRequest(body)
+		r.Request, body, err = oplog.DecodeRequest(body)
 	}
 	calls := r.Calls
-	if err != nil || len(body) > 0 || r.Kind == fsm.FromLeader || r.Kind == fsm.Chunk || !p.resolveSpecs(name, calls) {
+	if err != nil || len(body) > 0 || r.Kind == oplog.FromLeader || r.Kind == oplog.Chunk || !p.resolveSpecs(name, calls) {
 		done(failed(ErrRejected))
 		return
 	}

@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -73,8 +74,8 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		done(failed(err))
 		return
 	}
-	req, body, err := fsm.DecodeRequest(body)
-	if err != nil || len(body) > 0 || req.Kind != fsm.Wait || !p.resolveSpecs(name, req.Calls) || !req.Calls[0].Spec.Has(command.Blocking) {
+	req, body, err := oplog.DecodeRequest(body)
+	if err != nil || len(body) > 0 || req.Kind != oplog.Wait || !p.resolveSpecs(name, req.Calls) || !req.Calls[0].Spec.Has(command.Blocking) {
 		done(failed(ErrRejected))
 		return
 	}
@@ -119,7 +120,7 @@ const sourceExpiry = time.Hour
 //
 // A frame carries the time waited so far but not its own transit time, which varies. To keep waiters in order,
 // a call never counts as older than an earlier call (by sequence number) from the same proposer.
-func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
+func (wc *waitSources) admit(req *oplog.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
 	wc.mu.Lock()
 	defer wc.mu.Unlock()
 	now := time.Now()

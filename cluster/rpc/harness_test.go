@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/scripts/harness/simnet"
 )
@@ -56,7 +57,7 @@ func bubble(t *testing.T, test func(r *harness)) {
 		for !r.east.IsLeader() {
 			time.Sleep(10 * time.Millisecond)
 		}
-		r.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: proposer, Node: "x"})
+		r.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: proposer, Node: "x"})
 		r.e, r.x = r.newPeers("e"), r.newPeers("x")
 		r.e.OnNotify = func(in []byte) ([]byte, error) {
 			if string(in) == "garbage" {
@@ -101,7 +102,7 @@ func (soloStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 // proposer is a proposer id that is registered with group east.
 const proposer = 7
 
-func (r *harness) submit(req fsm.Request) {
+func (r *harness) submit(req oplog.Request) {
 	done := make(chan error, 1)
 	r.east.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil)}, func(res groupapi.Result) { done <- res.Err })
 	if err := <-done; err != nil {
@@ -112,7 +113,7 @@ func (r *harness) submit(req fsm.Request) {
 // write applies a command to group east.
 func (r *harness) write(args ...string) {
 	r.seq++
-	r.submit(fsm.Request{Kind: fsm.Run, ProposerID: proposer, Seq: r.seq, Acked: r.seq, Calls: calls(args...)})
+	r.submit(oplog.Request{Kind: oplog.Run, ProposerID: proposer, Seq: r.seq, Acked: r.seq, Calls: calls(args...)})
 }
 
 func calls(args ...string) []command.Call { return []command.Call{dataTable.Call(args...)} }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // relayedConn is a connection on a slow path, which a test can supersede.
@@ -43,7 +43,7 @@ func TestSupersededConnectionIsReplacedWithoutLoss(t *testing.T) {
 		r.e.Register(map[string]Handler{"slow": func([]byte) ([]byte, error) { time.Sleep(8 * time.Second); return nil, nil }})
 		called, waited := make(chan error, 1), make(chan error, 1)
 		go func() { _, err := r.x.Call(t.Context(), "e", "slow", nil); called <- err }()
-		wait := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
+		wait := oplog.Request{Kind: oplog.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
 		r.x.Peer("e").Forward("east", &groupapi.Request{Request: wait, Encoded: wait.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}}, func(a Reply) { waited <- a.Err })
 
 		var sent []string

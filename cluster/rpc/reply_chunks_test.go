@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
 func readOf(group string, args ...string) []byte {
-	return fsm.AppendCalls(AppendString(nil, group), calls(args...))
+	return oplog.AppendCalls(AppendString(nil, group), calls(args...))
 }
 
 // TestSmallReplyOvertakesChunkedReply sends a small read after the first chunk of a large reply has arrived.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
@@ -24,7 +24,7 @@ func rawCalls(args ...string) []command.Call {
 }
 
 func waitPayload(seq uint64, args ...string) []byte {
-	req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: seq, Calls: rawCalls(args...)}
+	req := oplog.Request{Kind: oplog.Wait, ProposerID: proposer, Seq: seq, Calls: rawCalls(args...)}
 	return req.Append(AppendString([]byte{0, 0}, "east"))
 }
 
@@ -32,7 +32,7 @@ func waitPayload(seq uint64, args ...string) []byte {
 func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 	named := func(group string, body []byte) []byte { return append(AppendString(nil, group), body...) }
 	request := func(args ...string) []byte {
-		req := fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
+		req := oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
 		return req.Append(nil)
 	}
 	good := request("SET", "k", "v")
@@ -60,7 +60,7 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			{"a container alone", frameWrite, named("east", request("SCRIPT")), ErrRejected},
 			{"too few arguments", frameWrite, named("east", request("SET", "k")), ErrRejected},
 			{"a command of the system group", frameWrite, named("east", request("SYS.SET")), ErrRejected},
-			{"a read of a command that is unknown", frameRead, named("east", fsm.AppendCalls(nil, rawCalls("NOSUCH"))), ErrRejected},
+			{"a read of a command that is unknown", frameRead, named("east", oplog.AppendCalls(nil, rawCalls("NOSUCH"))), ErrRejected},
 			{"a read that is truncated", frameRead, named("east", []byte{1, 0, 2, 3}), ErrRejected},
 			{"a heartbeat for an unknown group", frameHeartbeat, named("north", nil), ErrNoReplica},
 			{"a truncated heartbeat", frameHeartbeat, []byte{4}, ErrRejected},
@@ -82,7 +82,7 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			t.Errorf("invalid requests added %d log entries, want 0", more)
 		}
 		// A write sent in a read frame changes nothing.
-		a := w.roundTrip(frameRead, named("east", fsm.AppendCalls(nil, rawCalls("SET", "k", "v"))))
+		a := w.roundTrip(frameRead, named("east", oplog.AppendCalls(nil, rawCalls("SET", "k", "v"))))
 		if len(a.Replies) != 1 || !a.Replies[0].IsError() {
 			t.Errorf("SET in a read frame = %+v, want an error reply", a)
 		}
@@ -134,7 +134,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 		r.write("SET", "large", strings.Repeat("x", 1<<20))
 		w := r.dial()
 		w.send(frameWait, 1000, waitPayload(1000, "BLPOP", "list", "0"))
-		w.send(frameRead, 1001, fsm.AppendCalls(AppendString(nil, "east"), slices.Repeat(calls("GET", "large"), 16)))
+		w.send(frameRead, 1001, oplog.AppendCalls(AppendString(nil, "east"), slices.Repeat(calls("GET", "large"), 16)))
 		for range 16 {
 			time.Sleep(time.Second)
 			if _, err := io.CopyN(io.Discard, w.in, 1<<20); err != nil {
@@ -165,7 +165,7 @@ func TestForwardedBlockingCallsQueueInOrderOfSending(t *testing.T) {
 	frames := uint64(0)
 	begun := func(proposerID, seq uint64, since time.Duration) time.Duration {
 		frames++
-		at, ok := wc.admit(&fsm.Request{ProposerID: proposerID, Seq: seq}, conn, frames, now.Add(since))
+		at, ok := wc.admit(&oplog.Request{ProposerID: proposerID, Seq: seq}, conn, frames, now.Add(since))
 		if !ok {
 			t.Fatal("frame from the newest connection was rejected")
 		}
@@ -189,14 +189,14 @@ func TestForwardedBlockingCallsQueueInOrderOfSending(t *testing.T) {
 		}
 	}
 	frames = 0
-	if _, ok := wc.admit(&fsm.Request{ProposerID: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
+	if _, ok := wc.admit(&oplog.Request{ProposerID: 1, Seq: 6}, &remoteWaits{}, frames, now); ok {
 		t.Error("frame from a replaced connection was accepted")
 	}
 }
 
 func TestCanceledBlockingCallLeavesNoStateOnServer(t *testing.T) {
 	bubble(t, func(r *harness) {
-		req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
+		req := oplog.Request{Kind: oplog.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
 		peer, got := r.x.Peer("e"), make(chan Reply, 1)
 		id := peer.Forward("east", &groupapi.Request{Encoded: req.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}}, func(a Reply) { got <- a })
 		time.Sleep(time.Minute)

@@ -9,12 +9,13 @@ import (
 
 	"phonond/cluster/membership"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 func TestOnlyPermanentErrorsPreventRestart(t *testing.T) {
 	for err, want := range map[error]int{
 		membership.ErrLeft: 78, membership.ErrReplaced: 78, membership.ErrStaleDirectory: 78, fsm.ErrDiverged: 78,
-		fsm.ErrEntry: 1, syscall.EIO: 1, syscall.ENOSPC: 1, syscall.EADDRNOTAVAIL: 1,
+		oplog.ErrEntry: 1, syscall.EIO: 1, syscall.ENOSPC: 1, syscall.EADDRNOTAVAIL: 1,
 	} {
 		if got := exitCode(fmt.Errorf("group east: %w", err)); got != want {
 			t.Errorf("%v: exit code %d, want %d", err, got, want)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -127,7 +128,7 @@ type group struct {
 func newGroup(t *testing.T) *group {
 	g := &group{t: t}
 	g.m = fsm.New(g.config())
-	g.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"})
+	g.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: 1, Node: "n"})
 	return g
 }
 
@@ -137,9 +138,9 @@ func (g *group) config() fsm.Config {
 	return fsm.Config{Group: "system", Table: table, OnPanic: func(name string, panicked any) { g.t.Errorf("%s panicked: %v", name, panicked) }}
 }
 
-func (g *group) apply(r fsm.Request) fsm.Outcome {
+func (g *group) apply(r oplog.Request) fsm.Outcome {
 	g.t.Helper()
-	out, err := g.m.Apply(g.m.Index()+1, 1, &fsm.Entry{Epoch: 1, Term: 1, Requests: []fsm.Request{r}})
+	out, err := g.m.Apply(g.m.Index()+1, 1, &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{r}})
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -154,7 +155,7 @@ func (g *group) do(args ...string) resp.Value {
 	for _, a := range args {
 		c.Args = append(c.Args, []byte(a))
 	}
-	v := g.apply(fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: g.n, Acked: g.n, Calls: []command.Call{c}}).Replies[0]
+	v := g.apply(oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: g.n, Acked: g.n, Calls: []command.Call{c}}).Replies[0]
 	if v.IsError() && strings.ContainsAny(v.Str, "\r\n") {
 		g.t.Fatalf("%q: error reply %q contains a line break", args, v.Str)
 	}

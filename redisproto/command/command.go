@@ -265,6 +265,9 @@ func smallInt(b []byte) (int, bool) {
 	return n, true
 }
 
+// Databases is the number of databases that clients can choose from with SELECT.
+const Databases = 16
+
 // Call is one command with its arguments, as a client sent it, and the database that the client
 // had selected.
 type Call struct {

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -147,7 +148,7 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 // requireEmpty replies with an error if the cluster holds any key.
 func (c *Commands) requireEmpty() resp.Value {
 	for _, group := range c.State.Load().RegionNames() {
-		for db := range fsm.Databases {
+		for db := range command.Databases {
 			switch size := c.Router().RunOne(c.Peers.Ctx, db, group, "dbsize"); {
 			case size.IsError():
 				return size

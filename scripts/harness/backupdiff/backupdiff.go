@@ -11,6 +11,7 @@ import (
 
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -57,7 +58,7 @@ func Read(file io.Reader) (*Content, error) {
 			c.keys[name{i.DB, string(i.Key)}] = entry{}
 			raw = append(raw, i.Raw...)
 		}
-		e := fsm.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []fsm.Request{{Kind: fsm.FromLeader, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
+		e := oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
 		done, err := m.Apply(m.Index()+1, 1, &e)
 		if err == nil && done[0].Replies[0].IsError() {
 			err = errors.New(done[0].Replies[0].Str)

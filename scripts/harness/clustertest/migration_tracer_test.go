@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 )
 
 // chunkTracer follows the chunks of migrations with one source and one target, in the entries that leaders apply.
@@ -47,7 +48,7 @@ func (replicaTracer) Submitted(groupapi.Request) func(error) { return func(error
 
 func (replicaTracer) Recovered(fsm.Snapshot) {}
 
-func (t replicaTracer) Applying(_ fsm.Position, e *fsm.Entry, state raft.RaftState, _ uint64) func() {
+func (t replicaTracer) Applying(_ fsm.Position, e *oplog.Entry, state raft.RaftState, _ uint64) func() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, r := range e.Requests {

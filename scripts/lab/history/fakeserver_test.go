@@ -15,6 +15,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/fsm/lua"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -48,7 +49,7 @@ type server struct {
 	mu    sync.Mutex
 	table fsm.Table
 	m     fsm.Machine
-	log   []fsm.Entry
+	log   []oplog.Entry
 	late  sync.WaitGroup
 	lua   *lua.Engine
 }
@@ -58,7 +59,7 @@ var errReset = errors.New("connection reset by peer")
 func newServer(seed uint64, d defect) *server {
 	s := &server{defect: d, rng: rand.New(rand.NewPCG(seed, 99)), start: time.Now(), table: fsm.DataCommands(), lua: lua.New(lua.Limits{})}
 	s.rebuild(nil)
-	s.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"})
+	s.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: 1, Node: "n"})
 	for _, args := range Setup() {
 		s.run(args)
 	}
@@ -66,14 +67,14 @@ func newServer(seed uint64, d defect) *server {
 }
 
 // rebuild replays log into a new state machine.
-func (s *server) rebuild(log []fsm.Entry) {
+func (s *server) rebuild(log []oplog.Entry) {
 	s.m, s.log = fsm.New(fsm.Config{Group: "g", Table: s.table}), nil
 	for _, e := range log {
 		s.append(e)
 	}
 }
 
-func (s *server) append(e fsm.Entry) []fsm.Outcome {
+func (s *server) append(e oplog.Entry) []fsm.Outcome {
 	s.log = append(s.log, e)
 	out, err := s.m.Apply(uint64(len(s.log)), 1, &e)
 	if err != nil {
@@ -82,12 +83,12 @@ func (s *server) append(e fsm.Entry) []fsm.Outcome {
 	return out
 }
 
-func (s *server) apply(r fsm.Request) []fsm.Outcome {
+func (s *server) apply(r oplog.Request) []fsm.Outcome {
 	clock := time.Since(s.start).Milliseconds() + 1000
 	if s.defect == expiresEarly {
 		clock = clock * 105 / 100
 	}
-	return s.append(fsm.Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: clock, Requests: []fsm.Request{r}})
+	return s.append(oplog.Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: clock, Requests: []oplog.Request{r}})
 }
 
 // run executes a command on the fake server's state machine.
@@ -96,7 +97,7 @@ func (s *server) run(args []string) resp.Value {
 	if c := s.table.Lookup(call.Args); c != nil && c.Rewrite != nil {
 		call.Args = c.Rewrite(call.Args)
 	}
-	return s.apply(fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
+	return s.apply(oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: seq, Acked: seq, Calls: []command.Call{call}})[0].Replies[0]
 }
 
 // script runs a script that is not built in, using the Lua engine.

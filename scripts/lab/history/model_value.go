@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // valueModel is the model of keys without a TTL. It runs the real state machine. A state is the encoding, by
-// [fsm.AppendCalls], of the commands that would create the current values, so equal values are equal states
+// [oplog.AppendCalls], of the commands that would create the current values, so equal values are equal states
 // however they were reached.
 type valueModel struct {
 	table fsm.Table
@@ -64,7 +65,7 @@ func wordSet(words string) map[string]bool {
 func newValueModel(table fsm.Table, keys []string) *valueModel {
 	v := &valueModel{table: table, done: map[transition]result{}}
 	v.m = fsm.New(fsm.Config{Group: "model", Table: table})
-	v.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: modelProposer, Node: "model"})
+	v.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: modelProposer, Node: "model"})
 	for _, k := range slices.Sorted(slices.Values(keys)) {
 		v.keys = append(v.keys, []byte(k))
 	}
@@ -72,7 +73,7 @@ func newValueModel(table fsm.Table, keys []string) *valueModel {
 	return v
 }
 
-func (v *valueModel) start() any { return string(fsm.AppendCalls(nil, nil)) }
+func (v *valueModel) start() any { return string(oplog.AppendCalls(nil, nil)) }
 
 func (v *valueModel) equal(a, b any) bool { return a == b }
 
@@ -90,7 +91,7 @@ func (v *valueModel) step(state any, op *Op) (fits bool, next any) {
 func (v *valueModel) expected(state any, op *Op) string { return v.do(state.(string), op).reply }
 
 func (v *valueModel) describe(state any) string {
-	calls, _, err := fsm.DecodeCalls([]byte(state.(string)))
+	calls, _, err := oplog.DecodeCalls([]byte(state.(string)))
 	if err != nil {
 		return err.Error()
 	}
@@ -159,7 +160,7 @@ func (v *valueModel) restore(state string) {
 	if v.at == state {
 		return
 	}
-	calls, _, err := fsm.DecodeCalls([]byte(state))
+	calls, _, err := oplog.DecodeCalls([]byte(state))
 	if err != nil {
 		panic(err) // cannot happen: the encoding comes from the state method
 	}
@@ -204,19 +205,19 @@ func (v *valueModel) state() string {
 		write.Args[1] = key
 		calls = append(calls, write)
 	}
-	return string(fsm.AppendCalls(nil, calls))
+	return string(oplog.AppendCalls(nil, calls))
 }
 
 // run applies calls to the state machine as one log entry.
 func (v *valueModel) run(calls ...command.Call) []resp.Value {
 	v.seq++
-	out := v.apply(fsm.Request{Kind: fsm.Run, ProposerID: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})
+	out := v.apply(oplog.Request{Kind: oplog.Run, ProposerID: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})
 	return out[0].Replies
 }
 
-func (v *valueModel) apply(r fsm.Request) []fsm.Outcome {
-	out, err := v.m.Apply(v.m.Index()+1, 1, &fsm.Entry{
-		Epoch: v.m.Epoch(), Term: 1, Stamp: modelClock, Wall: modelClock, Requests: []fsm.Request{r},
+func (v *valueModel) apply(r oplog.Request) []fsm.Outcome {
+	out, err := v.m.Apply(v.m.Index()+1, 1, &oplog.Entry{
+		Epoch: v.m.Epoch(), Term: 1, Stamp: modelClock, Wall: modelClock, Requests: []oplog.Request{r},
 	})
 	if err != nil || out[0].Status != fsm.Applied {
 		panic("history: the model's state machine rejected an entry")

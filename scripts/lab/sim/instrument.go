@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/sim/replay"
 	"phonond/scripts/lab/sim/witness"
@@ -55,7 +56,7 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 	}
 }
 
-func (t tracer) Applying(m fsm.Position, e *fsm.Entry, state raft.RaftState, term uint64) (applied func()) {
+func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func()) {
 	before, version := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}, m.StateVersion()
 	return func() {
 		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time

@@ -9,7 +9,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
@@ -38,20 +38,20 @@ type result struct {
 func newWriter(g *group.Group) (*writer, error) {
 	w := &writer{g: g, proposer: rand.Uint64()}
 	out := make(chan result, 1)
-	w.send(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: w.proposer, Node: "n1"}, time.Now(), out)
+	w.send(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: w.proposer, Node: "n1"}, time.Now(), out)
 	return w, (<-out).err
 }
 
-func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
+func (w *writer) send(req oplog.Request, since time.Time, out chan<- result) {
 	w.g.Submit(groupapi.Request{Encoded: req.Append(nil)}, func(r groupapi.Result) {
 		out <- result{r.Replies, r.Err, time.Since(since)}
 	})
 }
 
 // next builds the next request. acked is the lowest sequence number whose reply must still be kept.
-func (w *writer) next(acked uint64, calls ...command.Call) fsm.Request {
+func (w *writer) next(acked uint64, calls ...command.Call) oplog.Request {
 	w.seq++
-	return fsm.Request{Kind: fsm.Run, ProposerID: w.proposer, Seq: w.seq, Acked: acked, Calls: calls}
+	return oplog.Request{Kind: oplog.Run, ProposerID: w.proposer, Seq: w.seq, Acked: acked, Calls: calls}
 }
 
 func call(args ...string) command.Call {

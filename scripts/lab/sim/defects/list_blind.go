@@ -46,7 +46,7 @@ var blind = []Defect{
 	{
 		Name: "served-inside-transaction", What: "waiters are served between the commands of a transaction",
 		File:  "fsm/apply.go",
-		Edits: []Edit{{"if r.Kind == Run {\n\t\t\ta.serve()", "if r.Kind != Effects {\n\t\t\ta.serve()"}},
+		Edits: []Edit{{"if r.Kind == oplog.Run {\n\t\t\ta.serve()", "if r.Kind != oplog.Effects {\n\t\t\ta.serve()"}},
 	},
 	{
 		Name: "first-expiry-frees-all", What: "a shared lock or semaphore expires with its first grant instead of its last",

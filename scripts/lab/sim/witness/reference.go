@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
@@ -124,10 +125,10 @@ func (*host) Log(int, string)                        {}
 // checkOriginal checks that a logged transaction or script has the replies and the effects of the original request.
 func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Value) bool {
 	calls, logged := q.Calls[:len(replies)], at.logged.Calls
-	if at.logged.Kind == fsm.Run {
+	if at.logged.Kind == oplog.Run {
 		calls, logged, replies = calls[at.call:][:1], logged[at.call:][:1], replies[at.call:]
 	}
-	r := reference{Witness: w, state: at.before.Copy(), since: q.sent, early: at.logged.Kind == fsm.Effects}
+	r := reference{Witness: w, state: at.before.Copy(), since: q.sent, early: at.logged.Kind == oplog.Effects}
 	for i, c := range calls {
 		if want := r.run(c, replies[i], fsm.Fork.Try); !equal(wire(want), wire(replies[i])) {
 			w.Report("not serializable: %v answers call %d of %s\n got %s\nwant %s", s, i, showCalls(calls), show(replies[i]), show(want))
@@ -137,7 +138,7 @@ func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Va
 	for _, m := range r.messages {
 		w.messages[m]++
 	}
-	if at.logged.Kind == fsm.Exec { // the log has the original
+	if at.logged.Kind == oplog.Exec { // the log has the original
 		return true
 	}
 	actual := at.before.Copy()

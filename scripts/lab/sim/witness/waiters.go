@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -88,7 +89,7 @@ func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
 }
 
 // checkWakeups checks the waiters of a leader that has just applied e.
-func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
+func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 	for _, a := range r.attempts {
 		if a.answered != 0 || a.replica != r {
 			continue
@@ -105,9 +106,9 @@ func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
 			a.rounds = 0
 		case a.rounds == 0:
 			a.rounds, a.index, a.ready = 1, s.Index(), r.Now()
-		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q fsm.Request) bool { // not just the backlog ahead of the call
+		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q oplog.Request) bool { // not just the backlog ahead of the call
 			later := r.requests[requestID{r.shadow.name, q.ProposerID, q.Seq}]
-			return q.Kind == fsm.Run && later != nil && later.sent > a.ready+leases
+			return q.Kind == oplog.Run && later != nil && later.sent > a.ready+leases
 		}):
 			if a.rounds, a.index = a.rounds+1, s.Index(); a.rounds > wakeRounds && r.Now() > a.ready+wakeWithin {
 				r.Report("lost wakeup: leader %s could have served %s since %v, and has not by %v", r.name, showCalls(a.Calls), a.ready, s)

@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/fsm/lua"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -75,7 +76,7 @@ type state struct {
 
 // step is a call of a logged request, with the state before it.
 type step struct {
-	logged *fsm.Request
+	logged *oplog.Request
 	call   int
 	before fsm.Fork
 }
@@ -87,7 +88,7 @@ type requestID struct {
 
 // request is a request as its node first sent it.
 type request struct {
-	fsm.Request
+	oplog.Request
 	sent   time.Duration
 	logged bool  // an entry has carried it
 	ops    []*op // for each call, the operation that it belongs to, or nil
@@ -126,8 +127,8 @@ func (w *Witness) Replica(c *group.Config, silence func() time.Duration) *Replic
 	g, m := w.groups[c.Name], c.Machine
 	r := &Replica{w, g, c.Replica, nil, c.Limits.EntryBytes > 0, fsm.Config{
 		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
-		Executing: func(r *fsm.Request, i int, s fsm.Fork) {
-			if r.Kind == fsm.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == fsm.Exec || r.Kind == fsm.Effects) {
+		Executing: func(r *oplog.Request, i int, s fsm.Fork) {
+			if r.Kind == oplog.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == oplog.Exec || r.Kind == oplog.Effects) {
 				g.steps = append(g.steps, step{r, i, s.Copy()})
 			}
 		},
@@ -161,21 +162,21 @@ func (r *Replica) Recovered(s fsm.Snapshot) {
 func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	original, _, _ := fsm.DecodeRequest(bytes.Clone(q.Encoded)) // a read stays empty
+	original, _, _ := oplog.DecodeRequest(bytes.Clone(q.Encoded)) // a read stays empty
 	if q.Wait != nil {
-		original = fsm.Request{Kind: fsm.Wait, ProposerID: q.Wait.ProposerID, Seq: q.Wait.Seq}
-		original.Calls, _, _ = fsm.DecodeCalls(fsm.AppendCalls(nil, []command.Call{q.Wait.Call.Call}))
+		original = oplog.Request{Kind: oplog.Wait, ProposerID: q.Wait.ProposerID, Seq: q.Wait.Seq}
+		original.Calls, _, _ = oplog.DecodeCalls(oplog.AppendCalls(nil, []command.Call{q.Wait.Call.Call}))
 	}
 	id := requestID{r.shadow.name, original.ProposerID, original.Seq}
 	if r.requests[id] == nil && len(original.Calls) > 0 {
 		ops := make([]*op, len(original.Calls))
 		for i := range original.Calls {
 			original.Calls[i].Spec = table.Lookup(original.Calls[i].Args)
-			if original.Kind != fsm.Exec {
+			if original.Kind != oplog.Exec {
 				ops[i] = r.ops[identity(id.group, original.Calls[i])]
 			}
 		}
-		if original.Kind == fsm.Exec {
+		if original.Kind == oplog.Exec {
 			ops[0] = r.ops["MULTI "+identity("", original.Calls...)]
 		}
 		r.requests[id] = &request{original, r.Now(), false, ops}
@@ -213,7 +214,7 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 }
 
 // Applied records that e has taken the replica from the state before to m.
-func (r *Replica) Applied(before Digest, e *fsm.Entry, m fsm.Position, leads bool) {
+func (r *Replica) Applied(before Digest, e *oplog.Entry, m fsm.Position, leads bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	after := Digest{m.Epoch(), m.Digest()}
@@ -232,7 +233,7 @@ func (r *Replica) Applied(before Digest, e *fsm.Entry, m fsm.Position, leads boo
 }
 
 // apply applies an entry to the shadow, and credits its replies to the clients' operations.
-func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
+func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 	s := &state{Machine: parent.Preview(), parent: parent, generation: parent.generation}
 	r.shadow.steps, parent.next = nil, s
 	outcomes, err := s.Apply(at.Index(), at.Term(), e)
@@ -268,7 +269,7 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 				}
 			}
 		}
-		if q.Kind == fsm.Exec && len(replies) > 0 {
+		if q.Kind == oplog.Exec && len(replies) > 0 {
 			replies = []resp.Value{resp.List(replies...)}
 		}
 		for n, reply := range replies {
@@ -280,9 +281,9 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 }
 
 // checkExpiry checks that a leader expires no session within a TTL of an acknowledged keep-alive.
-func (r *Replica) checkExpiry(s *state, q fsm.Request) {
+func (r *Replica) checkExpiry(s *state, q oplog.Request) {
 	for _, c := range q.Calls {
-		if q.Kind == fsm.FromLeader && string(c.Args[0]) == fsm.SessionStop && r.shadow.generation == 0 {
+		if q.Kind == oplog.FromLeader && string(c.Args[0]) == fsm.SessionStop && r.shadow.generation == 0 {
 			info, kept := s.parent.Read(table.Call("session.show", string(c.Args[1]))), r.shadow.keptAlive[string(c.Args[1])]
 			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
 				r.Report("session expired early: %s was kept alive at %v, and ends in %v", c.Args[1], kept, s)

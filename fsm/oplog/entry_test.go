@@ -1,21 +1,30 @@
-package fsm
+package oplog
 
 import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
-	"strings"
 	"testing"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
+
+const testWall = 1_700_000_000_000
+
+func callOf(db int, args ...string) command.Call {
+	c := command.Call{DB: db}
+	for _, a := range args {
+		c.Args = append(c.Args, []byte(a))
+	}
+	return c
+}
 
 // sampleEntry returns an entry with the request kinds of the first release.
 func sampleEntry() *Entry {
@@ -46,6 +55,18 @@ func laterEntry() *Entry {
 		},
 		{Kind: Wait, ProposerID: 6, Seq: 90, Done: []uint64{3, 88}, Calls: []command.Call{callOf(1, "BLPOP", "q", "0")}},
 	}}
+}
+
+// chunkEntry returns an entry with the second and third chunk of a request.
+func chunkEntry() *Entry {
+	calls := []command.Call{callOf(0, "SET", "large", "a long value")}
+	whole := (&Request{Kind: Run, ProposerID: 7, Seq: 3, Acked: 1, Calls: calls}).Append(nil)
+	e := &Entry{Epoch: 1, Term: 8, Stamp: 123458, Wall: testWall}
+	for _, from := range []int{10, 20} {
+		r, _, _ := DecodeRequest(AppendChunk(nil, whole, from, from+10))
+		e.Requests = append(e.Requests, r)
+	}
+	return e
 }
 
 func TestEntryEncodingRoundTrip(t *testing.T) {
@@ -106,43 +127,6 @@ func TestCorruptEntryIsRejected(t *testing.T) {
 	}
 }
 
-// FuzzDecodeEntry feeds arbitrary bytes to DecodeEntry. It must either reject them with bounded allocation, or
-// return an entry that round-trips and that a machine applies or rejects without a panic.
-func FuzzDecodeEntry(f *testing.F) {
-	f.Add(sampleEntry().Append(nil))
-	f.Add(laterEntry().Append(nil))
-	f.Add(chunkEntry().Append(nil))
-	for _, b := range randomLog(rand.New(rand.NewPCG(1, 1)), 5) {
-		f.Add(b)
-	}
-	for _, b := range oversizedCountEntries(64) {
-		f.Add(b)
-	}
-	table := DataCommands()
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var e *Entry
-		var err error
-		boundedAlloc(t, len(b), func() { e, err = DecodeEntry(b) })
-		if err != nil {
-			if !errors.Is(err, ErrEntry) || e != nil {
-				t.Fatalf("DecodeEntry = %v, %v, want nil and ErrEntry", e, err)
-			}
-			return
-		}
-		again, err := DecodeEntry(e.Append(nil))
-		if err != nil || !reflect.DeepEqual(again, e) {
-			t.Fatalf("round trip of %+v = %+v, %v", e, again, err)
-		}
-		cfg := testConfig()
-		cfg.Table = table
-		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
-		m := newMachine(cfg)
-		if _, err := m.Apply(1, e.Term, e); err != nil && !errors.Is(err, ErrEntry) {
-			t.Fatal(err)
-		}
-	})
-}
-
 // oversizedCountEntries returns entries in which one count (of requests, reads, calls or arguments) is as large
 // as the remaining length permits, followed by garbage.
 func oversizedCountEntries(trailingBytes int) map[string][]byte {
@@ -165,68 +149,25 @@ func oversizedCountEntries(trailingBytes int) map[string][]byte {
 // validation.
 func TestOversizedCountDoesNotCauseLargeAllocation(t *testing.T) {
 	for what, b := range oversizedCountEntries(1 << 20) {
-		var err error
-		boundedAlloc(t, 0, func() { _, err = DecodeEntry(b) })
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := DecodeEntry(b)
+		runtime.ReadMemStats(&after)
+		if used := after.TotalAlloc - before.TotalAlloc; used > 1<<20 {
+			t.Errorf("%s: allocated %d bytes", what, used)
+		}
 		if !errors.Is(err, ErrEntry) {
 			t.Errorf("%s: error %v, want ErrEntry", what, err)
 		}
 	}
 }
 
-// The golden files were written by releases. Every later release must be able to read their logs and snapshots.
-func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
-	for name, got := range map[string][]byte{
-		"entry-v1.hex":    sampleEntry().Append(nil),
-		"entry-later.hex": laterEntry().Append(nil),
-		"snapshot-v1.hex": snapshotBytes(t, sampleMachine(t)),
-		"snapshot-v2.hex": snapshotBytes(t, migratedMachine(t)),
-		"snapshot-v4.hex": snapshotBytes(t, machineWithReceipts(t)),
-		"entry-piece.hex": chunkEntry().Append(nil),
-		"snapshot-v3.hex": snapshotBytes(t, machineWithChunks(t)),
-
-		"snapshot-v4-jobs.hex": snapshotBytes(t, machineWithJobs(t)),
-		"snapshot-v5.hex":      snapshotBytes(t, machineWithAbsoluteDeadline(t)),
-	} {
-		path := filepath.Join("testdata", name)
-		if *update {
-			if err := os.WriteFile(path, []byte(hex.Dump(got)), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		want, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if hex.Dump(got) != string(want) {
-			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
+// Releases wrote the golden files, and every later release must be able to read their logs.
+func TestEntriesMatchGoldenFiles(t *testing.T) {
+	for name, e := range map[string]*Entry{"entry-v1.hex": sampleEntry(), "entry-later.hex": laterEntry(), "entry-piece.hex": chunkEntry()} {
+		want, err := os.ReadFile(filepath.Join("testdata", name))
+		if got := hex.Dump(e.Append(nil)); err != nil || got != string(want) {
+			t.Errorf("encoding differs from %s (%v):\n%s", name, err, got)
 		}
 	}
-	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t),
-		"snapshot-v5.hex": machineWithAbsoluteDeadline(t)} {
-		b := undump(t, filepath.Join("testdata", name))
-		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
-		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
-			t.Fatalf("golden file %s does not restore to the expected state: %v", name, err)
-		}
-	}
-}
-
-// undump reads the output of [hex.Dump].
-func undump(t *testing.T, path string) []byte {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var digits strings.Builder
-	for line := range strings.Lines(string(text)) {
-		if len(line) > 58 {
-			digits.WriteString(strings.ReplaceAll(line[10:58], " ", ""))
-		}
-	}
-	b, err := hex.DecodeString(digits.String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
 }

@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"phonond/fsm/oplog"
+)
+
+// FuzzDecodeEntry feeds arbitrary bytes to DecodeEntry. It must either reject them with bounded allocation, or
+// return an entry that round-trips and that a machine applies or rejects without a panic.
+func FuzzDecodeEntry(f *testing.F) {
+	for _, name := range []string{"entry-v1.hex", "entry-later.hex", "entry-piece.hex"} {
+		f.Add(undump(f, filepath.Join("oplog", "testdata", name)))
+	}
+	for _, b := range randomLog(rand.New(rand.NewPCG(1, 1)), 5) {
+		f.Add(b)
+	}
+	table := DataCommands()
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var e *oplog.Entry
+		var err error
+		boundedAlloc(t, len(b), func() { e, err = oplog.DecodeEntry(b) })
+		if err != nil {
+			if !errors.Is(err, oplog.ErrEntry) || e != nil {
+				t.Fatalf("DecodeEntry = %v, %v, want nil and ErrEntry", e, err)
+			}
+			return
+		}
+		again, err := oplog.DecodeEntry(e.Append(nil))
+		if err != nil || !reflect.DeepEqual(again, e) {
+			t.Fatalf("round trip of %+v = %+v, %v", e, again, err)
+		}
+		cfg := testConfig()
+		cfg.Table = table
+		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
+		m := newMachine(cfg)
+		if _, err := m.Apply(1, e.Term, e); err != nil && !errors.Is(err, oplog.ErrEntry) {
+			t.Fatal(err)
+		}
+	})
+}
+
+// The golden files were written by releases. Every later release must be able to read their snapshots.
+func TestSnapshotsMatchGoldenFiles(t *testing.T) {
+	for name, got := range map[string][]byte{
+		"snapshot-v1.hex": snapshotBytes(t, sampleMachine(t)),
+		"snapshot-v2.hex": snapshotBytes(t, migratedMachine(t)),
+		"snapshot-v4.hex": snapshotBytes(t, machineWithReceipts(t)),
+		"snapshot-v3.hex": snapshotBytes(t, machineWithChunks(t)),
+
+		"snapshot-v4-jobs.hex": snapshotBytes(t, machineWithJobs(t)),
+		"snapshot-v5.hex":      snapshotBytes(t, machineWithAbsoluteDeadline(t)),
+	} {
+		path := filepath.Join("testdata", name)
+		if *update {
+			if err := os.WriteFile(path, []byte(hex.Dump(got)), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if hex.Dump(got) != string(want) {
+			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
+		}
+	}
+	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t),
+		"snapshot-v5.hex": machineWithAbsoluteDeadline(t)} {
+		b := undump(t, filepath.Join("testdata", name))
+		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
+		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
+			t.Fatalf("golden file %s does not restore to the expected state: %v", name, err)
+		}
+	}
+}
+
+// undump reads the output of [hex.Dump].
+func undump(t testing.TB, path string) []byte {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var digits strings.Builder
+	for line := range strings.Lines(string(text)) {
+		if len(line) > 58 {
+			digits.WriteString(strings.ReplaceAll(line[10:58], " ", ""))
+		}
+	}
+	b, err := hex.DecodeString(digits.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
