@@ -10,7 +10,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/rebalance"
+	"phonond/cluster/migration"
 )
 
 // oldCluster returns a cluster.json written by release 0.1.0, and that release's "phonond dev" configuration.
@@ -36,7 +36,7 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 // older nodes would not understand.
 func TestUpgradeKeepsKeysSpreadAcrossRegions(t *testing.T) {
 	g, conf := oldCluster(t)
-	table, err := rebalance.RoutingTable(&g.State, nil)
+	table, err := migration.RoutingTable(&g.State, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

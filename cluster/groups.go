@@ -3,6 +3,7 @@ package cluster
 import (
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
@@ -38,7 +39,7 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 // setMachine configures the state machine of a group.
 func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	conf.Group, conf.Seed, conf.Table = name, seed, systemCommands
-	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, rebalance.ParsePlan, route.Tag
+	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, migration.ParsePlan, route.Tag
 	conf.OnPanic = func(command string, p any) {
 		n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 	}

@@ -7,7 +7,7 @@ import (
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/rebalance"
+	"phonond/cluster/migration"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -82,7 +82,7 @@ func (n *Node) invalidateReplicas(s *system.State) {
 
 // setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
-	table, err := rebalance.RoutingTable(s, n.table.Load())
+	table, err := migration.RoutingTable(s, n.table.Load())
 	if err != nil {
 		return err
 	}

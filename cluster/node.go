@@ -31,6 +31,7 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
+	"phonond/cluster/migration"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
@@ -81,7 +82,7 @@ type Config struct {
 	// Limits lets tests override a group's limits after they are derived from Config.
 	Limits func(*group.Limits)
 	// Migration lets tests override the limits of key migrations.
-	Migration func(*rebalance.Limits)
+	Migration func(*migration.Limits)
 	// Instrument lets the simulation change the configuration of a replica just before it is opened.
 	Instrument func(*group.Config)
 	// Space returns the free and total bytes of the disk. Default: the data directory's file system, or an
@@ -145,7 +146,7 @@ type Node struct {
 	libraries    scripting.Commands
 	settings     admin.SharedSettings
 	admin        admin.Commands
-	migrator     rebalance.Migrator
+	migrator     migration.Migrator
 	backup       backup.Commands
 	info         admin.InfoCommands
 	sentinel     *sentinel.Sentinel

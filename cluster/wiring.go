@@ -16,10 +16,10 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
+	"phonond/cluster/migration"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/placement"
 	"phonond/cluster/pubsub"
-	"phonond/cluster/rebalance"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/sessionlease"
@@ -94,9 +94,9 @@ func (n *Node) wireServices() {
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.ConfigValues, n.backup.HasMirror, n.backup.Server = admin.ConfigValues, n.cfg.Config.Mirror.Has, func() *redisproto.Server { return n.resp }
 	n.backup.Readers.Served = n.requestsServed
-	n.migrator = rebalance.Migrator{
+	n.migrator = migration.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
-		OnFinish: n.admin.AnnounceMigration, KeyCommands: func() int64 { return n.resp.KeyCommands() }, Limits: rebalance.DefaultLimits(),
+		OnFinish: n.admin.AnnounceMigration, KeyCommands: func() int64 { return n.resp.KeyCommands() }, Limits: migration.DefaultLimits(),
 	}
 	if n.cfg.Migration != nil {
 		n.cfg.Migration(&n.migrator.Limits)

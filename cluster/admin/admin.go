@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
+	"phonond/cluster/migration"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
@@ -39,7 +40,7 @@ type Commands struct {
 	Peers      *rpc.Peers
 	Survey     *health.Survey
 	Clock      *clocksync.Monitor
-	Migrator   *rebalance.Migrator
+	Migrator   *migration.Migrator
 	History    *metrics.Recorder
 	Archive    *metrics.Archive
 	Leader     *rebalance.Leader

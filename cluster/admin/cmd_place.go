@@ -12,8 +12,8 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/config/input"
 	"phonond/cluster/metadata"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -148,8 +148,8 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // read fresh metadata, because backups use this reply to detect a key migration in progress
 	paused := s.Settings[metadata.MigrationPaused] != ""
-	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Idle: true}
-	var left rebalance.Remaining
+	places, percent, at := s.KeyPlacement(), 100, migration.Progress{Idle: true}
+	var left migration.Remaining
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)
 		if !paused && len(at.Unreachable) == 0 {

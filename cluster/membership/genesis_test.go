@@ -7,15 +7,15 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/fsm/system"
 )
 
 // regionOf returns the group that owns key according to s.
 func regionOf(t *testing.T, s *system.State, key string) string {
 	t.Helper()
-	table, err := rebalance.RoutingTable(s, nil)
+	table, err := migration.RoutingTable(s, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

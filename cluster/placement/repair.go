@@ -137,8 +137,8 @@ func (d *assignment) merit(voters []string) []int {
 
 // concentrates reports whether voters give a region a quorum that it does not have in d.voters.
 func (d *assignment) concentrates(voters []string) bool {
-	region := d.quorumRegion(voters)
-	return region != "" && region != d.quorumRegion(d.voters)
+	region := QuorumRegion(voters, d.locate)
+	return region != "" && region != QuorumRegion(d.voters, d.locate)
 }
 
 // cost ranks sets of voters of equal merit. Lower is better, and earlier elements decide.
@@ -181,13 +181,14 @@ func (d *assignment) give(id string) {
 	}
 }
 
-func (t *topology) up(id string) bool { return !t.dead[id] && !slices.Contains(t.health.Down, id) }
+func (t *topology) locate(id string) string { return t.regionOf[id] }
+func (t *topology) up(id string) bool       { return !t.dead[id] && !slices.Contains(t.health.Down, id) }
 
-// quorumRegion returns the region that has a quorum of the voters, or "".
-func (t *topology) quorumRegion(voters []string) string {
+// QuorumRegion returns the region that has a quorum of the voters, or "".
+func QuorumRegion(voters []string, regionOf func(node string) string) string {
 	votes := map[string]int{}
 	for _, id := range voters {
-		region := t.regionOf[id]
+		region := regionOf(id)
 		if votes[region]++; votes[region] >= quorum(len(voters)) {
 			return region
 		}
@@ -196,7 +197,7 @@ func (t *topology) quorumRegion(voters []string) string {
 }
 
 func (t *topology) tolerance(voters []string, up func(id string) bool) Tolerance {
-	return ToleranceOf(voters, up, func(id string) string { return t.regionOf[id] })
+	return ToleranceOf(voters, up, t.locate)
 }
 
 // Tolerance describes the further failures that a group survives.

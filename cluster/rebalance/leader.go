@@ -1,7 +1,6 @@
-// Package rebalance runs the background tasks with which a group's leader converges on the cluster metadata.
-// [Leader] transfers leadership to better nodes and changes Raft membership one safe step at a time. [Migrator]
-// moves keys between groups. Package cluster starts the tasks, and package admin queries them. It never decides
-// where replicas or keys belong: package metadata does.
+// Package rebalance moves a group's leadership and replicas. [Leader] transfers leadership to better nodes, and changes
+// Raft membership one safe step at a time toward the cluster metadata. [Repairer] replaces the replicas of dead nodes.
+// Package cluster starts both. It never moves keys: package migration does.
 package rebalance
 
 import (

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"phonond/cluster/metadata"
-	"phonond/cluster/rebalance"
+	"phonond/cluster/migration"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
@@ -27,7 +27,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 		return reply
 	}
 	s := c.State.Load()
-	table, err := rebalance.RoutingTable(s, nil)
+	table, err := migration.RoutingTable(s, nil)
 	if err != nil {
 		return errReply(err)
 	}

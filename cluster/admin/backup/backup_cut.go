@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/rebalance"
+	"phonond/cluster/migration"
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
@@ -144,7 +144,7 @@ func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, er
 	plans := make([]fsm.MigrationPlan, len(cut))
 	for i, o := range cut {
 		if o.Move > 0 {
-			if plans[i], err = rebalance.ParsePlan(o.Plan); err != nil {
+			if plans[i], err = migration.ParsePlan(o.Plan); err != nil {
 				return nil, err
 			}
 		}

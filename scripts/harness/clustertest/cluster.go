@@ -25,8 +25,8 @@ import (
 	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/cluster/storage"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/respclient"
@@ -79,7 +79,7 @@ type Cluster struct {
 	Space      func(node string) (free, total uint64, err error)
 	Limits     func(*group.Limits)
 	Instrument func(*group.Config)
-	Migration  func(*rebalance.Limits)
+	Migration  func(*migration.Limits)
 	Fatal      func(node string, err error)
 }
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -36,7 +36,7 @@ func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*Cluster)
 	withSetup(t, func(c *Cluster) {
 		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
 		c.Goal = placement.GoalRegion
-		c.Migration = func(l *rebalance.Limits) {
+		c.Migration = func(l *migration.Limits) {
 			if l.Chunk, l.Window = smallChunk, smallWindow; !yield {
 				l.Share = 1
 			}
@@ -204,7 +204,7 @@ func TestPipelinedMigrationSurvivesFaults(t *testing.T) {
 func TestBackupAndFlushInterruptPipelinedMigration(t *testing.T) {
 	t.Parallel()
 	narrow := func(c *Cluster) { // so that the migration outlasts the operations' timeouts
-		c.Migration = func(l *rebalance.Limits) { l.Chunk, l.Window, l.Share = smallChunk, 12*smallChunk, 1 }
+		c.Migration = func(l *migration.Limits) { l.Chunk, l.Window, l.Share = smallChunk, 12*smallChunk, 1 }
 	}
 	withBulkCluster(t, 4*smallWindow, false, narrow, func(t *testing.T, r *bulkCluster) {
 		r.begin()
@@ -327,7 +327,7 @@ func TestLosingTheTargetRegionLosesNoKeyInTransit(t *testing.T) {
 	chunks := &chunkTracer{}
 	withSetup(t, func(c *Cluster) {
 		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
-		c.Migration = func(l *rebalance.Limits) { l.Chunk, l.Window, l.Share = smallChunk, smallWindow, 1 }
+		c.Migration = func(l *migration.Limits) { l.Chunk, l.Window, l.Share = smallChunk, smallWindow, 1 }
 		c.Net.Latency("east", "west", bulkRTT)
 	}, func(t *testing.T, c *Cluster) {
 		r := &bulkCluster{&migrationCluster{Cluster: c, admin: c.Client("east-2")}, map[string]string{}, chunks}

@@ -11,8 +11,8 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appendworkload"
@@ -45,7 +45,7 @@ type plan struct {
 	concurrent             int           // how many faults may overlap
 	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits                 group.Limits
-	migration              rebalance.Limits
+	migration              migration.Limits
 	leaderReturnDelay      time.Duration
 	repairAfter            time.Duration // 0 turns repair off
 	thinkTime              time.Duration // the longest pause of a client between two operations
@@ -156,8 +156,8 @@ func randomLimits(rng *rand.Rand) group.Limits {
 
 // randomMigrationLimits usually divides the few keys of a run into many chunks, and keeps several in flight although
 // clients are busy.
-func randomMigrationLimits(rng *rand.Rand) rebalance.Limits {
-	l := rebalance.DefaultLimits()
+func randomMigrationLimits(rng *rand.Rand) migration.Limits {
+	l := migration.DefaultLimits()
 	if rng.IntN(5) > 0 {
 		l.Chunk = logUniform[int64](rng, 16, 512)
 		l.Window = l.Chunk * logUniform[int64](rng, 4, 128)

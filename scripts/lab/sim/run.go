@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm/system"
@@ -129,7 +129,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		}
 		c.Scripts.Steps, c.MaxStaleness, c.MaxMemory = maxSteps, suite.MaxStaleness, 1<<30
 	}
-	r.cluster.Instrument, r.cluster.Migration = r.instrument, func(l *rebalance.Limits) { *l = p.migration }
+	r.cluster.Instrument, r.cluster.Migration = r.instrument, func(l *migration.Limits) { *l = p.migration }
 	r.cluster.Storage = func(name, group string) (*storage.Storage, error) {
 		if r.nodes[name].off.Load() { // the node crashed while it was starting
 			return nil, simdisk.ErrGone

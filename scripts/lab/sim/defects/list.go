@@ -442,7 +442,7 @@ var typical = []Defect{
 	{
 		Name: "receipts-stay", What: "receipts do not migrate with their resource",
 		Sign:   mergeAnomaly,
-		File:   "cluster/rebalance/migration_load.go",
+		File:   "cluster/migration/load.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
 		Faults: "place", Workload: "merges",
 	},

@@ -1,4 +1,7 @@
-package rebalance
+// Package migration moves keys between groups, and derives the routing table from the cluster metadata. Package
+// cluster runs the [Migrator], and package admin reports its progress. It never decides where keys belong: package
+// metadata does.
+package migration
 
 import (
 	"context"

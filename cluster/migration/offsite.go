@@ -1,12 +1,14 @@
-package rebalance
+package migration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"phonond/cluster/placement"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -43,8 +45,9 @@ func (m *migration) awaitOffsite(groups map[string]int64) {
 // load has just shown that the destination is up.
 func (m *migration) secureLoads(c *chunk, leaving map[string][]fsm.KeyName) error {
 	state, exposed := m.State.Load(), map[string]int64{}
+	regionOf := func(id string) string { return cmp.Or(state.Node(id), &system.Node{}).Region }
 	for name := range leaving {
-		if spec := state.Group(name); spec != nil && hasHomeQuorum(state, spec) {
+		if spec := state.Group(name); spec != nil && placement.QuorumRegion(spec.Voters, regionOf) == spec.Home {
 			exposed[name] = keyBytes
 		}
 	}
@@ -53,17 +56,6 @@ func (m *migration) secureLoads(c *chunk, leaving map[string][]fsm.KeyName) erro
 		return nil
 	}
 	return m.requireOffsite(exposed)
-}
-
-// hasHomeQuorum reports whether a group can commit an entry that only its home region has.
-func hasHomeQuorum(state *system.State, g *system.Group) bool {
-	home := 0
-	for _, id := range g.Voters {
-		if node := state.Node(id); node != nil && node.Region == g.Home {
-			home++
-		}
-	}
-	return home > len(g.Voters)/2
 }
 
 // offsiteTimeout is how long a chunk waits for the previous one to be replicated to another region.
