@@ -20,12 +20,14 @@ import (
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/audit"
 	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/followerread"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/history"
 	"phonond/cluster/httpserver"
 	"phonond/cluster/httpserver/console"
 	"phonond/cluster/membership"
@@ -124,9 +126,9 @@ type Node struct {
 	console    console.Console
 
 	metrics    *metrics.Metrics
-	sampler    *metrics.Sampler
-	archive    metrics.Archive
-	audit      metrics.Audit
+	sampler    *history.Sampler
+	archive    history.Archive
+	audit      audit.Trail
 	tlsConfigs atomic.Pointer[health.TLSConfigs]
 	reloaded   atomic.Pointer[config.Config] // the source of the current secrets; nil until [Node.Renew]
 

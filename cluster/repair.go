@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"phonond/cluster/metrics"
+	"phonond/cluster/history"
 	"phonond/cluster/rebalance"
 )
 
@@ -13,7 +13,7 @@ func (n *Node) runRepair() {
 		Node: n.self.ID, Delay: n.cfg.Config.RepairAfter, Stable: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
 		HasMirror: n.cfg.Config.Mirror.Has, LastHeard: n.membership.LastHeard,
 		Record: func(node, what string) {
-			n.sampler.AddEvent(metrics.Event{At: time.Now().UnixMilli(), Node: node, What: what})
+			n.sampler.AddEvent(history.Event{At: time.Now().UnixMilli(), Node: node, What: what})
 		},
 	}
 	r.Run()

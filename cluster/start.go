@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
+	"phonond/cluster/history"
 	"phonond/cluster/membership"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirrortoredis"
@@ -71,15 +72,15 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.openPeers()
 	source := n.metricsSource()
 	n.metrics = metrics.New(source)
-	n.sampler = metrics.NewSampler(metrics.SampleSource{
+	n.sampler = history.NewSampler(history.Source{
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Mirrors: source.Mirrors, Unreachable: n.unreachableNodes,
 		TracksRecords: source.TracksRecords,
 	}, n.cfg.Uptime)
-	n.archive.Fetch = func(after int64) map[string]metrics.History {
+	n.archive.Fetch = func(after int64) map[string]history.History {
 		if !n.isRunning() { // the other nodes are not known yet
 			return nil
 		}
-		return rpc.CallAllJSON[metrics.History](n.peers, "history", after)
+		return rpc.CallAllJSON[history.History](n.peers, "history", after)
 	}
 	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
 	n.wireServices()

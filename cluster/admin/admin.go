@@ -15,9 +15,9 @@ import (
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/history"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
-	"phonond/cluster/metrics"
 	"phonond/cluster/migration"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/rebalance"
@@ -41,8 +41,8 @@ type Commands struct {
 	Survey     *health.Survey
 	Clock      *clocksync.Monitor
 	Migrator   *migration.Migrator
-	History    *metrics.Recorder
-	Archive    *metrics.Archive
+	History    *history.Recorder
+	Archive    *history.Archive
 	Leader     *rebalance.Leader
 	Membership *membership.Membership
 	Router     func() *route.Router
@@ -142,7 +142,7 @@ func (c *Commands) Handlers() map[string]rpc.Handler {
 		// returns this node's client traffic, by group and key prefix
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
 		// returns this node's metrics and events since a Unix time, for at most the last hour
-		"history": rpc.JSON(func(since int64) (metrics.History, error) { return c.History.Since(since), nil }),
+		"history": rpc.JSON(func(since int64) (history.History, error) { return c.History.Since(since), nil }),
 		// returns the round-trip times to the listed nodes in other regions
 		"trips": rpc.JSON(func(nodes []string) (map[string]time.Duration, error) { return c.roundTripsTo(nodes), nil }),
 		// returns the status of this region's mirror, optionally after starting a resync or verification

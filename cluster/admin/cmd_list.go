@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"phonond/cluster/health"
+	"phonond/cluster/history"
 	"phonond/cluster/metadata"
-	"phonond/cluster/metrics"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -179,7 +179,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		for _, e := range h.Events {
 			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
 		}
-		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(metrics.SampleInterval/time.Second),
+		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(history.SampleInterval/time.Second),
 			"series", resp.List(series...), "events", resp.List(events...), "unreachable", !responded[node.ID]))
 	}
 	return resp.List(list...)

@@ -1,6 +1,5 @@
-// Package metrics exports a node's Prometheus metrics, keeps a one-hour in-memory history for PHONON.HISTORY
-// and the console, and writes the audit log. Package cluster wires it to the node. A scrape reads counters that
-// the node maintains anyway; only the durations in [Metrics.Timers] are measured for it. The package never
+// Package metrics exports a node's Prometheus metrics. Package cluster wires it to the node. A scrape reads counters
+// that the node maintains anyway; only the durations in [Metrics.Timers] are measured for it. The package never
 // affects how requests are served.
 package metrics
 

@@ -1,4 +1,4 @@
-package metrics
+package history
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"phonond/redisproto"
 )
 
-// SampleSource provides a node's values for the history. Only Unreachable may block.
-type SampleSource struct {
+// Source provides a node's values for the history. Only Unreachable may block.
+type Source struct {
 	Server  func() *redisproto.Server // returns nil until the client port is open
 	Groups  func() map[string]*group.Group
 	Memory  func() int64
@@ -21,12 +21,12 @@ type SampleSource struct {
 	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
 	// recording them.
 	Unreachable   func() (nodes []string, ok bool)
-	TracksRecords func() bool // see [Source.TracksRecords]
+	TracksRecords func() bool // whether the feature level lets groups track records
 }
 
 // Sampler periodically samples a node into a [Recorder].
 type Sampler struct {
-	SampleSource
+	Source
 	Recorder
 
 	mu      sync.Mutex
@@ -40,8 +40,8 @@ type Sampler struct {
 }
 
 // NewSampler returns a sampler. Call [Sampler.Run] to start it.
-func NewSampler(s SampleSource, uptime func() time.Duration) *Sampler {
-	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Percentiles{}, syncs: map[string]*Percentiles{}}
+func NewSampler(s Source, uptime func() time.Duration) *Sampler {
+	return &Sampler{Source: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Percentiles{}, syncs: map[string]*Percentiles{}}
 }
 
 // Timers returns the observers of a group's commit latency and log sync latency.
@@ -150,7 +150,7 @@ func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
 const livenessInterval = 2 * time.Second
 
 // Watch records nodes becoming unreachable and reachable again, until ctx is done. Only one node of the cluster
-// does so at a time: see [SampleSource].
+// does so at a time: see [Source].
 func (s *Sampler) Watch(ctx context.Context) {
 	ticker := time.NewTicker(livenessInterval)
 	defer ticker.Stop()

@@ -1,4 +1,6 @@
-package metrics
+// Package history keeps the last hour of each node's metrics and events in memory, for PHONON.HISTORY and the console.
+// Package cluster runs its [Sampler] and [Archive]. It never writes to disk.
+package history
 
 import (
 	"cmp"
@@ -6,14 +8,16 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/redisproto"
 )
 
 const (
 	// SampleInterval is the time between two values of a series.
 	SampleInterval = 10 * time.Second
 	kept           = int(time.Hour / SampleInterval)
-	// maxEvents is how many events are retained, and separately how many audit entries.
-	maxEvents = 500
+	// MaxEvents is how many events are retained, and separately how many audit entries.
+	MaxEvents = 500
 )
 
 // Missing marks a value that was not measured, because the node was down or the series did not apply.
@@ -42,7 +46,7 @@ type Event struct {
 	// These fields are set only in audit entries: see [redisproto.AuditEntry].
 	Client  string `json:"client,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
-	command string // the command name
+	Command string `json:"-"` // the command name
 }
 
 // History is a node's series and events from the last hour.
@@ -98,7 +102,7 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 func (r *Recorder) AddEvent(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.events) == maxEvents {
+	if len(r.events) == MaxEvents {
 		r.events = slices.Delete(r.events, 0, 1)
 	}
 	r.events = append(r.events, e)
@@ -133,4 +137,39 @@ func (r *Recorder) Since(after int64) (h History) {
 
 func sortSeries(list []Series) {
 	slices.SortFunc(list, func(a, b Series) int { return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group)) })
+}
+
+// AddAudit adds an audit entry to the history. A full history evicts the oldest entry of the busiest user's
+// most frequent command; a user's denied commands count as a separate user. So a flood of commands evicts only
+// its own entries.
+func (r *Recorder) AddAudit(e Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	expired := e.At - time.Hour.Milliseconds()
+	r.audit = append(slices.DeleteFunc(r.audit, func(old Event) bool { return old.At < expired }), e)
+	if len(r.audit) <= MaxEvents {
+		return
+	}
+	type source struct {
+		user   string
+		denied bool
+	}
+	sourceOf := func(e *Event) source { return source{e.Who, e.Outcome == redisproto.AuditDenied} }
+	busiest := sourceOf(&r.audit[firstOfLargest(r.audit, func(e *Event) (source, bool) { return sourceOf(e), true })])
+	i := firstOfLargest(r.audit, func(e *Event) ([2]string, bool) { return [2]string{e.Command, e.Outcome}, sourceOf(e) == busiest })
+	r.audit = slices.Delete(r.audit, i, i+1)
+}
+
+// firstOfLargest returns the index of the first event in the largest class. class returns false for events to
+// ignore.
+func firstOfLargest[K comparable](events []Event, class func(*Event) (K, bool)) (first int) {
+	sizes, largest := map[K]int{}, 0
+	for i := len(events) - 1; i >= 0; i-- {
+		if k, ok := class(&events[i]); ok {
+			if sizes[k]++; sizes[k] >= largest {
+				first, largest = i, sizes[k]
+			}
+		}
+	}
+	return first
 }

@@ -1,4 +1,4 @@
-package metrics
+package audit
 
 import (
 	"log/slog"
@@ -6,22 +6,23 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/history"
 	"phonond/redisproto"
 )
 
 // The test also checks that audit entries are logged regardless of the log level.
 func TestOneUsersAuditFloodDoesNotEvictOtherEntries(t *testing.T) {
 	var log strings.Builder
-	a := Audit{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(Recorder)}
+	a := Trail{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(history.Recorder)}
 	record := func(times int, user, name, outcome string) {
 		for range times {
 			a.Record(redisproto.AuditEntry{User: user, Name: name, Command: name, Outcome: outcome})
 		}
 	}
-	a.History.AddEvent(Event{At: time.Now().UnixMilli(), What: "started"})
+	a.History.AddEvent(history.Event{At: time.Now().UnixMilli(), What: "started"})
 	record(1, "root", "flushall", redisproto.AuditOK)
 	record(1, "tests", "swapdb", redisproto.AuditOK)
-	record(2*maxEvents, "tests", "flushdb", redisproto.AuditOK)
+	record(2*history.MaxEvents, "tests", "flushdb", redisproto.AuditOK)
 	record(1000, "guest", "flushall", redisproto.AuditDenied)
 	record(1, "app", "flushall", redisproto.AuditDenied)
 	a.flushDenials()
@@ -39,10 +40,10 @@ func TestOneUsersAuditFloodDoesNotEvictOtherEntries(t *testing.T) {
 			t.Errorf("%q is kept %d times, want %d", event, kept[event], want)
 		}
 	}
-	if len(events) != maxEvents+1 {
-		t.Errorf("%d events are kept, want maxEvents+1", len(events))
+	if len(events) != history.MaxEvents+1 {
+		t.Errorf("%d events are kept, want history.MaxEvents+1", len(events))
 	}
-	for text, want := range map[string]int{"command=flushdb": 2 * maxEvents, "user=guest": maxDenials + 2, "suppressed=980": 1} {
+	for text, want := range map[string]int{"command=flushdb": 2 * history.MaxEvents, "user=guest": maxDenials + 2, "suppressed=980": 1} {
 		if n := strings.Count(log.String(), text); n != want {
 			t.Errorf("the log has %s %d times, want %d", text, n, want)
 		}

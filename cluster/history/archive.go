@@ -1,4 +1,4 @@
-package metrics
+package history
 
 import (
 	"cmp"
@@ -113,6 +113,6 @@ func merge(old, latest History, after int64) History {
 		earlier = earlier[:i]
 	}
 	events := slices.DeleteFunc(slices.Concat(earlier, latest.Events), func(e Event) bool { return e.At <= max(after, end-3600)*1000 })
-	merged.Events = events[max(len(events)-2*maxEvents, 0):]
+	merged.Events = events[max(len(events)-2*MaxEvents, 0):]
 	return merged
 }

@@ -1,4 +1,4 @@
-package metrics
+package history
 
 import (
 	"slices"
@@ -60,12 +60,12 @@ func TestRecorderMarksSkippedSamplesAsMissing(t *testing.T) {
 
 func TestRecorderBoundsEventsByCountAndAge(t *testing.T) {
 	h := newFakeRecorder()
-	for i := range maxEvents + 10 {
+	for i := range MaxEvents + 10 {
 		h.AddEvent(Event{At: h.wall().Add(time.Duration(i) * time.Millisecond).UnixMilli(), What: "x"})
 	}
 	h.record(SampleInterval, 1)
-	if got := h.Since(0).Events; len(got) != maxEvents || got[0].At != h.wall().Add(-SampleInterval+10*time.Millisecond).UnixMilli() {
-		t.Errorf("got %d events from %d on, want the newest maxEvents", len(got), got[0].At)
+	if got := h.Since(0).Events; len(got) != MaxEvents || got[0].At != h.wall().Add(-SampleInterval+10*time.Millisecond).UnixMilli() {
+		t.Errorf("got %d events from %d on, want the newest MaxEvents", len(got), got[0].At)
 	}
 	h.record(2*time.Hour, 1)
 	if got := h.Since(0).Events; len(got) != 0 {
