@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"net"
 
-	"phonond/cluster/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
 	"phonond/cluster/httpserver"
 	"phonond/cluster/httpserver/console"
+	"phonond/cluster/info"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
+	"phonond/cluster/settings"
 	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -48,8 +49,8 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.CloseOnOutage = conf.RESP.CloseOnOutage
 	rc.Databases = command.Databases
 	rc.Logger, rc.Audit = n.log, n.audit.Record
-	rc.Commands, rc.Mode = n.commands(), admin.Mode(conf)
-	rc.Settings = admin.ConfigParams{
+	rc.Commands, rc.Mode = n.commands(), info.Mode(conf)
+	rc.Settings = settings.Params{
 		Config: conf, Log: n.log, LogLevel: n.cfg.LogLevel, MaxMemory: &n.memory.Limit, Shared: &n.settings,
 		Share: func(ctx context.Context, name, value string) error {
 			if !n.isRunning() {

@@ -30,6 +30,8 @@ import (
 	"phonond/cluster/history"
 	"phonond/cluster/httpserver"
 	"phonond/cluster/httpserver/console"
+	"phonond/cluster/info"
+	"phonond/cluster/lockquery"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
@@ -42,6 +44,7 @@ import (
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/sentinel"
+	"phonond/cluster/settings"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
@@ -146,11 +149,12 @@ type Node struct {
 	broker       *pubsub.Broker
 	scripts      scripting.Scripts
 	libraries    scripting.Commands
-	settings     admin.SharedSettings
+	settings     settings.Shared
 	admin        admin.Commands
 	migrator     migration.Migrator
 	backup       backup.Commands
-	info         admin.InfoCommands
+	info         info.Commands
+	locks        lockquery.Commands
 	sentinel     *sentinel.Sentinel
 	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
 	restoreGate *backup.Gate

@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
-	"phonond/cluster/admin"
 	"phonond/cluster/config"
+	"phonond/cluster/info"
 	"phonond/cluster/sentinel"
 )
 
@@ -12,7 +12,7 @@ import (
 func (n *Node) wireSentinel() {
 	n.sentinel = sentinel.New(sentinel.Config{
 		Settings: n.cfg.Config, Log: n.log, Tasks: &n.tasks, Peers: n.peers, State: &n.state, Survey: &n.survey,
-		Groups: n.localGroups, Nodes: n.membership.Nodes, RunID: admin.RedisID, InfoCPU: admin.InfoCPU,
+		Groups: n.localGroups, Nodes: n.membership.Nodes, RunID: info.RedisID, InfoCPU: info.CPU,
 		Region: n.self.Region, Started: n.started, Dial: n.cfg.Network.Dial, Transfer: n.leader.Failover,
 	})
 }

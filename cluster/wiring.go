@@ -14,6 +14,8 @@ import (
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/info"
+	"phonond/cluster/lockquery"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
 	"phonond/cluster/migration"
@@ -23,6 +25,7 @@ import (
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/sessionlease"
+	"phonond/cluster/settings"
 	"phonond/cluster/status"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
@@ -34,7 +37,7 @@ import (
 // commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
 	sessions := sessionlease.Commands(func() *sessionlease.Sessions { return n.router.Load().Sessions })
-	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.All(), n.info.All(), []redisproto.Command{n.libraries.Command()}))
+	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.All(), n.info.All(), n.locks.All(), []redisproto.Command{n.libraries.Command()}))
 }
 
 // requireRunning wraps commands to reply LOADING until the node is running, except those with the Loading flag.
@@ -84,15 +87,16 @@ func (n *Node) wireServices() {
 	gossipMembers := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
-	n.info = admin.InfoCommands{
+	n.info = info.Commands{
 		Source: n.metricsSource(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
 	}
+	n.locks = lockquery.Commands{State: &n.state, Table: &n.table, Router: n.router.Load}
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
-	n.backup.ConfigValues, n.backup.HasMirror, n.backup.Server = admin.ConfigValues, n.cfg.Config.Mirror.Has, func() *redisproto.Server { return n.resp }
+	n.backup.ConfigValues, n.backup.HasMirror, n.backup.Server = settings.Stored, n.cfg.Config.Mirror.Has, func() *redisproto.Server { return n.resp }
 	n.backup.Readers.Served = n.requestsServed
 	n.migrator = migration.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
@@ -202,7 +206,7 @@ func (n *Node) countDeadlocks() (count int, ok bool) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, deadlockTimeout)
 	defer cancel()
-	cycles, errReply := n.info.Deadlocks(ctx)
+	cycles, errReply := n.locks.Deadlocks(ctx)
 	return len(cycles), !errReply.IsError()
 }
 

@@ -1,7 +1,6 @@
-// Package admin implements the commands that a node handles itself: the PHONON.* commands for operators
-// ([Commands]), INFO, CLUSTER, EVENTS and LOCK.TOP ([InfoCommands]), and the node's CONFIG parameters
-// ([ConfigParams]). Package cluster registers them with the Redis server. The commands never move replicas or
-// keys themselves: they change the cluster metadata, and packages rebalance and replicamanager carry the change out.
+// Package admin implements the PHONON.* commands for operators. Package cluster registers them with the Redis server.
+// The commands never move replicas or keys themselves: they change the cluster metadata, and packages rebalance,
+// migration and replicamanager carry the change out.
 package admin
 
 import (

@@ -1,5 +1,5 @@
 // Package deadlock finds cycles in the wait-for graph of locks and semaphores. It is a pure function of the graph,
-// which package admin collects from the groups' leaders. It only reports: it never breaks a lock.
+// which package lockquery collects from the groups' leaders. It only reports: it never breaks a lock.
 package deadlock
 
 import (

@@ -1,26 +1,66 @@
-package admin
+// Package lockquery implements the reads of locks and references that span groups: EVENTS, LOCK.TOP, LOCK.STATS,
+// LOCK.DEADLOCKS and REF.HELD. Package cluster registers them with the Redis server. It never changes a lock.
+package lockquery
 
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
-	"phonond/cluster/group"
+	"phonond/cluster/metadata"
+	"phonond/cluster/route"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
+
+// Commands implements the commands. They are called only while the node is running.
+type Commands struct {
+	State  *metadata.State
+	Table  *atomic.Pointer[route.Table]
+	Router func() *route.Router
+}
+
+// All returns the commands to register with the Redis server.
+func (c *Commands) All() []redisproto.Command {
+	events := redisproto.Command{
+		Spec: command.Spec{
+			Name: "events", Arity: -4, Flags: command.Local | command.NoScript, Group: "lock", Complexity: "O(M)",
+			FirstKey: 1, LastKey: 1, KeyStep: 1, Patterns: eventsPattern,
+			Syntax:  "key|prefix* FROM cursor [COUNT count] [BLOCK milliseconds]",
+			Summary: "Reads the ordered log of lock, permit and reference events. Returns the next cursor and the events.",
+		},
+		Run: c.readEvents,
+	}
+	list := func(name, group string, arity int, complexity, syntax, summary string, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
+		const flags = command.Local | command.NoScript | command.NeedsEveryKey
+		return redisproto.Command{Spec: command.Spec{Name: name, Arity: arity, Flags: flags, Group: group, Complexity: complexity, Syntax: syntax, Summary: summary}, Run: run}
+	}
+	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
+		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
+	top.ShowsOwners = true
+	return []redisproto.Command{
+		events, top,
+		list("lock.stats", "lock", 1, "O(W)", "", "Counts the sessions, and the keys, locks, waiters, references and completions of each database.", c.lockStats),
+		list("lock.deadlocks", "lock", 1, "O(W)", "", "Lists the cycles of clients that wait for each other's locks, in all databases.", c.listDeadlocks),
+		list("ref.held", "reference", 3, "O(N)", "name count", "Lists the references of the process, session, address or connection with exactly this name.", c.heldReferences),
+	}
+}
+
+// owners returns the groups that can own keys.
+func (c *Commands) owners() []string { return c.Table.Load().Owners(c.State.Load().RegionNames()) }
 
 // defaultTop is how many keys LOCK.TOP returns without COUNT.
 const defaultTop = 10
 
 // askOwners sends an internal read to all groups that own keys. It returns their replies, or the first error.
-func (c *InfoCommands) askOwners(ctx context.Context, db int, args ...string) (replies []resp.Value, errReply resp.Value) {
+func (c *Commands) askOwners(ctx context.Context, db int, args ...string) (replies []resp.Value, errReply resp.Value) {
 	replies = tasks.Map(c.owners(), func(g string) resp.Value { return c.Router().RunOne(ctx, db, g, args...) })
 	if i := slices.IndexFunc(replies, func(v resp.Value) bool { return v.IsError() }); i >= 0 {
 		return nil, replies[i]
@@ -42,7 +82,7 @@ func parseCount(arg []byte) (n int, ok bool) {
 }
 
 // topLocks implements LOCK.TOP.
-func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	count, clients, by, name, match := defaultTop, math.MaxInt32, "", "", ""
 	var key []string // one or none
 	for i := 1; i < len(args); i += 2 {
@@ -99,7 +139,7 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 }
 
 // heldReferences implements REF.HELD.
-func (c *InfoCommands) heldReferences(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *Commands) heldReferences(client *redisproto.Client, args [][]byte) resp.Value {
 	count, ok := parseCount(args[2])
 	if !ok || len(args[1]) == 0 {
 		return resp.ErrSyntax
@@ -110,34 +150,4 @@ func (c *InfoCommands) heldReferences(client *redisproto.Client, args [][]byte) 
 	}
 	all := concat(replies)
 	return resp.List(all[:min(count, len(all))]...)
-}
-
-// infoLocks sums the lock, permit and reference counters of the groups that this node leads or has led.
-func (c *InfoCommands) infoLocks() []redisproto.Field {
-	var t group.LockStats
-	waiting, sessions := 0, 0
-	for _, g := range c.Groups() {
-		t.Add(g.LockStats())
-		waiting += g.Waiters()
-		sessions += g.Sessions()
-	}
-	list := []redisproto.Field{
-		field("lock_granted", t.Granted), field("lock_contended", t.Contended), field("lock_released", t.Released), field("lock_expired", t.Expired),
-		field("lock_forced", t.Forced), field("sessions_ended", t.Ended), field("fencing_rejects", c.FencingRejects()), field("lock_waiters", waiting),
-		field("sessions_open", sessions),
-	}
-	list = append(list, histogram("lock_wait", t.Wait)...)
-	return append(list, histogram("lock_hold", t.Hold)...)
-}
-
-// histogram formats h with cumulative buckets, as Prometheus does.
-func histogram(name string, h group.Histogram) []redisproto.Field {
-	var b strings.Builder
-	total := int64(0)
-	for i, bound := range group.HistogramBounds() {
-		total += h.Counts[i]
-		fmt.Fprintf(&b, "le_%dms=%d,", bound.Milliseconds(), total)
-	}
-	total += h.Counts[len(h.Counts)-1]
-	return []redisproto.Field{field(name, fmt.Sprintf("%scount=%d,sum_ms=%d", b.String(), total, h.Sum.Milliseconds()))}
 }

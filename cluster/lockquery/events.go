@@ -1,4 +1,4 @@
-package admin
+package lockquery
 
 import (
 	"bytes"
@@ -33,7 +33,7 @@ const (
 
 // parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest retained
 // event, $ for new events only, or the cursor of the previous reply.
-func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply resp.Value) {
+func (c *Commands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply resp.Value) {
 	q = eventsQuery{db: db, pattern: string(args[1]), cursor: map[string]string{}, count: defaultEvents, block: -1}
 	if !strings.EqualFold(string(args[2]), "FROM") || len(args)%2 != 0 {
 		return q, resp.ErrSyntax
@@ -101,7 +101,7 @@ func (q *eventsQuery) String() string {
 }
 
 // readEvents implements EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms].
-func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *Commands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
 	q, errReply := c.parseEvents(client.DB(), args)
 	if errReply.IsError() {
 		return errReply
@@ -134,7 +134,7 @@ func (q *eventsQuery) reply() resp.Value {
 
 // readOnce queries the groups concurrently and advances the cursor. When blocking, it returns as soon as one
 // group has events.
-func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
+func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -163,6 +163,6 @@ func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.D
 }
 
 // groupEvents reads the events of one group.
-func (c *InfoCommands) groupEvents(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
+func (c *Commands) groupEvents(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
 	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
 }

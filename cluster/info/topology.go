@@ -1,4 +1,4 @@
-package admin
+package info
 
 import (
 	"cmp"
@@ -43,7 +43,7 @@ type shard struct {
 }
 
 // shards returns the topology from which all CLUSTER replies are derived.
-func (c *InfoCommands) shards() []*shard {
+func (c *Commands) shards() []*shard {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, topologyTimeout)
 	defer cancel()
 	nodes := tasks.Map(c.Nodes(), func(node system.Node) *clusterNode {

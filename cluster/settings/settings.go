@@ -1,4 +1,6 @@
-package admin
+// Package settings implements the parameters of CONFIG GET and CONFIG SET that concern the node or the whole cluster.
+// Package cluster registers them with the Redis server. It never reads or changes the configuration file.
+package settings
 
 import (
 	"context"
@@ -19,14 +21,14 @@ import (
 // notifySetting selects the keyspace events that are published.
 const notifySetting = "notify-keyspace-events"
 
-// SharedSettings caches the CONFIG parameters that the system group stores for all nodes.
-type SharedSettings struct {
+// Shared caches the CONFIG parameters that the system group stores for all nodes.
+type Shared struct {
 	events   atomic.Uint32 // the fsm.EventClass of notify-keyspace-events
 	encoding encodingLimits
 }
 
 // Apply loads the parameters from the settings in the cluster metadata.
-func (s *SharedSettings) Apply(ctx context.Context, settings map[string]string, log *slog.Logger) {
+func (s *Shared) Apply(ctx context.Context, settings map[string]string, log *slog.Logger) {
 	const unsupported = "this release does not support the cluster's value for a setting"
 	classes, ok := fsm.ParseEventClasses(settings[notifySetting])
 	if !ok {
@@ -49,11 +51,11 @@ func (s *SharedSettings) Apply(ctx context.Context, settings map[string]string, 
 }
 
 // EventClasses returns the value of notify-keyspace-events: the event classes and the channel types.
-func (s *SharedSettings) EventClasses() fsm.EventClass { return fsm.EventClass(s.events.Load()) }
+func (s *Shared) EventClasses() fsm.EventClass { return fsm.EventClass(s.events.Load()) }
 
 // WantedEvents returns the events that a state machine must report: session events always, and keyspace events if a
 // channel type is enabled for them.
-func (s *SharedSettings) WantedEvents() fsm.EventClass {
+func (s *Shared) WantedEvents() fsm.EventClass {
 	classes := s.EventClasses()
 	if classes&(fsm.KeyspaceChannel|fsm.KeyeventChannel) == 0 {
 		classes = 0
@@ -62,7 +64,7 @@ func (s *SharedSettings) WantedEvents() fsm.EventClass {
 }
 
 // Packing returns the encoding limits for this node's state machines.
-func (s *SharedSettings) Packing() *fsm.EncodingLimits {
+func (s *Shared) Packing() *fsm.EncodingLimits {
 	e := &s.encoding
 	return &fsm.EncodingLimits{
 		HashEntries: e.hashEntries.Load(), HashValue: e.hashValue.Load(), SetEntries: e.setEntries.Load(),
@@ -96,19 +98,19 @@ func (e *encodingLimits) params() []encodingParam {
 	}
 }
 
-// ConfigParams builds the parameters of CONFIG GET and CONFIG SET that package redisproto does not provide itself.
-type ConfigParams struct {
+// Params builds the parameters of CONFIG GET and CONFIG SET that package redisproto does not provide itself.
+type Params struct {
 	Config    *config.Config
 	Log       *slog.Logger
 	LogLevel  *slog.LevelVar // if nil, loglevel has no effect
 	MaxMemory *atomic.Int64
-	Shared    *SharedSettings
+	Shared    *Shared
 	// Share stores a setting in the system group, and returns when every reachable node has applied it.
 	Share func(ctx context.Context, name, value string) error
 }
 
 // Settings returns the parameters.
-func (p ConfigParams) Settings() []redisproto.Setting {
+func (p Params) Settings() []redisproto.Setting {
 	_, port, _ := net.SplitHostPort(p.Config.RESPAddr())
 	clusterEnabled := "no"
 	if p.Config.RESP.ClusterEnabled {
@@ -133,7 +135,7 @@ func (p ConfigParams) Settings() []redisproto.Setting {
 }
 
 // encoding returns the encoding limits under their current and their Redis 6 names. Setting one affects all nodes.
-func (p ConfigParams) encoding() (list []redisproto.Setting) {
+func (p Params) encoding() (list []redisproto.Setting) {
 	for _, size := range fsm.FixedEncodingLimits {
 		list = append(list, redisproto.SingleValue(size.Name, strconv.Itoa(size.Value)))
 	}
@@ -167,7 +169,7 @@ type eventClassError struct{}
 
 func (eventClassError) Error() string { return "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." }
 
-func (p ConfigParams) keyspaceEvents() redisproto.Setting {
+func (p Params) keyspaceEvents() redisproto.Setting {
 	return redisproto.Setting{
 		Name: notifySetting,
 		Get:  func() string { return p.Shared.EventClasses().String() },
@@ -190,7 +192,7 @@ func classLetters(c fsm.EventClass) string {
 	return letters
 }
 
-func (p ConfigParams) logLevel() redisproto.Setting {
+func (p Params) logLevel() redisproto.Setting {
 	level := p.LogLevel
 	if level == nil {
 		level = new(slog.LevelVar)
@@ -225,7 +227,7 @@ func alwaysOn(name string) redisproto.Setting {
 }
 
 // maxMemory returns the maxmemory parameter. It logs a warning if a new value seems to lack a unit.
-func (p ConfigParams) maxMemory() redisproto.Setting {
+func (p Params) maxMemory() redisproto.Setting {
 	param := redisproto.Bytes("maxmemory", p.MaxMemory, 0, 1<<44)
 	set := param.Set
 	param.Set = func(value string) (func(context.Context) error, error) {
@@ -239,4 +241,20 @@ func (p ConfigParams) maxMemory() redisproto.Setting {
 		}, err
 	}
 	return param
+}
+
+// Stored returns those of the cluster's settings that CONFIG SET has stored. The others mark operations in
+// progress, and mean nothing to another cluster.
+func Stored(settings map[string]string) map[string]string {
+	names := []string{notifySetting}
+	for _, p := range new(encodingLimits).params() {
+		names = append(names, p.Name)
+	}
+	values := map[string]string{}
+	for _, name := range names {
+		if value, ok := settings[name]; ok {
+			values[name] = value
+		}
+	}
+	return values
 }

@@ -1,4 +1,4 @@
-package admin
+package info
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/group"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
@@ -25,31 +26,31 @@ import (
 type section struct {
 	name   string
 	extra  bool // the section appears only in INFO all and INFO everything
-	fields func(c *InfoCommands) []redisproto.Field
+	fields func(c *Commands) []redisproto.Field
 }
 
 // infoSections are the sections of INFO, in Redis's order.
 var infoSections = []section{
-	{"server", false, (*InfoCommands).infoServer},
-	{"clients", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoClients() }},
-	{"memory", false, (*InfoCommands).infoMemory},
-	{"persistence", false, (*InfoCommands).infoPersistence},
-	{"stats", false, (*InfoCommands).infoStats},
-	{"replication", false, (*InfoCommands).infoReplication},
-	{"CPU", false, func(*InfoCommands) []redisproto.Field { return InfoCPU() }},
-	{"modules", false, func(*InfoCommands) []redisproto.Field { return nil }},
-	{"commandstats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoCommandStats() }},
-	{"errorstats", false, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoErrorStats() }},
-	{"latencystats", true, func(c *InfoCommands) []redisproto.Field { return c.Server().InfoLatencyStats() }},
-	{"cluster", false, (*InfoCommands).infoCluster},
-	{"phonond", false, (*InfoCommands).infoPhonond},
-	{"locks", false, (*InfoCommands).infoLocks},
-	{"mirror", false, (*InfoCommands).infoMirror},
-	{"keyspace", false, (*InfoCommands).infoKeyspace},
+	{"server", false, (*Commands).infoServer},
+	{"clients", false, func(c *Commands) []redisproto.Field { return c.Server().InfoClients() }},
+	{"memory", false, (*Commands).infoMemory},
+	{"persistence", false, (*Commands).infoPersistence},
+	{"stats", false, (*Commands).infoStats},
+	{"replication", false, (*Commands).infoReplication},
+	{"CPU", false, func(*Commands) []redisproto.Field { return CPU() }},
+	{"modules", false, func(*Commands) []redisproto.Field { return nil }},
+	{"commandstats", true, func(c *Commands) []redisproto.Field { return c.Server().InfoCommandStats() }},
+	{"errorstats", false, func(c *Commands) []redisproto.Field { return c.Server().InfoErrorStats() }},
+	{"latencystats", true, func(c *Commands) []redisproto.Field { return c.Server().InfoLatencyStats() }},
+	{"cluster", false, (*Commands).infoCluster},
+	{"phonond", false, (*Commands).infoPhonond},
+	{"locks", false, (*Commands).infoLocks},
+	{"mirror", false, (*Commands).infoMirror},
+	{"keyspace", false, (*Commands).infoKeyspace},
 }
 
 // info implements INFO [section [section ...]].
-func (c *InfoCommands) info(client *redisproto.Client, args [][]byte) resp.Value {
+func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
 	wanted := map[string]bool{}
 	for _, a := range args[1:] {
 		wanted[strings.ToLower(string(a))] = true
@@ -88,7 +89,7 @@ func Mode(conf *config.Config) string {
 	return "standalone"
 }
 
-func (c *InfoCommands) infoServer() []redisproto.Field {
+func (c *Commands) infoServer() []redisproto.Field {
 	_, port, _ := net.SplitHostPort(c.Config.RESPAddr())
 	now := time.Now()
 	up := int64(now.Sub(c.Started).Seconds())
@@ -109,7 +110,7 @@ type processUsage struct {
 }
 
 // infoMemory reports the memory of the whole process, not only of the dataset.
-func (c *InfoCommands) infoMemory() []redisproto.Field {
+func (c *Commands) infoMemory() []redisproto.Field {
 	m, peak, limit := c.Process()
 	u := readUsage()
 	if u.resident == 0 {
@@ -142,7 +143,7 @@ func sizeFields(name string, n int64) []redisproto.Field {
 
 // infoStats adds the counters of the local replicas to those of the server. Fields that do not apply to
 // phonond, such as forks, are 0.
-func (c *InfoCommands) infoStats() []redisproto.Field {
+func (c *Commands) infoStats() []redisproto.Field {
 	expired := int64(0)
 	for _, s := range c.Survey.Local() {
 		expired += s.Reaped
@@ -151,8 +152,8 @@ func (c *InfoCommands) infoStats() []redisproto.Field {
 		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
 }
 
-// InfoCPU returns the fields of the section CPU, which describe the whole process.
-func InfoCPU() []redisproto.Field {
+// CPU returns the fields of the section CPU, which describe the whole process.
+func CPU() []redisproto.Field {
 	u := readUsage()
 	return []redisproto.Field{
 		field("used_cpu_sys", fmt.Sprintf("%.6f", u.system.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.user.Seconds())),
@@ -160,7 +161,7 @@ func InfoCPU() []redisproto.Field {
 	}
 }
 
-func (c *InfoCommands) infoPersistence() []redisproto.Field {
+func (c *Commands) infoPersistence() []redisproto.Field {
 	loading := 0
 	if c.Router() == nil || c.Gated() != nil {
 		loading = 1
@@ -195,7 +196,7 @@ func roleFields(client *redisproto.Client) []redisproto.Field {
 }
 
 // infoReplication lists no replicas. Tools read this section to discover Redis replicas, which nodes are not.
-func (c *InfoCommands) infoReplication() []redisproto.Field {
+func (c *Commands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
 		field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
 		field("master_replid2", strings.Repeat("0", len(c.RunID))), field("master_repl_offset", 0), field("second_repl_offset", -1),
@@ -203,7 +204,7 @@ func (c *InfoCommands) infoReplication() []redisproto.Field {
 	}
 }
 
-func (c *InfoCommands) infoCluster() []redisproto.Field {
+func (c *Commands) infoCluster() []redisproto.Field {
 	enabled := 0
 	if c.Config.RESP.ClusterEnabled {
 		enabled = 1
@@ -211,7 +212,7 @@ func (c *InfoCommands) infoCluster() []redisproto.Field {
 	return []redisproto.Field{field("cluster_enabled", enabled)}
 }
 
-func (c *InfoCommands) infoPhonond() []redisproto.Field {
+func (c *Commands) infoPhonond() []redisproto.Field {
 	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Region)}
 	if s := c.State.Load(); s != nil {
 		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(metadata.DefaultPlacement(s))))
@@ -225,7 +226,7 @@ func (c *InfoCommands) infoPhonond() []redisproto.Field {
 }
 
 // infoKeyspace counts the keys of each database in the whole cluster.
-func (c *InfoCommands) infoKeyspace() []redisproto.Field {
+func (c *Commands) infoKeyspace() []redisproto.Field {
 	router := c.Router()
 	if router == nil {
 		return nil
@@ -233,8 +234,9 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	// Clients send INFO when they connect, so a quick reply that omits a group is better than a late one.
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
+	owners := c.Table.Load().Owners(c.State.Load().RegionNames())
 	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
-	for _, reply := range tasks.Map(c.owners(), func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
+	for _, reply := range tasks.Map(owners, func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
 		for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 			size := &sizes[db.Elems[0].Int]
 			size.keys += db.Elems[1].Int
@@ -255,7 +257,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 const infoTimeout = 500 * time.Millisecond
 
 // infoMirror returns INFO's mirror section: the worst values of any group, then one field per group.
-func (c *InfoCommands) infoMirror() []redisproto.Field {
+func (c *Commands) infoMirror() []redisproto.Field {
 	list := c.Mirrors()
 	if list == nil {
 		return nil
@@ -277,4 +279,34 @@ func (c *InfoCommands) infoMirror() []redisproto.Field {
 		field("mirror_state", string(state)), field("mirror_lag_ms", last.LagMs), field("mirror_waiting", last.Waiting),
 		field("mirror_last_error", last.Error), field("mirror_last_error_ms", last.ErrorMs),
 	}, groups...)
+}
+
+// infoLocks sums the lock, permit and reference counters of the groups that this node leads or has led.
+func (c *Commands) infoLocks() []redisproto.Field {
+	var t group.LockStats
+	waiting, sessions := 0, 0
+	for _, g := range c.Groups() {
+		t.Add(g.LockStats())
+		waiting += g.Waiters()
+		sessions += g.Sessions()
+	}
+	list := []redisproto.Field{
+		field("lock_granted", t.Granted), field("lock_contended", t.Contended), field("lock_released", t.Released), field("lock_expired", t.Expired),
+		field("lock_forced", t.Forced), field("sessions_ended", t.Ended), field("fencing_rejects", c.FencingRejects()), field("lock_waiters", waiting),
+		field("sessions_open", sessions),
+	}
+	list = append(list, histogram("lock_wait", t.Wait)...)
+	return append(list, histogram("lock_hold", t.Hold)...)
+}
+
+// histogram formats h with cumulative buckets, as Prometheus does.
+func histogram(name string, h group.Histogram) []redisproto.Field {
+	var b strings.Builder
+	total := int64(0)
+	for i, bound := range group.HistogramBounds() {
+		total += h.Counts[i]
+		fmt.Fprintf(&b, "le_%dms=%d,", bound.Milliseconds(), total)
+	}
+	total += h.Counts[len(h.Counts)-1]
+	return []redisproto.Field{field(name, fmt.Sprintf("%scount=%d,sum_ms=%d", b.String(), total, h.Sum.Milliseconds()))}
 }

@@ -1,4 +1,4 @@
-package admin
+package settings
 
 import (
 	"log/slog"
@@ -12,13 +12,13 @@ import (
 	"phonond/redisproto"
 )
 
-func findParam(p ConfigParams, name string) redisproto.Setting {
+func findParam(p Params, name string) redisproto.Setting {
 	all := p.Settings()
 	return all[slices.IndexFunc(all, func(s redisproto.Setting) bool { return s.Name == name })]
 }
 
 func TestConfigGetUsesRedisLogLevelNames(t *testing.T) {
-	p := ConfigParams{Config: config.Default(), Shared: new(SharedSettings)}
+	p := Params{Config: config.Default(), Shared: new(Shared)}
 	p.Config.Log.Level = "warn"
 	if got := findParam(p, "loglevel").Get(); got != "warning" {
 		t.Errorf("CONFIG GET loglevel = %q, want warning", got)
@@ -27,7 +27,7 @@ func TestConfigGetUsesRedisLogLevelNames(t *testing.T) {
 
 func TestConfigSetAcceptsCommonSpellings(t *testing.T) {
 	var log strings.Builder
-	p := ConfigParams{Config: config.Default(), Log: slog.New(slog.NewTextHandler(&log, nil)), MaxMemory: new(atomic.Int64), Shared: new(SharedSettings)}
+	p := Params{Config: config.Default(), Log: slog.New(slog.NewTextHandler(&log, nil)), MaxMemory: new(atomic.Int64), Shared: new(Shared)}
 	for _, tt := range []struct{ name, value, want string }{
 		{"maxmemory", "2G", "2000000000"}, {"maxmemory", "512Mi", "536870912"}, {"maxmemory", "1GiB", "1073741824"}, {"maxmemory", "512", "512"},
 		{"loglevel", "WARN", "warning"}, {"loglevel", "info", "notice"}, {"appendonly", "True", "yes"},

@@ -1,7 +1,5 @@
 //go:build !linux
 
-package admin
-
-import "time"
+package info
 
 func readUsage() processUsage { return processUsage{} }

@@ -1,4 +1,4 @@
-package admin
+package lockquery
 
 import (
 	"maps"
@@ -21,7 +21,7 @@ var statsFields = []struct {
 }
 
 // lockStats implements LOCK.STATS.
-func (c *InfoCommands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
+func (c *Commands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
 	replies, errReply := c.askOwners(client.Context(), 0, "lock.counts")
 	if errReply.IsError() {
 		return errReply

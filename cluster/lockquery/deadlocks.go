@@ -1,4 +1,4 @@
-package admin
+package lockquery
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 const deadlockAge = 2 * time.Second
 
 // Deadlocks returns the deadlocks among the locks of all groups and databases, or an error reply.
-func (c *InfoCommands) Deadlocks(ctx context.Context) (cycles [][]deadlock.Wait, errReply resp.Value) {
+func (c *Commands) Deadlocks(ctx context.Context) (cycles [][]deadlock.Wait, errReply resp.Value) {
 	replies, errReply := c.askOwners(ctx, 0, "lock.waits", strconv.FormatInt(deadlockAge.Milliseconds(), 10))
 	if errReply.IsError() {
 		return nil, errReply
@@ -40,7 +40,7 @@ func (c *InfoCommands) Deadlocks(ctx context.Context) (cycles [][]deadlock.Wait,
 }
 
 // listDeadlocks implements LOCK.DEADLOCKS.
-func (c *InfoCommands) listDeadlocks(client *redisproto.Client, _ [][]byte) resp.Value {
+func (c *Commands) listDeadlocks(client *redisproto.Client, _ [][]byte) resp.Value {
 	cycles, errReply := c.Deadlocks(client.Context())
 	if errReply.IsError() {
 		return errReply

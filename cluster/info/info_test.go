@@ -1,4 +1,4 @@
-package admin
+package info
 
 import (
 	"bufio"
@@ -26,7 +26,7 @@ func (emptyBackend) Loading() (resp.Value, bool) { return resp.Value{}, false }
 // lastReply sends inline commands to a server, reads one reply line for each, and returns the last.
 func lastReply(t *testing.T, conf *config.Config, lines ...string) string {
 	t.Helper()
-	c := &InfoCommands{Config: conf}
+	c := &Commands{Config: conf}
 	rc := redisproto.DefaultConfig()
 	rc.Commands, rc.Mode = c.All(), Mode(conf)
 	srv, err := redisproto.New(rc, emptyBackend{})
@@ -78,7 +78,7 @@ func TestClusterDetectingClientLibrariesSeeStandaloneRedis(t *testing.T) {
 // Monitoring tools alert on an old rdb_last_save_time.
 func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	now := time.Now()
-	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
+	c := &Commands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
 	c.Source = metrics.Source{Disk: func() (status.Space, bool) { return status.Space{}, false }, Backup: func() (never time.Time) { return never }}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {

@@ -1,4 +1,4 @@
-package admin
+package info
 
 import (
 	"crypto/sha1"
@@ -23,7 +23,7 @@ var autoDetecting = map[string]bool{"rueidis": true, "valkey": true}
 
 // hideFromAutoDetect makes a CLUSTER subcommand reply to rueidis and valkey-go like a standalone Redis, unless
 // resp.cluster_enabled is set.
-func (c *InfoCommands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+func (c *Commands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
 		if !c.Config.RESP.ClusterEnabled && autoDetecting[client.Library()] {
 			return errNoCluster
@@ -46,13 +46,13 @@ func (n *clusterNode) endpoint() (host string, port int) {
 }
 
 // clusterMyID implements CLUSTER MYID.
-func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(RedisID(c.Peers.Self)) }
+func (c *Commands) clusterMyID([][]byte) resp.Value { return resp.Str(RedisID(c.Peers.Self)) }
 
 // clusterKeySlot implements CLUSTER KEYSLOT key.
 func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
 
 // clusterInfo implements CLUSTER INFO.
-func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
+func (c *Commands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return fieldLines(c.infoCluster())
 	}
@@ -97,7 +97,7 @@ func fieldLines(fields []redisproto.Field) resp.Value {
 }
 
 // clusterNodes implements CLUSTER NODES.
-func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
+func (c *Commands) clusterNodes([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return errNoCluster
 	}
@@ -125,7 +125,7 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 }
 
 // clusterSlots implements CLUSTER SLOTS. Like Redis, it omits failed replicas, and slots that no node serves.
-func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
+func (c *Commands) clusterSlots([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
 		var nodes []resp.Value
@@ -143,7 +143,7 @@ func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 }
 
 // clusterShards implements CLUSTER SHARDS.
-func (c *InfoCommands) clusterShards([][]byte) resp.Value {
+func (c *Commands) clusterShards([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
 		var slots, nodes []resp.Value

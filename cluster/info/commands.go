@@ -1,4 +1,6 @@
-package admin
+// Package info describes a node and its cluster in the formats of Redis: INFO and CLUSTER. Package cluster registers
+// both with the Redis server. It only reads.
+package info
 
 import (
 	"sync/atomic"
@@ -16,8 +18,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// InfoCommands implements INFO, CLUSTER, EVENTS, and the lock and reference lists that span groups. Only INFO is called before the node is running.
-type InfoCommands struct {
+// Commands implements INFO and CLUSTER. Only INFO is called before the node is running.
+type Commands struct {
 	metrics.Source
 	Config  *config.Config
 	Started time.Time
@@ -38,7 +40,7 @@ type InfoCommands struct {
 // detect a Redis Cluster. Without resp.cluster_enabled, NODES replies like a standalone Redis, and INFO replies
 // cluster_enabled:0 rather than an error, which ioredis's cluster client would treat as a failed node. See also
 // hideFromAutoDetect.
-func (c *InfoCommands) All() []redisproto.Command {
+func (c *Commands) All() []redisproto.Command {
 	row := func(name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local | command.Stale, Since: since, Complexity: complexity, Syntax: syntax, Summary: summary},
@@ -65,29 +67,5 @@ func (c *InfoCommands) All() []redisproto.Command {
 	for i := range cluster.Subs {
 		cluster.Subs[i].Run = c.hideFromAutoDetect(cluster.Subs[i].Run)
 	}
-	events := redisproto.Command{
-		Spec: command.Spec{
-			Name: "events", Arity: -4, Flags: command.Local | command.NoScript, Group: "lock", Complexity: "O(M)",
-			FirstKey: 1, LastKey: 1, KeyStep: 1, Patterns: eventsPattern,
-			Syntax:  "key|prefix* FROM cursor [COUNT count] [BLOCK milliseconds]",
-			Summary: "Reads the ordered log of lock, permit and reference events. Returns the next cursor and the events.",
-		},
-		Run: c.readEvents,
-	}
-	list := func(name, group string, arity int, complexity, syntax, summary string, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
-		const flags = command.Local | command.NoScript | command.NeedsEveryKey
-		return redisproto.Command{Spec: command.Spec{Name: name, Arity: arity, Flags: flags, Group: group, Complexity: complexity, Syntax: syntax, Summary: summary}, Run: run}
-	}
-	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
-		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
-	top.ShowsOwners = true
-	return []redisproto.Command{
-		info, cluster, events, top,
-		list("lock.stats", "lock", 1, "O(W)", "", "Counts the sessions, and the keys, locks, waiters, references and completions of each database.", c.lockStats),
-		list("lock.deadlocks", "lock", 1, "O(W)", "", "Lists the cycles of clients that wait for each other's locks, in all databases.", c.listDeadlocks),
-		list("ref.held", "reference", 3, "O(N)", "name count", "Lists the references of the process, session, address or connection with exactly this name.", c.heldReferences),
-	}
+	return []redisproto.Command{info, cluster}
 }
-
-// owners returns the groups that can own keys.
-func (c *InfoCommands) owners() []string { return c.Table.Load().Owners(c.State.Load().RegionNames()) }
