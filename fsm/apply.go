@@ -167,7 +167,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
 		if wrote = wrote || writes; !writes {
-			if budget -= reply.Size(); budget < 0 {
+			if budget -= a.canonical(reply).Size(); budget < 0 {
 				if r.Kind == oplog.Run {
 					break
 				}
@@ -179,7 +179,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 			a.serve()
 		}
 		if r.Kind == oplog.Run && writes && a.level >= command.LevelJobs {
-			if writeBudget -= reply.Size(); writeBudget < 0 {
+			if writeBudget -= a.canonical(reply).Size(); writeBudget < 0 {
 				break
 			}
 		}
@@ -194,7 +194,7 @@ func (m *machine) call(c *command.Call) (reply resp.Value, writes bool) {
 	m.sum.call(c)
 	reply = m.run(cmd, c)
 	if cmd.Write != nil {
-		m.sum.reply(reply)
+		m.sum.reply(m.canonical(reply))
 	}
 	return reply, cmd.Write != nil
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -29,3 +30,12 @@ func setLevelCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func (m *machine) Level() int { return m.level }
+
+// canonical returns a reply in the form that is the same in all releases, however they word their errors. Whatever
+// replicas must agree on, such as the digest or where a request stops, may depend on a reply only through this form.
+func (m *machine) canonical(reply resp.Value) resp.Value {
+	if m.level < command.LevelJobs {
+		return errtext.Released(reply)
+	}
+	return errtext.Prefixes(reply)
+}

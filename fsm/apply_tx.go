@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -565,7 +566,7 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	if m.checksIntents() {
 		if m.missing = t.missingIntents(); m.missing != nil {
 			t.finishEdit(false)
-			return errNoIntent
+			return errtext.NoIntent // reaches the client only if an earlier call of the request has written
 		}
 	}
 	t.commit()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -34,7 +35,7 @@ func openBackupCmd(v *view, _ [][]byte) resp.Value {
 		return resp.ErrInternal
 	}
 	if v.machine().Restoring().Phase == RestoreApplying {
-		return resp.Err("TRYAGAIN the region has only a part of its keys, because a backup is being restored")
+		return errtext.Incomplete
 	}
 	return v.machine().cfg.OpenBackup(v.machine().Backup())
 }
@@ -294,8 +295,6 @@ func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 	return i
 }
 
-var errBackupItem = resp.Err("ERR not the keys of a backup")
-
 func loadBackupCmd(t *txn, args [][]byte) resp.Value {
 	return t.load(args[1], func(string) bool { return true }, false)
 }
@@ -309,7 +308,7 @@ func (t *txn) load(items []byte, wanted func(key string) bool, migrating bool) r
 	t.expect(countItems(items))
 	for i, err := range backupItems(items, t.hasher()) {
 		if err != nil {
-			return errBackupItem
+			return errtext.BackupItem
 		}
 		if !wanted(i.key) {
 			continue
@@ -317,7 +316,7 @@ func (t *txn) load(items []byte, wanted func(key string) bool, migrating bool) r
 		t.db = i.db
 		if i.more {
 			if !t.continueValue([]byte(i.key), &i.record) {
-				return errBackupItem
+				return errtext.BackupItem
 			}
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -69,7 +70,11 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 			}
 			info := r.do("LOCK.INFO", key)
 			most = max(most, len(info.Field("holders").Elems))
-			fmt.Fprint(sum, r.m.Digest(), bytesUnpacked(r.m), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(r.do("SESSION.OWNS", session)), show(r.do("REF.INFO", "R0").Field("processes")))
+			if cached, ok := r.m.CachedOutcome(testProposer, r.seq); ok { // the snapshot contains it
+				cached.Replies[0] = errtext.Released(cached.Replies[0])
+			}
+			owns := errtext.Released(r.do("SESSION.OWNS", session))
+			fmt.Fprint(sum, r.m.Digest(), bytesUnpacked(r.m), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(owns), show(r.do("REF.INFO", "R0").Field("processes")))
 			r.m.LockEvents(r.m.LastLockEvent()-100, func(e *LockEvent) { fmt.Fprint(sum, *e) })
 			for block := range r.m.Backup().Blocks(BackupBlock) {
 				sum.Write(block)

@@ -2,9 +2,9 @@ package fsm
 
 import (
 	"math"
-	"strconv"
 	"strings"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -128,9 +128,6 @@ func hottestCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(v.machine().cfg.Hottest(int(min(n, math.MaxInt32)))...)
 }
 
-// compacted is the prefix of the error reply for events that the journal has dropped.
-const compacted = "COMPACTED "
-
 // lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
 // pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
 // of the latest event.
@@ -147,9 +144,9 @@ func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	case since == 0: // start at the oldest retained event
 		since = int64(j.first - 1)
 	case uint64(since) > j.last:
-		return resp.Err("ERR there was no such event: the last one is " + strconv.FormatUint(j.last, 10))
+		return errtext.FutureEvent(j.last)
 	case uint64(since) < j.first-1:
-		return resp.Err(compacted + "events up to " + strconv.FormatUint(j.first-1, 10) + " are no more kept: begin with 0, after a look at the locks")
+		return errtext.Compacted(j.first - 1)
 	}
 	reply := []resp.Value{resp.Null}
 	for i := uint64(since) + 1; i <= j.last && int64(len(reply)) <= count; i++ {

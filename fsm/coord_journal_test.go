@@ -41,7 +41,7 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 			if bytes != r.m.journal.bytes || bytes > journalBytes {
 				t.Errorf("journal holds %d bytes, and its counter says %d", bytes, r.m.journal.bytes)
 			}
-			if v := r.do("TOLD", "k", fmt.Sprint(last-tt.kept-1), "10"); !strings.HasPrefix(v.Str, compacted) {
+			if v := r.do("TOLD", "k", fmt.Sprint(last-tt.kept-1), "10"); !strings.HasPrefix(v.Str, "COMPACTED ") {
 				t.Errorf("reading from a dropped event = %s, want COMPACTED", show(v))
 			}
 			if v := r.do("TOLD", "k", fmt.Sprint(last-tt.kept), "10"); v.Kind != resp.Array {

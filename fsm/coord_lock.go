@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"math"
-	"strconv"
 
 	"phonond/redisproto/resp"
 )
@@ -67,8 +66,6 @@ type holder struct {
 // maxHolders limits the holders of a key, because DEL, EXPIRE and migration process all of them in one entry.
 // Replies depend on it, so it must be the same on all replicas.
 const maxHolders = 10_000
-
-var errHolders = resp.Err("ERR " + strconv.Itoa(maxHolders) + " hold it already")
 
 func (l *lock) isSemaphore() bool { return l.mode == semaphore }
 

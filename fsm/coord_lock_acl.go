@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -17,9 +18,6 @@ import (
 func usedAsLock(key, value string, ifAbsent bool) bool {
 	return len(value) <= maxOwner && (ifAbsent || strings.HasSuffix(key, ".lock"))
 }
-
-// errNoLock is the reply to a command that asks for the lock of an ordinary string.
-var errNoLock = resp.Err("WRONGTYPE the key holds an ordinary string, not a lock")
 
 // FilterLocks redacts a reply to LOCK.INFO, SEM.INFO, LOCK.LIST, LOCK.TOP, LOCK.AUDIT or REF.RECORDS for a client.
 // mayRead reports whether the client may read a key. reply is not modified, because the machine may have cached it for
@@ -54,7 +52,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 	if l, ok := filterLock(string(args[1]), reply, mayRead); ok {
 		return l
 	}
-	return errNoLock
+	return errtext.NotLock
 }
 
 // filterLock redacts a lock description: it hides the value unless the client may read the key. ok is false if
@@ -183,7 +181,7 @@ func revokeCmd(t *txn, args [][]byte) resp.Value {
 
 func revokeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if v.isOrdinaryString(args[1]) {
-		return errNoLock, true
+		return errtext.NotLock, true
 	}
 	return forceNoOp(v, args)
 }

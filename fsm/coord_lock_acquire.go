@@ -2,8 +2,8 @@ package fsm
 
 import (
 	"math"
-	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -11,14 +11,6 @@ const (
 	maxMeta      = 4096          // maximum length of META, in bytes
 	maxClaimKeys = 1000          // maximum number of keys in LOCK.MULTI
 	maxLimit     = math.MaxInt32 // maximum number of permits of a semaphore
-)
-
-var (
-	errUpgrade   = resp.Err("UPGRADE a shared lock is not made exclusive: release it first")
-	errLockTTL   = resp.Err("ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session")
-	errSemaphore = resp.Err("ERR the key is a semaphore, not a lock")
-	errNoSem     = resp.Err("ERR the key is a lock, not a semaphore")
-	errLimit     = resp.Err("ERR LIMIT and PERMITS are numbers from 1 to " + strconv.Itoa(maxLimit))
 )
 
 // claim holds the parsed arguments of LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
@@ -45,7 +37,7 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	if name == lockMulti {
 		var ok bool
 		if n, ok = parseCount(rest[0]); !ok || n < 1 || n > maxClaimKeys {
-			return q, resp.Err("ERR numkeys has to be a number from 1 to " + strconv.Itoa(maxClaimKeys))
+			return q, errtext.NumKeys(maxClaimKeys)
 		}
 		rest = rest[1:]
 	}
@@ -80,25 +72,25 @@ func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 	switch {
 	case is(name, "DELAY") && !q.semaphore:
 		if q.delay, ok = number(0, math.MaxInt64/2); !ok {
-			return resp.Err("ERR DELAY and WAIT take a number of milliseconds")
+			return errtext.Delay
 		}
 	case is(name, "WAIT"):
 		if q.wait, ok = number(0, math.MaxInt64/2); !ok {
-			return resp.Err("ERR DELAY and WAIT take a number of milliseconds")
+			return errtext.Delay
 		}
 	case is(name, "LIMIT") && q.semaphore:
 		if q.limit, ok = number(1, maxLimit); !ok {
-			return errLimit
+			return errtext.Limit(maxLimit)
 		}
 	case is(name, "PERMITS") && q.semaphore:
 		if q.permits, ok = number(1, maxLimit); !ok {
-			return errLimit
+			return errtext.Limit(maxLimit)
 		}
 	case is(name, "SESSION"):
 		q.session = string(arg)
 	case is(name, "META"):
 		if len(arg) > maxMeta {
-			return resp.Err("ERR META is longer than " + strconv.Itoa(maxMeta) + " bytes")
+			return errtext.Meta(maxMeta)
 		}
 		meta := string(arg)
 		q.meta = &meta
@@ -124,7 +116,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply
 	case ms == 0 && unlimited:
 		return 0, errReply
 	case ms <= 0 || ms > longest:
-		return 0, errLockTTL
+		return 0, errtext.LockTTL
 	}
 	return ms, errReply
 }
@@ -141,7 +133,7 @@ func (q *claim) holds(v *view) bool {
 // rejected reports whether the acquire request must be rejected in the current state, and returns the reply.
 func (q *claim) rejected(v *view) (rejection resp.Value, rejected bool) {
 	if q.session != "" && v.session(q.session) == nil {
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	}
 	held := 0
 	for _, key := range q.keys {
@@ -157,7 +149,7 @@ func (q *claim) rejected(v *view) (rejection resp.Value, rejected bool) {
 		}
 	}
 	if held > 0 && held < len(q.keys) {
-		return resp.Err("ERR the owner has some of the locks, and not the others"), true
+		return errtext.PartlyHeld, true
 	}
 	return rejection, false
 }
@@ -171,9 +163,9 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder, rejection resp.
 		return l, own, resp.ErrWrongType, true
 	case found && q.semaphore != l.isSemaphore():
 		if q.semaphore {
-			return l, own, errNoSem, true
+			return l, own, errtext.IsLock, true
 		}
-		return l, own, errSemaphore, true
+		return l, own, errtext.IsSemaphore, true
 	case q.semaphore:
 		return q.checkSemaphore(l, own, found)
 	case !found:
@@ -182,15 +174,15 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder, rejection resp.
 			l.mode = shared
 		}
 	case own != nil && l.mode == shared && !q.shared:
-		return l, own, errUpgrade, true
+		return l, own, errtext.Upgrade, true
 	case own != nil:
 		if q.reentrant && own.holds == math.MaxInt64 {
-			return l, own, resp.Err("ERR the lock was taken too often"), true
+			return l, own, errtext.HoldCount, true
 		}
 	case l.mode != shared || !q.shared || l.holders.len() == 0: // another owner holds the lock, or the lock's delay is not over
 		return l, own, resp.NullArray, true
 	case l.holders.len() >= maxHolders:
-		return l, own, errHolders, true
+		return l, own, errtext.TooManyHolders(maxHolders), true
 	}
 	return l, own, rejection, false
 }
@@ -288,23 +280,23 @@ func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {
-			return l, own, resp.Err("ERR there is no such semaphore: LIMIT makes one"), true
+			return l, own, errtext.NoSemaphore, true
 		}
 		l.mode, l.limit = semaphore, q.limit
 	}
 	switch {
 	case q.limit != 0 && q.limit != l.limit:
-		return l, own, resp.Err("ERR the semaphore has " + strconv.FormatInt(l.limit, 10) + " permits, not " + strconv.FormatInt(q.limit, 10)), true
+		return l, own, errtext.OtherLimit(l.limit, q.limit), true
 	case own != nil && own.holds != q.permits:
-		return l, own, resp.Err("ERR the owner has another number of permits"), true
+		return l, own, errtext.OtherPermits, true
 	case own != nil:
 		return l, own, rejection, false
 	case q.permits > l.limit:
-		return l, own, resp.Err("ERR the semaphore has no more than " + strconv.FormatInt(l.limit, 10) + " permits"), true
+		return l, own, errtext.OverLimit(l.limit), true
 	case q.permits > l.limit-l.inUse():
 		return l, own, resp.NullArray, true
 	case l.holders.len() >= maxHolders:
-		return l, own, errHolders, true
+		return l, own, errtext.TooManyHolders(maxHolders), true
 	}
 	return l, own, rejection, false
 }
@@ -316,14 +308,14 @@ func (l *lock) inUse() int64 { return l.holders.totals().holds }
 func semLimitCmd(t *txn, args [][]byte) resp.Value {
 	limit, ok := parseInt(args[2])
 	if !ok || limit < 0 || limit > math.MaxInt32 {
-		return errLimit
+		return errtext.Limit(maxLimit)
 	}
 	l, found, ok := t.lockAt(args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
 	case found && !l.isSemaphore():
-		return errNoSem
+		return errtext.IsLock
 	case limit == 0 && !found:
 		return resp.Int(1)
 	case limit == 0:

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -61,12 +62,10 @@ var semCommands = group("lock",
 		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
 )
 
-var errToken = resp.Err("ERR the token is not a number")
-
 func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 	token, err := strconv.ParseUint(string(arg), 10, 64)
 	if err != nil {
-		return 0, errToken
+		return 0, errtext.Token
 	}
 	return token, errReply
 }

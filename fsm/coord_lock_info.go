@@ -3,6 +3,7 @@ package fsm
 import (
 	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -120,7 +121,7 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 			i++
 			n, ok := parseInt(args[i])
 			if !ok || n < 0 {
-				return f, resp.Err("ERR OLDER takes a number of milliseconds")
+				return f, errtext.Older
 			}
 			f.older = n
 		default:

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -22,7 +23,7 @@ const firstToken = 1<<48 + 1
 
 func TestLockAcquireRenewAndRelease(t *testing.T) {
 	const a, b = firstToken, firstToken + 1
-	upgrade := resp.Err("UPGRADE a shared lock is not made exclusive: release it first")
+	upgrade := resp.Err("UPGRADE cannot upgrade a shared lock; release it first")
 	for _, tt := range []struct {
 		name  string
 		steps []any // a command followed by its expected reply, or a number of ms to advance the clock
@@ -131,15 +132,15 @@ func TestLockCommandsRejectInvalidArguments(t *testing.T) {
 		{"LOCK.FORCE list 1", "WRONGTYPE Operation against a key holding the wrong kind of value"},
 		{"LOCK.INFO list", "WRONGTYPE Operation against a key holding the wrong kind of value"},
 		{"LOCK.ACQUIRE k me x", "ERR value is not an integer or out of range"},
-		{"LOCK.ACQUIRE k me 0", "ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session"},
-		{"LOCK.ACQUIRE k me 9223372036854775807", "ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session"},
-		{"LOCK.RENEW k 1 -5", "ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session"},
+		{"LOCK.ACQUIRE k me 0", "ERR invalid expire time: must be at least 1 ms, or 0 when acquiring with SESSION"},
+		{"LOCK.ACQUIRE k me 9223372036854775807", "ERR invalid expire time: must be at least 1 ms, or 0 when acquiring with SESSION"},
+		{"LOCK.RENEW k 1 -5", "ERR invalid expire time: must be at least 1 ms, or 0 when acquiring with SESSION"},
 		{"LOCK.ACQUIRE k me 10 NX", "ERR syntax error"},
 		{"LOCK.ACQUIRE k me 10 DELAY", "ERR syntax error"},
-		{"LOCK.ACQUIRE k me 10 DELAY -1", "ERR DELAY and WAIT take a number of milliseconds"},
-		{"LOCK.ACQUIRE k me 10 META " + long, "ERR META is longer than 4096 bytes"},
-		{"LOCK.RENEW k me 10", "ERR the token is not a number"},
-		{"LOCK.CHECK k -1", "ERR the token is not a number"},
+		{"LOCK.ACQUIRE k me 10 DELAY -1", "ERR DELAY and WAIT must be non-negative integers, in milliseconds"},
+		{"LOCK.ACQUIRE k me 10 META " + long, "ERR META is too long (limit 4096 bytes)"},
+		{"LOCK.RENEW k me 10", "ERR the fencing token must be a non-negative integer"},
+		{"LOCK.CHECK k -1", "ERR the fencing token must be a non-negative integer"},
 	} {
 		wantReply(t, r.do(strings.Fields(tt.call)...), resp.Err(tt.want))
 	}
@@ -148,7 +149,7 @@ func TestLockCommandsRejectInvalidArguments(t *testing.T) {
 		crowd.holders.add(&holder{owner: fmt.Sprint("reader-", i), token: uint64(i + 1), holds: 1})
 	}
 	r.m.ks[0].put("k", nil, record{value: textValue("reader-0"), token: 1, more: &extras{lock: crowd.seal()}})
-	wantReply(t, r.do("LOCK.ACQUIRE", "k", "another", "1000", "SHARED"), errHolders)
+	wantReply(t, r.do("LOCK.ACQUIRE", "k", "another", "1000", "SHARED"), errtext.TooManyHolders(maxHolders))
 }
 
 // The test checks which keys LOCK.LIST reports for each filter option.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -135,7 +136,7 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 	old := l.reference(process)
 	kept := old != nil && old.session == session
 	if session != "" && !kept && l.holders.len() >= maxHolders {
-		return 0, 0, errHolders
+		return 0, 0, errtext.TooManyHolders(maxHolders)
 	}
 	h = h.edit(t)
 	fresh := h.set(process, strconv.FormatInt(t.wallNow(), 10))

@@ -4,6 +4,7 @@ import (
 	"math"
 	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -73,7 +74,7 @@ func refAcquireCmd(t *txn, args [][]byte) resp.Value {
 	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
 	// refAcquireNoOp, because records of past merges expire only when a log entry advances the clock.
 	if t.receipt(resource(args[1]), string(args[2])) != nil {
-		return errMerged
+		return errtext.Merged
 	}
 	session, _ := refSession(args)
 	count, generation, errReply := t.reference(resource(args[1]), string(args[2]), session)
@@ -89,14 +90,14 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	case errReply.IsError():
 		return errReply, true
 	case session != "" && v.session(session) == nil:
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	case session == "":
 		return resp.Value{}, false
 	}
 	r := resource(args[1])
 	waiting, _ := get[hash](v, r.completions())
 	_, _, has, _ := v.references(r, args[2])
-	return errCompletions, !has && queueFull(waiting)
+	return errtext.QueueFull, !has && queueFull(waiting)
 }
 
 // references returns the hash of a resource's reference holders, its generation id, and whether the given
@@ -256,7 +257,7 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 		case is(args[i], "WAIT"):
 			n, ok := parseInt(args[i+1])
 			if !ok || n < 0 || n > math.MaxInt64/2 {
-				return q, resp.Err("ERR WAIT takes a number of milliseconds")
+				return q, errtext.Wait
 			}
 			q.wait = n
 		default:
@@ -264,7 +265,7 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 		}
 	}
 	if q.session == "" {
-		return q, resp.Err("ERR REF.WAITLAST needs a SESSION: with it another is elected if this one dies")
+		return q, errtext.NeedsSession
 	}
 	return q, errReply
 }
@@ -276,7 +277,7 @@ func (q *completionClaim) holds(v *view) bool {
 
 func (q *completionClaim) rejected(v *view) (resp.Value, bool) {
 	if v.session(q.session) == nil {
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	}
 	if _, ok := get[hash](v, q.resource.completions()); !ok {
 		return resp.ErrWrongType, true

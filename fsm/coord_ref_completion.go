@@ -83,8 +83,6 @@ func deleteGeneration(h hash, prefix string) {
 // releasing that reference could queue another payload.
 const maxCompletions = 3000
 
-var errCompletions = resp.Err("ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
-
 // completion is a resource's final payload, waiting to be processed after the last reference was released. Only
 // the oldest completion of a resource can be executed, by one process at a time: the executor.
 type completion struct {

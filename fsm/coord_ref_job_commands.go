@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,16 +38,10 @@ func jobsLevel([][]byte) int { return command.LevelJobs }
 
 const unlimitedAttempts = math.MaxInt64
 
-var (
-	errGeneration   = resp.Err("ERR the generation must be a non-negative integer")
-	errExecuting    = resp.Err("BUSY a worker is executing the record: try again when the attempt has ended")
-	errPhononLocked = resp.Err("BUSY the lock of the resource is held: try again when it is released")
-)
-
 func parseGeneration(arg []byte) (uint64, resp.Value) {
 	n, ok := parseCount(arg)
 	if !ok {
-		return 0, errGeneration
+		return 0, errtext.Generation
 	}
 	return uint64(n), resp.Value{}
 }
@@ -88,7 +83,7 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 	h, ok := get[hash](v, q.resource.completions())
 	switch {
 	case v.session(q.session) == nil:
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	case !ok:
 		return resp.ErrWrongType, true
 	}
@@ -141,7 +136,7 @@ func parseFailure(v *view, args [][]byte) (a attempt, errReply resp.Value) {
 		return a, errReply
 	case len(args) == 6 && is(args[4], "MAXATTEMPTS"):
 		if a.maxAttempts, _ = parseCount(args[5]); a.maxAttempts < 1 {
-			return a, resp.Err("ERR MAXATTEMPTS must be a positive integer")
+			return a, errtext.MaxAttempts
 		}
 	case len(args) != 4:
 		return a, resp.ErrSyntax
@@ -184,7 +179,7 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 		return row, resp.ErrWrongType
 	}
 	if row = v.findRecord(resource(args[1]), generation); row.state == stateOpen && v.lockedByPhonon(row.resource) {
-		return row, errPhononLocked
+		return row, errtext.Locked
 	}
 	return row, errReply
 }
@@ -199,7 +194,7 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 	case row.state == "":
 		return resp.Null
 	case (row.state == stateDead || row.state == stateOpen) && queueFull(h):
-		return errCompletions
+		return errtext.QueueFull
 	case row.state == stateDead:
 		row.generation = t.requeue(r, row.completion)
 	case row.state == stateOpen:
@@ -219,7 +214,7 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 	case row.state == "":
 		return resp.Int(0)
 	case row.state == stateExecuting:
-		return errExecuting
+		return errtext.Executing
 	case row.state == stateOpen:
 		t.delete([]byte(r))
 		t.delete(r.timesModified())

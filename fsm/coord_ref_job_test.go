@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -147,9 +148,9 @@ func TestDeadLettersDoNotFillTheQueue(t *testing.T) {
 	for range maxQueued {
 		r.track("doc", "1", "NOCLAIM")
 	}
-	wantReply(t, r.do("REF.ACQUIRE", "doc", "late", "SESSION", "x@eu"), errCompletions)
+	wantReply(t, r.do("REF.ACQUIRE", "doc", "late", "SESSION", "x@eu"), errtext.QueueFull)
 	letter := r.do("REF.RECORDS", "STATE", "dead", "COUNT", "1").Elems[0].Field("generation").Int
-	wantReply(t, r.do("REF.RETRY", "doc", fmt.Sprint(letter)), errCompletions)
+	wantReply(t, r.do("REF.RETRY", "doc", fmt.Sprint(letter)), errtext.QueueFull)
 	if s := r.m.Stats(); s.DeadLetters != maxQueued+1 || s.Completions != maxQueued {
 		t.Errorf("stats %+v", s)
 	}
@@ -194,7 +195,7 @@ func TestClaimChecksTypeAndGeneration(t *testing.T) {
 		wantReply(t, r.do("REF.DONE", "doc", fmt.Sprint(v.Elems[2].Int)), resp.Int(1))
 	}
 	wantOutcome(t, r.claim("doc", "UNTIL", fmt.Sprint(generation)), "none")
-	wantReply(t, r.do("REF.CLAIM", "doc", "y", "SESSION", "gone@eu"), ErrNoSession)
+	wantReply(t, r.do("REF.CLAIM", "doc", "y", "SESSION", "gone@eu"), errtext.NoSession)
 }
 
 func TestMaxAgeEndsGenerationWithoutAnotherMerge(t *testing.T) {
@@ -253,7 +254,7 @@ func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
 	r.do("SET", "doc.lock", "phonon")
 	r.idle(1000)
 	open := r.wantRecords("doc", "open:1")[0]
-	wantReply(t, r.do("REF.RETRY", "doc", open), errPhononLocked)
+	wantReply(t, r.do("REF.RETRY", "doc", open), errtext.Locked)
 	r.do("SET", "doc", "2")
 	r.do("DEL", "doc.lock")
 	r.idle(timerRetry + 1)
@@ -350,7 +351,7 @@ func TestDropRemovesRecordInEveryStateButExecuting(t *testing.T) {
 	}
 	r.wantRecords("doc", "ready:4")
 	r.claim("doc")
-	wantReply(t, r.do("REF.DROP", "doc", generations[2]), errExecuting)
+	wantReply(t, r.do("REF.DROP", "doc", generations[2]), errtext.Executing)
 	checkInvariants(t, r.m)
 }
 

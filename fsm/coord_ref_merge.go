@@ -4,8 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
-	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -18,14 +18,6 @@ const longestMaxAge = 1 << 40
 
 // refTrack replaces REF.MERGE in the log if it has an option of feature level 6: see [command.Spec.Rewrite].
 const refTrack = "ref.track"
-
-var (
-	errDigest     = resp.Err("ERR the digest must be empty, or the SHA-256 of the stored payload in 64 hexadecimal digits")
-	errRecordType = resp.Err("ERR TYPE must have 1 to " + strconv.Itoa(maxRecordType) + " bytes")
-	errMaxAge     = resp.Err("ERR MAXAGE must be a number of milliseconds from 1 to " + strconv.Itoa(longestMaxAge))
-	errPayloadKey = resp.Err("WRONGTYPE the key of the resource holds a lock, or a value that is not a string")
-	errMerged     = resp.Err("MERGED this process name has merged into the resource: use a new name for each reference")
-)
 
 // merge holds the arguments of REF.MERGE, a compare-and-swap of a resource's payload that also releases the
 // caller's reference. The owner name is the idempotency key: see [receipt].
@@ -73,11 +65,11 @@ func refMergeRewrite(args [][]byte) [][]byte {
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4], tracked: is(args[0], "REF.TRACK"), maxAge: longestMaxAge}
 	if n := len(args[3]); n != 0 && n != 2*sha256.Size {
-		return q, errDigest
+		return q, errtext.Digest
 	}
 	var err error
 	if q.digest, err = hex.AppendDecode(nil, args[3]); err != nil {
-		return q, errDigest
+		return q, errtext.Digest
 	}
 	for i := 5; i < len(args); i++ {
 		switch {
@@ -86,13 +78,13 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 		case is(args[i], "TYPE") && i+1 < len(args):
 			i++
 			if len(args[i]) == 0 || len(args[i]) > maxRecordType {
-				return q, errRecordType
+				return q, errtext.RecordType(maxRecordType)
 			}
 			q.recordType = string(args[i])
 		case q.tracked && is(args[i], "MAXAGE") && i+1 < len(args):
 			i++
 			if q.maxAge, _ = parseCount(args[i]); q.maxAge < 1 || q.maxAge > longestMaxAge {
-				return q, errMaxAge
+				return q, errtext.MaxAge(longestMaxAge)
 			}
 		case q.tracked && is(args[i], "NOCLAIM"):
 			q.noClaim = true
@@ -126,13 +118,13 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 	case stored == nil:
 		return changedReply(resp.Null, ""), len(q.digest) > 0
 	case !stored.isString() || stored.lock() != nil:
-		return errPayloadKey, true
+		return errtext.PayloadKey, true
 	}
 	if sum := sha256.Sum256([]byte(stored.str())); string(sum[:]) != string(q.digest) {
 		recordType, _ := waiting.field([]byte(typeField))
 		return changedReply(resp.Str(stored.str()), recordType), true
 	}
-	return errCompletions, q.split && queueFull(waiting)
+	return errtext.QueueFull, q.split && queueFull(waiting)
 }
 
 func mergedReply(release resp.Value) resp.Value {

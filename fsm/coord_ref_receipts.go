@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -251,7 +252,7 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 // moveReceiptsCmd loads the REF.MERGE receipts of migrated keys. It is idempotent: receipts never change.
 func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
-		return errMigration
+		return errtext.Migration
 	}
 	d := newBytesReader(args[2])
 	if window := d.varint(); window < receiptTTL {
@@ -261,7 +262,7 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 		t.receipts = append(t.receipts, d.receipt(t.now()))
 	}
 	if d.err != nil {
-		return errMigration
+		return errtext.Migration
 	}
 	return resp.OK
 }

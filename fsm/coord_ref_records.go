@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 )
 
@@ -197,7 +198,7 @@ func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 		switch value := string(args[i+1]); {
 		case is(args[i], "STATE"):
 			if q.state = strings.ToLower(value); !slices.Contains(recordStates, q.state) {
-				return q, resp.Err("ERR STATE must be one of " + strings.Join(recordStates, ", "))
+				return q, errtext.RecordState(strings.Join(recordStates, ", "))
 			}
 		case is(args[i], "TYPE"):
 			q.recordType = &value

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
@@ -118,7 +119,7 @@ func TestRefMergeRetryIsIdempotent(t *testing.T) {
 			version := r.m.version
 			wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), first)
 			wantReply(t, r.do("REF.MERGE", "doc", "a", digestOf("1"), "2"), first)
-			wantReply(t, r.do("REF.ACQUIRE", "doc", "a"), errMerged)
+			wantReply(t, r.do("REF.ACQUIRE", "doc", "a"), errtext.Merged)
 			if r.m.version != version {
 				t.Error("retry changed the state")
 			}
@@ -155,14 +156,14 @@ func TestInvalidRefMergeKeepsReference(t *testing.T) {
 		args []string
 		want resp.Value
 	}{
-		{[]string{"doc", "a", "abc", "1"}, errDigest},
-		{[]string{"doc", "a", strings.Repeat("g", 64), "1"}, errDigest},
+		{[]string{"doc", "a", "abc", "1"}, errtext.Digest},
+		{[]string{"doc", "a", strings.Repeat("g", 64), "1"}, errtext.Digest},
 		{[]string{"doc", "a", "", "1", "TYPE"}, resp.ErrSyntax},
-		{[]string{"doc", "a", "", "1", "TYPE", ""}, errRecordType},
-		{[]string{"doc", "a", "", "1", "TYPE", strings.Repeat("t", maxRecordType+1)}, errRecordType},
+		{[]string{"doc", "a", "", "1", "TYPE", ""}, errtext.RecordType(maxRecordType)},
+		{[]string{"doc", "a", "", "1", "TYPE", strings.Repeat("t", maxRecordType+1)}, errtext.RecordType(maxRecordType)},
 		{[]string{"doc", "a", "", "1", "DEFER"}, resp.ErrSyntax},
-		{[]string{"hash", "a", "", "1"}, errPayloadKey},
-		{[]string{"lock", "a", digestOf("me"), "1"}, errPayloadKey},
+		{[]string{"hash", "a", "", "1"}, errtext.PayloadKey},
+		{[]string{"lock", "a", digestOf("me"), "1"}, errtext.PayloadKey},
 		{[]string{"taken", "a", "", "1"}, resp.ErrWrongType},
 	} {
 		wantReply(t, r.do(append([]string{"REF.MERGE"}, tt.args...)...), tt.want)
@@ -238,7 +239,7 @@ func TestRefMergeDeduplicationRecordsMigrateWithKeys(t *testing.T) {
 	from.m.Backup().EachOutgoing(func(k KeyName, _ string, _ int, _ int64) bool { keys = append(keys, k); return true })
 	for chunk := range from.m.Backup().ReceiptChunks(100, keys) {
 		wantReply(t, to.do(MoveReceipts, "1", chunk), resp.OK)
-		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errMigration)
+		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errtext.Migration)
 	}
 	to.do("MOVE.OPEN", "1", "eu", "1")
 	for i, args := range retries {

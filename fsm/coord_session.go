@@ -45,9 +45,6 @@ const (
 	maxSessionText = 64
 )
 
-// ErrNoSession is the reply to a call that names a session that is not open.
-var ErrNoSession = resp.Err("NOSESSION the session is not known, or has ended")
-
 // SessionGroup returns the home group of a session, which is the text after the @ in its id. It
 // returns "" if the id is invalid.
 func SessionGroup(id string) string {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -59,7 +60,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 		return resp.NullArray
 	case old == nil:
 	case isSubSession && old.incarnation > s.incarnation: // a delayed call for an earlier session with the same id
-		return ErrNoSession
+		return errtext.NoSession
 	case isSubSession && old.incarnation < s.incarnation: // this group still has the sub-session of an earlier session with the same id
 		const reason = "its id is used again"
 		if len(args) == 9 {
@@ -70,7 +71,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 			return resp.NullArray
 		}
 	case old.ttl != ttl:
-		return resp.Err("ERR the session is open, with another time to live")
+		return errtext.OtherTTL
 	case s.bound == "":
 		return resp.Int(0)
 	default: // the client reopens the session on another connection
@@ -123,7 +124,7 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 func sessionPartNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.incarnation, 10) {
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	}
 	at := s.subSessionIndex(string(args[2]))
 	switch {
@@ -154,7 +155,7 @@ func sessionBindCmd(t *txn, args [][]byte) resp.Value {
 func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil {
-		return ErrNoSession, true
+		return errtext.NoSession, true
 	}
 	return resp.Int64(s.grace), s.bound == string(args[2])
 }
@@ -222,7 +223,7 @@ func sessionDrainingCmd(v *view, args [][]byte) resp.Value {
 func sessionAliveCmd(v *view, args [][]byte) resp.Value {
 	s := v.session(string(args[1]))
 	if s == nil {
-		return ErrNoSession
+		return errtext.NoSession
 	}
 	reply := []resp.Value{resp.Int64(s.ttl), resp.Int64(s.losses)}
 	for _, p := range s.subSessions {
@@ -235,7 +236,7 @@ func sessionShowCmd(v *view, args [][]byte) resp.Value {
 	if s := v.session(string(args[1])); s != nil {
 		return v.sessionPairs(s)
 	}
-	return ErrNoSession
+	return errtext.NoSession
 }
 
 func (v *view) sessionPairs(s *sessionState) resp.Value {

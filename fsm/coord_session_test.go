@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -57,7 +58,7 @@ func runSteps(t *testing.T, steps []any) {
 }
 
 const (
-	nosession  = "-NOSESSION the session is not known, or has ended"
+	nosession  = "-NOSESSION no such session, or it has expired or been closed; open a new one with SESSION.OPEN"
 	open       = "SESSION.PUT s@eu 5000 me - cli - 0"
 	openOther  = "SESSION.PUT o@eu 5000 you - cli - 0"
 	endSession = "SESSION.END s@eu expired"
@@ -69,14 +70,14 @@ func TestSessionLifecycle(t *testing.T) {
 		steps []any
 	}{
 		{"opened again", []any{
-			open, "+OK", open, ":0", "SESSION.PUT s@eu 6000 me - - - 0", "-ERR the session is open, with another time to live",
+			open, "+OK", open, ":0", "SESSION.PUT s@eu 6000 me - - - 0", "-ERR a session with this ID is already open with a different TTL; pass the same TTL, or use another ID",
 			"SESSION.ALIVE s@eu", "*2 :5000 :0", "SESSION.ALIVE o@eu", nosession, "SESSION.PUT s@eu 10 - - - - 0", "-ERR syntax error", "SESSION.PUT s 5000 - - - - 0", "-ERR syntax error",
 			"SESSION.END s@eu -", "*0", "SESSION.END s@eu -", ":0", "SESSION.ALIVE s@eu", nosession,
 		}},
 		{"end releases its locks", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE l me 1000 SESSION s@eu", "*3 :#2 :1000 :1", "LOCK.ACQUIRE m me 1000", "*3 :#3 :1000 :1",
 			"LOCK.ACQUIRE k you 10", "_", "GET k", "$2 me", endSession, "*0", "LOCK.CHECK k #1", ":0", "EXISTS k l m", ":1", "LOCK.ACQUIRE k you 10", "*3 :#4 :10 :1",
-			"LOCK.ACQUIRE l me 0 SESSION s@eu", nosession, "LOCK.ACQUIRE l me 0", "-ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session",
+			"LOCK.ACQUIRE l me 0 SESSION s@eu", nosession, "LOCK.ACQUIRE l me 0", "-ERR invalid expire time: must be at least 1 ms, or 0 when acquiring with SESSION",
 		}},
 		{"other holders keep a shared lock", []any{
 			open, "+OK", "LOCK.ACQUIRE k me 0 SHARED SESSION s@eu", "*3 :#1 :-1 :1", "LOCK.ACQUIRE k you 5000 SHARED", "*3 :#2 :5000 :1", "PTTL k", ":-1",
@@ -187,9 +188,9 @@ func TestSessionAllPaginatesAndOmitsSubSessions(t *testing.T) {
 func TestLockMultiIsAllOrNothing(t *testing.T) {
 	runSteps(t, []any{
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.CHECK a #1", ":1", "LOCK.CHECK b #1", ":1", "LOCK.MULTI 2 b c you 1000", "_", "EXISTS c", ":0",
-		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.MULTI 2 b c me 1000", "-ERR the owner has some of the locks, and not the others",
+		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1", "LOCK.MULTI 2 b c me 1000", "-ERR this owner already holds some of these locks but not all; release those first",
 		"LOCK.RELEASE a #1 b", ":0", "EXISTS a b", ":0", "LOCK.RELEASE a #1 b", "_", "LOCK.MULTI 2 b c you 1000", "*3 :#2 :1000 :1", "LOCK.ACQUIRE c he 10", "_",
-		"LOCK.MULTI 0 me 1000 SHARED", "-ERR numkeys has to be a number from 1 to 1000", "LOCK.MULTI 3 a b c 1000", "-ERR syntax error", "LOCK.MULTI x a me 1000", "-ERR numkeys has to be a number from 1 to 1000",
+		"LOCK.MULTI 0 me 1000 SHARED", "-ERR numkeys must be an integer from 1 to 1000", "LOCK.MULTI 3 a b c 1000", "-ERR syntax error", "LOCK.MULTI x a me 1000", "-ERR numkeys must be an integer from 1 to 1000",
 		"RPUSH list x", ":1", "LOCK.MULTI 2 z list me 1000", "-WRONGTYPE Operation against a key holding the wrong kind of value", "EXISTS z", ":0",
 	})
 }
@@ -214,22 +215,22 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 		steps []any
 	}{
 		{"a limit", []any{
-			"SEM.ACQUIRE s a 1000", "-ERR there is no such semaphore: LIMIT makes one", "SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1", "SEM.ACQUIRE s b 1000 PERMITS 2", "*3 :#2 :1000 :2",
-			"SEM.ACQUIRE s c 1000", "_", "SEM.ACQUIRE s a 1000", "*3 :#1 :1000 :1", "SEM.ACQUIRE s a 1000 PERMITS 2", "-ERR the owner has another number of permits", "SEM.ACQUIRE s c 1000 LIMIT 4", "-ERR the semaphore has 3 permits, not 4",
-			"SEM.ACQUIRE s c 1000 PERMITS 4", "-ERR the semaphore has no more than 3 permits", "SEM.RELEASE s #2", ":0", "SEM.ACQUIRE s c 1000 PERMITS 2", "*3 :#3 :1000 :2", "SEM.RELEASE s #2", "_",
+			"SEM.ACQUIRE s a 1000", "-ERR no such semaphore; pass LIMIT to create it", "SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1", "SEM.ACQUIRE s b 1000 PERMITS 2", "*3 :#2 :1000 :2",
+			"SEM.ACQUIRE s c 1000", "_", "SEM.ACQUIRE s a 1000", "*3 :#1 :1000 :1", "SEM.ACQUIRE s a 1000 PERMITS 2", "-ERR this owner already holds a different number of permits; release them first", "SEM.ACQUIRE s c 1000 LIMIT 4", "-ERR the semaphore's limit is 3, not 4; omit LIMIT, or change the limit with SEM.LIMIT",
+			"SEM.ACQUIRE s c 1000 PERMITS 4", "-ERR PERMITS exceeds the semaphore's limit of 3; ask for fewer, or raise the limit with SEM.LIMIT", "SEM.RELEASE s #2", ":0", "SEM.ACQUIRE s c 1000 PERMITS 2", "*3 :#3 :1000 :2", "SEM.RELEASE s #2", "_",
 			"SEM.CHECK s #3", ":1", "SEM.RENEW s #3 50", ":1", 51, "SEM.CHECK s #3", ":0", "SEM.CHECK s #1", ":1", "SEM.ACQUIRE s d 10 PERMITS 2", "*3 :#4 :10 :2", 1000, "EXISTS s", ":0",
 		}},
 		{"permanent limit", []any{
 			"SEM.LIMIT s 2", ":1", "SEM.ACQUIRE s a 1000 PERMITS 2", "*3 :#1 :1000 :2", "SEM.LIMIT s 1", ":1", "SEM.ACQUIRE s b 1000", "_", "SEM.RELEASE s #1", ":0", "EXISTS s", ":1",
-			"SEM.ACQUIRE s b 1000", "*3 :#2 :1000 :1", "SEM.LIMIT s 0", ":1", "SEM.RELEASE s #2", ":0", "EXISTS s", ":0", "SEM.LIMIT s 0", ":1", "SEM.LIMIT s -1", "-ERR LIMIT and PERMITS are numbers from 1 to 2147483647",
+			"SEM.ACQUIRE s b 1000", "*3 :#2 :1000 :1", "SEM.LIMIT s 0", ":1", "SEM.RELEASE s #2", ":0", "EXISTS s", ":0", "SEM.LIMIT s 0", ":1", "SEM.LIMIT s -1", "-ERR LIMIT and PERMITS must be integers from 1 to 2147483647",
 		}},
 		{"a time to live", []any{
 			"SEM.LIMIT s 2", ":1", "PEXPIRE s 500", ":1", "PTTL s", ":500", "SEM.ACQUIRE s a 100", "*3 :#1 :100 :1", "SEM.RELEASE s #1", ":0", "PTTL s", ":500", "PERSIST s", ":1", 501, "PTTL s", ":-1",
 			"SEM.ACQUIRE s a 100", "*3 :#2 :100 :1", "PEXPIRE s 500", ":1", 501, "EXISTS s", ":0",
 		}},
 		{"locks and semaphores do not mix", []any{
-			"SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1", "LOCK.ACQUIRE s b 1000", "-ERR the key is a semaphore, not a lock", "SET s x NX", "_", "LOCK.ACQUIRE k b 1000", "*3 :#2 :1000 :1",
-			"SEM.ACQUIRE k a 1000 LIMIT 3", "-ERR the key is a lock, not a semaphore", "SEM.LIMIT k 3", "-ERR the key is a lock, not a semaphore", "SEM.ACQUIRE s b 1000 SHARED", "-ERR syntax error", "SEM.ACQUIRE s b 1000 LIMIT 0", "-ERR LIMIT and PERMITS are numbers from 1 to 2147483647",
+			"SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1", "LOCK.ACQUIRE s b 1000", "-ERR the key is a semaphore, not a lock; use the SEM commands or another key", "SET s x NX", "_", "LOCK.ACQUIRE k b 1000", "*3 :#2 :1000 :1",
+			"SEM.ACQUIRE k a 1000 LIMIT 3", "-ERR the key is a lock, not a semaphore; use the LOCK commands or another key", "SEM.LIMIT k 3", "-ERR the key is a lock, not a semaphore; use the LOCK commands or another key", "SEM.ACQUIRE s b 1000 SHARED", "-ERR syntax error", "SEM.ACQUIRE s b 1000 LIMIT 0", "-ERR LIMIT and PERMITS must be integers from 1 to 2147483647",
 		}},
 		{"permits end with the session", []any{
 			open, "+OK", "SEM.ACQUIRE s a 0 LIMIT 2 SESSION s@eu", "*3 :#1 :-1 :1", "SEM.ACQUIRE s b 0 SESSION s@eu", "*3 :#2 :-1 :1", "SEM.ACQUIRE s c 10", "_", endSession, "*0", "EXISTS s", ":0", "SEM.ACQUIRE s c 10 LIMIT 2", "*3 :#3 :10 :1",
@@ -246,7 +247,7 @@ func TestRefAcquireFailsIfTooManyPayloadsArePending(t *testing.T) {
 	for ; n < 2*maxCompletions; n++ {
 		r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
 		if v := r.do("REF.ACQUIRE", "R", "p", "SESSION", "s@eu"); v.IsError() {
-			wantReply(t, v, errCompletions)
+			wantReply(t, v, errtext.QueueFull)
 			break
 		}
 		r.do("SESSION.END", "s@eu", "expired")
@@ -329,8 +330,8 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 		}},
 		{"errors", []any{
 			"SET phonon_R.nodelist x", "+OK", "REF.ACQUIRE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value", "REF.RELEASE R p", "-WRONGTYPE Operation against a key holding the wrong kind of value",
-			"REF.ACQUIRE Q p SESSION s@eu", nosession, "REF.ACQUIRE Q p SESSION", "-ERR syntax error", "REF.TOUCH Q p OFTEN", "-ERR syntax error", "REF.RELEASE Q p OFTEN", "-ERR syntax error", "REF.WAITLAST Q p WAIT 10", "-ERR REF.WAITLAST needs a SESSION: with it another is elected if this one dies",
-			"REF.DONE Q x", "-ERR the token is not a number", "REF.PENDING COUNT x", "-ERR value is not an integer or out of range",
+			"REF.ACQUIRE Q p SESSION s@eu", nosession, "REF.ACQUIRE Q p SESSION", "-ERR syntax error", "REF.TOUCH Q p OFTEN", "-ERR syntax error", "REF.RELEASE Q p OFTEN", "-ERR syntax error", "REF.WAITLAST Q p WAIT 10", "-ERR REF.WAITLAST requires SESSION, so that another process can take over if this one dies",
+			"REF.DONE Q x", "-ERR the fencing token must be a non-negative integer", "REF.PENDING COUNT x", "-ERR value is not an integer or out of range",
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })

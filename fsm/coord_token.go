@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -108,7 +109,7 @@ func (t *txn) newToken() uint64 {
 func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
-		return errToken
+		return errtext.Token
 	}
 	t.minToken = token
 	return resp.OK
@@ -121,10 +122,10 @@ func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	last := t.machine().token(t.tokens)
 	switch {
 	case err != nil:
-		return errToken
+		return errtext.Token
 	case token <= last:
 	case token >= t.machine().epoch<<tokenBits+1<<(tokenBits-1):
-		return resp.Err("ERR the token " + string(args[1]) + " is too high to go on from: this cluster is at " + strconv.FormatUint(last, 10))
+		return errtext.TokenTooHigh(string(args[1]), last)
 	default:
 		t.tokens += token - last
 	}

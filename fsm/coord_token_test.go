@@ -17,10 +17,10 @@ func TestTokenRaiseCommandBehavesAsInOlderReleases(t *testing.T) {
 		"LOCK.ACQUIRE b me 5000", "*3 :#501 :5000 :1",
 		"TOKEN.RAISE #20", ":#501", // the counter never goes back
 		"LOCK.ACQUIRE c me 5000", "*3 :#502 :5000 :1",
-		"TOKEN.RAISE many", "-ERR the token is not a number",
+		"TOKEN.RAISE many", "-ERR the fencing token must be a non-negative integer",
 		// Rejected tokens: they belong to the next epoch, or leave too few tokens for later grants.
-		"TOKEN.RAISE 562949953421312", "-ERR the token 562949953421312 is too high to go on from: this cluster is at #502",
-		"TOKEN.RAISE 562949953421311", "-ERR the token 562949953421311 is too high to go on from: this cluster is at #502",
+		"TOKEN.RAISE 562949953421312", "-ERR cannot raise fencing tokens to 562949953421312: it is too far above the latest token, #502",
+		"TOKEN.RAISE 562949953421311", "-ERR cannot raise fencing tokens to 562949953421311: it is too far above the latest token, #502",
 	})
 }
 

@@ -15,10 +15,6 @@ import (
 // DeclareIntents is the command with which a log entry announces which read-everywhere keys it may write.
 const DeclareIntents = "everywhere.intents"
 
-// errNoIntent is the reply to an undeclared write of a read-everywhere key, if an earlier call of the same
-// request has already written.
-var errNoIntent = resp.Err("TRYAGAIN the command changes a key that is read in every region, and was not applied")
-
 func declareIntentsCmd(t *txn, args [][]byte) resp.Value {
 	buckets, ok := ParseBuckets(args[1])
 	if !ok {

@@ -30,8 +30,8 @@ type Snapshot interface {
 	// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases,
 	// the fields of later format versions, and a checksum.
 	WriteTo(w io.Writer) (int64, error)
-	// Sum returns a checksum of the whole state, for comparing replicas. It takes as long as writing the snapshot,
-	// unlike [Position.Digest].
+	// Sum returns a checksum of the whole state, for comparing replicas of one release: it covers the texts of cached
+	// errors. It takes as long as writing the snapshot, unlike [Position.Digest].
 	Sum() uint64
 }
 

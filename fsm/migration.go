@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -270,8 +271,6 @@ var migrationCommands = group("server",
 		flags(command.Internal),
 )
 
-var errMigration = resp.Err("ERR another move of keys is under way, or the arguments are wrong")
-
 // currentMigration returns the current migration, if its number matches the call's first argument.
 func (t *txn) currentMigration(args [][]byte) (s migration, ok bool) {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
@@ -311,7 +310,7 @@ func moveBeginCmd(t *txn, args [][]byte) resp.Value {
 		s.plan, err = t.machine().parsePlan(s.text)
 	}
 	if err != nil {
-		return errMigration
+		return errtext.Migration
 	}
 	t.migration = &s
 	return resp.OK
@@ -327,7 +326,7 @@ func moveSettleCmd(t *txn, args [][]byte) resp.Value {
 	}
 	old := t.machine().migration
 	if err != nil || old != nil && old.number > n {
-		return errMigration
+		return errtext.Migration
 	}
 	if old == nil || old.number != n || old.text != s.text {
 		t.migration = &s
@@ -346,12 +345,12 @@ func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	s, old := migration{text: string(args[2])}, t.machine().migration
 	switch {
 	case err != nil, old != nil && old.number > n:
-		return errMigration
+		return errtext.Migration
 	case old != nil && old.number+1 >= n:
 		s = *old
 	default: // the migration never started in this group
 		if s.plan, err = t.machine().parsePlan(s.text); err != nil {
-			return errMigration
+			return errtext.Migration
 		}
 	}
 	if s.number != n {
@@ -369,7 +368,7 @@ func moveCloseCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
 	if !ok || !valid {
-		return errMigration
+		return errtext.Migration
 	}
 	if slot > s.closed {
 		s.closed = slot
@@ -382,13 +381,13 @@ func moveOpenCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[3])
 	if !ok || !valid || (len(args)-4)%3 != 0 {
-		return errMigration
+		return errtext.Migration
 	}
 	for last := range slices.Chunk(args[4:], 3) {
 		if db, known := parseDatabase(last[0]); !known {
-			return errMigration
+			return errtext.Migration
 		} else if t.overwritten(&s, db, last[1], last[2]) {
-			return errOverwritten
+			return errtext.Overwritten
 		}
 	}
 	from := string(args[2])
@@ -407,16 +406,14 @@ func moveOpenCmd(t *txn, args [][]byte) resp.Value {
 func moveLoadCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	if !ok {
-		return errMigration
+		return errtext.Migration
 	}
 	items, err := Block(args[2]).content()
 	if err != nil {
-		return errBackupItem
+		return errtext.BackupItem
 	}
 	return t.load(items, func(key string) bool { return !s.has(t.machine().cfg.Group, []byte(key)) }, true)
 }
-
-var errOverwritten = resp.Err("ERR another leader is sending the same key")
 
 // movePartCmd keeps the parts of a deposed leader and those of its successor apart. Both may be sending the same
 // value, and a first part replaces it while later parts append to it. So each later part, and finally move.open,
@@ -425,10 +422,10 @@ func movePartCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	db, known := parseDatabase(args[2])
 	if !ok || !known || len(args) > 6 {
-		return errMigration
+		return errtext.Migration
 	}
 	if len(args) == 6 && t.overwritten(&s, db, args[3], args[5]) {
-		return errOverwritten
+		return errtext.Overwritten
 	}
 	if reply := moveLoadCmd(t, [][]byte{args[0], args[1], args[4]}); reply.IsError() {
 		return reply
@@ -450,7 +447,7 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	slot, valid := parseSlot(args[2])
 	db, known := parseDatabase(args[3])
 	if !ok || !valid || slot > s.closed || !known {
-		return errMigration
+		return errtext.Migration
 	}
 	t.quiet = true
 	t.expect(len(args) - 4)

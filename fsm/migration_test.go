@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -183,8 +184,8 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 		}
 	}
 	for _, late := range []resp.Value{from.do("MOVE.CLOSE", "1", "20"), from.do("MOVE.CLEAR", "1", "10", "0"), to.do("MOVE.OPEN", "1", "eu", "10"), to.do(MoveHalt, "1", "m to us")} {
-		if late.Str != errMigration.Str {
-			t.Errorf("command of the halted migration = %+v, want errMigration", late)
+		if late.Str != errtext.Migration.Str {
+			t.Errorf("command of the halted migration = %+v, want errtext.Migration", late)
 		}
 	}
 	for key, want := range map[string][2]bool{"mine": {false, true}, "m-closed": {false, false}, "m-still-here": {true, false}} {
@@ -323,7 +324,7 @@ func TestInterleavedPartsCannotCorruptAMigratingValue(t *testing.T) {
 				reply = to.do("MOVE.OPEN", "1", "eu", "10", "0", "mine", version[sender][0])
 			}
 			if next[sender]++; reply.IsError() {
-				wantReply(t, reply, errOverwritten)
+				wantReply(t, reply, errtext.Overwritten)
 				next[sender] = steps
 			}
 		}

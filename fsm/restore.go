@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -131,7 +132,7 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	block, err := strconv.ParseUint(string(args[2]), 10, 64)
 	items, damaged := splitItems(args[3])
 	if err != nil || damaged != nil {
-		return errBackupItem
+		return errtext.BackupItem
 	}
 	keyItems, nodelistItems := SplitNodelists(items)
 	keys, nodelists := appendItems(nil, keyItems), appendItems(nil, nodelistItems)
@@ -143,7 +144,7 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	}
 	for _, err := range backupItems(slices.Concat(keys, nodelists), t.hasher()) {
 		if err != nil {
-			return errBackupItem
+			return errtext.BackupItem
 		}
 	}
 	switch {
@@ -248,6 +249,7 @@ func (d *snapshotReader) restoring() *stagedRestore {
 }
 
 // ErrRestoring is the reply to a call on a key that an in-place restore is replacing. The call was not applied.
+// Nodes of all releases recognize it by its whole text.
 var ErrRestoring = resp.Err("LOADING phonond restores this key from a backup; phononctl status says more")
 
 // fences reports whether restore state s rejects commands that the earlier state still allowed.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -87,13 +88,11 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 	return resp.Fields("cursor", cursor, "database", database, "deleted", deleted, "bytes", bytes, "held", resp.Strs(held...))
 }
 
-var errUnprepared = resp.Err("ERR the group has not staged the whole backup")
-
 // restoreApplyCmd performs one step of a prepared restore. It deletes the live keys first, so that they and the
 // decoded items are never in memory together.
 func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	if s.Phase < RestorePrepared {
-		return errUnprepared
+		return errtext.Unprepared
 	}
 	s.Phase = RestoreApplying
 	switch {
@@ -227,7 +226,7 @@ func (t *txn) completeRestored(r resource, nodelist *record, modifications int64
 func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {
-		return errBackupItem
+		return errtext.BackupItem
 	}
 	reply := loadBackupCmd(t, args)
 	for _, i := range items {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 )
 
@@ -83,9 +84,9 @@ func TestInPlaceRestoreDeletesNothingUntilFullyStaged(t *testing.T) {
 	r.must("SET k new")
 	empty := r.m.Bytes()
 	r.stage("", blocks)
-	wantReply(t, r.do(RestoreStage, "id", "9", blocks[0][:len(blocks[0])-1]), errBackupItem)
+	wantReply(t, r.do(RestoreStage, "id", "9", blocks[0][:len(blocks[0])-1]), errtext.BackupItem)
 	r.restoreStep(RestoreFence, "id")
-	wantReply(t, r.do(RestoreApply, "id"), errUnprepared)
+	wantReply(t, r.do(RestoreApply, "id"), errtext.Unprepared)
 	wantReply(t, r.do(RestoreBegin, "earlier", "0", ""), ErrRestoreEnded)
 	r.restoreStep(RestoreAbort, "id")
 	wantReply(t, r.do(RestorePrepare, "id"), ErrRestoreEnded)

@@ -148,7 +148,7 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 		if out := <-elected.got; out.err != nil || len(out.replies[0].Elems) != 4 {
 			t.Errorf("REF.WAITLAST = %+v, want the waiter to be elected", out)
 		}
-		dead.want(t, "NOSESSION the session is not known, or has ended")
+		dead.want(t, "NOSESSION no such session, or it has expired or been closed; open a new one with SESSION.OPEN")
 		last.want(t, "")
 		n.must("DEL", "k")
 		last.want(t, "60000")

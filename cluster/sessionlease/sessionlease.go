@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -216,7 +217,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	group, ok := s.groupOf(id)
 	if !ok {
-		return fsm.ErrNoSession
+		return errtext.NoSession
 	}
 	reply := s.do(ctx, group, "session.alive", id)
 	if reply.IsError() || len(reply.Elems) < 2 {
@@ -235,7 +236,7 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 		}
 		if Lost(v) { // a session that has expired in one group is lost in all
 			s.closeEverywhere(ctx, id, "a sub-session has expired")
-			return fsm.ErrNoSession
+			return errtext.NoSession
 		}
 		if v.IsError() || len(v.Elems) < 2 {
 			return v
@@ -250,7 +251,7 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 	id := string(args[1])
 	group, ok := s.groupOf(id)
 	if !ok {
-		return fsm.ErrNoSession
+		return errtext.NoSession
 	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()

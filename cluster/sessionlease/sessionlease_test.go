@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -47,7 +48,7 @@ func TestKeepAliveReachesGroupInWhichSessionIsBeingOpened(t *testing.T) {
 			if group == "east" {
 				v.Elems = append(v.Elems, resp.List(resp.Str("west"), resp.Int(0)))
 			} else if asked++; !there {
-				v = fsm.ErrNoSession
+				v = errtext.NoSession
 			}
 			return v, nil
 		})

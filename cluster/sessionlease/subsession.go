@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -65,7 +66,7 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply 
 		home, group, open := s.subsessionOf(id, c)
 		switch {
 		case home == "":
-			return fsm.ErrNoSession
+			return errtext.NoSession
 		case open:
 			continue
 		}
@@ -82,7 +83,7 @@ func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.
 	home, ok := s.groupOf(id)
 	switch {
 	case !ok:
-		return fsm.ErrNoSession
+		return errtext.NoSession
 	case home == group:
 		return errReply
 	}

@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"phonond/fsm"
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -239,15 +240,6 @@ func (g *Group) Replicas() []string {
 // ErrState is returned when a state cannot be decoded or is invalid.
 var ErrState = errors.New("system: invalid or unsupported cluster metadata")
 
-// Replies to invalid arguments. Their texts are frozen, because replies are part of the digest. For the same
-// reason they omit the error from encoding/json, which may differ between Go versions.
-var (
-	errNotState = resp.Err("ERR system: not a state this program knows")
-	errNotNode  = resp.Err("ERR not what a node says of itself")
-
-	errNotSetting = resp.Err("ERR not a setting, or one too many")
-)
-
 // Decode decodes a state and checks that it is consistent. The error wraps [ErrState].
 func Decode(text string) (*State, error) {
 	s := new(State)
@@ -295,7 +287,7 @@ func spec(name string, arity int, flags command.Flags) command.Spec {
 func initialize(t fsm.StringWriter, args [][]byte) resp.Value {
 	s, err := Decode(string(args[1]))
 	if err != nil {
-		return errNotState
+		return errtext.State
 	}
 	if text, ok := t.String(key); ok {
 		if old, err := Decode(text); err != nil || old.ID != s.ID {
@@ -312,21 +304,21 @@ func initialize(t fsm.StringWriter, args [][]byte) resp.Value {
 func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 	var n Node
 	if err := json.Unmarshal(args[1], &n); err != nil {
-		return errNotNode
+		return errtext.Node
 	}
 	text, _ := t.String(key)
 	s, err := Decode(text)
 	if err != nil {
-		return errNotState
+		return errtext.State
 	}
 	old := s.Node(n.ID)
 	switch {
 	case old == nil:
-		return resp.Err("ERR node " + strconv.Quote(n.ID) + " has no seat in this cluster")
+		return errtext.NotMember(strconv.Quote(n.ID))
 	case old.Identity != n.Identity || old.Region != n.Region:
-		return resp.Err("ERR node " + n.ID + " has its seat in region " + old.Region + ", with another data directory")
+		return errtext.OtherIdentity(n.ID, old.Region)
 	case n.Incarnation < old.Incarnation:
-		return resp.Err("ERR node " + n.ID + " has been started again since")
+		return errtext.Restarted(n.ID)
 	}
 	n.Leaving, n.Dead = old.Leaving, old.Dead // only the cluster sets these, so keep the stored values
 	if n == *old {
@@ -334,7 +326,7 @@ func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 	}
 	*old = n
 	if s.Epoch++; s.validate() != nil {
-		return errNotState
+		return errtext.State
 	}
 	t.PutString(key, s.Encode())
 	return resp.OK
@@ -346,14 +338,14 @@ func changeState(t fsm.StringWriter, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	old, err := Decode(text)
 	if err != nil {
-		return errNotState
+		return errtext.State
 	}
 	if string(args[1]) != strconv.FormatUint(old.Epoch, 10) {
 		return resp.Int(0)
 	}
 	s, err := Decode(string(args[2]))
 	if err != nil || s.ID != old.ID || s.Features < old.Features || s.LastNumber < old.LastNumber {
-		return errNotState
+		return errtext.State
 	}
 	s.Epoch = old.Epoch + 1
 	t.PutString(key, s.Encode())
@@ -366,7 +358,7 @@ func putSetting(t fsm.StringWriter, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	s, err := Decode(text)
 	if err != nil {
-		return errNotState
+		return errtext.State
 	}
 	name, value := string(args[1]), string(args[2])
 	if old, ok := s.Settings[name]; ok && old == value {
@@ -377,7 +369,7 @@ func putSetting(t fsm.StringWriter, args [][]byte) resp.Value {
 	}
 	s.Settings[name] = value
 	if s.Epoch++; s.validate() != nil {
-		return errNotSetting
+		return errtext.Setting
 	}
 	t.PutString(key, s.Encode())
 	return resp.Int64(int64(s.Epoch))

@@ -203,13 +203,13 @@ func TestNodeMetadataUpdateRejectsStaleOrUnknownNode(t *testing.T) {
 	}{
 		"an address":         {`{"id":"e1","region":"east","seat":"s1","incarnation":2,"resp_addr":"a:1"}`, "OK"},
 		"nothing new":        {`{"id":"w1","region":"west","seat":"s2"}`, "OK"},
-		"an older start":     {`{"id":"e1","region":"east","seat":"s1"}`, "ERR node e1 has been started again"},
-		"another directory":  {`{"id":"e1","region":"east","seat":"s9","incarnation":5}`, "ERR node e1 has its seat in region east"},
-		"another region":     {`{"id":"e1","region":"west","seat":"s1","incarnation":5}`, "ERR node e1 has its seat in region east"},
-		"a non-member":       {`{"id":"x\r\ny"}`, `ERR node "x\r\ny" has no seat`},
-		"no node":            {`[1]`, "ERR not what a node says"},
-		"a negative number":  {`{"id":"e1","incarnation":-1}`, "ERR not what a node says"},
-		"a number too large": {`{"id":"e1","incarnation":18446744073709551616}`, "ERR not what a node says"},
+		"an older start":     {`{"id":"e1","region":"east","seat":"s1"}`, "ERR this update is stale"},
+		"another directory":  {`{"id":"e1","region":"east","seat":"s9","incarnation":5}`, "ERR node e1 is already a member in region east"},
+		"another region":     {`{"id":"e1","region":"west","seat":"s1","incarnation":5}`, "ERR node e1 is already a member in region east"},
+		"a non-member":       {`{"id":"x\r\ny"}`, `ERR node "x\r\ny" is not a member`},
+		"no node":            {`[1]`, "ERR invalid node description"},
+		"a negative number":  {`{"id":"e1","incarnation":-1}`, "ERR invalid node description"},
+		"a number too large": {`{"id":"e1","incarnation":18446744073709551616}`, "ERR invalid node description"},
 	} {
 		g := newGroup(t)
 		g.do("SYS.INIT", sample().Encode())

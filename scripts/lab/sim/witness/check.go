@@ -12,6 +12,7 @@ import (
 
 	"phonond/cluster/route"
 	"phonond/fsm"
+	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -259,7 +260,7 @@ func (w *Witness) mayAbort(o *op) bool {
 
 // lacksSession reports whether o was refused because a session that it names has ended in its home group.
 func (w *Witness) lacksSession(o *op) bool {
-	return o.reply.Str == fsm.ErrNoSession.Str && slices.ContainsFunc(o.calls, func(c command.Call) bool {
+	return o.reply.Str == errtext.NoSession.Str && slices.ContainsFunc(o.calls, func(c command.Call) bool {
 		id := fsm.SessionOf(c)
 		return id != "" && slices.ContainsFunc(w.readable(&op{group: fsm.SessionGroup(id), lost: o.lost}, o.sent), func(s *state) bool {
 			return s.Read(table.Call("session.show", id)).IsError()

@@ -1,0 +1,111 @@
+package errtext
+
+// Locks and semaphores.
+var (
+	Upgrade = reply("UPGRADE cannot upgrade a shared lock; release it first",
+		"UPGRADE a shared lock is not made exclusive: release it first")
+	LockTTL = reply("ERR invalid expire time: must be at least 1 ms, or 0 when acquiring with SESSION",
+		"ERR invalid expire time in lock command: it has to be at least 1 ms, or 0 with a session")
+	IsSemaphore = reply("ERR the key is a semaphore, not a lock; use the SEM commands or another key",
+		"ERR the key is a semaphore, not a lock")
+	IsLock = reply("ERR the key is a lock, not a semaphore; use the LOCK commands or another key",
+		"ERR the key is a lock, not a semaphore")
+	NotLock = reply("WRONGTYPE the key holds an ordinary string, not a lock",
+		"WRONGTYPE the key holds an ordinary string, not a lock")
+	Token = reply("ERR the fencing token must be a non-negative integer",
+		"ERR the token is not a number")
+	Delay = reply("ERR DELAY and WAIT must be non-negative integers, in milliseconds",
+		"ERR DELAY and WAIT take a number of milliseconds")
+	Older = reply("ERR OLDER must be a non-negative integer, in milliseconds",
+		"ERR OLDER takes a number of milliseconds")
+	NumKeys = format("ERR numkeys must be an integer from 1 to %v",
+		"ERR numkeys has to be a number from 1 to ${1}")
+	Meta = format("ERR META is too long (limit %v bytes)",
+		"ERR META is longer than ${1} bytes")
+	TooManyHolders = format("ERR too many holders (limit %v); retry after one has released the key",
+		"ERR ${1} hold it already")
+	PartlyHeld = reply("ERR this owner already holds some of these locks but not all; release those first",
+		"ERR the owner has some of the locks, and not the others")
+	HoldCount = reply("ERR the hold count of this reentrant lock would overflow",
+		"ERR the lock was taken too often")
+	Limit = format("ERR LIMIT and PERMITS must be integers from 1 to %v",
+		"ERR LIMIT and PERMITS are numbers from 1 to ${1}")
+	NoSemaphore = reply("ERR no such semaphore; pass LIMIT to create it",
+		"ERR there is no such semaphore: LIMIT makes one")
+	OtherLimit = format("ERR the semaphore's limit is %v, not %v; omit LIMIT, or change the limit with SEM.LIMIT",
+		"ERR the semaphore has ${1} permits, not ${2}")
+	OtherPermits = reply("ERR this owner already holds a different number of permits; release them first",
+		"ERR the owner has another number of permits")
+	OverLimit = format("ERR PERMITS exceeds the semaphore's limit of %v; ask for fewer, or raise the limit with SEM.LIMIT",
+		"ERR the semaphore has no more than ${1} permits")
+	FutureEvent = format("ERR the cursor is ahead of the latest lock event (%v); start again from 0 or $",
+		"ERR there was no such event: the last one is ${1}")
+	Compacted = format("COMPACTED lock events up to %v have been discarded; read the current locks with LOCK.LIST, then start again from 0",
+		"COMPACTED events up to ${1} are no more kept: begin with 0, after a look at the locks")
+	TokenTooHigh = format("ERR cannot raise fencing tokens to %v: it is too far above the latest token, %v",
+		"ERR the token ${1} is too high to go on from: this cluster is at ${2}")
+)
+
+// Sessions and references.
+var (
+	NoSession = reply("NOSESSION no such session, or it has expired or been closed; open a new one with SESSION.OPEN",
+		"NOSESSION the session is not known, or has ended")
+	OtherTTL = reply("ERR a session with this ID is already open with a different TTL; pass the same TTL, or use another ID",
+		"ERR the session is open, with another time to live")
+	Wait = reply("ERR WAIT must be a non-negative integer, in milliseconds",
+		"ERR WAIT takes a number of milliseconds")
+	NeedsSession = reply("ERR REF.WAITLAST requires SESSION, so that another process can take over if this one dies",
+		"ERR REF.WAITLAST needs a SESSION: with it another is elected if this one dies")
+	// Clients match the words "too many generations".
+	QueueFull = reply("ERR too many generations of this resource await completion; list them with REF.PENDING, and check its workers",
+		"ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
+	Digest = reply("ERR invalid digest: pass the SHA-256 of the stored payload as 64 hex digits, or an empty string if there is no payload",
+		"ERR the digest must be empty, or the SHA-256 of the stored payload in 64 hexadecimal digits")
+	RecordType = format("ERR TYPE must be 1 to %v bytes long",
+		"ERR TYPE must have 1 to ${1} bytes")
+	PayloadKey = reply("WRONGTYPE the resource's key holds a lock or a value that is not a string; use another resource name",
+		"WRONGTYPE the key of the resource holds a lock, or a value that is not a string")
+	Merged = reply("MERGED this process name has already released the resource with REF.MERGE; use a new name for each reference",
+		"MERGED this process name has merged into the resource: use a new name for each reference")
+)
+
+// Replicated reads, migrations and restores.
+var (
+	NoIntent = reply("TRYAGAIN the command was not applied: it changes a key that all regions serve locally, and they were not notified in time",
+		"TRYAGAIN the command changes a key that is read in every region, and was not applied")
+	Migration = reply("ERR key migration step rejected: another migration is in progress, or the arguments are invalid",
+		"ERR another move of keys is under way, or the arguments are wrong")
+	BackupItem = reply("ERR the backup data is corrupt or in an unsupported format",
+		"ERR not the keys of a backup")
+	Unprepared = reply("ERR cannot apply the restore: this group has not received the whole backup yet",
+		"ERR the group has not staged the whole backup")
+	Incomplete = reply("TRYAGAIN cannot take a backup while another one is being restored; retry when the restore has finished",
+		"TRYAGAIN the region has only a part of its keys, because a backup is being restored")
+)
+
+// The system group.
+var (
+	State = reply("ERR the cluster metadata is invalid, or was written by a newer release",
+		"ERR system: not a state this program knows")
+	Node = reply("ERR invalid node description: cannot decode its JSON",
+		"ERR not what a node says of itself")
+	Setting = reply("ERR cannot store the setting: its name or value is invalid or too long, or there are too many settings",
+		"ERR not a setting, or one too many")
+	NotMember = format("ERR node %v is not a member of this cluster",
+		"ERR node ${1} has no seat in this cluster")
+	OtherIdentity = format("ERR node %v is already a member in region %v, with a different data directory or region",
+		"ERR node ${1} has its seat in region ${2}, with another data directory")
+	Restarted = format("ERR this update is stale: node %v has restarted since it was sent",
+		"ERR node ${1} has been started again since")
+)
+
+// Replies that no release up to 0.3.0 has. Only their prefix is ever hashed.
+var (
+	Generation  = reply("ERR the generation must be a non-negative integer", "ERR")
+	MaxAttempts = reply("ERR MAXATTEMPTS must be a positive integer", "ERR")
+	MaxAge      = format("ERR MAXAGE must be an integer from 1 to %v, in milliseconds", "ERR")
+	RecordState = format("ERR STATE must be one of %v", "ERR")
+	Executing   = reply("BUSY a worker is processing this record; retry when its attempt has ended", "BUSY")
+	Locked      = reply("BUSY a process holds the lock of this resource; retry when it is released", "BUSY")
+	Overwritten = reply("ERR key migration step rejected: another leader is sending the same key", "ERR")
+)
