@@ -22,7 +22,7 @@ func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 		if i == 0 && heading[1] == "Unreleased" {
 			continue
 		}
-		m := regexp.MustCompile(`^((\d+)\.(\d+)\.(\d+))( \([0-9a-f]{7}\))?$`).FindStringSubmatch(heading[1])
+		m := regexp.MustCompile(`^((\d+)\.(\d+)\.(\d+))$`).FindStringSubmatch(heading[1])
 		if m == nil {
 			t.Fatalf("the heading %q does not name a release, such as 1.2.3", heading[0])
 		}
