@@ -87,7 +87,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	fs.BoolVar(&d.closing, "close-on-outage", true, "disconnect a Redis client whose command finds no quorum, as a cluster made by init does; =false replies with an error")
 	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn")
 	fs.Func("latency", "simulated round trip between two regions, as `A:B=TIME`; may be repeated", d.setLatency)
-	fs.Func("mirror", "`HOST:PORT` of a Redis that the first region copies payloads to, or REGION=HOST:PORT; may be repeated", d.setMirror)
+	fs.Func("mirror", "`HOST:PORT` of a Redis that the first region copies records to, or REGION=HOST:PORT; may be repeated", d.setMirror)
 	rest, code, exit := cli.Parse(fs, devHelp, args, stdout, stderr)
 	if exit {
 		return code
@@ -260,7 +260,7 @@ func (d *devCluster) printAddresses() {
 		}
 	}
 	if len(d.mirrors) == 0 {
-		d.print("mirror   ", "none; --mirror HOST:PORT copies payloads to a Redis")
+		d.print("mirror   ", "none; --mirror HOST:PORT copies records to a Redis")
 	}
 }
 
