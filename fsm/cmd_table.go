@@ -249,6 +249,9 @@ func (c commandDef) complexity(text string) commandDef { c.Complexity = text; re
 
 func (c commandDef) level(f func(args [][]byte) int) commandDef { c.CallLevel = f; return c }
 
+// atLevel is the argument of [commandDef.level] if all calls need the same feature level.
+func atLevel(level int) func([][]byte) int { return func([][]byte) int { return level } }
+
 func (c commandDef) rewrite(f func(args [][]byte) [][]byte) commandDef { c.Rewrite = f; return c }
 
 func (c commandDef) audit(policy command.AuditPolicy) commandDef { c.Audit.Policy = policy; return c }

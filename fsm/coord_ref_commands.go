@@ -44,7 +44,7 @@ var refCommands = group("reference",
 	read("ref.info", 2, 1, refInfoCmd, "resource", "Returns the references to a resource, and its outstanding completions.").
 		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Lists the referenced resources, with their reference counts.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
+		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(command.LevelChunks)).complexity("O(M)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Lists the resources whose completions have no executor.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )

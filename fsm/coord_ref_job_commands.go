@@ -34,7 +34,7 @@ var jobCommands = group("reference",
 		flags(command.NoScript|command.NoMulti).scatter(command.AllGroups).level(jobsLevel).complexity("O(M)"),
 )
 
-func jobsLevel([][]byte) int { return command.LevelJobs }
+var jobsLevel = atLevel(command.LevelJobs)
 
 const unlimitedAttempts = math.MaxInt64
 

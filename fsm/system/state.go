@@ -32,7 +32,7 @@ const (
 	FeatureMembers = command.LevelVersionGated
 	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
 	// that release 0.2.0 does not support.
-	FeatureChunks = 4
+	FeatureChunks = command.LevelChunks
 	// FeatureMerge enables REF.MERGE, and the other log and state formats that release 0.2.1 does not
 	// support.
 	FeatureMerge = command.LevelMerge

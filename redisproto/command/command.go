@@ -181,6 +181,7 @@ func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 // The feature levels that clients' commands need. Package fsm/system describes them.
 const (
 	LevelVersionGated = 3 // required by commands with the flag VersionGated
+	LevelChunks       = 4
 	LevelMerge        = 5
 	LevelJobs         = 6
 )
