@@ -3,10 +3,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
+	"time"
 
 	"phonond/scripts/lab/e2e/exactlyonce"
 )
@@ -16,21 +17,25 @@ const flushing = "flush"
 
 const flushedEntries = 10_000
 
-// compareFlushes prints the cost of flushing a client's cache, compared with an earlier release.
+// compareFlushes prints the cost of flushing a client's cache, and with -release also that of the release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
-	o.release = cmp.Or(o.release, "0.2.1")
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
 		return err
 	}
+	if err := exactlyonce.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
+		return err
+	}
+	fmt.Printf("| flush of %d entries | payloads | round trips | s | at %s: round trips | s |\n", flushedEntries, roundTrip)
+	fmt.Println("|---|---|--:|--:|--:|--:|")
+	defer fmt.Println()
+	if err := printFlushes(ctx, present, s.clusters[0], ""); err != nil || o.release == "" {
+		return err
+	}
+
 	released, err := exactlyonce.OpenVersion(ctx, o.release, filepath.Join(s.dir, "released"))
 	if err != nil {
 		return err
-	}
-	for _, v := range []*exactlyonce.Version{present, released} {
-		if err := v.BuildWorkers(ctx); err != nil {
-			return err
-		}
 	}
 	program, err := released.BuildServer(ctx)
 	if err != nil {
@@ -43,37 +48,37 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 		return err
 	}
 	defer old.cluster.Close()
-	if err := exactlyonce.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
+	return printFlushes(ctx, released, old, o.release)
+}
+
+// printFlushes prints the rows of one version's clients. release is "" for this checkout.
+func printFlushes(ctx context.Context, v *exactlyonce.Version, t *testCluster, release string) (err error) {
+	if err := v.BuildWorkers(ctx); err != nil {
 		return err
 	}
-
-	fmt.Printf("| flush of %d entries | payloads | round trips | s | %[2]s: round trips | s | ratio | at %[3]s: round trips | s |\n", flushedEntries, o.release, roundTrip)
-	fmt.Println("|---|---|--:|--:|--:|--:|--:|--:|--:|")
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
-			near := exactlyonce.Flush{Version: present, Client: client, Entries: flushedEntries, Payloads: payloads}
-			// The old release is not measured with added latency: its tens of thousands of round trips would
-			// take up to an hour.
-			far, before := near, near
-			far.Latency, before.Version = roundTrip, released
-			var costs [3]exactlyonce.Cost
-			for i, f := range []exactlyonce.Flush{near, before, far} {
-				t := s.clusters[0]
-				if f.Version == released {
-					t = old
+			fmt.Printf("| %s | %t |", clientLabel(client, release), payloads)
+			for _, latency := range []time.Duration{0, roundTrip} {
+				if latency > 0 && release != "" { // the tens of thousands of round trips of 0.2.1 would take up to an hour
+					fmt.Print(" | |")
+					continue
 				}
+				f := exactlyonce.Flush{Version: v, Client: client, Entries: flushedEntries, Payloads: payloads, Latency: latency}
 				if f.Node, err = t.currentLeader(ctx); err != nil {
 					return err
 				}
-				if costs[i], err = f.Measure(ctx); err != nil {
+				cost, err := f.Measure(ctx)
+				if err != nil {
 					return fmt.Errorf("%s on %s: %w", client, t.name, err)
 				}
+				fmt.Printf(" %d | %.2f |", cost.RoundTrips, cost.Time.Seconds())
 			}
-			fmt.Printf("| %s | %t | %d | %.2f | %d | %.1f | %.3f | %d | %.2f |\n", client, payloads,
-				costs[0].RoundTrips, costs[0].Time.Seconds(), costs[1].RoundTrips, costs[1].Time.Seconds(),
-				costs[0].Time.Seconds()/costs[1].Time.Seconds(), costs[2].RoundTrips, costs[2].Time.Seconds())
+			fmt.Println()
 		}
 	}
-	fmt.Println()
 	return nil
 }
+
+// clientLabel names a client library in a table. release is "" for this checkout.
+func clientLabel(client, release string) string { return strings.TrimSpace(client + " " + release) }

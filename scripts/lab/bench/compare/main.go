@@ -76,7 +76,7 @@ func parse(args []string) (o options, err error) {
 		o.beside = append(o.beside, program)
 		return nil
 	})
-	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` with which the workloads flush (default 0.2.1) and keys (default 0.3.0) compare")
+	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` whose clients the workloads flush and keys also measure")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
 	fs.StringVar(&o.rowProfiles, "profile-rows", "", "`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")

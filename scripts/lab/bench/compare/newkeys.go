@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -22,16 +21,16 @@ const newKeys = "keys"
 
 // keyWorkers runs the workers in ../newkeys with the clients of one version.
 type keyWorkers struct {
+	release                 string // "" for this checkout
 	source, program, script string
 }
 
 // rates are a worker's events per second: until its cache was full, and until all events were stored.
 type rates struct{ burst, sustained float64 }
 
-// compareNewKeys prints the rates of the clients and of a release's clients, all on the same cluster.
+// compareNewKeys prints the rates of the clients, and with -release also of that release's, all on the same cluster.
 func (s *servers) compareNewKeys(ctx context.Context, o options) error {
-	release := cmp.Or(o.release, "0.3.0")
-	versions, err := buildKeyWorkers(ctx, filepath.Join(s.dir, newKeys), release)
+	versions, err := buildKeyWorkers(ctx, filepath.Join(s.dir, newKeys), o.release)
 	if err != nil {
 		return err
 	}
@@ -50,8 +49,7 @@ func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 	}
 	defer far.Close()
 
-	fmt.Printf("| events/s on new keys | round trip | into the cache | %[1]s | ratio | until stored | %[1]s | ratio |\n", release)
-	fmt.Println("|---|--:|--:|--:|--:|--:|--:|--:|")
+	fmt.Println("| events/s on new keys | round trip | into the cache | until stored |\n|---|--:|--:|--:|")
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, link := range []struct {
 			addr string
@@ -67,12 +65,9 @@ func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 					bursts[i], sustained[i] = append(bursts[i], r.burst), append(sustained[i], r.sustained)
 				}
 			}
-			fmt.Printf("| %s | %v |", client, link.rtt)
-			for _, pair := range [][2][]float64{bursts, sustained} {
-				present, released := middle(pair[0]), middle(pair[1])
-				fmt.Printf(" %.0f | %.0f | %.1f |", present, released, present/released)
+			for i, v := range versions {
+				fmt.Printf("| %s | %v | %.0f | %.0f |\n", clientLabel(client, v.release), link.rtt, middle(bursts[i]), middle(sustained[i]))
 			}
-			fmt.Println()
 		}
 	}
 	fmt.Println()
@@ -81,17 +76,22 @@ func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// buildKeyWorkers returns the workers of this checkout and of the release.
-func buildKeyWorkers(ctx context.Context, dir, release string) (all [2]keyWorkers, _ error) {
-	for i, each := range []struct{ version, options string }{{"", "options.go"}, {release, "released.go"}} {
+// buildKeyWorkers returns the workers of this checkout, and those of the release unless it is "".
+func buildKeyWorkers(ctx context.Context, dir, release string) (all []keyWorkers, _ error) {
+	var workers string // their source, always from this checkout
+	for i, version := range slices.Compact([]string{"", release}) {
 		dir := filepath.Join(dir, fmt.Sprint(i))
-		v, err := exactlyonce.OpenVersion(ctx, each.version, dir)
+		v, err := exactlyonce.OpenVersion(ctx, version, dir)
 		if err != nil {
 			return all, err
 		}
-		workers := filepath.Join(cmp.Or(all[0].source, v.Source()), "scripts/lab/bench/newkeys")
-		all[i] = keyWorkers{v.Source(), filepath.Join(dir, "worker"), filepath.Join(workers, "worker.py")}
-		cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", all[i].program, filepath.Join(workers, "main.go"), filepath.Join(workers, each.options))
+		options := "released.go"
+		if version == "" {
+			workers, options = filepath.Join(v.Source(), "scripts/lab/bench/newkeys"), "options.go"
+		}
+		all = append(all, keyWorkers{version, v.Source(), filepath.Join(dir, "worker"), filepath.Join(workers, "worker.py")})
+		cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", all[i].program,
+			filepath.Join(workers, "main.go"), filepath.Join(workers, options))
 		cmd.Dir, cmd.Env = v.Source(), append(os.Environ(), "GOWORK=off")
 		if err := proctest.Run(cmd); err != nil {
 			return all, err
