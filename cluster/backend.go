@@ -2,18 +2,22 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"log/slog"
 	"math"
 	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/followerread"
+	"phonond/cluster/health"
 	"phonond/cluster/metadata"
+	"phonond/cluster/metrics"
 	"phonond/cluster/placement"
+	"phonond/cluster/pubsub"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
-	"phonond/cluster/status"
+	"phonond/cluster/scripting"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -21,66 +25,72 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// backend implements [redisproto.Backend] on top of a node.
-type backend struct{ n *Node }
+// backend implements [redisproto.Backend]: it takes clients' commands to the groups, and their messages to the broker.
+type backend struct {
+	log        *slog.Logger
+	state      *metadata.State
+	memory     *health.Memory
+	leads      func(group string) bool
+	loading    func() resp.Value // the reply while the node is starting
+	localReads *followerread.Reads
+	broker     *pubsub.Broker
+	scripts    scripting.Scripts
+	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
+	restoreGate *backup.Gate
 
-func (b backend) Specs() []*command.Spec { return dataCommands.Specs() }
+	table   atomic.Pointer[route.Table]
+	router  atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
+	fencing metrics.FencingRejects
+}
 
-func (b backend) Loading() (errReply resp.Value, loading bool) {
-	if b.n.isRunning() {
+func (b *backend) isRunning() bool { return b.router.Load() != nil }
+
+func (b *backend) Specs() []*command.Spec { return dataCommands.Specs() }
+
+func (b *backend) Loading() (errReply resp.Value, loading bool) {
+	if b.isRunning() {
 		return errReply, false
 	}
 	// Not an outage reply: Redis answers PING with LOADING too, and the text tells an operator what the node waits for.
-	return resp.Err(b.n.loading().Str), true
+	return resp.Err(b.loading().Str), true
 }
 
 // serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
-func (b backend) serving() (r *route.Router, errReply resp.Value) {
-	switch r = b.n.router.Load(); {
+func (b *backend) serving() (r *route.Router, errReply resp.Value) {
+	switch r = b.router.Load(); {
 	case r == nil:
-		return nil, b.n.loading()
-	case b.n.restoreGate.Load():
+		return nil, b.loading()
+	case b.restoreGate.Load():
 		return nil, backup.ErrRestoring
 	}
 	return r, errReply
 }
 
 // BatchKey keeps calls in separate batches if they cannot share a request, or if one would delay the others.
-func (b backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
+func (b *backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	r, _ := b.serving()
-	if r == nil || slices.ContainsFunc(calls, b.n.localReads.WaitsForIntent) {
+	if r == nil || slices.ContainsFunc(calls, b.localReads.WaitsForIntent) {
 		return key
 	}
 	group, kind := r.BatchKey(calls)
-	s := b.n.state.Load()
-	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.localReads.Covers(calls)
+	s := b.state.Load()
+	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.localReads.Covers(calls)
 	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}
 }
 
-func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	b.n.restoreGate.Enter()
-	defer b.n.restoreGate.Exit()
+func (b *backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
+	b.restoreGate.Enter()
+	defer b.restoreGate.Exit()
 	r, errReply := b.serving()
 	if r == nil {
 		return slices.Repeat([]resp.Value{errReply}, len(calls))
 	}
 	replies := r.Do(ctx, calls)
-	b.n.fencing.Observe(calls, replies)
+	b.fencing.Observe(calls, replies)
 	return replies
 }
 
-// loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
-func (n *Node) loading() resp.Value {
-	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.portsOpen.Load() {
-		return resp.Outage(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
-	}
-	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
-		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
-	}
-	return resp.Outage("LOADING phonond is starting and has not found its cluster yet")
-}
-
-func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
+func (b *backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	r, errReply := b.serving()
 	if r == nil {
 		return nil, errReply
@@ -88,9 +98,9 @@ func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	return r.Watch(ctx, db, keys)
 }
 
-func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
-	b.n.restoreGate.Enter()
-	defer b.n.restoreGate.Exit()
+func (b *backend) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
+	b.restoreGate.Enter()
+	defer b.restoreGate.Exit()
 	r, errReply := b.serving()
 	if r == nil {
 		return errReply
@@ -98,35 +108,35 @@ func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	return r.Exec(ctx, watched, calls)
 }
 
-func (b backend) Timeout(call command.Call) (time.Duration, resp.Value) {
+func (b *backend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	const longest = math.MaxInt64 / int64(time.Millisecond)
 	ms, errReply := fsm.BlockTimeout(call.Args)
 	return time.Duration(min(ms, longest)) * time.Millisecond, errReply
 }
 
-func (b backend) Wait(ctx context.Context, call command.Call, stalled func(resp.Value)) (resp.Value, bool) {
-	b.n.restoreGate.Enter()
-	defer b.n.restoreGate.Exit()
+func (b *backend) Wait(ctx context.Context, call command.Call, stalled func(resp.Value)) (resp.Value, bool) {
+	b.restoreGate.Enter()
+	defer b.restoreGate.Exit()
 	r, errReply := b.serving()
 	if r == nil {
 		return errReply, true
 	}
-	return b.n.restoreGate.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call, stalled) })
+	return b.restoreGate.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call, stalled) })
 }
 
-func (b backend) Track(ctx context.Context) resp.Value {
+func (b *backend) Track(ctx context.Context) resp.Value {
 	r, errReply := b.serving()
 	if r == nil {
 		return errReply
 	}
 	switch {
-	case b.n.state.Supports(system.FeatureMembers):
-	case metadata.UpgradeHeld(b.n.state.Load()):
+	case b.state.Supports(system.FeatureMembers):
+	case metadata.UpgradeHeld(b.state.Load()):
 		return errUpgradeHeld
 	default:
 		return errTrackingUnsupported
 	}
-	b.n.broker.Track(ctx)
+	b.broker.Track(ctx)
 	return errReply
 }
 
@@ -135,8 +145,8 @@ var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current rel
 
 // Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that at least
 // that many followers store each acknowledged write.
-func (b backend) Replicas() int {
-	state := b.n.state.Load()
+func (b *backend) Replicas() int {
+	state := b.state.Load()
 	if state == nil {
 		return 0
 	}
@@ -154,66 +164,67 @@ func (b backend) Replicas() int {
 
 // Undo pushes back an element that a blocking command popped for a client that has disconnected. The push goes
 // through the Raft log, so without a leader the element is lost.
-func (b backend) Undo(call command.Call, reply resp.Value) {
-	b.n.restoreGate.Enter()
-	defer b.n.restoreGate.Exit()
+func (b *backend) Undo(call command.Call, reply resp.Value) {
+	b.restoreGate.Enter()
+	defer b.restoreGate.Exit()
 	args := dataCommands.Undo(call.Args, reply)
-	r := b.n.router.Load()
+	r := b.router.Load()
 	if args == nil || r == nil {
 		return
 	}
 	undo := command.Call{Spec: dataCommands.Lookup(args), DB: call.DB, Args: args}
 	if reply := r.Undo(r.Detached(), undo); reply.IsError() {
-		b.n.log.Warn("failed to undo a blocking command for a disconnected client; the popped element is lost", "command", call.Spec.Name, "error", reply.Str)
+		b.log.Warn("failed to undo a blocking command for a disconnected client; the popped element is lost",
+			"command", call.Spec.Name, "error", reply.Str)
 	}
 }
 
-func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	return b.n.broker.Publish(ctx, b.origin(messages[0].Cause), messages)
+func (b *backend) Publish(ctx context.Context, messages []redisproto.Message) []int {
+	return b.broker.Publish(ctx, b.origin(messages[0].Cause), messages)
 }
 
 // origin returns the group and recovery generation that have just executed cause, which may be nil. Nodes that know
 // of a later generation drop the messages of its transaction, whose writes are lost.
-func (b backend) origin(cause *command.Call) rpc.Origin {
+func (b *backend) origin(cause *command.Call) rpc.Origin {
 	if cause == nil {
 		return rpc.Origin{}
 	}
 	keys, _ := cause.Spec.Keys(nil, cause.Args)
-	name := b.n.Owner(keys[0])
-	return rpc.Origin{Group: name, Replica: b.n.generationOf(name)}
+	name := b.table.Load().Region(keys[0]) // there is a table, because cause has been routed
+	return rpc.Origin{Group: name, Replica: b.state.Generation(name)}
 }
 
-func (b backend) SetSubscribers(t redisproto.Topic, count int) { b.n.broker.SetSubscribers(t, count) }
+func (b *backend) SetSubscribers(t redisproto.Topic, count int) { b.broker.SetSubscribers(t, count) }
 
-func (b backend) AnnounceSubscribers(ctx context.Context) { b.n.broker.Announce(ctx) }
+func (b *backend) AnnounceSubscribers(ctx context.Context) { b.broker.Announce(ctx) }
 
-func (b backend) QueryNodes(ctx context.Context, args [][]byte) []resp.Value {
-	return b.n.broker.Query(ctx, args)
+func (b *backend) QueryNodes(ctx context.Context, args [][]byte) []resp.Value {
+	return b.broker.Query(ctx, args)
 }
 
 // rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If
 // another node leads the group, that node decides.
-func (n *Node) rejectsOOM(c command.Call) bool {
-	if !n.memory.Full() {
+func (b *backend) rejectsOOM(c command.Call) bool {
+	if !b.memory.Full() {
 		return false
 	}
-	r := n.router.Load()
+	r := b.router.Load()
 	if r == nil {
 		return false
 	}
 	group, ok := r.Owner(c)
-	return ok && n.Leads(group)
+	return ok && b.leads(group)
 }
 
 // checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
 // cluster's. A starting node does not have the level yet, so it asks the client to retry.
-func (n *Node) checkFeatureLevel(level int) (errReply resp.Value) {
+func (b *backend) checkFeatureLevel(level int) (errReply resp.Value) {
 	switch {
-	case n.state.Supports(level):
+	case b.state.Supports(level):
 		return errReply
-	case !n.isRunning():
-		return n.loading()
-	case metadata.UpgradeHeld(n.state.Load()):
+	case !b.isRunning():
+		return b.loading()
+	case metadata.UpgradeHeld(b.state.Load()):
 		return errUpgradeHeld
 	}
 	return resp.ErrVersionGated
@@ -225,18 +236,18 @@ var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is 
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.
-func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
-	if !b.n.isRunning() {
+func (b *backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
+	if !b.isRunning() {
 		return metadata.ErrStarting
 	}
-	s, err := b.n.state.Change(ctx, func(s *system.State) error {
+	s, err := b.state.Change(ctx, func(s *system.State) error {
 		if s.Users == nil {
 			s.Users = map[string]string{}
 		}
 		return change(s.Users)
 	})
 	if err == nil {
-		b.n.state.AwaitAll(ctx, s.Epoch)
+		b.state.AwaitAll(ctx, s.Epoch)
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func CheckData(conf *config.Config) (warnings []string, err error) {
 // checkUsers returns an error if the configured users are invalid as the initial users of a new cluster.
 func checkUsers(conf *config.Config) error {
 	n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
-	server, err := redisproto.New(n.respConfig(), backend{n})
+	server, err := redisproto.New(n.respConfig(), &n.backend)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"phonond/cluster/group"
+	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
@@ -15,23 +16,23 @@ import (
 
 // openGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
 func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
-	source := n.broker.Source(conf.Name, conf.Replica)
-	events := source.Notifier(n.settings.EventClasses)
+	source := n.backend.broker.Source(conf.Name, conf.Replica)
+	events := source.Notifier(n.commands.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
 	conf.Events, conf.Publish = events.Add, source.Publish
-	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.timers(conf.Name)
+	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.telemetry.timers(conf.Name, &n.disk.Writes)
 	conf.Space, conf.MemoryFull = n.disk.Space, n.memory.Full
 	if conf.Name != placement.System {
 		conf.Feed = source
 	}
 	n.setElections(conf)
 	n.setScripts(conf)
-	if n.cfg.Instrument != nil {
-		n.cfg.Instrument(conf)
+	if hook := hooks.Of(n.cfg.Network).Group; hook != nil {
+		hook(conf)
 	}
 	opened, err := group.Open(*conf)
 	if err == nil {
-		n.tasks.Go(func() { events.Run(n.ctx) })
+		n.tasks.Go(func() { events.Run(n.tasks.Ctx) })
 	}
 	return opened, err
 }
@@ -39,12 +40,13 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 // setMachine configures the state machine of a group.
 func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	conf.Group, conf.Seed, conf.Table = name, seed, systemCommands
-	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, migration.ParsePlan, route.Tag
+	conf.EncodingLimits, conf.OpenBackup = n.commands.settings.Packing, n.commands.backup.OpenReader
+	conf.ParsePlan, conf.Tag = migration.ParsePlan, route.Tag
 	conf.OnPanic = func(command string, p any) {
 		n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 	}
 	if name != placement.System { // the system group holds no client keys
-		conf.Table, conf.Events = dataCommands, n.settings.WantedEvents
+		conf.Table, conf.Events = dataCommands, n.commands.settings.WantedEvents
 	}
 }
 
@@ -58,8 +60,8 @@ func (n *Node) limits(groups int) group.Limits {
 		limits.TrailingBytes, limits.SnapshotBytes = min(limits.TrailingBytes, share), min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
 	}
-	if n.cfg.Limits != nil {
-		n.cfg.Limits(&limits)
+	if hook := hooks.Of(n.cfg.Network).Limits; hook != nil {
+		hook(&limits)
 	}
 	return limits
 }
@@ -67,7 +69,7 @@ func (n *Node) limits(groups int) group.Limits {
 // setElections configures a group's clocks, its connections to the other replicas, and its failover order.
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
-	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
+	conf.WallTime, conf.SyncWallTime = n.controllers.clock.Clocks.Time, n.controllers.clock.Learn
 	conf.CanRaiseTokens = func() bool { return name != placement.System && n.state.Supports(system.FeatureMembers) }
 	if name != placement.System {
 		conf.FeatureLevel = func() int { return n.state.Load().Features }
@@ -78,27 +80,12 @@ func (n *Node) setElections(conf *group.Config) {
 
 // setScripts configures how a leader runs scripts and checks their commands.
 func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.Subscribers = n.scripts, n.broker.Subscribers
-	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().WrongGroup(conf.Name, c) }
-	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
-	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
-	conf.CanDrain = n.canDrainSessions
-	conf.CheckFeatureLevel, conf.CanChunk = n.checkFeatureLevel, func() bool { return n.state.Supports(system.FeatureChunks) }
-}
-
-// timers returns the observers of a group's write latency: the metrics, the history, and slow-disk detection.
-func (n *Node) timers(name string) group.Timers {
-	t := n.metrics.Timers(name)
-	commits, syncs := n.sampler.Timers(name)
-	t.LogWrite, t.Commit = observers{t.LogWrite, &n.disk.Writes, syncs}, observers{t.Commit, commits}
-	return t
-}
-
-// observers fans each duration out to several observers.
-type observers []group.Observer
-
-func (o observers) Observe(seconds float64) {
-	for _, one := range o {
-		one.Observe(seconds)
+	conf.Scripts, conf.Subscribers = n.backend.scripts, n.backend.broker.Subscribers
+	conf.WrongGroup = func(c *command.Call) string { return n.backend.table.Load().WrongGroup(conf.Name, c) }
+	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.clients.server.CheckScriptCall(user, args) }
+	conf.Audit = func(call command.Call, reply resp.Value, denied bool) {
+		n.clients.server.AuditScript(call, reply, denied)
 	}
+	conf.CanDrain = n.canDrainSessions
+	conf.CheckFeatureLevel, conf.CanChunk = n.backend.checkFeatureLevel, func() bool { return n.state.Supports(system.FeatureChunks) }
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"phonond/cluster/admin/backup"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/migration"
@@ -28,7 +27,7 @@ func (n *Node) followSystem() {
 				n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
 			}
 		} else {
-			_, _ = n.state.Refresh(n.ctx) // fetch the metadata from the leader: the system group was recovered while this node was down
+			_, _ = n.state.Refresh(n.tasks.Ctx) // fetch the metadata from the leader: the system group was recovered while this node was down
 		}
 		if !done {
 			done = n.membership.Register() && n.confirmUsers()
@@ -56,7 +55,7 @@ func (n *Node) follow(text resp.Value) {
 	if err != nil {
 		n.cfg.Fatal(err) // with stale metadata, this node would route commands to the wrong groups
 	}
-	if err == nil && membership.IdentityRevoked(s, n.self) {
+	if err == nil && membership.IdentityRevoked(s, n.me()) {
 		n.cfg.Fatal(membership.ErrLeft)
 	}
 }
@@ -66,7 +65,7 @@ func (n *Node) refreshState() {
 	if !n.isRunning() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, metadata.FollowTimeout)
+	ctx, cancel := context.WithTimeout(n.tasks.Ctx, metadata.FollowTimeout)
 	defer cancel()
 	_, _ = n.state.Refresh(ctx)
 }
@@ -75,39 +74,40 @@ func (n *Node) refreshState() {
 // restore or a key migration.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
-	if old != nil && (backup.Restoring(s.Settings) != backup.Restoring(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
-		n.localReads.Invalidate()
+	if old != nil && (metadata.Restoring(s.Settings) != metadata.Restoring(old.Settings) ||
+		s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
+		n.backend.localReads.Invalidate()
 	}
 }
 
 // setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
-	table, err := migration.RoutingTable(s, n.table.Load())
+	table, err := migration.RoutingTable(s, n.backend.table.Load())
 	if err != nil {
 		return err
 	}
 	for _, node := range s.Nodes {
 		n.membership.Learn(node)
 	}
-	n.watchLinksTo(s.Nodes)
-	n.settings.Apply(n.ctx, s.Settings, n.log)
-	n.resp.SetNode(membership.ClientIDPrefix(s.Nodes, n.self.ID), n.started)
-	n.resp.SetUsers(s.Users)
-	n.scripts.Follow(s.Libraries)
+	n.ports.setMembers(s.Nodes)
+	n.commands.settings.Apply(n.tasks.Ctx, s.Settings, n.log)
+	n.clients.server.SetNode(membership.ClientIDPrefix(s.Nodes, n.ID()), n.started)
+	n.clients.server.SetUsers(s.Users)
+	n.backend.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
-	n.restoreGate.Set(s.Settings[backup.RestoreSetting] != "")
+	n.backend.restoreGate.Set(s.Settings[metadata.RestoreSetting] != "")
 	n.membership.Positions.Forget(s.Revoked)
-	n.clock.Clocks.SetNodes(s.NodeIDs())
-	n.broker.SetNodes(s.NodeIDs())
+	n.controllers.clock.Clocks.SetNodes(s.NodeIDs())
+	n.backend.broker.SetNodes(s.NodeIDs())
 	recovered := metadata.HasNewRecovery(n.state.Load(), s)
 	if recovered { // before any frame that depends on s is sent
 		n.peers.AnnounceRecovery([]byte(s.Encode()))
 	}
 	n.state.Store(s)
-	n.table.Store(table)
+	n.backend.table.Store(table)
 	if recovered {
-		n.localReads.Invalidate()
-		n.broker.Recovered()
+		n.backend.localReads.Invalidate()
+		n.backend.broker.Recovered()
 	}
 	for name, g := range n.localGroups() {
 		if spec := s.Group(name); spec != nil {
@@ -120,9 +120,9 @@ func (n *Node) setState(s *system.State) error {
 // confirmUsers fetches the current ACL users, and reports whether it succeeded. Until then the node has only
 // the users saved by its previous run.
 func (n *Node) confirmUsers() bool {
-	if _, err := n.state.Refresh(n.ctx); err != nil {
+	if _, err := n.state.Refresh(n.tasks.Ctx); err != nil {
 		return false
 	}
-	n.resp.ConfirmUsers()
+	n.clients.server.ConfirmUsers()
 	return true
 }

@@ -17,7 +17,7 @@ import (
 // reported its status. If the process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory
 // connection, which needs neither a file descriptor nor a password.
 func (n *Node) Alive() error {
-	client, err := n.dialLocal("", "")
+	client, err := n.clients.dialLocal("", "")
 	if err != nil {
 		return err
 	}
@@ -39,14 +39,16 @@ func (n *Node) Retire() { n.probes.Stop() }
 func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.probes.Ready(ctx, name) }
 
 // rejectsClients returns an error if this node is under CLIENT PAUSE or at maxclients, and nil otherwise.
-func (n *Node) rejectsClients() error { return cmp.Or(n.resp.Paused(), n.resp.Saturated()) }
+func (n *Node) rejectsClients() error {
+	return cmp.Or(n.clients.server.Paused(), n.clients.server.Saturated())
+}
 
 // essentialGroups returns the groups that clients cannot do without: the group that stores keys by default, and
 // the group that stores new sessions. If keys are spread across regions, it returns only the latter; otherwise
 // losing one region would take every node out of service.
 func (n *Node) essentialGroups() []string {
 	home := n.homeGroup()
-	return slices.Compact([]string{cmp.Or(n.table.Load().Primary(), home), home})
+	return slices.Compact([]string{cmp.Or(n.backend.table.Load().Primary(), home), home})
 }
 
 // Ready blocks until this node can reach a leader of every group. If startup failed, it returns that error.
@@ -78,7 +80,7 @@ func (n *Node) checkLeaders(ctx context.Context) error {
 	if text.Kind != resp.Bulk {
 		return metadata.ErrStarting // the system group has a leader but no metadata yet
 	}
-	for _, name := range n.regionNames() {
+	for _, name := range n.state.Regions() {
 		if err := n.state.Ping(ctx, name); err != nil {
 			return cmp.Or(n.replicas.CheckComplete(), err)
 		}

@@ -1,20 +1,13 @@
 package cluster
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 )
-
-// errNeedsRestart is returned for a configuration change that cannot be applied to a running node.
-var errNeedsRestart = errors.New("this change requires a restart")
 
 // Renew loads the certificates, passwords and gossip keys of a reloaded configuration. Other settings and open
 // connections are unaffected. If it returns an error, nothing has changed.
@@ -35,61 +28,36 @@ func (n *Node) Renew(conf *config.Config) error {
 	if err != nil {
 		return err
 	}
-	now := n.tlsConfigs.Load()
-	switch {
-	case !n.isRunning():
+	if !n.isRunning() {
 		return metadata.ErrStarting
-	case (nodes == nil) != (now.Nodes == nil):
-		return fmt.Errorf("cluster.tls was turned on or off: %w", errNeedsRestart)
-	case (clients == nil) != (now.Clients == nil):
-		return fmt.Errorf("resp.tls was turned on or off: %w", errNeedsRestart)
-	case clients != nil && (clients.ClientCAs == nil) != (now.Clients.ClientCAs == nil):
-		return fmt.Errorf("resp.tls.client_ca was turned on or off: %w", errNeedsRestart)
-	case (len(keys) == 0) != (len(n.cfg.GossipKeys) == 0):
-		return fmt.Errorf("gossip.keys were turned on or off: %w", errNeedsRestart)
-	case (conf.RESP.Password == "") != (n.cfg.Config.RESP.Password == ""):
-		return fmt.Errorf("resp.password was turned on or off: %w", errNeedsRestart)
+	}
+	next := &secrets{health.NewTLSConfigs(conf, nodes, clients, mirrorTLS), &conf.RESP, keys}
+	if err := n.credentials.checkRenewal(next); err != nil {
+		return err
 	}
 	if nodes != nil {
-		if err := n.mux.Renew(nodes); err != nil {
+		if err := n.ports.mux.Renew(nodes); err != nil {
 			return err
 		}
 	}
-	n.tlsConfigs.Store(health.NewTLSConfigs(conf, nodes, clients, mirrorTLS))
-	n.reloaded.Store(conf)
-	n.resp.SetPasswords(conf.RESP.Passwords())
+	n.credentials.Store(next)
+	n.clients.server.SetPasswords(conf.RESP.Passwords())
 	if len(keys) > 0 {
-		if err := n.gossip.SetKeys(keys); err != nil {
+		if err := n.ports.gossip.SetKeys(keys); err != nil {
 			return err
 		}
 	}
 	// The addresses change only with a restart. Until then, the old Redis must not get another one's credentials.
-	inUse := func(addr string) bool { return slices.Contains(n.mirrorTarget.Addresses, addr) }
+	inUse := func(addr string) bool { return slices.Contains(n.replicas.MirrorTarget.Addresses, addr) }
 	if n.replicas.Mirror != nil && mirrorConf != nil && slices.ContainsFunc(mirrorConf.Addresses, inUse) {
 		n.replicas.Mirror.Renew(mirrorConf.Username, mirrorConf.Password.Reveal(), mirrorTLS)
 	}
 	return nil
 }
 
-// watchCertificates logs certificate expiry warnings once a day.
-func (n *Node) watchCertificates() {
-	for {
-		for _, text := range n.certWarnings() {
-			n.log.Warn(text)
-		}
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-time.After(24 * time.Hour):
-		}
-	}
-}
-
-func (n *Node) certWarnings() []string { return n.tlsConfigs.Load().ExpiryWarnings(n.cfg.Wall()) }
-
 // fileWarnings reports the certificates that are due for replacement, and the settings that await a restart.
 func (n *Node) fileWarnings() []string {
-	list := n.certWarnings()
+	list := n.credentials.Load().ExpiryWarnings(n.cfg.Wall())
 	if keys := n.awaitingRestart(); len(keys) > 0 {
 		list = append(list, "changed settings await a restart: "+strings.Join(keys, ", "))
 	}
@@ -109,9 +77,4 @@ func (n *Node) awaitingRestart() []string {
 		running.MaxMemory = next.MaxMemory
 	}
 	return running.AwaitingRestart(next)
-}
-
-// passwordDigests identifies the passwords that the node accepts. The node must be running.
-func (n *Node) passwordDigests() []string {
-	return health.PasswordDigests(n.state.Load().ID, cmp.Or(n.reloaded.Load(), n.cfg.Config).RESP.Passwords())
 }

@@ -9,24 +9,18 @@ import (
 	"path/filepath"
 	"time"
 
-	"phonond/cluster/admin/backup"
 	"phonond/cluster/clocksync"
+	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
-	"phonond/cluster/history"
+	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
-	"phonond/cluster/metrics"
 	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
-	"phonond/cluster/rpc"
-	"phonond/cluster/scripting"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
-	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto"
 )
 
 // Start starts a node and returns once its ports are open. The node then joins its cluster in the background,
@@ -47,47 +41,22 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Settle = 30 * time.Second
 	}
 	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
-	n.restoreGate = backup.NewGate()
+	n.ports.cfg = &n.cfg
 	n.memory.Measure = cfg.Memory
 	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
-	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.tasks.Ctx = n.ctx
+	n.tasks.Ctx, n.tasks.Cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			n.Kill()
 		}
 	}()
-	if err := n.loadMirrorTarget(); err != nil {
+	if err := n.load(); err != nil {
 		return nil, err
 	}
-	var mirrorTLS *tls.Config
-	if n.mirrorTarget != nil {
-		mirrorTLS = n.mirrorTarget.TLS
-	}
-	n.tlsConfigs.Store(health.NewTLSConfigs(cfg.Config, cfg.ClusterTLS, cfg.ClientTLS, mirrorTLS))
-	if err := n.openData(); err != nil {
+	if err := n.openResp(); err != nil {
 		return nil, err
 	}
-	n.openPeers()
-	source := n.metricsSource()
-	n.metrics = metrics.New(source)
-	n.sampler = history.NewSampler(history.Source{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Mirrors: source.Mirrors, Unreachable: n.unreachableNodes,
-		TracksRecords: source.TracksRecords,
-	}, n.cfg.Uptime)
-	n.archive.Fetch = func(after int64) map[string]history.History {
-		if !n.isRunning() { // the other nodes are not known yet
-			return nil
-		}
-		return rpc.CallAllJSON[history.History](n.peers, "history", after)
-	}
-	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
-	n.wireServices()
 	if n.disk.Space().Level == status.SpaceFull {
-		if err := n.openResp(); err != nil {
-			return nil, err
-		}
 		n.starting.Go(func() {
 			err := n.awaitSpace()
 			if err == nil {
@@ -104,31 +73,33 @@ func Start(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// loadMirrorTarget reads the configuration of this region's mirror, if there is one.
-func (n *Node) loadMirrorTarget() error {
-	m, tls, err := n.cfg.Config.OwnMirror()
-	if m == nil || err != nil {
-		return err
+// mirrorTarget returns the Redis that m describes, or nil if m is nil.
+func mirrorTarget(m *config.Mirror, tls *tls.Config) *mirrortoredis.Target {
+	if m == nil {
+		return nil
 	}
-	n.mirrorTarget = &mirrortoredis.Target{
+	return &mirrortoredis.Target{
 		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
 		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
 	}
-	return nil
 }
 
-// openData locks the data directory, and loads the node's identity and address book.
-func (n *Node) openData() error {
+// load locks the data directory, and wires the node from its files.
+func (n *Node) load() error {
 	conf := n.cfg.Config
+	mirror, mirrorTLS, err := conf.OwnMirror()
+	if err != nil {
+		return err
+	}
+	n.credentials.Store(&secrets{health.NewTLSConfigs(conf, n.cfg.ClusterTLS, n.cfg.ClientTLS, mirrorTLS), &conf.RESP, n.cfg.GossipKeys})
 	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
 		return err
 	}
-	var err error
 	if n.lock, err = storage.LockDir(conf.DataDir); err != nil {
 		return err
 	}
 	stat := n.cfg.Space
-	if stat == nil && n.cfg.Storage == nil {
+	if stat == nil && hooks.Of(n.cfg.Network).Storage == nil {
 		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
 	}
 	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
@@ -137,67 +108,45 @@ func (n *Node) openData() error {
 		return err
 	}
 	n.log = n.log.With("node", id.Node)
-	n.self = system.Node{
+	n.ports.log = n.log
+	n.self.Store(&system.Node{
 		ID: id.Node, Region: id.Region, Identity: id.Mark, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
-	}
-	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
+	})
+	n.ports.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
 	if errors.Is(err, gossip.ErrInvalidAddressBook) {
 		return fmt.Errorf("%w: delete the file; the node will then find its peers from its configuration", err)
 	}
 	if err != nil {
 		return err
 	}
-	return n.openMembership(id)
+	positions, err := membership.OpenPositions(conf.DataDir, id.Mark)
+	if err != nil {
+		return err
+	}
+	n.wire(id, positions, mirrorTarget(mirror, mirrorTLS))
+	return nil
 }
 
-func (n *Node) openMembership(id membership.Identity) error {
-	n.clock = &clocksync.Monitor{
-		Clocks: clocksync.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
-		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.CheckCommand(fsm.SetTime) },
-		Greet: func(ctx context.Context, node string) {
-			if addr, ok := n.book.Addr(node); ok {
-				_, _ = n.membership.Greet(ctx, addr)
-			}
-		},
-	}
-	positions, err := membership.OpenPositions(n.cfg.Config.DataDir, n.self.Identity)
-	n.membership = &membership.Membership{
-		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
-		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
-		Self: n.me, Running: n.isRunning, Groups: n.localGroups,
-		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == status.SpaceFull },
-	}
-	n.replicas = replicamanager.NewManager(replicamanager.Config{
-		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
-		Membership: n.membership, OpenStorage: n.cfg.Storage, OpenGroup: n.openGroup, OnRetire: n.probes.Reset,
-	}, id)
-	return err
-}
-
-// openPorts records this start in the identity file, and opens the ports that are not open yet.
+// openPorts records this start in the identity file, and opens the ports for other nodes. It must follow openResp, which
+// loads the initial ACL users that the peer handshake needs.
 func (n *Node) openPorts() error {
-	steps := []func() error{func() error { return n.replicas.RecordStart(n.self.Incarnation) }}
-	if n.resp == nil {
-		steps = append(steps, n.openResp)
+	if err := n.replicas.RecordStart(n.me().Incarnation); err != nil {
+		return err
 	}
-	steps = append(steps, n.openMux) // must follow openResp, which loads the initial ACL users that the peer handshake needs
+	if err := n.ports.openMux(n.membership); err != nil {
+		return err
+	}
 	if membership.InCluster(n.cfg.Config.DataDir) {
-		steps = append(steps, n.openGossip)
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
+		if err := n.ports.openGossip(n.me()); err != nil {
 			return err
 		}
 	}
-	n.portsOpen.Store(true)
-	n.serveStartup(n.mux)
-	n.tasks.Go(func() { n.disk.Run(n.ctx) })
-	n.tasks.Go(n.watchCertificates)
-	n.tasks.Go(func() { n.sampler.Run(n.ctx) })
-	n.tasks.Go(func() { n.sampler.Watch(n.ctx) })
-	n.tasks.Go(func() { n.archive.Run(n.ctx) })
-	n.tasks.Go(func() { n.audit.Run(n.ctx) })
+	n.ports.open.Store(true)
+	n.serveStartup(n.ports.mux)
+	n.tasks.Go(func() { n.disk.Run(n.tasks.Ctx) })
+	n.tasks.Go(func() { n.credentials.watchExpiry(&n.tasks, n.log, n.cfg.Wall) })
+	n.telemetry.start(&n.tasks)
 	return nil
 }
 
@@ -206,14 +155,14 @@ func (n *Node) finishStart(err error) {
 	if err == nil {
 		err = n.findAndJoin()
 	}
-	if err != nil && n.ctx.Err() == nil {
+	if err != nil && n.tasks.Ctx.Err() == nil {
 		n.failed <- err
 		n.cfg.Fatal(err)
 	}
 }
 
 func (n *Node) findAndJoin() error {
-	g, id, err := n.membership.Find(n.ctx)
+	g, id, err := n.membership.Find(n.tasks.Ctx)
 	if err != nil {
 		return err
 	}
@@ -227,17 +176,16 @@ func (n *Node) findAndJoin() error {
 	if err := n.adoptIncarnation(g); err != nil {
 		return err
 	}
-	if n.gossip == nil { // gossip starts only now, because it advertises the incarnation (start count), which joining may raise
-		if err := n.openGossip(); err != nil {
-			return err
-		}
+	// A joining node gossips only now, because it advertises the incarnation (start count), which joining may raise.
+	if err := n.ports.openGossip(n.me()); err != nil {
+		return err
 	}
-	n.mux.SetCluster(id)
+	n.ports.mux.SetCluster(id)
 	n.membership.Enter(g)
 	if err := n.setState(state); err != nil {
 		return err
 	}
-	if err := n.replicas.Open(g, n.mirrorTarget, &n.table); err != nil {
+	if err := n.replicas.Open(g, &n.backend.table); err != nil {
 		return err
 	}
 	n.run(n.newRouter())
@@ -248,14 +196,15 @@ func (n *Node) findAndJoin() error {
 // data directory counts from 1 again, and peers prefer the addresses with the highest count, so they would
 // otherwise keep using the node's old addresses.
 func (n *Node) adoptIncarnation(g *membership.Genesis) error {
-	member := g.State.Node(n.self.ID)
-	if member.Incarnation <= n.me().Incarnation {
+	self, member := n.me(), g.State.Node(n.ID())
+	if member.Incarnation <= self.Incarnation {
 		return nil
 	}
 	if err := n.replicas.RecordStart(member.Incarnation); err != nil {
 		return err
 	}
-	n.incarnation.Store(member.Incarnation)
+	self.Incarnation = member.Incarnation
+	n.self.Store(&self)
 	return nil
 }
 
@@ -263,15 +212,16 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 func (n *Node) run(r *route.Router) {
 	n.following.Lock()
 	n.replicas.RetireOutdated(n.state.Load()) // never serve from replicas left over from before their group was recovered
-	n.router.Store(r)
+	n.backend.router.Store(r)
 	n.following.Unlock()
-	links := n.mux.Handle(transport.Link, "")
+	links := n.ports.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
-	n.broker.Start()
+	n.backend.broker.Start()
+	n.controllers.start(&n.tasks)
+	reads := n.backend.localReads
 	for _, task := range []func(){
-		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
-		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges,
-		n.runLeader, n.runRepair, n.sentinel.Run,
+		n.followSystem, n.probes.Run, n.replicas.Run, n.commands.backup.Run, reads.SyncPrefixes, reads.KeepRegistered,
+		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges, n.sentinel.Run,
 	} {
 		n.tasks.Go(task)
 	}

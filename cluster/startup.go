@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"phonond/cluster/health"
-	"phonond/cluster/identity"
 	"phonond/cluster/status"
 	"phonond/cluster/transport"
+	"phonond/redisproto/resp"
 )
 
 // waitsFor tells the other nodes why this one is not running yet, and returns "" once it is.
@@ -15,7 +15,7 @@ func (n *Node) waitsFor() string {
 	if n.isRunning() {
 		return ""
 	}
-	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.portsOpen.Load() {
+	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.ports.open.Load() {
 		return fmt.Sprintf("its disk is %s: free some space, and it continues by itself", s.Describe())
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
@@ -24,20 +24,28 @@ func (n *Node) waitsFor() string {
 	return "it has not opened its replicas yet"
 }
 
+// loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
+func (n *Node) loading() resp.Value {
+	if s := n.disk.Space(); s.Level == status.SpaceFull && !n.ports.open.Load() {
+		return resp.Outage(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)",
+			n.cfg.Config.DataDir, s.Free))
+	}
+	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
+		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
+	}
+	return resp.Outage("LOADING phonond is starting and has not found its cluster yet")
+}
+
 // awaitSpace waits until the disk is not full. Meanwhile the cluster port serves only the reason: the node cannot
 // record its start, so it must not take part in any handshake.
 func (n *Node) awaitSpace() error {
-	conf := n.cfg.Config
-	mux, err := transport.New(transport.Config{
-		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
-		Self: identity.Node{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
-	})
+	mux, err := transport.New(n.ports.muxConfig(n.ID()))
 	if err != nil {
 		return err
 	}
 	defer mux.Close()
 	n.serveStartup(mux)
-	return n.disk.WaitForSpace(n.ctx)
+	return n.disk.WaitForSpace(n.tasks.Ctx)
 }
 
 func (n *Node) serveStartup(mux *transport.Mux) {

@@ -21,7 +21,7 @@ func (n *Node) Stop(ctx context.Context) {
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if err := n.gossip.Leave(leaveTimeout); err != nil {
+		if err := n.ports.gossip.Leave(leaveTimeout); err != nil {
 			n.log.Debug("failed to announce the shutdown by gossip", "error", err)
 		}
 	})
@@ -42,7 +42,7 @@ func (n *Node) transferLeaderships(ctx context.Context) (led bool) {
 		if g.IsLeader() {
 			led = led || g.Name() != placement.System
 			wg.Go(func() {
-				if err := n.leader.Transfer(ctx, g, ""); err != nil {
+				if err := n.controllers.leader.Transfer(ctx, g, ""); err != nil {
 					n.log.Warn("failed to transfer leadership", "group", g.Name(), "error", err)
 				}
 			})
@@ -54,8 +54,8 @@ func (n *Node) transferLeaderships(ctx context.Context) (led bool) {
 
 // Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
 func (n *Node) Kill() {
-	if n.portsOpen.Load() {
-		n.mux.Close()
+	if n.ports.open.Load() {
+		n.ports.mux.Close()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -65,10 +65,10 @@ func (n *Node) Kill() {
 // stop closes everything that Start opened. The Redis server goes first, because its commands use everything
 // else. Raft goes after the peer connections, because its goroutines block until those are closed.
 func (n *Node) stop(ctx context.Context) {
-	n.cancel()
+	n.tasks.Cancel()
 	n.starting.Wait()
 	n.stopClients(ctx)
-	if r := n.router.Load(); r != nil {
+	if r := n.backend.router.Load(); r != nil {
 		n.membership.ReportFinalPosition(ctx)
 		r.AbortDetached()
 		n.peers.Close()
@@ -77,20 +77,10 @@ func (n *Node) stop(ctx context.Context) {
 	if n.replicas != nil {
 		n.drain(ctx)
 	}
-	if n.gossip != nil {
-		n.gossip.Stop()
-	} else if n.cfg.Gossip != nil {
-		n.cfg.Gossip.Shutdown()
-	}
-	if n.mux != nil {
-		n.mux.Close()
-	}
-	if n.http != nil {
-		n.http.Close()
-		n.console.Close()
-	}
+	n.ports.close()
+	n.clients.closeHTTP()
 	n.tasks.Wait()
-	n.backup.Readers.CloseAll()
+	n.commands.backup.Readers.CloseAll()
 	if n.replicas != nil {
 		n.replicas.Close()
 	}
@@ -105,7 +95,7 @@ const closeReserve = time.Second
 // stopClients ends all client commands, including blocked ones. It waits for their outcome, so that no element
 // is popped for a client that has been disconnected.
 func (n *Node) stopClients(ctx context.Context) {
-	if n.resp == nil {
+	if n.clients.server == nil {
 		return
 	}
 	n.sentinel.Close() // first, so that the clients ask another node for the master
@@ -114,10 +104,10 @@ func (n *Node) stopClients(ctx context.Context) {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
 		defer cancel()
 	}
-	if r := n.router.Load(); r != nil {
+	if r := n.backend.router.Load(); r != nil {
 		defer context.AfterFunc(ctx, r.AbortDetached)()
 	}
-	n.resp.Shutdown(ctx)
+	n.clients.server.Shutdown(ctx)
 }
 
 // drain waits until no entry is in flight. An entry that cannot reach a quorum (for example on full disks)
@@ -126,8 +116,8 @@ func (n *Node) drain(ctx context.Context) {
 	closed := make(chan struct{})
 	inTime := context.AfterFunc(ctx, func() {
 		defer close(closed)
-		if n.mux != nil {
-			n.mux.Close()
+		if n.ports.mux != nil {
+			n.ports.mux.Close()
 		}
 	})
 	var drains sync.WaitGroup

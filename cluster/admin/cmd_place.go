@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/cluster/admin/backup"
 	"phonond/cluster/config"
 	"phonond/cluster/config/input"
 	"phonond/cluster/metadata"
@@ -83,7 +82,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		return resp.ErrSyntax
 	}
 	before, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(before, s *system.State) error {
-		if backup.Restoring(s.Settings) {
+		if metadata.Restoring(s.Settings) {
 			return errors.New("a backup is being restored: wait until it is complete")
 		}
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/admin/backup"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/status"
@@ -18,7 +17,7 @@ import (
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
 func (c *Commands) warnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
-	if backup.Restoring(state.Settings) {
+	if metadata.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
 	list = append(list, linkWarnings(network.Links)...)

@@ -30,7 +30,7 @@ type Commands struct {
 	Survey  *health.Survey
 	Router  func() *route.Router // returns nil until the node is running
 	Nodes   func() []system.Node // all nodes with their latest addresses, sorted by region
-	Process func() (now redisproto.Memory, peak, limit int64)
+	Memory  *health.Memory
 }
 
 // All returns the commands to register with the Redis server.

@@ -111,7 +111,7 @@ type processUsage struct {
 
 // infoMemory reports the memory of the whole process, not only of the dataset.
 func (c *Commands) infoMemory() []redisproto.Field {
-	m, peak, limit := c.Process()
+	m, peak, limit := c.Memory.Used(), c.Memory.Peak.Load(), c.Memory.Limit.Load()
 	u := readUsage()
 	if u.resident == 0 {
 		u.resident = m.Mapped

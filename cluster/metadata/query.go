@@ -85,3 +85,39 @@ func PlacementRules(s *system.State) (rules config.Rules) {
 	}
 	return rules
 }
+
+// Regions returns the names of the regions' groups.
+func (s *State) Regions() []string { return s.Load().RegionNames() }
+
+// LeaderCandidates returns the nodes to query for a group's leader. It includes leaving nodes, which may lead
+// until their replicas have moved.
+func (s *State) LeaderCandidates(name string) []string {
+	now := s.Load()
+	g := now.Group(name)
+	if g == nil {
+		return nil
+	}
+	list := g.Replicas()
+	for _, node := range now.Nodes {
+		if node.Leaving && !slices.Contains(list, node.ID) {
+			list = append(list, node.ID)
+		}
+	}
+	return list
+}
+
+// Voters returns the nodes that are planned to vote in a group.
+func (s *State) Voters(group string) []string {
+	if g := s.Load().Group(group); g != nil {
+		return g.Voters
+	}
+	return nil
+}
+
+// Generation returns a group's recovery generation.
+func (s *State) Generation(group string) uint64 {
+	if g := s.Load().Group(group); g != nil {
+		return g.RecoveryGen
+	}
+	return 0
+}

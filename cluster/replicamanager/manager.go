@@ -37,6 +37,8 @@ type Config struct {
 	State      *metadata.State
 	Survey     *health.Survey
 	Membership *membership.Membership
+	// MirrorTarget is the Redis that mirrors keys in this region, or nil.
+	MirrorTarget *mirrortoredis.Target
 	// OpenStorage replaces the on-disk storage in tests. dir is the replica's directory name.
 	OpenStorage func(dir string) (*storage.Storage, error)
 	// OpenGroup completes conf with the state machine and the node's services, and opens the group.
@@ -88,10 +90,10 @@ func (m *Manager) update(change func(next *replicaSet)) {
 	}
 }
 
-// Open opens the mirror, if target is not nil, and then the node's replicas: those it joined the cluster with and those
+// Open opens the mirror, if there is one, and then the node's replicas: those it joined the cluster with and those
 // it was assigned later. After an error, [Manager.Close] closes whatever was opened.
-func (m *Manager) Open(g *membership.Genesis, target *mirrortoredis.Target, table *atomic.Pointer[route.Table]) (err error) {
-	if target != nil {
+func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]) (err error) {
+	if target := m.MirrorTarget; target != nil {
 		m.Mirror, err = mirrortoredis.New(mirrortoredis.Config{Cluster: m.State.Load().ID, Node: m.node, Target: *target, Layout: mirrorLayout{m.State, table}, Log: m.Log})
 		if err != nil {
 			return err

@@ -10,7 +10,8 @@ import (
 
 // Tasks is the set of a node's background goroutines.
 type Tasks struct {
-	Ctx context.Context // cancelled when the node stops
+	Ctx    context.Context // cancelled when the node stops
+	Cancel context.CancelFunc
 	sync.WaitGroup
 }
 

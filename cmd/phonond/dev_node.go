@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
+	"phonond/cluster/hooks"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/cmd/release"
@@ -81,8 +82,9 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 		Config: n.conf, Version: release.Version(version), Log: logger(n.conf.Log, log), LogLevel: &logLevel,
 		Fatal: func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
 	}
+	network := hooks.Network{Network: transport.TCP()}
 	if d.dir == "" {
-		cfg.Storage = n.memoryStorage
+		network.Hooks.Storage = n.memoryStorage
 	}
 	if len(d.latency) > 0 {
 		regionOf := map[string]string{}
@@ -91,10 +93,11 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 				regionOf[addr] = r.Name
 			}
 		}
-		cfg.Network = transport.Delay(transport.TCP(), func(addr string) time.Duration {
+		network.Network = transport.Delay(network.Network, func(addr string) time.Duration {
 			return d.latency[[2]string{n.conf.Region, regionOf[addr]}] / 2
 		})
 	}
+	cfg.Network = network
 	node, err := cluster.Start(cfg)
 	if err != nil {
 		cancel()

@@ -34,12 +34,10 @@ type Commands struct {
 	Groups  func() map[string]*group.Group // the local replicas
 	// Libraries parses and compiles a FUNCTION DUMP payload.
 	Libraries func(ctx context.Context, dump []byte) ([]system.Library, resp.Value)
-	// ConfigValues selects the settings that a backup carries.
-	ConfigValues func(settings map[string]string) map[string]string
-	HasMirror    metadata.HasMirror
-	Server       func() *redisproto.Server
-	Tasks        *tasks.Tasks
-	Log          *slog.Logger
+	HasMirror metadata.HasMirror
+	Server    func() *redisproto.Server
+	Tasks     *tasks.Tasks
+	Log       *slog.Logger
 
 	loads loads
 }

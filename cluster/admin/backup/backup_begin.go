@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/metadata"
 	"phonond/cluster/migration"
+	"phonond/cluster/settings"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
@@ -54,7 +55,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 		users, warnings = nil, append(warnings, fmt.Sprintf("the backup has no users, because user %q lacked the permission +acl|list", client.User()))
 	}
 	return resp.Fields("groups", resp.List(groups...), "missing", resp.List(missing...), "token", token, "origin", origin(s),
-		"users", mapReply(users), "settings", mapReply(c.ConfigValues(s.Settings)), "warnings", resp.Strs(warnings...))
+		"users", mapReply(users), "settings", mapReply(settings.Stored(s.Settings)), "warnings", resp.Strs(warnings...))
 }
 
 // refresh updates this node's metadata, and reports whether the system group has answered.

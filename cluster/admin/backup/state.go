@@ -45,9 +45,6 @@ func parseGated(text string) gatedRestore {
 	return gatedRestore{phase, prefix}
 }
 
-// Restoring reports whether settings record a restore of either kind.
-func Restoring(settings map[string]string) bool { return metadata.Restoring(settings) }
-
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
 // are safe only when restoring into an empty cluster.
 func checkNoInPlace(settings map[string]string) error {

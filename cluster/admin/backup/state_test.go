@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"testing"
+
+	"phonond/cluster/metadata"
 )
 
 func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
@@ -74,7 +76,7 @@ func TestCommittedRestoreCannotBeUndoneOrSuperseded(t *testing.T) {
 		t.Error("a new restore was allowed while one is committed")
 	}
 	clearInPlace(settings, 0)
-	if err := markCommitted(settings, "b", 0); err != nil || Restoring(settings) {
+	if err := markCommitted(settings, "b", 0); err != nil || metadata.Restoring(settings) {
 		t.Errorf("commit retried after completion = %v with settings %v, want nil and no restore", err, settings)
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/hooks"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
@@ -230,15 +231,15 @@ func (c *Cluster) TryStart(name string) error {
 	}
 	made := c.created
 	running, err := cluster.Start(cluster.Config{
-		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
-		Storage:    func(group string) (*storage.Storage, error) { return c.storage(n, group) },
-		Space:      c.space(n),
-		Memory:     n.memory.Load,
-		Limits:     c.Limits,
-		Instrument: c.Instrument,
-		Migration:  c.Migration,
-		Fatal:      func(err error) { c.onFatal(n, err) },
-		Wall:       func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
+		Config: conf, Version: "test", Log: c.log, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
+		Network: hooks.Network{Network: ports, Hooks: hooks.Hooks{
+			Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
+			Group:   c.Instrument, Limits: c.Limits, Migration: c.Migration,
+		}},
+		Space:  c.space(n),
+		Memory: n.memory.Load,
+		Fatal:  func(err error) { c.onFatal(n, err) },
+		Wall:   func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
 		Uptime: func() time.Duration {
 			up := time.Since(made)
 			return up + up/1e6*time.Duration(n.drift.Load())

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"phonond/cluster/config"
+	"phonond/fsm/system"
 )
 
 // If gossip listens on all interfaces and gossip.advertise is unset, the node advertises the host of
@@ -18,8 +19,8 @@ func TestGossipAdvertiseDefaultsToClusterHost(t *testing.T) {
 		conf := config.Default()
 		conf.Cluster.Listen, conf.Cluster.Advertise = "0.0.0.0:7379", "10.1.2.3"
 		conf.Gossip.Listen, conf.Gossip.Advertise = test.listen, test.advertise
-		n := &Node{cfg: Config{Config: conf}}
-		if got := n.gossipConfig().AdvertiseAddr; got != test.want {
+		p := &peerPorts{cfg: &Config{Config: conf}}
+		if got := p.gossipConfig(system.Node{}).AdvertiseAddr; got != test.want {
 			t.Errorf("gossip.listen %q, gossip.advertise %q: %q is advertised, want %q", test.listen, test.advertise, got, test.want)
 		}
 	}

@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"phonond/cluster/config"
+	"phonond/cluster/health"
+	"phonond/cluster/httpserver"
+	"phonond/cluster/httpserver/console"
+	"phonond/cluster/sentinel"
+	"phonond/cluster/tasks"
+	"phonond/cluster/transport"
+	"phonond/redisproto"
+)
+
+// clientPorts are the ports for clients and operators: RESP, Sentinel and HTTP.
+type clientPorts struct {
+	network Network
+	log     *slog.Logger
+	tasks   *tasks.Tasks
+
+	server  *redisproto.Server
+	local   *transport.PipeListener // listener for client connections from within the process
+	http    *httpserver.Server      // nil if http.listen is off
+	console console.Console
+}
+
+// Server returns the Redis server, or nil until its port is open.
+func (c *clientPorts) Server() *redisproto.Server { return c.server }
+
+// open opens the RESP ports, and serves them with server.
+func (c *clientPorts) open(server *redisproto.Server, conf *config.RESP, tls *tls.Config) error {
+	ln, err := c.network.Listen(conf.Listen)
+	if err != nil {
+		return fmt.Errorf("resp.listen: %w", err)
+	}
+	listeners := []net.Listener{ln}
+	if conf.ReplicaListen != "" {
+		near, err := c.network.Listen(conf.ReplicaListen)
+		if err != nil {
+			return errors.Join(fmt.Errorf("resp.replica_listen: %w", err), ln.Close())
+		}
+		listeners = append(listeners, redisproto.ReadOnlyListener(near))
+	}
+	c.server, c.local = server, transport.NewPipeListener()
+	c.tasks.Go(func() { server.Serve(c.local) })
+	for _, ln := range listeners {
+		c.serve(server, ln, tls)
+	}
+	return nil
+}
+
+func (c *clientPorts) serve(server *redisproto.Server, ln net.Listener, tls *tls.Config) {
+	c.tasks.Go(func() {
+		if err := server.ServeTLS(ln, tls); err != nil {
+			c.log.Error("client listener failed", "address", ln.Addr(), "error", err)
+		}
+	})
+}
+
+// openSentinel opens the Sentinel port, if one is configured.
+func (c *clientPorts) openSentinel(s *sentinel.Sentinel, conf *config.Sentinel, tls *tls.Config) error {
+	if conf.Listen == config.Off {
+		return nil
+	}
+	ln, err := c.network.Listen(conf.Listen)
+	if err != nil {
+		return fmt.Errorf("sentinel.listen: %w", err)
+	}
+	if conf.TLS == config.Off {
+		tls = nil
+	}
+	c.serve(s.Open(c.server), ln, tls)
+	return nil
+}
+
+// openHTTP opens the port for probes, metrics and the console, and adds the console and the logins to conf. The node
+// works without the port, so failing to listen is not fatal.
+func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
+	if addr == config.Off {
+		return
+	}
+	ln, err := c.network.Listen(addr)
+	if err != nil {
+		c.log.Error("probes and metrics are unavailable: set http.listen to another address, or to off", "error", err)
+		return
+	}
+	c.console = console.New(c.dialLocal)
+	conf.Console, conf.Log = c.console, c.log
+	conf.HasPassword, conf.Login, conf.Allowed = c.server.HasPassword, c.server.Authenticate, c.server.MayRun
+	c.http = httpserver.New(conf)
+	c.tasks.Go(func() {
+		if err := c.http.Serve(ln); err != nil {
+			c.log.Error("HTTP listener failed", "error", err)
+		}
+	})
+}
+
+func (c *clientPorts) closeHTTP() {
+	if c.http != nil {
+		c.http.Close()
+		c.console.Close()
+	}
+}
+
+// dialLocal opens an in-process connection as the given user, without a password. The user "" has all
+// permissions.
+func (c *clientPorts) dialLocal(user, addr string) (net.Conn, error) {
+	client, server := net.Pipe()
+	if !c.local.Offer(redisproto.InProcess(server, user, addr)) {
+		client.Close()
+		return nil, health.ErrStopping
+	}
+	return client, nil
+}

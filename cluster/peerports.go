@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"log/slog"
+	"sync/atomic"
+
+	"phonond/cluster/gossip"
+	"phonond/cluster/membership"
+	"phonond/cluster/transport"
+	"phonond/fsm/system"
+)
+
+// peerPorts are the cluster port and the gossip port, with the addresses of those of the other nodes.
+type peerPorts struct {
+	cfg  *Config
+	log  *slog.Logger
+	book *gossip.AddressBook
+
+	mux    *transport.Mux
+	gossip *gossip.Gossip // nil until the node belongs to a cluster
+	open   atomic.Bool    // set once other goroutines may use mux
+}
+
+// muxConfig returns the configuration of a cluster port that dials nobody.
+func (p *peerPorts) muxConfig(node string) transport.Config {
+	conf := p.cfg.Config
+	return transport.Config{Network: p.cfg.Network, Addr: conf.Cluster.Listen, TLS: p.cfg.ClusterTLS, Log: p.log, Self: conf.Identity(node)}
+}
+
+// openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
+func (p *peerPorts) openMux(m *membership.Membership) (err error) {
+	conf := p.muxConfig(m.Self().ID)
+	conf.Resolve, conf.Trust, conf.Relay = p.book.Addr, m.ExchangePositions, p.cfg.Config.Cluster.Relay
+	if p.mux, err = transport.New(conf); err != nil {
+		return err
+	}
+	m.Mux = p.mux
+	hellos := p.mux.Handle(transport.Hello, "")
+	m.Tasks.Go(func() { m.ServeHellos(hellos) })
+	return nil
+}
+
+// setMembers tells the cluster port who the members are.
+func (p *peerPorts) setMembers(members []system.Node) {
+	regions := make(map[string]string, len(members))
+	for _, m := range members {
+		regions[m.ID] = m.Region
+	}
+	p.mux.SetMembers(regions)
+}
+
+// openGossip starts gossip, unless it is running.
+func (p *peerPorts) openGossip(self system.Node) (err error) {
+	if p.gossip == nil {
+		p.gossip, err = gossip.Start(p.gossipConfig(self))
+	}
+	return err
+}
+
+func (p *peerPorts) gossipConfig(self system.Node) gossip.Config {
+	conf := p.cfg.Config
+	return gossip.Config{
+		Self: membership.GossipMember(self), ClusterName: conf.Cluster.Name, BindAddr: conf.Gossip.Listen, AdvertiseAddr: conf.GossipAddr(),
+		Keys: p.cfg.GossipKeys, Transport: p.cfg.Gossip, WAN: len(conf.Regions) > 1, Lookup: p.cfg.Lookup, Log: p.log,
+		Seeds: func() []string { return p.seeds(self.ID) },
+		OnChange: func(ms []gossip.Member) {
+			for _, m := range ms {
+				if m.ID != self.ID {
+					p.book.Learn(m)
+				}
+			}
+		},
+		OnConflict: func(c gossip.Conflict) {
+			p.log.Error("two nodes use the same id", "conflict", c)
+		},
+	}
+}
+
+// seeds returns the gossip addresses of all other nodes in the address book.
+func (p *peerPorts) seeds(self string) []string {
+	var addrs []string
+	for _, m := range p.book.All() {
+		if m.GossipAddr != "" && m.ID != self {
+			addrs = append(addrs, m.GossipAddr)
+		}
+	}
+	return addrs
+}
+
+// close closes what has been opened.
+func (p *peerPorts) close() {
+	if p.gossip != nil {
+		p.gossip.Stop()
+	} else if p.cfg.Gossip != nil {
+		p.cfg.Gossip.Shutdown()
+	}
+	if p.mux != nil {
+		p.mux.Close()
+	}
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"phonond/cluster/config"
+	"phonond/cluster/health"
+	"phonond/cluster/httpserver"
+	"phonond/cluster/info"
+	"phonond/cluster/membership"
+	"phonond/cluster/metadata"
+	"phonond/cluster/settings"
+	"phonond/fsm"
+	"phonond/redisproto"
+	"phonond/redisproto/acl"
+	"phonond/redisproto/command"
+)
+
+// maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
+// entry. raft-wal can write larger entries but cannot read them back.
+const maxCommand = 63 << 20
+
+// commandOverhead is the size allowed for a command in addition to its longest argument.
+const commandOverhead = 64 << 10
+
+// respConfig returns the configuration of the Redis server.
+func (n *Node) respConfig() redisproto.Config {
+	conf := n.cfg.Config
+	rc := redisproto.DefaultConfig()
+	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
+	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, n.log)
+	rc.IdleTimeout = conf.RESP.IdleTimeout
+	rc.MaxOutput = int(conf.RESP.OutputBuffer)
+	rc.MaxPubSubOutput = int(conf.RESP.PubsubBuffer)
+	rc.MaxBulk = int(conf.RESP.MaxBulk)
+	rc.MaxQuery = min(max(int(conf.RESP.QueryBuffer), rc.MaxBulk+commandOverhead), maxCommand)
+	rc.MaxBuffers = int(conf.RESP.MaxBuffers)
+	rc.MaxKey = int(conf.RESP.MaxKey)
+	rc.MaxTracked = conf.RESP.MaxTracked
+	rc.WriteTimeout = conf.RESP.WriteTimeout
+	rc.Debug = conf.RESP.Debug
+	rc.CloseOnOutage = conf.RESP.CloseOnOutage
+	rc.Databases = command.Databases
+	rc.Logger, rc.Audit = n.log, n.telemetry.audit.Record
+	rc.Commands, rc.Mode = n.commands.all(&n.backend), info.Mode(conf)
+	rc.Settings = settings.Params{
+		Config: conf, Log: n.log, LogLevel: n.cfg.LogLevel, MaxMemory: &n.memory.Limit, Shared: &n.commands.settings,
+		Share: func(ctx context.Context, name, value string) error {
+			if !n.isRunning() {
+				return metadata.ErrStarting
+			}
+			_, err := n.state.Share(ctx, name, value)
+			return err
+		},
+	}.Settings()
+	rc.FilterLocks = fsm.FilterLocks
+	rc.MemoryFull = n.backend.rejectsOOM
+	rc.CheckFeatureLevel = n.backend.checkFeatureLevel
+	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.backend.localReads.Begin() }, n.backend.localReads.ReadLatest
+	if conf.Sentinel.Replicas {
+		rc.Master = n.sentinel.Master
+	}
+	return rc
+}
+
+// openResp opens the client ports and the HTTP port.
+func (n *Node) openResp() error {
+	server, err := redisproto.New(n.respConfig(), &n.backend)
+	if err != nil {
+		return err
+	}
+	server.SetNode(membership.ClientIDPrefix(nil, n.ID()), n.started)
+	server.SetPasswords(n.cfg.Config.RESP.Passwords())
+	if err := n.loadUsers(server); err != nil {
+		return err
+	}
+	if err := n.clients.open(server, &n.cfg.Config.RESP, n.credentials.clientTLS()); err != nil {
+		return err
+	}
+	n.clients.openHTTP(n.cfg.Config.HTTP.Listen, httpserver.Config{
+		TLS: n.credentials.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.telemetry.metrics.Handler(n.log),
+		NeedsCertificate: func() bool { c := n.credentials.Load().Clients; return c != nil && c.ClientCAs != nil },
+	})
+	return n.clients.openSentinel(n.sentinel, &n.cfg.Config.Sentinel, n.credentials.clientTLS())
+}
+
+// loadUsers sets the ACL users before the first client connects: from the saved metadata if there is any,
+// otherwise from the configuration.
+func (n *Node) loadUsers(server *redisproto.Server) error {
+	if s := membership.SavedState(n.cfg.Config.DataDir); s != nil {
+		server.SetUsers(s.Users)
+		return nil
+	}
+	users, err := initialUsers(server, n.cfg.Config)
+	if err != nil {
+		return err
+	}
+	n.membership.Users = users
+	server.SetUsers(users)
+	return nil
+}
+
+// initialUsers returns the configured users for a new cluster, in their stored form.
+func initialUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
+	var lines []acl.Line
+	for _, user := range conf.RESP.Users() {
+		lines = append(lines, acl.Line(user))
+	}
+	rules, err := server.ParseUsers(lines)
+	if err != nil {
+		return nil, fmt.Errorf("resp.users_file: %w", err)
+	}
+	return rules, nil
+}
