@@ -232,7 +232,7 @@ func (b *backend) checkFeatureLevel(level int) (errReply resp.Value) {
 
 // errUpgradeHeld rejects a new command while an operator keeps the cluster able to roll back (phononctl upgrade
 // hold). Clients match on its first words.
-var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; an operator is holding it open: phononctl upgrade finish")
+var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; it is on hold, so run phononctl upgrade finish")
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.

@@ -232,7 +232,7 @@ func longerThan(limit int, what string, arg []byte) string {
 	if len(arg) <= limit {
 		return ""
 	}
-	return "ERR " + what + " is longer than " + strconv.Itoa(limit) + " bytes"
+	return "ERR " + what + " is too long (limit " + strconv.Itoa(limit) + " bytes)"
 }
 
 // claimTooLong checks the length of the owner name in LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
@@ -245,11 +245,11 @@ func claimTooLong(args [][]byte) string {
 		}
 		at += int(n)
 	}
-	return longerThan(maxOwner, "the owner", args[at])
+	return longerThan(maxOwner, "the owner name", args[at])
 }
 
 // processTooLong checks the length of the process name in commands that store it. Commands that only look a
 // name up must accept the longer names that older releases stored.
-func processTooLong(args [][]byte) string { return longerThan(maxOwner, "the process", args[2]) }
+func processTooLong(args [][]byte) string { return longerThan(maxOwner, "the process name", args[2]) }
 
 func reasonTooLong(args [][]byte) string { return longerThan(maxMeta, "REASON", args[len(args)-1]) }

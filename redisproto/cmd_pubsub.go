@@ -96,7 +96,7 @@ func subscribe(kind topic, verb string) runFunc {
 			return resp.Err("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 		}
 		if c.subscriptions()+len(args)-1 > c.srv.maxSubscriptions {
-			return resp.Err("ERR too many subscriptions")
+			return resp.Err("ERR too many subscriptions on this connection; unsubscribe, or use another connection")
 		}
 		for _, arg := range args[1:] {
 			name := string(arg)

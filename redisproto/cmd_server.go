@@ -93,7 +93,7 @@ func scriptDebug(c *Client, args [][]byte) resp.Value {
 	case mode == "NO":
 		return resp.OK
 	case mode == "YES" || mode == "SYNC":
-		return resp.Err("ERR scripts cannot be debugged: they run on the leader of their keys' group")
+		return resp.Err("ERR SCRIPT DEBUG is not supported, because scripts may run on another node")
 	}
 	return resp.Err("ERR Use SCRIPT DEBUG YES/SYNC/NO")
 }

@@ -107,7 +107,7 @@ func (o *trackOptions) fits(old *trackOptions, prefixes []string) (errReply resp
 	case o.optIn && old.optOut || o.optOut && old.optIn:
 		return resp.Err("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 	case len(prefixes)+len(old.prefixes) > maxPrefixes:
-		return resp.Err(fmt.Sprintf("ERR too many prefixes, a client can have %d", maxPrefixes))
+		return resp.Err(fmt.Sprintf("ERR too many tracking prefixes (limit %d per client)", maxPrefixes))
 	}
 	overlap := func(a, b string) bool { return strings.HasPrefix(a, b) || strings.HasPrefix(b, a) }
 	for i, p := range prefixes {

@@ -105,7 +105,7 @@ func watch(c *Client, args [][]byte) resp.Value {
 	case len(keys) == 0:
 		return resp.OK
 	case len(c.watched.seen)+len(fresh) > c.srv.cfg.MaxWatched || size > c.srv.cfg.MaxMulti:
-		return resp.Err("ERR too many watched keys")
+		return resp.Err("ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first")
 	}
 	versions, errReply := c.srv.backend.Watch(c.ctx, c.db, keys)
 	if errReply.IsError() {
@@ -142,7 +142,7 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 	}
 	if m.bytes+size > c.srv.cfg.MaxMulti || len(m.queue) >= c.srv.cfg.MaxMultiCommands {
 		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // mark the transaction as full, so that later commands are rejected too
-		c.reject(e, resp.Err("ERR the transaction is too big"))
+		c.reject(e, resp.Err("ERR the transaction is too big; split it into smaller ones"))
 		return
 	}
 	m.bytes += size

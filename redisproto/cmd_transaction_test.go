@@ -84,16 +84,16 @@ func TestTransactionIsOneBackendCallWithinLimits(t *testing.T) {
 	p.exchange(lines("MULTI", "SET elsewhere 1", "PING", "EXEC", "EXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n"+crossed+"-ERR EXEC without MULTI\r\n")
 
 	aborted := "-EXECABORT Transaction discarded because of previous errors.\r\n"
-	p.exchange(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"), "+OK\r\n+OK\r\n-ERR too many watched keys\r\n+OK\r\n+OK\r\n")
+	p.exchange(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"), "+OK\r\n+OK\r\n-ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first\r\n+OK\r\n+OK\r\n")
 	p.exchange(lines("MULTI", "SET b "+strings.Repeat("x", 1000), "PING", "EXEC", "GET b"),
-		"+OK\r\n-ERR the transaction is too big\r\n-ERR the transaction is too big\r\n"+aborted+"$-1\r\n")
+		"+OK\r\n-ERR the transaction is too big; split it into smaller ones\r\n-ERR the transaction is too big; split it into smaller ones\r\n"+aborted+"$-1\r\n")
 	p.exchange(cmd("MULTI")+strings.Repeat(cmd("GET", "a"), 15)+cmd("EXEC"), "+OK\r\n"+strings.Repeat("+QUEUED\r\n", 15)+"*15\r\n"+strings.Repeat("$1\r\n2\r\n", 15))
-	p.exchange(cmd("WATCH", strings.Repeat("k", 1025)), "-ERR too many watched keys\r\n")
+	p.exchange(cmd("WATCH", strings.Repeat("k", 1025)), "-ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first\r\n")
 	cfg.MaxMulti = 1 << 20
 	_, addr = start(t, cfg, m)
 	p = dial(t, addr)
 	p.exchange(cmd("MULTI")+strings.Repeat(cmd("PING"), 101)+cmd("EXEC"),
-		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 100)+"-ERR the transaction is too big\r\n"+aborted)
+		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 100)+"-ERR the transaction is too big; split it into smaller ones\r\n"+aborted)
 }
 
 // The reply of EXEC is longer than resp.PartSize.

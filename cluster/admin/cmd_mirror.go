@@ -74,7 +74,7 @@ func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[s
 	case q.Region == "":
 		return replies, regions, errReply
 	case !slices.Contains(regions, q.Region):
-		return nil, nil, resp.Err(fmt.Sprintf("ERR there is no mirror in region %q, only in %s", q.Region, strings.Join(regions, ", ")))
+		return nil, nil, resp.Err(fmt.Sprintf("ERR region %q has no mirror; the regions with one are %s", q.Region, strings.Join(regions, ", ")))
 	}
 	return replies, []string{q.Region}, errReply
 }

@@ -121,7 +121,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	groups := c.Survey.Groups()
 	for _, g := range groups {
 		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // fail fast: no leader can be elected
-			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + noLeaderAdvice(c.State.Load(), groups, &g))
+			return resp.Err("ERR membership cannot change while the system group has no leader: " + noLeaderAdvice(c.State.Load(), groups, &g))
 		}
 	}
 	members := membersOf(groups)

@@ -26,7 +26,7 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 		return resp.Err("ERR " + trap)
 	}
 	if len(prefix) > int(c.Config.RESP.MaxKey) {
-		return resp.Err(fmt.Sprintf("ERR the prefix is longer than any key can be: the limit is %d bytes", c.Config.RESP.MaxKey))
+		return resp.Err(fmt.Sprintf("ERR the prefix exceeds the maximum key length of %d bytes", c.Config.RESP.MaxKey))
 	}
 	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool { return strings.EqualFold(r, word) }) {
 		return c.setReadScope(args[4:], prefix, word)

@@ -81,7 +81,7 @@ const (
 
 var (
 	errEffectsTooLarge = errors.New("script wrote more than 64 MiB and was rolled back; split it into smaller scripts")
-	errLongReply       = resp.Err("ERR the reply of this script is longer than 16 MiB, and nothing was changed")
+	errLongReply       = resp.Err("ERR the script's reply exceeds 16 MiB, so nothing was applied; return less data")
 	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 )
 
@@ -294,7 +294,7 @@ var (
 	errScriptReadOnly  = resp.Err("ERR Write commands are not allowed from read-only scripts.")
 	errScriptWrites    = resp.Err("ERR Can not execute a script with write flag using *_ro command.")
 	errScriptFenced    = errors.New(fsm.ErrRestoring.Str)
-	errScriptMoving    = errors.New("TRYAGAIN a key that this script does not name in KEYS is being moved to another region")
+	errScriptMoving    = errors.New("TRYAGAIN the script accessed a key that is not in KEYS and is being moved to another region")
 	errScriptForeign   = "ERR Script attempted to access a non local key in a cluster node: "
 )
 

@@ -90,9 +90,9 @@ func (m *Membership) checkRecoverable(name string, strict bool) (first string, e
 			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
 		case g.Name != placement.System || g.Leader != "":
 		case g.Spare() >= 0:
-			return "", errors.New("group system is about to elect a leader: try again in a few seconds")
+			return "", errors.New("the system group is about to elect a leader: try again in a few seconds")
 		case name != g.Name && strict:
-			return "", errors.New("group system has no leader either: recover it first")
+			return "", errors.New("the system group has no leader either: recover it first")
 		case name != g.Name:
 			first = g.Name
 		}

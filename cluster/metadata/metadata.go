@@ -159,5 +159,5 @@ func (s *State) NoGroup(name []byte) resp.Value {
 	for _, g := range s.Load().Groups {
 		names = append(names, g.Name)
 	}
-	return resp.Err(fmt.Sprintf("ERR there is no group %q, only %s", name, strings.Join(names, ", ")))
+	return resp.Err(fmt.Sprintf("ERR there is no group %q; the groups are %s", name, strings.Join(names, ", ")))
 }

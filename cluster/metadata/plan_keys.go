@@ -30,7 +30,7 @@ func SetReadScope(s *system.State, prefix, where string) error {
 	case prefix == "":
 		return reject("an empty prefix matches every key: give the prefix of the keys to read in every region")
 	case is && wanted:
-		return reject("the keys that begin with %q are read in every region already", prefix)
+		return reject("the keys that begin with %q are already read in every region", prefix)
 	case !is && !wanted:
 		return reject("the keys that begin with %q are not read in every region", prefix)
 	case is:
@@ -45,7 +45,7 @@ func SetReadScope(s *system.State, prefix, where string) error {
 
 // errMigrating rejects a placement change while keys are migrating. It is checked first, because other errors
 // would refer to the old rules while operators already see the new ones.
-var errMigrating = reject("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
+var errMigrating = reject("keys are already being moved: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
 
 // PlacePrefix changes the placement of the keys with a prefix, and starts migrating them. where is a region,
 // Spread or Default. Default also stops reading the prefix everywhere.
@@ -60,7 +60,7 @@ func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error
 	case where == Default && i < 0 && s.Migration != nil:
 		return errMigrating
 	case where == Default && i < 0:
-		return reject("there is no rule for %q", prefix)
+		return reject("there is no placement rule for %q; phononctl place --list shows the rules", prefix)
 	case i < 0 && len(to.Rules) >= placement.MaxRules:
 		return reject("there are already %d rules, which is the maximum", len(to.Rules))
 	case i >= 0:
@@ -94,7 +94,7 @@ func PlaceDefault(s *system.State, where config.Placement, mirrors HasMirror) er
 		return startMigration(s, to)
 	}
 	if DefaultOwner(s) != "" {
-		return reject("the keys without a rule live in the primary region already")
+		return reject("keys without a placement rule are already in the primary region")
 	}
 	owner, err := groupAt(s, s.Group(placement.System).Home, mirrors)
 	if err != nil {
@@ -122,7 +122,7 @@ func startMigration(s *system.State, to system.KeyPlacement) error {
 	byPrefix := func(a, b system.Rule) int { return strings.Compare(a.Prefix, b.Prefix) }
 	slices.SortFunc(to.Rules, byPrefix)
 	if slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread) && slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules) {
-		return reject("these keys live there already")
+		return reject("these keys are already in that region")
 	}
 	s.StartMigration(to, nil)
 	return nil
@@ -174,7 +174,7 @@ func SlotRanges(groups []string) (ranges []system.Slots) {
 func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) {
 	switch {
 	case slices.Contains(s.Witnesses, region):
-		return "", reject("region %s is a witness region and cannot be home to keys", region)
+		return "", reject("region %s is a witness region and cannot store keys", region)
 	case !slices.Contains(s.Homes(), region):
 		return "", unknownRegion(s, region)
 	case DefaultOwner(s) != "" && s.Group(DefaultOwner(s)).Home == region:
@@ -197,9 +197,9 @@ func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) 
 	}
 	for _, r := range s.Rules { // for the error message, find a region with two groups, which could be merged to free one
 		if owner := DefaultOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
-			return "", reject("all groups own keys, and none is homed in region %s. Region %s has two: phononctl place %q %s merges their keys and frees one",
+			return "", reject("region %s has no Raft group, and none is free to move there. Region %s has two: phononctl place %q %s merges their keys and frees one",
 				region, s.Group(owner).Home, r.Prefix, s.Group(owner).Home)
 		}
 	}
-	return "", reject("all groups own keys, and none is homed in region %s: first free a group by moving its keys to another region", region)
+	return "", reject("region %s has no Raft group, and none is free to move there; free one by moving its keys to another region", region)
 }

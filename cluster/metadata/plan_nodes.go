@@ -28,7 +28,7 @@ const maxRevoked = 1000
 // AddNode adds a node and replans the replicas.
 func AddNode(s *system.State, n system.Node, mirrors HasMirror) error {
 	if regions := nodeRegions(s); !slices.Contains(regions, n.Region) {
-		return reject("there is no region %s, only %s: correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
+		return reject("there is no region %s; the regions are %s. Correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
 	}
 	n.Incarnation = firstIncarnation(s)
 	s.Nodes = append(slices.Clone(s.Nodes), n)
@@ -89,7 +89,7 @@ func CancelLeave(s *system.State, id string, mirrors HasMirror) error {
 	case !n.Leaving:
 		return reject("node %s is not leaving", id)
 	case !slices.Contains(nodeRegions(s), n.Region):
-		return reject("its region %s was removed: phononctl region add %s", n.Region, n.Region)
+		return reject("the node's region %s was removed; add it again first: phononctl region add %s", n.Region, n.Region)
 	}
 	n.Leaving = false
 	return plan(s, mirrors)
@@ -154,7 +154,7 @@ func unknown(s *system.State, id string) error {
 	for _, n := range s.Nodes {
 		ids = append(ids, n.ID)
 	}
-	return reject("there is no node %q, only %s", id, strings.Join(ids, ", "))
+	return reject("there is no node %q; the nodes are %s", id, strings.Join(ids, ", "))
 }
 
 // revoke records that a node's member identity must never be used again.
@@ -215,7 +215,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	next, ok := p.Group(g.Name)
 	switch {
 	case !ok:
-		return reject("no placement found for group %s", g.Name)
+		return reject("no suitable nodes were found for the replicas of group %s", g.Name)
 	case len(next.Leaders) == 0:
 		return reject("only nodes of witness regions would be left, which cannot lead group %s: start another node first", g.Name)
 	}

@@ -110,9 +110,9 @@ func TestInvalidNodeChangesAreRejected(t *testing.T) {
 		err  error
 		says string
 	}{
-		{AddNode(s, node("b1"), noMirrors), "there is no region b, only a"},
-		{StartLeave(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
-		{RemoveNode(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
+		{AddNode(s, node("b1"), noMirrors), "there is no region b; the regions are a"},
+		{StartLeave(s, "a9", noMirrors), `there is no node "a9"; the nodes are a1, a2, a3`},
+		{RemoveNode(s, "a9", noMirrors), `there is no node "a9"; the nodes are a1, a2, a3`},
 		{CancelLeave(s, "a1", noMirrors), "node a1 is not leaving"},
 		{StartLeave(newState(t, "a1"), "a1", noMirrors), "no other node would be left to keep the data"},
 		{ReplaceNode(s, system.Node{ID: "a1", Region: "b", Identity: "new"}), "node a1 is in region a, not b"},

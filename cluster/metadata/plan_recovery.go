@@ -29,7 +29,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	}
 	next, ok := p.Group(name)
 	if !ok {
-		return reject("no placement found for group %s", name)
+		return reject("no suitable nodes were found for the replicas of group %s", name)
 	}
 	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {

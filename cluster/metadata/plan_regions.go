@@ -16,7 +16,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 	r := s.Region(name)
 	switch {
 	case r != nil && !r.Removed:
-		return reject("there is a region %s already", name)
+		return reject("region %s already exists", name)
 	case r == nil && len(s.Regions) >= placement.MaxRegions:
 		return reject("there are already %d regions, which is the maximum", len(s.Regions))
 	}
@@ -73,7 +73,7 @@ func RemoveRegion(s *system.State, name string, mirrors HasMirror) error {
 // MakeWitness makes a region a witness, which votes but leads no group. The region need not exist yet.
 func MakeWitness(s *system.State, name string, mirrors HasMirror) error {
 	if slices.Contains(s.Witnesses, name) {
-		return reject("region %s is a witness region already", name)
+		return reject("region %s is already a witness region", name)
 	}
 	if slices.Contains(s.Homes(), name) {
 		if err := vacate(s, name); err != nil {
@@ -93,7 +93,7 @@ func vacate(s *system.State, name string) error {
 	case s.Group(placement.System).Home == name && len(homes) > 1:
 		return reject("region %s is the primary region: choose another one first: phononctl region primary NAME", name)
 	case len(homes) == 1:
-		return reject("region %s is the only one that can have keys", name)
+		return reject("region %s is the only one that can store keys; add another first", name)
 	}
 	distance := placement.ByOrder(homes)
 	others := without(homes, name)
@@ -114,11 +114,11 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	first := s.Group(placement.System)
 	switch {
 	case slices.Contains(s.Witnesses, name):
-		return reject("region %s is a witness region and cannot be home to keys: phononctl region add %s makes it an ordinary one", name, name)
+		return reject("region %s is a witness region and cannot store keys: phononctl region add %s makes it an ordinary one", name, name)
 	case !slices.Contains(s.Homes(), name):
 		return unknownRegion(s, name)
 	case first.Home == name:
-		return reject("region %s is the primary region already", name)
+		return reject("region %s is already the primary region", name)
 	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == name && !n.Leaving }):
 		return reject("region %s has no node: start one there first", name)
 	}
@@ -183,7 +183,7 @@ func SetSurvivalGoal(s *system.State, goal string, mirrors HasMirror) error {
 func nodeRegions(s *system.State) []string { return append(s.Homes(), s.Witnesses...) }
 
 func unknownRegion(s *system.State, name string) error {
-	return reject("there is no region %q, only %s", name, strings.Join(nodeRegions(s), ", "))
+	return reject("there is no region %q; the regions are %s", name, strings.Join(nodeRegions(s), ", "))
 }
 
 func without(list []string, name string) []string {

@@ -59,16 +59,16 @@ func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 		err  error
 		says string
 	}{
-		{AddRegion(s, "c", up, noMirrors), "there is a region c already"},
+		{AddRegion(s, "c", up, noMirrors), "region c already exists"},
 		{AddRegion(newState(t, "a1"), "d", nil, noMirrors), "a quorum of the new group's voters must be up"},
 		{RemoveRegion(s, "c", noMirrors), "region c is the primary region: choose another one first"},
 		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1, which must leave first"},
-		{RemoveRegion(s, "x", noMirrors), `there is no region "x", only b, c, a`},
-		{RemoveRegion(newState(t, "a1"), "a", noMirrors), "region a is the only one that can have keys"},
-		{SetPrimary(s, "a", noMirrors), "region a is a witness region and cannot be home to keys"},
-		{SetPrimary(s, "x", noMirrors), `there is no region "x", only b, c, a`},
-		{SetPrimary(s, "c", noMirrors), "region c is the primary region already"},
-		{MakeWitness(s, "a", noMirrors), "region a is a witness region already"},
+		{RemoveRegion(s, "x", noMirrors), `there is no region "x"; the regions are b, c, a`},
+		{RemoveRegion(newState(t, "a1"), "a", noMirrors), "region a is the only one that can store keys"},
+		{SetPrimary(s, "a", noMirrors), "region a is a witness region and cannot store keys"},
+		{SetPrimary(s, "x", noMirrors), `there is no region "x"; the regions are b, c, a`},
+		{SetPrimary(s, "c", noMirrors), "region c is already the primary region"},
+		{MakeWitness(s, "a", noMirrors), "region a is already a witness region"},
 		{SetSurvivalGoal(s, "zone", noMirrors), `unknown survival goal "zone"`},
 		{SetSurvivalGoal(newState(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
 	} {
@@ -126,7 +126,7 @@ func TestPlacementRulesFollowRegionChanges(t *testing.T) {
 		want   string // the expected placement rules, or the expected error
 	}{
 		{"keys are spread", place("jobs:", Spread), "jobs:= over a,b,c"},
-		{"and spread again", place("jobs:", Spread), "refused: these keys live there already"},
+		{"and spread again", place("jobs:", Spread), "refused: these keys are already in that region"},
 		{"a region is added", func() error { return AddRegion(s, "d", []string{"a1", "a2", "b1", "b2", "c1", "c2"}, noMirrors) }, "jobs:= over a,b,c"},
 		{"they are spread over it, too", place("jobs:", Spread), "jobs:= over a,b,c,d"},
 		{"they go back", place("jobs:", Default), ""},

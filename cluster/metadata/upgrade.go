@@ -78,7 +78,7 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 }
 
 // ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held.
-var ErrUpgradeHeld = errors.New("this would rule out a rollback, and an operator is holding the upgrade open: end it with phononctl upgrade finish")
+var ErrUpgradeHeld = errors.New("this would prevent a rollback, and the upgrade is on hold to allow one; run phononctl upgrade finish first")
 
 // errLevel is returned if the cluster's feature level is too low. That includes a few seconds after an upgrade,
 // until the nodes have exchanged their levels.

@@ -55,7 +55,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	defer m.mu.Unlock()
 	old := m.Groups()[placement.System]
 	if old == nil || old.Replica() != q.Replica {
-		return errors.New("another operator has just recovered group system")
+		return errors.New("another operator has just recovered the system group")
 	}
 	if err := metadata.CheckFeatureLevel(m.State.Load(), system.FeatureMembers); err != nil {
 		return err

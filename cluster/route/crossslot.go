@@ -25,7 +25,7 @@ func (n keyScope) String() string {
 		what = quote(n.key)
 	}
 	if n.region == "" {
-		return what + " concerns several regions"
+		return what + " spans several regions"
 	}
 	if n.home != "" && n.home != n.region {
 		return fmt.Sprintf("%s lives in %s, in group %s", what, n.home, n.region)

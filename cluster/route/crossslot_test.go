@@ -84,8 +84,8 @@ func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 		{"spread", [][]string{{"BRPOP", "queue:critical", "queue:low", "1"}}, []string{`"queue:critical" lives in west, "queue:low" lives in eu. `, "{tag}", "phononctl place"}},
 		{"spread", [][]string{{"INCR", "{foo}a"}, {"INCR", "{foo}b"}, {"INCR", "celery"}}, []string{`"{foo}a" lives in eu, "celery" lives in east`}},
 		{"spread", [][]string{{"INCR", long}, {"INCR", "{user1000}\r\n\x00\xff"}}, []string{`xxx"... lives in eu, "{user1000}\r\n\x00\xff" lives in east`}},
-		{"spread", [][]string{{"DBSIZE"}}, []string{": DBSIZE concerns several regions. Send DBSIZE by itself"}},
-		{"spread", [][]string{{"GET", "foo"}, {"SCRIPT", "FLUSH"}}, []string{`"foo" lives in eu, SCRIPT FLUSH concerns several regions`}},
+		{"spread", [][]string{{"DBSIZE"}}, []string{": DBSIZE spans several regions. Send DBSIZE by itself"}},
+		{"spread", [][]string{{"GET", "foo"}, {"SCRIPT", "FLUSH"}}, []string{`"foo" lives in eu, SCRIPT FLUSH spans several regions`}},
 		{"primary, eu in eu", [][]string{{"SORT", "list", "BY", "eu:*"}}, []string{`"list" lives in east, "eu:*" lives in eu`}},
 	} {
 		got := tables[tt.table].crossSlot(nil, calls(tt.calls...)).Str
@@ -109,10 +109,10 @@ func TestScriptAccessingKeysOfOtherRegionGetsExplanatoryError(t *testing.T) {
 	for _, tt := range []struct{ table, call, want string }{
 		{"primary", "KEYS *", ""}, {"primary", "FLUSHALL", ""}, {"primary", "GET eu:1", ""},
 		{"primary, eu in eu", "GET foo", ""}, {"primary, eu in eu", "KEYS LIMITER*", ""}, {"primary, eu in eu", "SCAN 0 COUNT 9 MATCH LIMITER*", ""},
-		{"primary, eu in eu", "KEYS *", `"*" concerns several regions, the script runs in east`},
-		{"primary, eu in eu", "SCAN 0", "SCAN concerns several regions"}, {"primary, eu in eu", "DBSIZE", "DBSIZE concerns several regions"},
+		{"primary, eu in eu", "KEYS *", `"*" spans several regions, the script runs in east`},
+		{"primary, eu in eu", "SCAN 0", "SCAN spans several regions"}, {"primary, eu in eu", "DBSIZE", "DBSIZE spans several regions"},
 		{"primary, eu in eu", "GET eu:1", `"eu:1" lives in eu, the script runs in east. Name the keys of a script in KEYS`},
-		{"spread", "KEYS LIMITER*", `"LIMITER*" concerns several regions`},
+		{"spread", "KEYS LIMITER*", `"LIMITER*" spans several regions`},
 	} {
 		c := calls(strings.Fields(tt.call))[0]
 		if got := tables[tt.table].WrongGroup("east", &c); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {

@@ -62,23 +62,23 @@ func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
 	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
-		return resp.Err(fmt.Sprintf("ERR the replies are larger than %d MiB together, too large to forward between nodes: read less at a time, or connect to the leader of group %s", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies exceed the %d MiB that nodes can forward; read less at a time, or connect to the leader of group %s", rpc.MaxReply>>20, e.Group))
 	case errors.Is(e.Cause, rpc.ErrTooLarge):
-		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline are larger than %d MiB together and were dropped; group %s did execute the commands", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline exceed %d MiB and were dropped; group %s did execute the commands", rpc.MaxReply>>20, e.Group))
 	case e.Maybe && moving:
 		return errPartialMigrating
 	case moving:
 		return errMigrating
 	case e.Maybe:
-		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time, it may or may not be applied", e.Group, e.Request))
+		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time; it may or may not be applied", e.Group, e.Request))
 	case errors.Is(e.Cause, groupapi.ErrBusy):
-		text := fmt.Sprintf("TRYAGAIN group %s has too many requests waiting, this one was not applied", e.Group)
+		text := fmt.Sprintf("TRYAGAIN group %s has too many requests waiting; this one was not applied", e.Group)
 		if errors.Is(e.Cause, errNoLeader) {
 			return resp.Outage(text)
 		}
 		return resp.Err(text)
 	case errors.Is(e.Cause, groupapi.ErrConflict):
-		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read, nothing was applied", e.Group))
+		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read; nothing was applied", e.Group))
 	case errors.Is(e.Cause, groupapi.ErrNoMemory):
 		return resp.ErrNoMemory
 	case errors.Is(e.Cause, rpc.ErrRejected):
@@ -106,7 +106,7 @@ func ErrorReply(err error) resp.Value {
 }
 
 var (
-	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
+	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region; nothing was applied")
 	// The errPartial replies are for multi-group commands that only some groups have applied.
 	errPartialMigrating = resp.Err("TIMEOUT partially applied: some keys of this command are being moved to another region, and only the others were changed")
 	errPartialRestoring = resp.Err("TIMEOUT partially applied: some keys of this command are being restored, and only the keys in other regions were changed")

@@ -86,7 +86,7 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 		case errReply.IsError():
 			return replyError{errReply}
 		case size > system.MaxLibraries:
-			return replyError{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, the limit is %d", size, system.MaxLibraries))}
+			return replyError{resp.Err(fmt.Sprintf("ERR the function libraries would total %d bytes (limit %d)", size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
 			metadata.RaiseFeatureLevel(s, level)

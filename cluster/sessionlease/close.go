@@ -25,7 +25,7 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	reply, draining := s.closeEverywhere(ctx, id, "")
 	for _, group := range draining {
 		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
-			return resp.Err("TIMEOUT the session is closed, but group " + group + " is still releasing its grants")
+			return resp.Err("TIMEOUT the session is closed, but group " + group + " is still releasing its locks and references")
 		}
 	}
 	return reply
@@ -46,7 +46,7 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	for _, sub := range subsessions {
 		switch v, _, left := s.closeIn(ctx, sub.Str, id, reason); {
 		case v.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
-			reply = resp.Err("TIMEOUT the session is closed, but keeps its grants in group " + sub.Str + " until its TTL expires")
+			reply = resp.Err("TIMEOUT the session is closed, but its locks and references in group " + sub.Str + " remain until its TTL expires")
 		case left:
 			draining = append(draining, sub.Str)
 		}
@@ -100,7 +100,7 @@ func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.V
 			return reply
 		}
 		if !s.awaitDrained(ctx, group, args[0]) {
-			return resp.Err("TRYAGAIN group " + group + " is still releasing the grants of a closed session with this id")
+			return resp.Err("TRYAGAIN group " + group + " is still cleaning up a closed session with this ID; retry, or use another ID")
 		}
 	}
 }

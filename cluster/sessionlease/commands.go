@@ -38,7 +38,7 @@ func checkKeyAccess(sessions func() *Sessions, run func(*redisproto.Client, [][]
 		}
 		for _, held := range sessions().Info(c, args).Field("owns").Elems {
 			if !c.MayUse(held.Field("key").Str) {
-				return resp.Err("NOPERM this session holds keys that this user may not use")
+				return resp.Err("NOPERM this user has no permissions to access one of the keys that this session holds")
 			}
 		}
 		return run(c, args)

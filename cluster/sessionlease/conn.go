@@ -29,7 +29,7 @@ func (s *Sessions) connName(c Conn) string { return s.run + "-" + strconv.Format
 // maxBound limits the sessions bound to one connection, since each costs a goroutine.
 const maxBound = 1000
 
-var errBound = resp.Err("ERR at most " + strconv.Itoa(maxBound) + " sessions can be bound to one connection")
+var errBound = resp.Err("ERR too many sessions on this connection (limit " + strconv.Itoa(maxBound) + "); close some, or omit CONN")
 
 // full reports whether the named connection has reached maxBound sessions, so that session id cannot be added.
 func (s *Sessions) full(bound, id string) bool {

@@ -129,27 +129,27 @@ func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 		switch name {
 		case "ID":
 			if o.id = arg; !fsm.ValidSessionName(arg) {
-				return o, resp.Err("ERR ID must be 1 to 64 letters, digits, - or _")
+				return o, resp.Err("ERR invalid session ID: must be 1 to 64 letters, digits, hyphens or underscores")
 			}
 		case "NAME":
 			if o.name = arg; len(arg) > maxName {
-				return o, resp.Err("ERR NAME is longer than " + strconv.Itoa(maxName) + " bytes")
+				return o, resp.Err("ERR NAME is too long (limit " + strconv.Itoa(maxName) + " bytes)")
 			}
 		case "META":
 			if o.meta = arg; len(arg) > maxMeta {
-				return o, resp.Err("ERR META is longer than " + strconv.Itoa(maxMeta) + " bytes")
+				return o, resp.Err("ERR META is too long (limit " + strconv.Itoa(maxMeta) + " bytes)")
 			}
 		case "GRACE":
 			o.grace, err = strconv.ParseInt(arg, 10, 64)
 			if err != nil || o.grace < 0 || o.grace > maxGrace {
-				return o, resp.Err("ERR GRACE takes a number of milliseconds")
+				return o, resp.Err("ERR GRACE must be an integer from 0 to " + strconv.Itoa(maxGrace) + ", in milliseconds")
 			}
 		default:
 			return o, resp.ErrSyntax
 		}
 	}
 	if o.grace > 0 && !o.conn {
-		return o, resp.Err("ERR GRACE needs CONN")
+		return o, resp.Err("ERR GRACE requires CONN: it is how long the session outlives its connection")
 	}
 	if o.id == "" {
 		o.id = randomName()

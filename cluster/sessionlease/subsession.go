@@ -183,7 +183,7 @@ func unprepared(errReply resp.Value, group string) resp.Value {
 }
 
 func errUnprepared(group string) resp.Value {
-	return resp.Err("TRYAGAIN the session is still being opened in group " + group)
+	return resp.Err("TRYAGAIN the session is still being opened in group " + group + "; retry shortly")
 }
 
 // Forget drops the sub-session that c needs from the cache, so that the next Prepare checks it again. It

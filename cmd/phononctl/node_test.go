@@ -13,7 +13,7 @@ var nodeChanges = map[string]any{
 	"PHONON.NODE LEAVE use1-a":              l{"group system: use1-a leaves, use1-d becomes a voter", "group us-east-1: use1-d leaves"},
 	"PHONON.NODE LEAVE use1-a FORCE DRYRUN": l{"group system: use1-a leaves"},
 	"PHONON.NODE LEAVE use1-b":              clienttest.Error("ERR group system would lose quorum while use1-c is down. Use --force to proceed anyway"),
-	"PHONON.NODE LEAVE use1-x":              clienttest.Error(`ERR there is no node "use1-x", only use1-a, use1-b`),
+	"PHONON.NODE LEAVE use1-x":              clienttest.Error(`ERR there is no node "use1-x"; the nodes are use1-a, use1-b`),
 	"PHONON.NODE LEAVE use1-c":              clienttest.Error("CLUSTERDOWN group system has no leader that can be reached"),
 	"PHONON.NODE STAY use1-a":               l{},
 	"PHONON.NODE REMOVE use1-d":             l{"group us-east-1: use1-d leaves"},
@@ -51,7 +51,7 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 		{"pause --dry-run", exitUsage, "node pause has no --dry-run, and nothing was done"},
 		{"resume", exitOK, "Replica changes are resumed; \"phononctl status\" shows the progress.\n"},
 		{"leave use1-b", exitFailed, "Use --force to proceed anyway"},
-		{"leave use1-x", exitFailed, `there is no node "use1-x", only use1-a, use1-b`},
+		{"leave use1-x", exitFailed, `there is no node "use1-x"; the nodes are use1-a, use1-b`},
 		{"leave use1-c", exitFailed, "Nothing was done: try again."},
 		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel cannot be combined"},
 		{"leave", exitUsage, "usage: phononctl node leave NODE"},
@@ -127,7 +127,7 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.REGION ADD eu":                 l{"group eu begins on the nodes use1-a, use1-b"},
 		"PHONON.REGION REMOVE us-west-1 FORCE": l{"group us-west-1: it is at home in region us-east-1, usw1-a leaves"},
-		"PHONON.REGION PRIMARY eu":             clienttest.Error("ERR region eu is the primary region already"),
+		"PHONON.REGION PRIMARY eu":             clienttest.Error("ERR region eu is already the primary region"),
 		"PHONON.REGION WITNESS eu DRYRUN":      l{},
 		"PHONON.REGION SURVIVE region DRYRUN":  l{"group us-east-1: eu-a becomes a voter", "group us-east-1: a write will wait 70ms for other regions, instead of 0s"},
 	}).Addr
@@ -145,7 +145,7 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
   ]
 }
 `},
-		{"region primary eu", exitFailed, "region eu is the primary region already"},
+		{"region primary eu", exitFailed, "region eu is already the primary region"},
 		{"region witness eu --dry-run", exitOK, "No replica would move. Nothing was changed.\n"},
 		{"survive REGION --dry-run", exitOK, "group us-east-1: eu-a becomes a voter\ngroup us-east-1: a write will wait 70ms for other regions, instead of 0s\nNothing was changed.\n"},
 		{"region", exitUsage, "usage: phononctl region add|remove|primary|witness REGION"},

@@ -42,7 +42,7 @@ var (
 	ErrNoMemory      = Err("OOM command not allowed when used memory > 'maxmemory'.")
 	// ErrVersionGated is the reply to a command that some nodes do not support yet. They would halt on its log
 	// entry.
-	ErrVersionGated = Err("ERR this command can be used when all nodes run a release that has it: phononctl status names the others")
+	ErrVersionGated = Err("ERR this command can be used when all nodes have been upgraded; phononctl status lists the older ones")
 	// ErrInternal is the reply if a defect of the server, such as a panic, prevents the
 	// execution of a command.
 	ErrInternal = Err("ERR internal error, the command was not applied")

@@ -25,9 +25,9 @@ const (
 
 var (
 	// phononctl matches on the first words of errOlderLeader.
-	errOlderLeader = resp.Err("ERR a leader runs an older release: use PHONON.BACKUP OPEN")
-	errNoCut       = resp.Err("TRYAGAIN keys changed regions during every attempt to take the snapshots")
-	errStale       = resp.Err("TRYAGAIN this node does not know the latest key placement")
+	errOlderLeader = resp.Err("ERR a leader runs an older release; back up each group separately with PHONON.BACKUP OPEN")
+	errNoCut       = resp.Err("TRYAGAIN cannot take a consistent backup: keys moved between regions during every attempt")
+	errStale       = resp.Err("TRYAGAIN this node has not learned the latest key placement yet; retry shortly")
 	errAllDown     = resp.Err("ERR this node cannot reach the leader of any group: try another node, and see phononctl status")
 )
 

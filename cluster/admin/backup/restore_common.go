@@ -46,7 +46,7 @@ func settingsOf(s *system.State) map[string]string {
 
 func (c *Commands) unknownRegion(name []byte) resp.Value {
 	if regions := c.State.Load().RegionNames(); !slices.Contains(regions, string(name)) {
-		return resp.Err(fmt.Sprintf("ERR there is no region %q, only %s", name, strings.Join(regions, ", ")))
+		return resp.Err(fmt.Sprintf("ERR there is no region %q; the regions are %s", name, strings.Join(regions, ", ")))
 	}
 	return resp.OK
 }

@@ -118,7 +118,7 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 		return errReply(err)
 	case len(missing) > 0 && id != "":
 		c.swapSetting(id, before)
-		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they shut out clients during the restore: " + strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
+		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they will reject clients during the restore: " + strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
 	}
 	return resp.OK
 }
@@ -301,7 +301,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 		return reply
 	}
 	if c.currentRestore() != id {
-		return resp.Err("ERR another restore has started meanwhile")
+		return resp.Err("ERR another restore started while this one was being cancelled; see phononctl status")
 	}
 	return c.setRestore(id, "")
 }

@@ -177,7 +177,7 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 		}
 		half()
 		to.Crash("solo-2") // the restore's ID is replicated, so it survives a restart
-		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they shut out clients during the restore: solo-2") {
+		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they will reject clients during the restore: solo-2") {
 			t.Errorf("Restore with a node down = %v, want an error that names solo-2", err)
 		}
 		to.Start("solo-2")

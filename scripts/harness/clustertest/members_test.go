@@ -204,7 +204,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		c.waitLevel(client)
 		for _, tt := range []struct{ args, says string }{
 			{"REMOVE solo-3", "node solo-3 is up; let it leave"},
-			{"REMOVE nobody", `there is no node "nobody", only solo-1, solo-2, solo-3, solo-4`},
+			{"REMOVE nobody", `there is no node "nobody"; the nodes are solo-1, solo-2, solo-3, solo-4`},
 			{"STAY solo-2", "node solo-2 is not leaving"},
 			{"LEAVE solo-2 NOW", "syntax error"},
 		} {

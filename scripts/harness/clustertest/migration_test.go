@@ -179,7 +179,7 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 		admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
 		for args, says := range map[string]string{
 			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB is unavailable",
-			"PHONON.PLACE PREFIX us: west":    "keys are being moved already",
+			"PHONON.PLACE PREFIX us: west":    "keys are already being moved",
 			"PHONON.PLACE PREFIX eu:* west":   "a prefix is not a pattern",
 			"PHONON.PLACE PREFIX eu: nowhere": "there is no region \"nowhere\"",
 			"PHONON.PLACE DEFAULT nowhere":    "must be primary or spread",

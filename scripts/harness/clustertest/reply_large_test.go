@@ -59,7 +59,7 @@ func TestLargeRepliesArriveInChunks(t *testing.T) {
 		client.Do("MULTI")
 		client.Do(mget(35)...)
 		client.Do(mget(35)...)
-		if v := client.Do("EXEC"); !strings.HasPrefix(v.Str, "ERR the replies are larger than 64 MiB together") {
+		if v := client.Do("EXEC"); !strings.HasPrefix(v.Str, "ERR the replies exceed the 64 MiB") {
 			t.Errorf("EXEC of 70 MiB: kind %d, %d elements, %.80s", v.Kind, len(v.Elems), v.Str)
 		}
 		if v := client.Do("STRLEN", key); v.Int != 1<<20 {

@@ -230,7 +230,7 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 			}
 			loaded++
 		}
-		if loaded != 3 || !strings.HasPrefix(v.Str, "ERR the libraries would take 120") {
+		if loaded != 3 || !strings.HasPrefix(v.Str, "ERR the function libraries would total 120") {
 			t.Errorf("%d libraries of 300 kB were loaded, then %v; want 3, then a size error", loaded, v)
 		}
 		if v := client.Do("FCALL", "f2", "0"); v.Str != strings.Repeat("<\xff", 150_000) {

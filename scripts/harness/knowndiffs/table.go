@@ -99,7 +99,7 @@ var Table = []Difference{
 		What:     "YES and SYNC are rejected.",
 		Why:      "The leader of the keys' group runs a script to completion, and cannot stop for a debugger.",
 		Is: func(c Case) bool {
-			return c.Want.Kind == resp.Simple && strings.HasPrefix(c.Got.Str, "ERR scripts cannot be debugged")
+			return c.Want.Kind == resp.Simple && strings.HasPrefix(c.Got.Str, "ERR SCRIPT DEBUG is not supported")
 		},
 	},
 	{

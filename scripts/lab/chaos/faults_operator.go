@@ -161,7 +161,7 @@ func (s *injection) checkThrough(k *supervisor, reads [][]string) error {
 // toggleEverywhere disables and re-enables local reads in every region for the list-append workload's keys.
 func (s *injection) toggleEverywhere(ctx context.Context) error {
 	// Each step has the error that a retry gets if an earlier attempt with an unknown outcome took effect.
-	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
+	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are already read in every region"}}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
 		s.logf("PLACE PREFIX %s %s", appendworkload.Everywhere, step.where)
 		placing, cancel := context.WithTimeout(ctx, restoredWithin)

@@ -106,7 +106,7 @@ func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 		return v, v.Elems[0].Str == "a" && v.Elems[1].Str == "a"
 	})
 	for _, args := range [][]string{{"RESYNC", "us-west-1"}, {"VERIFY", "nowhere"}} {
-		if v, err := r.node.Do(append([]string{"PHONON.MIRROR"}, args...)...); err != nil || !strings.HasSuffix(v.Str, `, only in us-east-1`) {
+		if v, err := r.node.Do(append([]string{"PHONON.MIRROR"}, args...)...); err != nil || !strings.HasSuffix(v.Str, `the regions with one are us-east-1`) {
 			t.Errorf("%v: %+v, %v", args, v, err)
 		}
 	}

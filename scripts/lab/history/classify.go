@@ -26,7 +26,7 @@ var routingErrors = []struct {
 	start   string
 	outcome Outcome
 }{
-	{"ERR the replies to this pipeline are larger", Unknown}, // the commands were executed, but their replies were dropped
+	{"ERR the replies to this pipeline", Unknown}, // the commands were executed, but their replies were dropped
 	{"ERR the leader of group", Rejected},
 	{"ERR max number of clients", Rejected},
 }

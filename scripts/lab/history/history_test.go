@@ -42,7 +42,7 @@ func TestClassifyMapsRepliesAndErrorsToOutcomes(t *testing.T) {
 		{resp.ErrNoScript, nil, Rejected},
 		{resp.ErrNoAuth, nil, Rejected},
 		{resp.Err("ERR the leader of group eu does not know this command, is it of another version? Nothing was applied"), nil, Rejected},
-		{resp.Err("ERR the replies to this pipeline are larger than 64 MiB together and were dropped"), nil, Unknown},
+		{resp.Err("ERR the replies to this pipeline exceed 64 MiB and were dropped"), nil, Unknown},
 		{resp.Err("TIMEOUTS"), nil, Answered},
 		{resp.Value{}, io.EOF, Unknown},
 		{resp.Value{}, &net.OpError{Op: "read", Err: errors.New("reset")}, Unknown},
