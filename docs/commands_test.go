@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/info"
+	"phonond/cluster/lockquery"
 	"phonond/cluster/scripting"
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -94,7 +95,8 @@ func commands(t *testing.T) string {
 			add(s)
 		}
 	}
-	for _, c := range slices.Concat(new(admin.Commands).All(), new(backup.Commands).All(), new(info.Commands).All(), []redisproto.Command{new(scripting.Commands).Command()}) {
+	for _, c := range slices.Concat(new(admin.Commands).All(), new(backup.Commands).All(), new(info.Commands).All(),
+		new(lockquery.Commands).All(), []redisproto.Command{new(scripting.Commands).Command()}) {
 		for _, sub := range c.Subs {
 			sub.Group = c.Group
 			add(sub.Spec)
