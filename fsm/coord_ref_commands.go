@@ -33,7 +33,7 @@ var refCommands = group("reference",
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
-	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token no longer holds it.").
+	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
