@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"reflect"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -217,51 +216,34 @@ func (a Admin) Groups(ctx context.Context) ([]Group, error) {
 
 // Status returns the cluster status as seen by the connected node.
 func (a Admin) Status(ctx context.Context) (Status, error) {
-	var s Status
 	v, err := a.c.read(ctx, "PHONON.STATUS")
-	if err != nil {
-		return s, err
-	}
 	// The reply is a map, or an array of one map.
 	if list, ok := v.([]any); ok && len(list) == 1 {
 		v = list[0]
 	}
-	err = decode(reflect.ValueOf(&s).Elem(), v)
-	return s, err
+	return decodeAs[Status](v, err)
 }
 
 // Digest returns the state digests of a group's replicas, or of all groups if group is empty.
 func (a Admin) Digest(ctx context.Context, group string) ([]Digest, error) {
-	args := []any{"PHONON.DIGEST"}
-	if group != "" {
-		args = append(args, group)
-	}
-	return readAs[[]Digest](ctx, a.c, args...)
+	return readAs[[]Digest](ctx, a.c, withOptional([]any{"PHONON.DIGEST"}, group)...)
 }
 
 // TransferLeader transfers the leadership of a group to node, or to the cluster's preferred voter if node is
 // empty.
 func (a Admin) TransferLeader(ctx context.Context, group, node string) error {
-	args := []any{"PHONON.TRANSFER-LEADER", group}
-	if node != "" {
-		args = append(args, node)
-	}
-	_, err := a.c.Do(ctx, args...)
+	_, err := a.c.Do(ctx, withOptional([]any{"PHONON.TRANSFER-LEADER", group}, node)...)
 	return err
 }
 
 // Upgrade runs a subcommand of PHONON.UPGRADE: STATUS; HOLD, which keeps rollback possible; or FINISH, which
 // makes the upgrade irreversible.
-func (a Admin) Upgrade(ctx context.Context, verb string) (u Upgrade, err error) {
+func (a Admin) Upgrade(ctx context.Context, verb string) (Upgrade, error) {
 	ask := a.c.Do
 	if verb == "STATUS" {
 		ask = a.c.read
 	}
-	v, err := ask(ctx, "PHONON.UPGRADE", verb)
-	if err == nil {
-		err = decode(reflect.ValueOf(&u).Elem(), v)
-	}
-	return u, err
+	return decodeAs[Upgrade](ask(ctx, "PHONON.UPGRADE", verb))
 }
 
 // Places returns the placement rules and the progress of key migration.
@@ -308,12 +290,8 @@ func (a Admin) RaiseTokens(ctx context.Context, floor uint64) (uint64, error) {
 }
 
 // readAs sends a read-only command and decodes its reply into a T.
-func readAs[T any](ctx context.Context, c *Client, args ...any) (all T, err error) {
-	v, err := c.read(ctx, args...)
-	if err == nil {
-		err = decode(reflect.ValueOf(&all).Elem(), v)
-	}
-	return all, err
+func readAs[T any](ctx context.Context, c *Client, args ...any) (T, error) {
+	return decodeAs[T](c.read(ctx, args...))
 }
 
 // read sends a read-only command, retrying if the reply is lost.

@@ -3,9 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -147,9 +145,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 		pageSize = min(f.Most, lockPageSize) // doubled with each page, so that the reply is not much longer than needed
 	}
 	args := []any{"LOCK.LIST", "0", "COUNT", pageSize}
-	if f.Match != "" {
-		args = append(args, "MATCH", f.Match)
-	}
+	args = withOptional(args, "MATCH", f.Match)
 	if f.Older > 0 {
 		args = append(args, "OLDER", f.Older.Milliseconds())
 	}
@@ -186,18 +182,13 @@ const lockPageSize = 20_000
 
 // lockPage sends one LOCK.LIST, and returns its locks and the next cursor, "0" at the end.
 func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next string, err error) {
-	v, err := a.c.read(ctx, args...)
-	if err != nil {
-		return nil, "", err
+	page, err := replyAs[[]any](a.c.read(ctx, args...))
+	if err != nil || len(page) != 2 {
+		return nil, "", cmp.Or(err, errBadReply)
 	}
-	page, ok := v.([]any)
-	if !ok || len(page) != 2 {
-		return nil, "", errBadReply
-	}
-	if next, ok = page[0].(string); !ok {
-		return nil, "", errBadReply
-	}
-	return list, next, decode(reflect.ValueOf(&list).Elem(), page[1])
+	next, err = text(page[0], nil)
+	list, err = decodeAs[[]LockInfo](page[1], err)
+	return list, next, err
 }
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
@@ -254,9 +245,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	if q.Holder != "" {
 		args[5], args[6] = "HOLDER", q.Holder
 	}
-	if q.Key != "" {
-		args = append(args, "KEY", q.Key)
-	}
+	args = withOptional(args, "KEY", q.Key)
 	if q.MaxClients > 0 {
 		args = append(args, "CLIENTS", q.MaxClients)
 	}
@@ -277,7 +266,7 @@ func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 
 // ForceLock forcibly releases the grant with the given token. It returns false if there is no such grant.
 func (a Admin) ForceLock(ctx context.Context, key string, token uint64, reason string) (bool, error) {
-	n, err := number(a.c.Do(ctx, "LOCK.FORCE", key, strconv.FormatUint(token, 10), "REASON", reason))
+	n, err := number(a.c.Do(ctx, "LOCK.FORCE", key, decimal(token), "REASON", reason))
 	return n == 1, err
 }
 
@@ -294,11 +283,7 @@ func (a Admin) Sessions(ctx context.Context) ([]SessionInfo, error) {
 // OldestSessions lists up to count sessions, oldest first. If holder is not empty, it must be a session's whole id,
 // name, address or connection name. It needs release 0.3.0.
 func (a Admin) OldestSessions(ctx context.Context, count int, holder string) ([]SessionInfo, error) {
-	args := []any{"SESSION.LIST", "COUNT", count}
-	if holder != "" {
-		args = append(args, "HOLDER", holder)
-	}
-	return readAs[[]SessionInfo](ctx, a.c, args...)
+	return readAs[[]SessionInfo](ctx, a.c, withOptional([]any{"SESSION.LIST", "COUNT", count}, "HOLDER", holder)...)
 }
 
 // CloseSession closes a session. It returns false if the session does not exist.
@@ -361,13 +346,10 @@ func (a Admin) SomePending(ctx context.Context, count int) ([]string, error) {
 }
 
 // readOne is like readAs, but returns [redis.Nil] for a nil reply.
-func readOne[T any](ctx context.Context, c *Client, args ...any) (one T, err error) {
+func readOne[T any](ctx context.Context, c *Client, args ...any) (T, error) {
 	v, err := c.read(ctx, args...)
-	if err != nil {
-		return one, err
+	if err == nil && v == nil {
+		err = redis.Nil
 	}
-	if v == nil {
-		return one, redis.Nil
-	}
-	return one, decode(reflect.ValueOf(&one).Elem(), v)
+	return decodeAs[T](v, err)
 }

@@ -71,9 +71,5 @@ func (a Admin) MirrorVerified(ctx context.Context, region string) ([]MirrorCompa
 }
 
 func mirrorArgs(action, region string) []any {
-	args := []any{"PHONON.MIRROR", action}
-	if region != "" {
-		args = append(args, region)
-	}
-	return args
+	return withOptional([]any{"PHONON.MIRROR", action}, region)
 }

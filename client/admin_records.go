@@ -70,12 +70,8 @@ const (
 // tracking, and resources that the user may not read, although these count toward f.Count.
 func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
 	count := recordCount(f.Count)
-	args := []any{"REF.RECORDS", "COUNT", count}
-	for _, option := range [][2]string{{"STATE", f.State}, {"TYPE", f.Type}, {"PREFIX", f.Prefix}} {
-		if option[1] != "" {
-			args = append(args, option[0], option[1])
-		}
-	}
+	args := withOptional([]any{"REF.RECORDS", "COUNT", count}, "STATE", f.State)
+	args = withOptional(withOptional(args, "TYPE", f.Type), "PREFIX", f.Prefix)
 	list, err := a.readRecords(ctx, args...)
 	return oldestRecords(list, count), err
 }
@@ -124,15 +120,11 @@ func (a Admin) ResourceRecords(ctx context.Context, resource string, count int) 
 
 // Record describes a record, with its payload. It returns [redis.Nil] if there is no such record.
 func (a Admin) Record(ctx context.Context, resource string, generation uint64) (r RecordInfo, _ error) {
-	v, err := a.c.read(ctx, "REF.INSPECT", resource, "GENERATION", decimal(generation))
+	rows, err := replyAs[[]any](a.c.read(ctx, "REF.INSPECT", resource, "GENERATION", decimal(generation)))
 	if err != nil {
 		return r, noRecordSupport(err)
 	}
-	rows, ok := v.([]any)
-	switch {
-	case !ok:
-		return r, errBadReply
-	case len(rows) == 0:
+	if len(rows) == 0 {
 		return r, redis.Nil
 	}
 	var rest struct {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"reflect"
 	"sync"
 	"time"
 
@@ -77,16 +76,10 @@ func parsePending(r result) ([]pendingCompletion, error) {
 	if redis.HasErrorPrefix(r.err, "NOPERM") { // users created for earlier releases may not run REF.INFO: assume one without a type
 		return make([]pendingCompletion, 1), nil
 	}
-	if r.err != nil {
-		return nil, r.err
-	}
-	var info struct {
+	info, err := decodeAs[struct {
 		Completions []pendingCompletion `json:"completions"`
-	}
-	if err := decode(reflect.ValueOf(&info).Elem(), r.value); err != nil {
-		return nil, err
-	}
-	return info.Completions, nil
+	}](r.value, r.err)
+	return info.Completions, err
 }
 
 // parseWaitLast parses the reply to REF.WAITLAST: the final payload that this process must now handle.

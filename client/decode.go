@@ -38,6 +38,14 @@ func decode(dst reflect.Value, src any) error {
 	return decodeScalar(dst, src)
 }
 
+// decodeAs decodes a reply into a T, unless err is set.
+func decodeAs[T any](reply any, err error) (v T, _ error) {
+	if err == nil {
+		err = decode(reflect.ValueOf(&v).Elem(), reply)
+	}
+	return v, err
+}
+
 // fieldIndexes caches the result of fieldsOf by type.
 var fieldIndexes sync.Map
 
@@ -117,57 +125,50 @@ func decodeScalar(dst reflect.Value, src any) error {
 	default:
 		return fmt.Errorf("%w: %T instead of a scalar", errBadReply, src)
 	}
-	wrong := func() error { return fmt.Errorf("%w: %.40q is not a valid %s", errBadReply, text, dst.Kind()) }
 	switch dst.Kind() {
 	case reflect.String:
 		dst.SetString(text)
+		return nil
 	case reflect.Int, reflect.Int64:
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return wrong()
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			dst.SetInt(n)
+			return nil
 		}
-		dst.SetInt(n)
 	case reflect.Uint64:
-		n, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			return wrong()
+		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+			dst.SetUint(n)
+			return nil
 		}
-		dst.SetUint(n)
 	case reflect.Bool:
-		b, err := strconv.ParseBool(text)
-		if err != nil {
-			return wrong()
+		if b, err := strconv.ParseBool(text); err == nil {
+			dst.SetBool(b)
+			return nil
 		}
-		dst.SetBool(b)
-	default:
-		return wrong()
 	}
-	return nil
+	return fmt.Errorf("%w: %.40q is not a valid %s", errBadReply, text, dst.Kind())
 }
 
 // numbers converts a reply that is a list of numbers.
 func numbers(v any, err error) ([]int64, error) {
+	list, err := replyAs[[]any](v, err)
 	if err != nil {
 		return nil, err
 	}
-	list, ok := v.([]any)
-	if !ok {
-		return nil, errBadReply
-	}
 	ns := make([]int64, len(list))
 	for i, e := range list {
-		if ns[i], ok = e.(int64); !ok {
-			return nil, errBadReply
+		if ns[i], err = number(e, nil); err != nil {
+			return nil, err
 		}
 	}
 	return ns, nil
 }
 
-func text(v any, err error) (string, error) { return scalar[string](v, err) }
+func text(v any, err error) (string, error) { return replyAs[string](v, err) }
 
-func number(v any, err error) (int64, error) { return scalar[int64](v, err) }
+func number(v any, err error) (int64, error) { return replyAs[int64](v, err) }
 
-func scalar[T any](v any, err error) (one T, _ error) {
+// replyAs asserts the type of a reply, unless err is set.
+func replyAs[T any](v any, err error) (one T, _ error) {
 	if err != nil {
 		return one, err
 	}
@@ -190,4 +191,12 @@ func milliseconds(d time.Duration) int64 {
 		ms--
 	}
 	return ms
+}
+
+// withOptional appends the last value and the keywords before it to args, unless that value is empty.
+func withOptional(args []any, option ...any) []any {
+	if option[len(option)-1] == "" {
+		return args
+	}
+	return append(args, option...)
 }

@@ -313,8 +313,8 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 	}
 	for i, r := range p.c.pipeline(ctx, commands) {
 		m := splits[i]
-		var rows []RecordInfo
-		if r.err != nil || decode(reflect.ValueOf(&rows).Elem(), r.value) != nil {
+		rows, err := decodeAs[[]RecordInfo](r.value, r.err)
+		if err != nil {
 			rows = []RecordInfo{{Generation: m.ref.generation}, {Generation: m.released.Generation - 1}}
 		}
 		for _, row := range rows {

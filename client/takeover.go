@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"math"
-	"reflect"
 	"slices"
 	"time"
 )
@@ -115,10 +114,7 @@ func (x *executor) list(ctx context.Context, count int, states ...string) (rows 
 func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []RecordInfo, err error) {
 	var commands [][]any
 	for _, state := range states {
-		args := []any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}
-		if state != "" {
-			args = append(args, "STATE", state)
-		}
+		args := withOptional([]any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}, "STATE", state)
 		if x.types == nil {
 			commands = append(commands, args)
 		}
@@ -127,12 +123,9 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 		}
 	}
 	for _, r := range x.p.c.pipeline(ctx, commands) {
-		var part []RecordInfo
-		if r.err == nil {
-			r.err = decode(reflect.ValueOf(&part).Elem(), r.value)
-		}
-		if r.err != nil {
-			return nil, r.err
+		part, err := decodeAs[[]RecordInfo](r.value, r.err)
+		if err != nil {
+			return nil, err
 		}
 		rows = append(rows, part...)
 	}
