@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/config/input"
 	"phonond/redisproto/acl"
 )
 
@@ -262,7 +263,7 @@ const ClusterPort = "7379"
 // ClusterAddr returns the address that peers dial to reach this node.
 func (c *Config) ClusterAddr() string {
 	if c.Cluster.Advertise != "" {
-		return withPort(c.Cluster.Advertise, ClusterPort)
+		return input.WithPort(c.Cluster.Advertise, ClusterPort)
 	}
 	return c.Cluster.Listen
 }
@@ -302,7 +303,7 @@ func advertisedAddr(advertise, listen, fallback string) string {
 		return listen
 	}
 	if advertise != "" {
-		return withPort(advertise, port)
+		return input.WithPort(advertise, port)
 	}
 	if !anyHost(host) {
 		return listen
@@ -311,17 +312,6 @@ func advertisedAddr(advertise, listen, fallback string) string {
 		return listen
 	}
 	return net.JoinHostPort(host, port)
-}
-
-// withPort adds the port to an address without one.
-func withPort(addr, port string) string {
-	if _, _, err := net.SplitHostPort(addr); err == nil {
-		return addr
-	}
-	if n := len(addr); n > 1 && addr[0] == '[' && addr[n-1] == ']' {
-		addr = addr[1 : n-1]
-	}
-	return net.JoinHostPort(addr, port)
 }
 
 // anyHost reports whether host is a wildcard address.

@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"phonond/cluster/config/input"
 	"phonond/redisproto/command"
 	"phonond/redisproto/glob"
 )
@@ -139,7 +140,7 @@ func intersects[T comparable](a, b []T) bool {
 func (m *Mirror) hosts() []string {
 	list := make([]string, len(m.Addresses))
 	for i, a := range m.Addresses {
-		list[i] = withPort(a, redisPort)
+		list[i] = input.WithPort(a, redisPort)
 	}
 	return list
 }

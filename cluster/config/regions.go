@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"phonond/cluster/config/input"
 	"phonond/cluster/placement"
 )
 
@@ -49,7 +50,7 @@ func (rs *Regions) add(name string, hosts []string) error {
 		if err := checkHost(h); err != nil {
 			return fmt.Errorf("region %s: %w", name, err)
 		}
-		r.Hosts = append(r.Hosts, withPort(h, ClusterPort))
+		r.Hosts = append(r.Hosts, input.WithPort(h, ClusterPort))
 	}
 	*rs = append(*rs, r)
 	return nil

@@ -132,7 +132,7 @@ func checkAddress(s string) error {
 }
 
 func checkHost(s string) error {
-	addr := withPort(s, ClusterPort)
+	addr := input.WithPort(s, ClusterPort)
 	if err := checkAddress(addr); err != nil {
 		return err
 	}

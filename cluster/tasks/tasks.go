@@ -20,8 +20,13 @@ func (t *Tasks) Pause(d time.Duration, hurry bool) bool {
 	if hurry {
 		d /= 10
 	}
+	return Sleep(t.Ctx, d)
+}
+
+// Sleep sleeps for d. It returns false as soon as ctx is done.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
-	case <-t.Ctx.Done():
+	case <-ctx.Done():
 		return false
 	case <-time.After(d):
 		return true

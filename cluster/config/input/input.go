@@ -1,11 +1,12 @@
-// Package input leniently parses what operators type: durations, sizes, booleans, log levels, and text and
-// secret files from any editor. The configuration, CONFIG SET and phononctl share it. It never opens a file.
+// Package input leniently parses what operators type: durations, sizes, booleans, log levels, addresses, and text
+// and secret files from any editor. The configuration, CONFIG SET and phononctl share it. It never opens a file.
 package input
 
 import (
 	"bytes"
 	"encoding/binary"
 	"log/slog"
+	"net"
 	"regexp"
 	"strconv"
 	"strings"
@@ -95,4 +96,15 @@ func Rate(s string) (n int64, ok bool) {
 		return 0, true
 	}
 	return Size(strings.TrimSuffix(s, "/s"))
+}
+
+// WithPort adds the port to an address without one.
+func WithPort(addr, port string) string {
+	if _, _, err := net.SplitHostPort(addr); err == nil {
+		return addr
+	}
+	if n := len(addr); n > 1 && addr[0] == '[' && addr[n-1] == ']' {
+		addr = addr[1 : n-1]
+	}
+	return net.JoinHostPort(addr, port)
 }

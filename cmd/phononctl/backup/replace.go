@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 )
 
@@ -183,7 +184,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
-		for sleep(ctx, renewEvery) == nil {
+		for tasks.Sleep(ctx, renewEvery) {
 			r.step(ctx, "RENEW", r.id) // ignore errors: if the lease has expired, the next step of the restore fails
 		}
 	}()
@@ -206,8 +207,8 @@ func (r *replacement) await(ctx context.Context) (State, error) {
 		if err != nil || s.InPlace != r.id {
 			return s, err
 		}
-		if err := sleep(ctx, pollEvery); err != nil {
-			return s, err
+		if !tasks.Sleep(ctx, pollEvery) {
+			return s, ctx.Err()
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/cluster/tasks"
 )
 
 // Prefixes of the error replies that a job distinguishes.
@@ -38,21 +39,12 @@ func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 	for deadline := time.Now().Add(retryFor); ; {
 		v, err := j.Client.Do(ctx, args...)
 		transient := errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) && !redis.HasErrorPrefix(err, "MISCONF")
-		if !transient || !j.reached.Load() || time.Now().After(deadline) || sleep(ctx, retryEvery) != nil {
+		if !transient || !j.reached.Load() || time.Now().After(deadline) || !tasks.Sleep(ctx, retryEvery) {
 			if err == nil {
 				j.reached.Store(true)
 			}
 			return v, err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
 	}
 }
 

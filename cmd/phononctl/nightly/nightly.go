@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/cluster/tasks"
 	"phonond/cmd/backupconf"
 	"phonond/cmd/phononctl/backup"
 )
@@ -62,7 +63,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 			return r, err
 		}
 		j.Logf("attempt %d of %d failed, retrying in %v: %v", n, j.Attempts, backoff, err)
-		if !sleep(ctx, backoff) {
+		if !tasks.Sleep(ctx, backoff) {
 			return r, err
 		}
 	}
@@ -117,7 +118,7 @@ func (j *Job) lock(ctx context.Context) (*client.Process, error) {
 		if held && tries == 0 {
 			j.Logf("waiting for another machine, which holds the lock %s", lockKey)
 		}
-		if !held || !sleep(ctx, pollInterval) {
+		if !held || !tasks.Sleep(ctx, pollInterval) {
 			_ = p.Close(ctx) // if this fails, the session expires
 			return nil, err
 		}
@@ -153,14 +154,4 @@ func (j *Job) recordCommand() []any {
 		return []any{"PHONON.BACKUP", "NIGHTLY", "LOCAL"}
 	}
 	return []any{"PHONON.BACKUP", "NIGHTLY"}
-}
-
-// sleep returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

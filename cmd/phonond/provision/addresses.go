@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"phonond/cluster/config/input"
 )
 
 const sentinelAdvertise = "sentinel.advertise"
@@ -21,7 +23,7 @@ func (n node) internalAddr() string { return n.addressOn(n.Hosts[0]) }
 
 // clientAddr returns the address that the node announces to clients.
 func (n node) clientAddr() string {
-	return withPort(cmp.Or(n.ClientAddress, n.Hosts[0]), strconv.Itoa(cmp.Or(n.Port, clientPort)))
+	return input.WithPort(cmp.Or(n.ClientAddress, n.Hosts[0]), strconv.Itoa(cmp.Or(n.Port, clientPort)))
 }
 
 // sentinels returns the addresses of the nodes' Sentinel ports, or nil if those are off.
@@ -31,7 +33,7 @@ func (p *plan) sentinels() (addrs []string) {
 		return nil
 	}
 	for _, n := range p.Nodes {
-		addrs = append(addrs, withPort(cmp.Or(n.SentinelAddress, hostOf(n.clientAddr())), port))
+		addrs = append(addrs, input.WithPort(cmp.Or(n.SentinelAddress, hostOf(n.clientAddr())), port))
 	}
 	return addrs
 }
@@ -54,14 +56,6 @@ func hostOf(addr string) string {
 		return host
 	}
 	return addr
-}
-
-// withPort adds the port to an address without one.
-func withPort(addr, port string) string {
-	if hostOf(addr) != addr {
-		return addr
-	}
-	return net.JoinHostPort(addr, port)
 }
 
 // setAddresses applies a flag's values of the form NODE=HOST[:PORT] to a field. An empty address clears it.
