@@ -38,6 +38,21 @@ type Status struct {
 	GoalUnmet    bool          `json:"goal_unmet,omitempty"`
 	FailedLinks  []FailedLink  `json:"failed_links,omitempty"`
 	UnreadyNodes []UnreadyNode `json:"unready_nodes,omitempty"`
+	NodeStates   []NodeState   `json:"node_states,omitempty"`
+}
+
+// NodeState is the state of a node: up, starting, unreachable or down. See "Node states" in docs/concepts.md.
+type NodeState struct {
+	Node  string `json:"node"`
+	State string `json:"state"`
+}
+
+// StateOf returns the state of a node, or "" if it was not reported.
+func (s Status) StateOf(node string) string {
+	if i := slices.IndexFunc(s.NodeStates, func(n NodeState) bool { return n.Node == node }); i >= 0 {
+		return s.NodeStates[i].State
+	}
+	return ""
 }
 
 // FailedLink is a direct link between running nodes that has failed in one direction or both. If From or To is "", that
@@ -55,7 +70,7 @@ type FailedLink struct {
 // UnreadyNode is a node that is down or catching up.
 type UnreadyNode struct {
 	Node string `json:"node"`
-	Why  string `json:"why"`            // such as "does not answer"
+	Why  string `json:"why"`            // such as "is down"
 	Down bool   `json:"down,omitempty"` // no reachable node hears from it
 }
 

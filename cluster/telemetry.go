@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/admin/backup"
 	"phonond/cluster/audit"
 	"phonond/cluster/group"
+	"phonond/cluster/health"
 	"phonond/cluster/history"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
@@ -54,8 +55,8 @@ func (n *Node) wireTelemetry() {
 	t, source := &n.telemetry, n.metricsSource()
 	t.metrics = metrics.New(source)
 	t.sampler = history.NewSampler(history.Source{
-		Server: n.clients.Server, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap },
-		Mirrors: source.Mirrors, Unreachable: n.unreachableNodes, TracksRecords: source.TracksRecords,
+		Server: n.clients.Server, Groups: n.localGroups, Memory: &n.memory, Disk: n.disk,
+		Mirrors: source.Mirrors, Down: n.downNodes, TracksRecords: source.TracksRecords,
 	}, n.cfg.Uptime)
 	t.archive.Fetch = func(after int64) map[string]history.History {
 		if !n.isRunning() { // the other nodes are not known yet
@@ -111,12 +112,11 @@ func (n *Node) countDeadlocks() (count int, ok bool) {
 	return len(cycles), !errReply.IsError()
 }
 
-// unreachableNodes returns the nodes that do not respond. Only the system group's leader checks; ok is false on
-// other nodes.
-func (n *Node) unreachableNodes() (nodes []string, ok bool) {
+// downNodes returns the nodes that are down. Only the system group's leader checks; ok is false on other nodes.
+func (n *Node) downNodes() (nodes []string, ok bool) {
 	if !n.Leads(placement.System) {
 		return nil, false
 	}
-	answers := n.survey.Nodes()
-	return slices.DeleteFunc(n.state.Load().NodeIDs(), func(id string) bool { _, up := answers[id]; return up }), true
+	groups := n.survey.Groups()
+	return slices.DeleteFunc(n.state.Load().NodeIDs(), func(id string) bool { return !health.Down(groups, id) }), true
 }

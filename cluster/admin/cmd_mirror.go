@@ -161,7 +161,7 @@ func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Val
 	}
 	switch {
 	case !answered:
-		return none("unknown", "the node does not answer")
+		return none("unknown", "the node is unreachable")
 	case !a.Mirror:
 		return none("off", "the node has no mirror in its configuration")
 	}

@@ -29,7 +29,7 @@ func (c *Commands) leaveNode(args [][]byte) resp.Value {
 // requireReachable returns an error if a node that must hand off its replicas is down.
 func (c *Commands) requireReachable(id string) error {
 	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
-		return fmt.Errorf("%w: node %s does not answer: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRejected, id, id)
+		return fmt.Errorf("%w: node %s is unreachable: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRejected, id, id)
 	}
 	return nil
 }

@@ -24,14 +24,12 @@ func (c *Commands) status([][]byte) resp.Value {
 		files      []string
 		badConfigs []health.NeededNode
 		records    map[string]map[string]recordCounts
-		reports    health.NodeReports
 	)
-	wg.Go(func() { reports = c.Survey.Reports() })
 	wg.Go(func() { records = c.queryRecords() })
 	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
 	wg.Go(func() { files = c.fileWarnings() })
 	wg.Go(func() { badConfigs = c.badConfigs() })
-	groups := c.Survey.Groups()
+	groups, reports := c.Survey.GroupsAndReports()
 	wg.Wait()
 	state := c.State.Load()
 	places, network := afterMigration(state), health.NewNetwork(state, groups, reports)
@@ -65,6 +63,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state, network).Met }),
 		"failed_links", linkList(network.Links),
 		"unready_nodes", unreadyList(health.UnreadyNodes(state, groups, reports)),
+		"node_states", stateList(groups[0].NodeStates),
 	)
 }
 
@@ -114,6 +113,15 @@ func pinned(state *system.State, g *health.GroupView) string {
 		return spec.Pinned
 	}
 	return ""
+}
+
+// stateList encodes the state of each node.
+func stateList(states map[string]string) resp.Value {
+	var list []resp.Value
+	for _, id := range slices.Sorted(maps.Keys(states)) {
+		list = append(list, resp.Fields("node", id, "state", states[id]))
+	}
+	return resp.List(list...)
 }
 
 // unreadyList encodes the nodes that are down or catching up.

@@ -73,9 +73,9 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	after := simulate(state, groups, func(s *system.State) error { return metadata.RemoveNode(s, node.ID, c.HasMirror) })
 	switch {
 	case after == nil:
-		return "start a replacement node, and then remove it"
+		return "add a node, and then remove it"
 	case !node.Leaving && len(metadata.AddedWarnings(state, after, c.HasMirror)) > 0:
-		return fmt.Sprintf(`start a replacement node and then remove it, or accept reduced fault tolerance with "%s --force"`, command)
+		return fmt.Sprintf(`add a node and then remove it, or accept less fault tolerance with "%s --force"`, command)
 	}
 	return `"` + command + `"`
 }
@@ -88,7 +88,8 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 	hasData := slices.ContainsFunc(g.Replicas, func(r health.Report) bool { return r.Reported && r.LastLog > 0 })
 	if from := state.Group(g.Name); from != nil && from.RecoveredFrom != "" && !hasData {
 		if node := placement.ReplicaNode(from.RecoveredFrom); slices.Contains(g.UnreachableNodes, node) {
-			return fmt.Sprintf("it was recovered from the replica of node %s, which no other node has copied yet; restart %s with its old data directory, or check the network if it is running; if it is lost, restore a backup", node, node)
+			return fmt.Sprintf("it was recovered from the replica of node %s, which no other node has copied yet; "+
+				"restart %[1]s with its old data directory, or check the network; if it is lost, restore a backup", node)
 		}
 		return "it was just recovered and is about to elect one"
 	}

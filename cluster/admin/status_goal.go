@@ -51,7 +51,7 @@ func whyUnmet(state *system.State, g *health.Group, s health.Survival) string {
 	var causes []string
 	for _, r := range g.Replicas {
 		if r.Voter && r.Trouble != "" {
-			causes = append(causes, r.Node+" "+r.Trouble)
+			causes = append(causes, r.Node+" "+r.Risk)
 		}
 	}
 	slices.Sort(causes)
@@ -90,13 +90,13 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		switch {
 		case node.Leaving:
 		case node.Dead && !isDown && suspended != "":
-			list = append(list, fmt.Sprintf("node %s is back, but stays demoted: %s", node.ID, suspended))
+			list = append(list, fmt.Sprintf("node %s is up, but stays demoted: %s", node.ID, suspended))
 		case node.Dead && !isDown:
-			list = append(list, fmt.Sprintf("node %s is back, and stays demoted until it has caught up, has been up for 30 seconds, and no other node is down", node.ID))
+			list = append(list, fmt.Sprintf("node %s is up, but stays demoted until it has caught up, 30 seconds have passed, and no node is down", node.ID))
 		case node.Dead && !planned && votes:
-			list = append(list, fmt.Sprintf("node %s is demoted, because it was down for longer than repair_after: repair is moving its votes to other nodes", node.ID))
+			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: its votes are moving to other nodes", node.ID))
 		case node.Dead && !planned:
-			list = append(list, fmt.Sprintf("node %s is demoted, because it was down for longer than repair_after: it has no votes until it is back", node.ID))
+			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: it has no votes until it is up again", node.ID))
 		case isDown && planned: // also a demoted node, if nothing could be moved
 			voters = append(voters, node.ID)
 		}
@@ -124,7 +124,7 @@ func (c *Commands) repairOutlook(state *system.State, down, voters []string, dec
 		if left := (c.Config.RepairAfter - longest).Round(time.Second); left > 0 {
 			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)", whom, left, c.Config.RepairAfter)
 		}
-		return fmt.Sprintf("repair is due to replace the votes of %s (repair_after is %v); if it does not, the log of the leader of group system says why", whom, c.Config.RepairAfter)
+		return fmt.Sprintf("repair is due to replace the votes of %s (repair_after is %v); if it does not, see the log of group system's leader", whom, c.Config.RepairAfter)
 	}
 	return fmt.Sprintf("the votes of %s stay where they are: %s", whom, why)
 }

@@ -16,7 +16,7 @@ func TestGoalWarningNamesOnlyTrueCauses(t *testing.T) {
 		network      health.Network
 		want         string
 	}{
-		{"a1 a2 b1 b2 c1", "a2", unrelated, "a2 does not answer: losing region b"},
+		{"a1 a2 b1 b2 c1", "a2", unrelated, "a2 is down: losing region b"},
 		{"a1 a2 b1", "", health.Network{}, "one region has at least half of the voters: losing region a"},
 		{"a1 b1", "", health.Network{}, "voters are missing: losing region a or b, or node a1 or b1"},
 	} {
@@ -24,7 +24,7 @@ func TestGoalWarningNamesOnlyTrueCauses(t *testing.T) {
 		for id := range strings.FieldsSeq(tt.voters + " c2") {
 			r := health.Replica{Node: id, Voter: id != "c2"}
 			if id == tt.down {
-				r.Trouble = "does not answer"
+				r.Trouble, r.Risk = "does not answer", "is down"
 			}
 			state.Nodes, g.Health.Replicas = append(state.Nodes, system.Node{ID: id, Region: id[:1]}), append(g.Health.Replicas, r)
 		}

@@ -77,7 +77,7 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 			list = append(list, fmt.Sprintf("group %s: its replicas are being moved", g.Name))
 		}
 		if r.Leases && !r.Leased && len(r.Voters) > 1 {
-			list = append(list, fmt.Sprintf("group %s: its leader is configured with reads: lease, but contacts a quorum for every read, because %s", g.Name, g.WhyNoLease()))
+			list = append(list, fmt.Sprintf("group %s: despite reads: lease, its leader contacts a quorum for every read, because %s", g.Name, g.WhyNoLease()))
 		}
 	}
 	return list
@@ -87,13 +87,14 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
 	switch leader := state.Node(g.Leader); {
 	case g.WhyHidden() != "":
-		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network between them, and use another node meanwhile", g.Name, g.WhyHidden())}
+		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network, and use another node meanwhile", g.Name, g.WhyHidden())}
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, noLeaderAdvice(state, groups, g))}
 	case pinned(state, g) != "":
 		return []string{fmt.Sprintf(`group %s is pinned to node %s, outside its home %s; "phononctl transfer-leader %[1]s" lets leadership return`, g.Name, pinned(state, g), g.Home)}
 	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
-		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s: leadership returns automatically once a voter there has been healthy for 30 seconds", g.Name, leader.Region, g.Home)}
+		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s, until a voter there is healthy for 30 seconds",
+			g.Name, leader.Region, g.Home)}
 	}
 	return nil
 }
@@ -121,7 +122,7 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 		}
 	}
 	if len(degraded) > 0 {
-		list = append(list, fmt.Sprintf("degraded: %s. One more failure stalls writes in %s; phononctl node may-restart shows which nodes are safe to restart",
+		list = append(list, fmt.Sprintf("degraded: %s. One more failure stalls writes in %s",
 			strings.Join(causes, ", "), strings.Join(degraded, ", ")))
 	}
 	return list
@@ -134,23 +135,21 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
 	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
-		what := fmt.Sprintf("node %s does not answer (it has replicas of %s)", id, strings.Join(unreachable[id], ", "))
-		if len(unreachable[id]) == 0 { // the node has no replicas: its groups were recovered without it
-			what = fmt.Sprintf("node %s does not answer (it will get new replicas when it is back)", id)
-		}
+		what := fmt.Sprintf("node %s is %s", id, groups[0].NodeStates[id])
 		switch node := state.Node(id); {
 		case node == nil: // the node was just removed, and is about to leave its groups
 		case reports[id].Starting != "":
 			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, reports[id].Starting))
 		case !health.Down(groups, id) && network.Between(self, node) != nil: // the link has its own warning
 		case node.Leaving && allHaveLeaders(groups):
-			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
+			list = append(list, what+" while leaving, so it has probably left; if this persists, "+c.removeAdvice(state, groups, node))
 		case !health.Down(groups, id):
-			list = append(list, fmt.Sprintf("node %s does not answer node %s, but recently answered other nodes: if this persists, check the network between the two", id, c.Peers.Self))
+			list = append(list, what+" from node "+c.Peers.Self+", but other nodes hear from it: if this persists, check the network")
 		case slices.ContainsFunc(unreachable[id], leaderless):
-			list = append(list, what+": restart it with its data directory; if it is running, check the network between it and node "+c.Peers.Self)
+			list = append(list, what+": restart it with its data directory, or check its network to node "+c.Peers.Self)
 		default:
-			list = append(list, fmt.Sprintf("%s: restart it, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
+			list = append(list, what+": restart it, with an empty data_dir if its disk is lost; only if it will never come back, "+
+				c.removeAdvice(state, groups, node))
 		}
 	}
 	return list

@@ -23,17 +23,18 @@ const (
 	legacyMaxLag = 1000
 )
 
-// noAnswer is the [Replica.Trouble] of a replica that is down. Clients compare with this text.
+// noAnswer is the [Replica.Trouble] of a replica that is down or unreachable. Released clients compare with this text.
 const noAnswer = "does not answer"
 
 // Report is what a [Survey] has learned about one replica.
 type Report struct {
 	Node, Region  string
 	Voter         bool
-	Unreachable   bool // the node did not respond to the evaluating node
-	Reported      bool // the node returned the status of this replica
-	Opening       bool // the node responded, but has not opened the replica yet
-	status.Status      // the replica's own status; zero unless Reported
+	NodeState     string // such as [status.NodeDown]; set if Unreachable is
+	Unreachable   bool   // the node did not respond to the evaluating node
+	Reported      bool   // the node returned the status of this replica
+	Opening       bool   // the node responded, but has not opened the replica yet
+	status.Status        // the replica's own status; zero unless Reported
 }
 
 // Replica is the health of one replica.
@@ -44,7 +45,8 @@ type Replica struct {
 	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
 	Behind  bool // the reason in Trouble is replication lag
-	// Risk says why the replica may not sustain the quorum if another one stops. Trouble implies Risk.
+	// Risk says why the replica may not sustain the quorum if another one stops. Trouble implies Risk, which is the
+	// text for operators.
 	Risk        string
 	down        bool // the replica cannot even vote
 	unconfirmed bool // the replica is down, or the evaluating node cannot reach it
@@ -141,9 +143,11 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	case follows && last < recentIndex(lead):
 		s.Trouble, s.Behind = fmt.Sprintf("lags by %d entries", s.Lag), true
 	}
-	s.Risk = s.Trouble
-	if s.Risk == "" && r.Unreachable {
-		s.Risk = "recently answered its leader, but does not answer the node that was queried"
+	switch s.Risk = s.Trouble; {
+	case r.Unreachable && (s.Trouble == "" || s.down):
+		s.Risk = "is " + r.NodeState
+	case s.Trouble == noAnswer:
+		s.Risk = "has no contact with a leader"
 	}
 	if left := applyLag(&r.Status, lead); s.Risk == "" && left > 0 {
 		s.Risk = fmt.Sprintf("has yet to apply %d entries", left)
@@ -258,7 +262,7 @@ func (g *Group) troubles() string {
 	var list []string
 	for _, r := range g.Replicas {
 		if r.Voter && r.Trouble != "" {
-			list = append(list, r.Node+" "+r.Trouble)
+			list = append(list, r.Node+" "+r.Risk)
 		}
 	}
 	if g.Voters < 3 {

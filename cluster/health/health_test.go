@@ -54,8 +54,12 @@ func (s *scenario) on(node string, report func(r *Report), peer func(p *status.P
 	}
 }
 
+func absent(node string, voter bool, state string) Report {
+	return Report{Node: node, Voter: voter, Unreachable: true, NodeState: state}
+}
+
 func (s *scenario) dies(node string) {
-	s.on(node, func(r *Report) { *r = Report{Node: node, Voter: r.Voter, Unreachable: true} }, func(p *status.Peer) { p.Contact = time.Minute })
+	s.on(node, func(r *Report) { *r = absent(node, r.Voter, status.NodeDown) }, func(p *status.Peer) { p.Contact = time.Minute })
 	if node == s.leader {
 		s.leader = ""
 	}
@@ -85,14 +89,14 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		says   string // substring of the reason why the group is unwritable or a node is needed
 	}{
 		{"all healthy", func(*scenario) {}, "read write", 1, "", ""},
-		{"a follower is down", func(s *scenario) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
+		{"a follower is down", func(s *scenario) { s.dies("b") }, "read write", 0, "a c", "b is down"},
 		{"the learner is down", func(s *scenario) { s.dies("learner") }, "read write", 1, "", ""},
 		{"the learner is far behind", func(s *scenario) { s.lags("learner", 4000) }, "read write", 1, "", ""},
 		{"a disk is full", func(s *scenario) { s.fills("b", status.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
 		{"a full disk keeps a follower behind", func(s *scenario) { s.fills("b", status.SpaceFull); s.lags("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
 		{"a disk is low", func(s *scenario) { s.fills("b", status.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
 		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, "read", -1, "a b",
-			"2 of its 3 voters must store entries, but b has a full disk, c does not answer"},
+			"2 of its 3 voters must store entries, but b has a full disk, c is down"},
 		{"two disks are full", func(s *scenario) { s.fills("b", status.SpaceFull); s.fills("c", status.SpaceFull) }, "read", -1, "a", "c has a full disk"},
 		{"the leader's disk is full", func(s *scenario) { s.fills("a", status.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
 		{"a follower lags far behind", func(s *scenario) { s.lags("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
@@ -100,12 +104,12 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		{"a follower lags, and another node is down", func(s *scenario) { s.lags("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
 		{"a disk is slow", func(s *scenario) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
 		{"the leader's disk is slow", func(s *scenario) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
-		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c does not answer"},
+		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c is down"},
 		{"two disks are slow, and a stop makes no difference", func(s *scenario) { s.slows("b", "c") }, "read write", 0, "", ""},
 		{"all disks are slow", func(s *scenario) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
 		{"a disk is slow, and another one full", func(s *scenario) { s.slows("b"); s.fills("c", status.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
 		{"the learner's disk is slow", func(s *scenario) { s.slows("learner") }, "read write", 1, "", ""},
-		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
+		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b is down, c is down"},
 		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
 	} {
 		for _, older := range []bool{false, true} {
@@ -140,12 +144,12 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 	}{
 		{"a snapshot is on its way", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
 		{"only the evaluating node cannot reach b", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b recently answered its leader, but does not answer the node that was queried"},
+			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeUnreachable) }, func(*status.Peer) {})
+		}, true, []string{"a", "c"}, "b is unreachable"},
 		{"nobody has reached b for two seconds", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(p *status.Peer) { p.Contact = 2 * time.Second })
-		}, true, []string{"a", "c"}, "b does not answer"},
-		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
+			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeDown) }, func(p *status.Peer) { p.Contact = 2 * time.Second })
+		}, true, []string{"a", "c"}, "b is down"},
+		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b has no contact with a leader"},
 		{"a node that has just started executes its log", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
 		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scenario) {
 			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*status.Peer) {})
@@ -162,7 +166,7 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 		{"the node was replaced, and its old replica still votes", func(s *scenario) {
 			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *status.Peer) { p.Contact = time.Minute })
 			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
-		}, true, []string{"a", "c"}, "b does not answer"},
+		}, true, []string{"a", "c"}, "b has no contact with a leader"},
 	} {
 		s := healthyGroup(false)
 		tt.setup(s)
@@ -186,7 +190,8 @@ func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 		s := healthyGroup(false)
 		setup(s)
 		all, alone := Evaluate("g", "a", s.reports), EvaluateAtLeader(&s.reports[0].Status)
-		if all.Writable != alone.Writable || all.Spare != alone.Spare || all.Why != alone.Why || all.Voters != alone.Voters {
+		why := strings.ReplaceAll(alone.Why, "has no contact with a leader", "is down") // the leader alone cannot tell
+		if all.Writable != alone.Writable || all.Spare != alone.Spare || all.Why != why || all.Voters != alone.Voters {
 			t.Errorf("%s: Evaluate = %+v, but EvaluateAtLeader = %+v", name, all, alone)
 		}
 	}

@@ -72,6 +72,12 @@ func (m *Memory) Used() redisproto.Memory {
 	}
 }
 
+// Process is what the operating system reports about this process. Its fields are 0 if unknown.
+type Process struct {
+	Resident, Machine int64 // the process's resident memory and the machine's total, in bytes
+	System, User      time.Duration
+}
+
 // injected returns the live heap size faked by a test, or 0.
 func (m *Memory) injected() int64 {
 	if m.Measure == nil {

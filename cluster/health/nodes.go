@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/rpc"
+	"phonond/cluster/status"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
@@ -49,7 +50,26 @@ func (r NodeReport) DownFor(node string) time.Duration {
 	return 0
 }
 
-// Down reports whether a node does not answer, and there is no sign that it is running.
+// nodeStates names the state of each node. It is the only place that does. A node that reaches no majority may itself
+// be partitioned, so it calls no other node down.
+func nodeStates(all, unreachable, running []string, reports NodeReports) map[string]string {
+	states := map[string]string{}
+	for _, id := range all {
+		switch {
+		case !slices.Contains(unreachable, id):
+			states[id] = status.NodeUp
+		case reports[id].Starting != "":
+			states[id] = status.NodeStarting
+		case slices.Contains(running, id) || 2*len(unreachable) >= len(all):
+			states[id] = status.NodeUnreachable
+		default:
+			states[id] = status.NodeDown
+		}
+	}
+	return states
+}
+
+// Down reports whether a node does not respond, and no node that does respond hears from it.
 func Down(groups []GroupView, node string) bool {
 	return len(groups) > 0 && slices.Contains(groups[0].UnreachableNodes, node) && !slices.Contains(groups[0].Running, node)
 }
@@ -57,7 +77,7 @@ func Down(groups []GroupView, node string) bool {
 // UnreadyNode is a node that is down or catching up.
 type UnreadyNode struct {
 	Node string
-	Why  string // a predicate, such as "does not answer"
+	Why  string // a predicate, such as "is down"
 	Down bool   // see [Down]
 }
 
@@ -75,9 +95,9 @@ func UnreadyNodes(state *system.State, groups []GroupView, reports NodeReports) 
 func whyUnready(node string, groups []GroupView, report NodeReport) string {
 	switch {
 	case report.Starting != "":
-		return "is starting"
+		return "is " + status.NodeStarting
 	case Down(groups, node):
-		return noAnswer
+		return "is " + groups[0].NodeStates[node]
 	case report.Unready != "":
 		return "is not ready: " + report.Unready
 	}

@@ -1,11 +1,13 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"phonond/cluster/metadata"
@@ -37,13 +39,14 @@ type GroupView struct {
 	LastLog            uint64 // the leader's last log index
 	Token              uint64 // the highest fencing token on any replica
 	Replicas           []Report
-	Voters, DownVoters []string // the current voters, and those of them that did not report
-	UnreachableNodes   []string // all unreachable nodes of the cluster, with or without a replica of this group
-	Running            []string // those of UnreachableNodes that are known to be running
-	Removed            []string // nodes that have a replica but were removed from the cluster
-	Planned            int      // the number of voters that the metadata assigns
+	Voters, DownVoters []string          // the current voters, and those of them that did not report
+	UnreachableNodes   []string          // all unreachable nodes of the cluster, with or without a replica of this group
+	Running            []string          // those of UnreachableNodes that are known to be running
+	NodeStates         map[string]string // the state of each node of the cluster, such as [status.NodeDown]
+	Removed            []string          // nodes that have a replica but were removed from the cluster
+	Planned            int               // the number of voters that the metadata assigns
 	Health             Group
-	// HiddenLeader is a leader that does not answer this node, and Followers are the nodes that hear from it. Leader is
+	// HiddenLeader is a leader that this node cannot reach, and Followers are the nodes that hear from it. Leader is
 	// then "".
 	HiddenLeader string
 	Followers    []string
@@ -79,23 +82,34 @@ func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, er
 // Nodes returns the status of the replicas on every reachable node, by node id.
 func (s *Survey) Nodes() map[string][]status.Status { return rpc.CallAll(s.Peers, s.Node) }
 
-// Groups returns the status and health of all groups.
-func (s *Survey) Groups() []GroupView {
+// Groups returns the status and health of all groups. It does not tell a node that is starting from one that is down.
+func (s *Survey) Groups() []GroupView { return s.groups(func() NodeReports { return nil }) }
+
+// GroupsAndReports is like [Survey.Groups], but also collects the nodes' reports, which show who is starting.
+func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
+	var wg sync.WaitGroup
+	wg.Go(func() { reports = s.Reports() })
+	groups = s.groups(func() NodeReports { wg.Wait(); return reports })
+	return groups, reports
+}
+
+func (s *Survey) groups(reports func() NodeReports) []GroupView {
 	state, began := s.State.Load(), time.Now()
 	statuses := s.Nodes()
-	list := s.assess(state, statuses)
+	list := s.assess(state, statuses, reports())
 	if slices.ContainsFunc(list, func(g GroupView) bool { return g.WhyHidden() != "" }) {
-		return s.assess(state, s.surveyAgain(statuses, began))
+		return s.assess(state, s.surveyAgain(statuses, began), reports())
 	}
 	return list
 }
 
-func (s *Survey) assess(state *system.State, statuses map[string][]status.Status) (list []GroupView) {
+func (s *Survey) assess(state *system.State, statuses map[string][]status.Status, reports NodeReports) (list []GroupView) {
 	gated := s.Gated()
 	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
 	running := s.running(unreachable, statuses)
+	states := nodeStates(state.NodeIDs(), unreachable, running, reports)
 	for _, spec := range state.Groups {
-		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable, Running: running, asker: s.Peers.Self}
+		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable, Running: running, NodeStates: states, asker: s.Peers.Self}
 		latest := g.findVoters(&spec, statuses)
 		ids := spec.Replicas()
 		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
@@ -123,7 +137,7 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 // add adds a node's replica to the view.
 func (g *GroupView) add(state *system.State, id string, statuses map[string][]status.Status) {
 	all, up := statuses[id]
-	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), Unreachable: !up}
+	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), NodeState: cmp.Or(g.NodeStates[id], status.NodeUnreachable), Unreachable: !up}
 	if node := state.Node(id); node != nil {
 		r.Region = node.Region
 	} else {
@@ -173,24 +187,24 @@ func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.
 
 // WhyNoLease explains why a leader configured for lease reads holds no lease.
 func (g *GroupView) WhyNoLease() string {
-	var down, unset []string
+	var unreachable, unset []string
 	for _, r := range g.Replicas {
 		switch {
 		case !r.Voter || r.Node == g.Leader:
 		case r.Unreachable:
-			down = append(down, r.Node)
+			unreachable = append(unreachable, r.Node)
 		case r.Reported && !r.Leases:
 			unset = append(unset, r.Node)
 		}
 	}
 	why := "too few voters have granted it a lease"
-	if len(down) > 0 {
-		why += "; these do not answer: " + strings.Join(down, ", ")
+	if len(unreachable) > 0 {
+		why += "; these are unreachable: " + strings.Join(unreachable, ", ")
 	}
 	if len(unset) > 0 {
 		why += "; these do not have the setting: " + strings.Join(unset, ", ")
 	}
-	if len(down)+len(unset) == 0 {
+	if len(unreachable)+len(unset) == 0 {
 		why += " yet, which takes a moment after a leader change"
 	}
 	return why
@@ -219,7 +233,7 @@ func NodeWarnings(groups []GroupView) (list []string) {
 }
 
 // CheckCommand returns an error unless every node confirms that it supports a command, and none can roll back
-// to a release that does not. A node exits if it finds an unknown command in its log. A dead node need not answer:
+// to a release that does not. A node exits if it finds an unknown command in its log. A demoted node need not respond:
 // it can be marked only at a feature level that has all commands of the levels below.
 func (s *Survey) CheckCommand(command string) error {
 	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
@@ -230,7 +244,7 @@ func (s *Survey) CheckCommand(command string) error {
 	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok || state.Node(id).Dead })
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return fmt.Errorf("all nodes must be up and run a release that supports this; these do not answer or run an older release: %s", strings.Join(missing, ", "))
+		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s", strings.Join(missing, ", "))
 	}
 	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
 }

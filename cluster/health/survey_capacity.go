@@ -88,7 +88,7 @@ func (s *Survey) CheckNewReplicas(before, after *system.State) error {
 // opened its replicas.
 const startGrace = 5 * time.Second
 
-var errUnreachable = errors.New("these nodes would get replicas or votes, but do not answer")
+var errUnreachable = errors.New("these nodes would get replicas or votes, but are unreachable")
 
 func checkNewReplicas(nodes map[string][]status.Status, before, after *system.State) error {
 	sizes := map[string]int64{}

@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -56,14 +55,14 @@ func (s *Survey) surveyAgain(first map[string][]status.Status, began time.Time) 
 	statuses := maps.Clone(first)
 	maps.Copy(statuses, rpc.CallAll(s.Peers, func(ctx context.Context, node string) ([]status.Status, error) {
 		if _, answered := first[node]; !answered {
-			return nil, errors.New(noAnswer)
+			return nil, rpc.ErrUnreachable
 		}
 		return s.Node(ctx, node)
 	}))
 	return statuses
 }
 
-// findHiddenLeader records a leader that does not answer this node, although followers hear from it.
+// findHiddenLeader records a leader that this node cannot reach, although followers hear from it.
 func (g *GroupView) findHiddenLeader() {
 	for _, r := range g.Replicas {
 		leader := heardLeader(&r.Status)
@@ -73,7 +72,7 @@ func (g *GroupView) findHiddenLeader() {
 	}
 }
 
-// hiddenVoters returns the voters that do not answer this node, although they are running.
+// hiddenVoters returns the voters that this node cannot reach, although they are running.
 func (g *GroupView) hiddenVoters() []string {
 	return slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool { return !slices.Contains(g.Running, id) })
 }
@@ -94,9 +93,9 @@ func (g *GroupView) WhyHidden() string {
 	switch {
 	case g.Leader != "":
 	case g.HiddenLeader != "":
-		return fmt.Sprintf("its leader %s does not answer node %s, but is followed by %s", g.HiddenLeader, g.asker, strings.Join(g.Followers, ", "))
+		return fmt.Sprintf("its leader %s is unreachable from node %s, but is followed by %s", g.HiddenLeader, g.asker, strings.Join(g.Followers, ", "))
 	case g.Spare() >= 0 && len(g.DownVoters) > (len(g.Voters)-1)/2:
-		return fmt.Sprintf("a quorum of its voters is running, but node %s gets no answer from %s", g.asker, strings.Join(g.hiddenVoters(), ", "))
+		return fmt.Sprintf("a quorum of its voters is running, but node %s cannot reach %s", g.asker, strings.Join(g.hiddenVoters(), ", "))
 	}
 	return ""
 }
@@ -116,5 +115,5 @@ func (g *GroupView) WhyNoLeader(recovery string) string {
 	if len(down)-len(start) > (len(g.Voters)-1)/2 {
 		return why + "too many of them were removed from the cluster: " + recovery
 	}
-	return why + fmt.Sprintf("restart %s with the old data directory, or check the network if already running; only if permanently lost, %s", strings.Join(start, ", "), recovery)
+	return why + fmt.Sprintf("restart %s with the old data directory, or check the network; only if permanently lost, %s", strings.Join(start, ", "), recovery)
 }

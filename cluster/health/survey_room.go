@@ -10,7 +10,7 @@ import (
 // result of [Survey.Nodes].
 func CheckRoom(nodes map[string][]status.Status, node string, copies []string) error {
 	if len(nodes[node]) == 0 {
-		return fmt.Errorf("%s does not answer", node)
+		return fmt.Errorf("%s is unreachable", node)
 	}
 	r := nodes[node][0] // any replica's status has the node's memory and disk figures
 	if r.Space.Level != status.SpaceOK {

@@ -53,7 +53,7 @@ func TestRunningVotersCountAlthoughTheyDoNotAnswer(t *testing.T) {
 		t.Errorf("with two voters down: spare %d, hidden %q", g.Spare(), g.WhyHidden())
 	}
 	g.Running = []string{"a2"}
-	if g.Spare() != 0 || !strings.HasSuffix(g.WhyHidden(), "node b1 gets no answer from a2") {
+	if g.Spare() != 0 || !strings.HasSuffix(g.WhyHidden(), "node b1 cannot reach a2") {
 		t.Errorf("with one of them running: spare %d, hidden %q", g.Spare(), g.WhyHidden())
 	}
 }
@@ -63,9 +63,9 @@ func TestLeaseWarningNamesVotersThatGrantNoLease(t *testing.T) {
 		return Report{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: status.Status{Leases: leases}}
 	}
 	for want, others := range map[string][]Report{
-		"these do not answer: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
-		"these do not answer: a2; these do not have the setting: a3": {voter("a2", true, false), voter("a3", false, false)},
-		"a lease yet, which takes a moment after a leader change":    {voter("a2", false, true), voter("a3", false, true)},
+		"these are unreachable: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
+		"these are unreachable: a2; these do not have the setting: a3": {voter("a2", true, false), voter("a3", false, false)},
+		"a lease yet, which takes a moment after a leader change":      {voter("a2", false, true), voter("a3", false, true)},
 	} {
 		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), Report{Node: "b1", Unreachable: true})}
 		if why := g.WhyNoLease(); !strings.HasSuffix(why, want) {

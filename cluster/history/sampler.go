@@ -3,24 +3,28 @@ package history
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/health"
 	"phonond/cluster/mirrortoredis"
+	"phonond/cluster/status"
+	"phonond/cluster/storage"
 	"phonond/redisproto"
 )
 
-// Source provides a node's values for the history. Only Unreachable may block.
+// Source provides a node's values for the history. Only Down may block.
 type Source struct {
 	Server  func() *redisproto.Server // returns nil until the client port is open
 	Groups  func() map[string]*group.Group
-	Memory  func() int64
+	Memory  *health.Memory
+	Disk    *storage.SpaceMonitor
 	Mirrors func() []mirrortoredis.Status
-	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
-	// recording them.
-	Unreachable   func() (nodes []string, ok bool)
+	// Down returns the nodes that are down. ok is false if another node is responsible for recording them.
+	Down          func() (nodes []string, ok bool)
 	TracksRecords func() bool // whether the feature level lets groups track records
 }
 
@@ -33,7 +37,8 @@ type Sampler struct {
 	commits map[string]*Percentiles // commit latencies, by group
 	syncs   map[string]*Percentiles
 
-	calls   []int64 // the command latency histogram at the previous sample
+	cpu     time.Duration // the CPU time at the previous sample
+	calls   []int64       // the command latency histogram at the previous sample
 	waits   map[string]group.Histogram
 	entries map[string]int64
 	elected map[string]int64
@@ -89,7 +94,7 @@ func (s *Sampler) elections(now time.Time) {
 // values returns a sample that covers the time since the last call.
 func (s *Sampler) values() map[Name]int64 {
 	seconds := int64(SampleInterval / time.Second)
-	v := map[Name]int64{{What: "memory"}: s.Memory()}
+	v := s.resources()
 	if server := s.Server(); server != nil {
 		calls := server.LatencyHistogram()
 		since := make([]int64, len(calls))
@@ -135,6 +140,27 @@ func (s *Sampler) values() map[Name]int64 {
 	return v
 }
 
+// resources samples the node's CPU, memory and disk. It omits what is unknown or unlimited.
+func (s *Sampler) resources() map[Name]int64 {
+	v := map[Name]int64{{What: "memory"}: s.Memory.Used().Heap}
+	if limit := s.Memory.Limit.Load(); limit > 0 {
+		v[Name{What: "memory-limit"}] = limit
+	}
+	if size := s.Disk.Size(); size > 0 {
+		v[Name{What: "disk-free"}], v[Name{What: "disk-size"}] = int64(s.Disk.Space().Free), size
+	}
+	if s.Memory.Measure != nil { // simulated nodes share a process, and must not send figures that differ in a replay
+		return v
+	}
+	if p := health.ReadProcess(); p.Resident > 0 {
+		cores, used := int64(runtime.GOMAXPROCS(0)), p.System+p.User-s.cpu
+		s.cpu += used
+		v[Name{What: "cpu"}] = int64(used) / cores / int64(SampleInterval/10_000) // in hundredths of a percent of all cores
+		v[Name{What: "cores"}], v[Name{What: "memory-resident"}] = cores, p.Resident
+	}
+	return v
+}
+
 // lockWait returns the p99 lock wait time since the last call, in µs.
 func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
 	since, last := make([]int64, len(now.Counts)), s.waits[name]
@@ -146,10 +172,10 @@ func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
 	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
 }
 
-// livenessInterval is how often the nodes' reachability is checked.
+// livenessInterval is how often the nodes' states are checked.
 const livenessInterval = 2 * time.Second
 
-// Watch records nodes becoming unreachable and reachable again, until ctx is done. Only one node of the cluster
+// Watch records nodes going down and coming up again, until ctx is done. Only one node of the cluster
 // does so at a time: see [Source].
 func (s *Sampler) Watch(ctx context.Context) {
 	ticker := time.NewTicker(livenessInterval)
@@ -161,26 +187,26 @@ func (s *Sampler) Watch(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		unreachable, ok := s.Unreachable()
+		down, ok := s.Down()
 		if !ok {
 			before = nil
 			continue
 		}
-		s.compare(before, unreachable, time.Now())
-		before = unreachable
+		s.compare(before, down, time.Now())
+		before = down
 	}
 }
 
-// compare records the differences between two sets of unreachable nodes as events.
-func (s *Sampler) compare(before, unreachable []string, now time.Time) {
-	for _, node := range unreachable {
+// compare records the differences between two sets of nodes that are down as events.
+func (s *Sampler) compare(before, down []string, now time.Time) {
+	for _, node := range down {
 		if !slices.Contains(before, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is unreachable"})
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeDown})
 		}
 	}
 	for _, node := range before {
-		if !slices.Contains(unreachable, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is reachable again"})
+		if !slices.Contains(down, node) {
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeUp + " again"})
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
@@ -103,31 +104,25 @@ func (c *Commands) infoServer() []redisproto.Field {
 	}
 }
 
-// processUsage holds the process's memory and CPU usage.
-type processUsage struct {
-	resident, machine int64 // the process's resident memory and the machine's total, in bytes; 0 if unknown
-	system, user      time.Duration
-}
-
 // infoMemory reports the memory of the whole process, not only of the dataset.
 func (c *Commands) infoMemory() []redisproto.Field {
 	m, peak, limit := c.Memory.Used(), c.Memory.Peak.Load(), c.Memory.Limit.Load()
-	u := readUsage()
-	if u.resident == 0 {
-		u.resident = m.Mapped
+	u := health.ReadProcess()
+	if u.Resident == 0 {
+		u.Resident = m.Mapped
 	}
 	data, scripts := int64(0), 0
 	for _, s := range c.Survey.Local() {
 		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
-	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.resident), sizeFields("used_memory_peak", peak))
+	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.Resident), sizeFields("used_memory_peak", peak))
 	list = append(list, field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
 		field("used_memory_overhead", m.Overhead), field("used_memory_dataset", data),
 		field("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*float64(data)/float64(max(m.Heap, 1)))))
-	list = append(list, sizeFields("total_system_memory", u.machine)...)
+	list = append(list, sizeFields("total_system_memory", u.Machine)...)
 	list = append(list, sizeFields("maxmemory", limit)...)
-	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.resident)/float64(max(m.Heap, 1)))),
-		field("mem_fragmentation_bytes", u.resident-m.Heap), field("mem_clients_normal", c.Server().ClientBuffers()), field("mem_allocator", "go"),
+	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.Resident)/float64(max(m.Heap, 1)))),
+		field("mem_fragmentation_bytes", u.Resident-m.Heap), field("mem_clients_normal", c.Server().ClientBuffers()), field("mem_allocator", "go"),
 		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
 }
 
@@ -154,9 +149,9 @@ func (c *Commands) infoStats() []redisproto.Field {
 
 // CPU returns the fields of the section CPU, which describe the whole process.
 func CPU() []redisproto.Field {
-	u := readUsage()
+	u := health.ReadProcess()
 	return []redisproto.Field{
-		field("used_cpu_sys", fmt.Sprintf("%.6f", u.system.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.user.Seconds())),
+		field("used_cpu_sys", fmt.Sprintf("%.6f", u.System.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.User.Seconds())),
 		field("used_cpu_sys_children", "0.000000"), field("used_cpu_user_children", "0.000000"),
 	}
 }

@@ -171,7 +171,7 @@ func (m *Membership) reply(h hello) hello {
 		a.Rejected = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions", h.Node.ID, name, a.Node.ID, g.State.Name)
 	case IdentityRevoked(state, h.Node):
 		a.Replaced = true
-		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was offline: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
+		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was down: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
 	case member != nil && member.Identity == h.Node.Identity:
 		m.Learn(h.Node)
 		if a.Genesis = g.forNode(state, h.Node.ID); a.Genesis == nil {

@@ -82,7 +82,7 @@ var ErrUpgradeHeld = errors.New("this would prevent a rollback, and the upgrade 
 
 // errLevel is returned if the cluster's feature level is too low. That includes a few seconds after an upgrade,
 // until the nodes have exchanged their levels.
-var errLevel = errors.New("not all nodes have confirmed that their release supports this: try again in a few seconds; if this persists, phononctl status lists the nodes that run an older release or do not answer")
+var errLevel = errors.New("not all nodes have confirmed that their release supports this: try again in a few seconds; if this persists, phononctl status lists the nodes that run an older release or are unreachable")
 
 // CheckFeatureLevel returns an error if the cluster's feature level is below level.
 func CheckFeatureLevel(s *system.State, level int) error {
@@ -114,9 +114,9 @@ func (l FeatureLevels) Warning(s *system.State) string {
 	switch {
 	case s.Features >= system.Features:
 	case behind != "" && UpgradeHeld(s):
-		return "these nodes run an older release or do not answer, so " + missing + ": " + behind + `; the upgrade is held open until "phononctl upgrade finish"`
+		return "these nodes run an older release or are unreachable, so " + missing + ": " + behind + `; the upgrade is held open until "phononctl upgrade finish"`
 	case behind != "":
-		return "these nodes run an older release or do not answer, so " + missing + ": " + behind
+		return "these nodes run an older release or are unreachable, so " + missing + ": " + behind
 	case UpgradeHeld(s):
 		return "all nodes run the new release, but the upgrade is held open, so " + missing + `: "phononctl upgrade finish"`
 	}

@@ -89,7 +89,7 @@ func NextStep(leader string, members []status.Member, voters, learners []string)
 		}
 		switch {
 		case m.Voter && rest < quorum(voting-1):
-			wait("replica %s is dead or being replaced; removing it needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
+			wait("replica %s is down or being replaced; removing it needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
 		case m.Name == leader:
 			leave()
 		default:

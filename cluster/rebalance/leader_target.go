@@ -33,7 +33,7 @@ func (l *Leader) pickTarget(g *group.Group, candidates []string, worst status.Sp
 		all, err := l.Survey.Node(ctx, id)
 		cancel()
 		if err != nil {
-			reason = fmt.Errorf("node %s does not answer: %w", id, err)
+			reason = fmt.Errorf("node %s is unreachable: %w", id, err)
 			continue
 		}
 		for _, s := range all {

@@ -212,7 +212,7 @@ func (r *Repairer) markAlive(s *system.State, back []string) error {
 		}
 	}
 	if len(back) == 0 {
-		return fmt.Errorf("these demoted nodes answer, but lag or have a low disk: %s", returned)
+		return fmt.Errorf("these demoted nodes are up, but lag or have a low disk: %s", returned)
 	}
 	if err := r.awaitChanges(s, leaders); err != nil {
 		return err

@@ -100,3 +100,12 @@ func (s *Status) Members() (members []Member) {
 	}
 	return members
 }
+
+// The states of a node as another one sees it, which all tools and events use: see docs/concepts.md. Each completes
+// the sentence "the node is ...".
+const (
+	NodeUp          = "up"          // it responds
+	NodeStarting    = "starting"    // it runs, but has not opened its replicas
+	NodeUnreachable = "unreachable" // it does not respond, but may be running
+	NodeDown        = "down"        // it does not respond although most nodes do, and none of them hears from it
+)

@@ -191,7 +191,10 @@ const spaceLogInterval = 30 * time.Second
 
 // LogShare returns the size in bytes of one group's share of the log space (see logFraction), or 0 if
 // monitoring is disabled. Log files never shrink, so a disk that they have filled would stay low forever.
-func (d *SpaceMonitor) LogShare(groups int) int64 {
+func (d *SpaceMonitor) LogShare(groups int) int64 { return d.Size() / logFraction / int64(groups) }
+
+// Size returns the size of the file system in bytes, or 0 if it is unknown or monitoring is disabled.
+func (d *SpaceMonitor) Size() int64 {
 	if !d.Enabled() {
 		return 0
 	}
@@ -199,7 +202,7 @@ func (d *SpaceMonitor) LogShare(groups int) int64 {
 	if err != nil {
 		return 0
 	}
-	return int64(total / logFraction / uint64(groups))
+	return int64(total)
 }
 
 // UnlimitedSpace returns the Space of a disk that is not monitored.

@@ -146,15 +146,15 @@ var topics = map[string]topic{
 	},
 	"status": {
 		summary: "Show the cluster's health",
-		about:   "Show the cluster's health, as one node sees it. The exit code is 1 if the cluster is not healthy.",
+		about:   "Show the cluster's health, as one node sees it. The exit code is 1 unless all groups accept writes.",
 		examples: []string{
 			"Check the cluster", "phononctl status",
 			"Ask another node, from a script", "phononctl status --addr 10.0.0.2 -o json",
 		},
 	},
 	"members": {
-		summary:  "List the nodes and their liveness",
-		about:    "List the nodes with their liveness, addresses and versions. A * marks the node that answered.",
+		summary:  "List the nodes and their states",
+		about:    "List the nodes with their states (up, starting, unreachable or down), addresses and versions. A * marks the node that was asked.",
 		examples: []string{"List the nodes with all their addresses", "phononctl members -o wide"},
 	},
 	"groups": {

@@ -109,7 +109,7 @@ var operations = []operation{
 	},
 	{
 		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
-		waitsFor: []faultKind{partition}, waitsWith: "run an older release or do not answer",
+		waitsFor: []faultKind{partition}, waitsWith: "run an older release or are unreachable",
 		prepare: prepareKeys,
 		run: func(ctx context.Context, s *matrixHarness) {
 			for _, node := range []string{"east-1", "west-1"} {

@@ -14,7 +14,7 @@ var mirrors = map[string]any{
 		m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "writer", "state", "ok", "writer", "use1-a",
 			"lag_entries", 2, "lag_ms", 4, "waiting", 3, "copied", 1200, "deleted", 17, "commands", 1900, "resyncs", 1, "error", "dial tcp 10.0.0.5:6379: refused", "error_ms", 61200},
 		m{"region", "us-east-1", "node", "use1-b", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "standby", "state", "ok", "writer", "use1-a", "error_ms", -1},
-		m{"region", "us-east-1", "node", "use1-c", "group", "", "state", "unknown", "error", "the node does not answer"},
+		m{"region", "us-east-1", "node", "use1-c", "group", "", "state", "unknown", "error", "the node is unreachable"},
 	},
 	"PHONON.MIRROR RESYNC": clienttest.Status("OK"), "PHONON.MIRROR VERIFY": clienttest.Status("OK"),
 	"PHONON.MIRROR STATUS us-west-1": clienttest.Error("ERR region us-west-1 has no mirror, only us-east-1"),

@@ -159,13 +159,13 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	return answer, nil
 }
 
-// withUnreachable counts the other nodes that do not answer as unready. The status of release 0.3.0 shows a node as
+// withUnreachable counts the other nodes that are unreachable as unready. The status of release 0.3.0 shows a node as
 // healthy for a second after it has stopped, and "systemctl restart" can return sooner than that.
 func withUnreachable(status client.Status, groups []client.Group, node string) client.Status {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
 			if r.State == "unreachable" && r.Node != node && !slices.ContainsFunc(status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == r.Node }) {
-				status.UnreadyNodes = append(status.UnreadyNodes, client.UnreadyNode{Node: r.Node, Why: "does not answer"})
+				status.UnreadyNodes = append(status.UnreadyNodes, client.UnreadyNode{Node: r.Node, Why: "is " + r.State})
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func TestMayRestartAllowsMoreNodesDownOnRequest(t *testing.T) {
 		s.expect(exitFailed, "west-2 is not ready: the node is stopping", "node", "may-restart", "west-1")
 		s.crash("west-2")
 		time.Sleep(5 * time.Second)
-		s.expect(exitFailed, "no: 2 nodes would be down at once: west-2 does not answer", "node", "may-restart", "west-1")
+		s.expect(exitFailed, "no: 2 nodes would be down at once: west-2 is down", "node", "may-restart", "west-1")
 		s.expect(exitOK, "yes", "node", "may-restart", "west-1", "--max-down", "2")
 		s.expect(exitUsage, "at least 1", "node", "may-restart", "west-1", "--max-down", "0")
 		s.crash("west-1")

@@ -66,7 +66,7 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 var restartable = map[string]any{
 	"PHONON.GROUPS":  l{},
 	"PHONON.MEMBERS": l{m{"id", "use1-a"}, m{"id", "use1-b"}},
-	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c does not answer"}}}}},
+	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c is down"}}}}},
 }
 
 func TestMayRestartOutputAndExitCodes(t *testing.T) {
@@ -86,10 +86,10 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		{"use1-a", restartable, exitOK, "yes: node use1-a may be restarted\n", ""},
 		{"use1-a --wait", restartable, exitOK, "yes: ", ""},
 		{"--wait use1-a -o json", restartable, exitOK, `"may_restart": true`, ""},
-		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c does not answer\n", ""},
+		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c is down\n", ""},
 		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
 		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
-		{"use1-a", justStopped, exitFailed, "no: 2 nodes would be down at once: use1-c does not answer\n", ""},
+		{"use1-a", justStopped, exitFailed, "no: 2 nodes would be down at once: use1-c is unreachable\n", ""},
 		{"use1-a --max-down 2", justStopped, exitOK, "yes: ", ""},
 		{"use1-x --wait", restartable, exitUnknown, "", `unknown node "use1-x": the nodes are use1-a, use1-b`},
 		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a quorum"},

@@ -75,7 +75,7 @@ func TestNodeLeaveChecksCapacityOfReceivingNodes(t *testing.T) {
 		for _, tt := range []struct {
 			kind faultKind
 			why  string
-		}{{diskLow, "of disk space"}, {memoryFull, "of memory"}, {nodeDies, "do not answer: east-2"}} {
+		}{{diskLow, "of disk space"}, {memoryFull, "of memory"}, {nodeDies, "are unreachable: east-2"}} {
 			s.inject(tt.kind, "east-2")
 			time.Sleep(3 * time.Second)
 			s.expect(exitOK, tt.why, "node", "leave", "east-1", "--dry-run")

@@ -9,11 +9,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/config/cli"
+	"phonond/cluster/status"
 )
 
 // errUnhealthy is returned when the responding node reports itself or the cluster as unhealthy.
@@ -47,20 +50,42 @@ func (a *app) status() *cobra.Command {
 			if s.BackTo != "" {
 				rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
 			}
-			rows = append(rows, []string{"healthy", strconv.FormatBool(s.Healthy)})
+			rows = append(rows, []string{"healthy", healthText(s)})
 			for _, g := range s.Health {
 				rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
 			}
-			for _, w := range s.Warnings {
-				rows = append(rows, []string{"warning", w})
-			}
-			return rows
+			return append(rows, a.warningRows(s.Warnings, widthsOf(rows)[0]+gap)...)
 		})
 		if err == nil && !s.Healthy {
 			err = errUnhealthy
 		}
 		return err
 	})}
+}
+
+// healthText says what "healthy" covers whenever a reader could doubt it. Scripts read the first word.
+func healthText(s client.Status) string {
+	if !s.Healthy {
+		return "false (not all groups accept writes)"
+	}
+	return noted("true", "all groups accept writes, but see "+plural(len(s.Warnings), "warning")+" below", len(s.Warnings) > 0)
+}
+
+// warningColumns is the width of warnings where there is no terminal to fit them into.
+const warningColumns = 100
+
+// warningRows returns the rows of status for its warnings, whose text starts at column indent.
+func (a *app) warningRows(warnings []string, indent int) (rows [][]string) {
+	for _, text := range warnings {
+		name, lines := "warning", []string{text}
+		if a.out.columns == 0 && a.format != "wide" {
+			lines = cli.Wrap(text, warningColumns-indent)
+		}
+		for _, line := range lines {
+			rows, name = append(rows, []string{name, line}), " " // an empty cell would be printed as a dash
+		}
+	}
+	return rows
 }
 
 // ruleRows returns the rows of status for placement rules such as "eu:=eu-west-1;jobs:=spread".
@@ -110,12 +135,27 @@ func (a *app) members() *cobra.Command {
 		}
 		slices.SortFunc(members, func(x, y client.Member) int { return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID)) })
 		return a.out.view(members, membersTable, func() (rows [][]string) {
+			stateOf := a.nodeStates(ctx)
 			for _, m := range members {
-				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(m.Status, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+				state := status.NodeUp
+				if m.Status != "alive" {
+					state = stateOf(m.ID)
+				}
+				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(state, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
 			}
 			return rows
 		})
 	})}
+}
+
+// nodeStates returns a function that names the state of a node that did not respond. Release 0.3.0 reports no
+// states, and the user may lack the permission to read them: all that is known then is that the node is unreachable.
+func (a *app) nodeStates(ctx context.Context) func(node string) string {
+	read := sync.OnceValues(func() (client.Status, error) { return a.client.Admin().Status(ctx) })
+	return func(node string) string {
+		s, _ := read()
+		return cmp.Or(s.StateOf(node), status.NodeUnreachable)
+	}
 }
 
 // noted appends a note to text if yes is set. A note of one word adds no space, so that a row keeps its columns for awk.
@@ -144,12 +184,16 @@ func (a *app) groups() *cobra.Command {
 			return err
 		}
 		return a.out.view(groups, groupsTable, func() (rows [][]string) {
+			stateOf := a.nodeStates(ctx)
 			for _, g := range groups {
 				term := strconv.FormatUint(g.Term, 10)
 				if len(g.Replicas) == 0 {
 					rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
 				}
 				for _, r := range g.Replicas {
+					if r.State == status.NodeUnreachable && stateOf(r.Node) != status.NodeUp {
+						r.State = stateOf(r.Node)
+					}
 					r.State = noted(r.State, "pinned", r.Node == g.Pinned)
 					rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
 				}

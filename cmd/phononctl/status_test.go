@@ -1,14 +1,49 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"phonond/client"
+	"phonond/client/clienttest"
 )
 
 func TestGroupThatDependsOnRelayClaimsNoSpareVoters(t *testing.T) {
 	g := client.GroupHealth{Readable: true, Writable: true, Spare: 2, FatalNodes: []string{"c-1"}}
 	if got, want := groupHealth(g), "available, but it depends on c-1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTablesNameTheStateThatStatusReports(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{
+		"PHONON.STATUS":  m{"node_states", l{m{"node", "a", "state", "down"}, m{"node", "b", "state", "starting"}}},
+		"PHONON.MEMBERS": l{m{"id", "a", "status", "suspect", "demoted", 1}, m{"id", "b", "status", "dead"}, m{"id", "c", "status", "alive"}},
+		"PHONON.GROUPS":  l{m{"group", "g", "replicas", l{m{"node", "a", "suffrage", "voter", "state", "unreachable"}}}},
+	})
+	for command, wants := range map[string][]string{
+		"members": {"a - down,demoted", "b - starting", "c - up"}, "groups": {"a - voter down"}, "members -o json": {`"status": "suspect"`},
+	} {
+		_, stdout, _ := run(strings.Fields("--addr " + node.Addr + " " + command)...)
+		for _, want := range wants {
+			if !strings.Contains(strings.Join(strings.Fields(stdout), " "), want) {
+				t.Errorf("%s lacks %q:\n%s", command, want, stdout)
+			}
+		}
+	}
+}
+
+func TestStatusExplainsHealthyAndWrapsWarnings(t *testing.T) {
+	const warning = `degraded: node a is down: restart it; only if it will never come back, "phononctl node remove a --force"`
+	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"healthy", true, "warnings", l{warning}}})
+	const want = `healthy        true (all groups accept writes, but see 1 warning below)
+warning        degraded: node a is down: restart it; only if it will never come back,
+               "phononctl node remove a --force"
+`
+	if _, stdout, _ := run("--addr", node.Addr, "status"); !strings.HasSuffix(stdout, want) {
+		t.Errorf("got\n%swant it to end with\n%s", stdout, want)
+	}
+	if _, stdout, _ := run("--addr", node.Addr, "status", "-o", "wide"); !strings.Contains(stdout, warning) {
+		t.Errorf("-o wide wraps the warning:\n%s", stdout)
 	}
 }

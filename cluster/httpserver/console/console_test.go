@@ -57,7 +57,8 @@ func cluster() map[string]any {
 		"bytes", 9000, "payload", xssPayload + "\x00\x80\u202e" + strings.Repeat(" ", shownPayloadBytes) + "the end"}
 	return map[string]any{
 		"REF.RECORDS": l{record}, "REF.INSPECT": l{record}, "REF.INSPECT x GENERATION 8": l{},
-		"PHONON.STATUS":  l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low", xssPayload}},
+		"PHONON.STATUS": l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low", xssPayload},
+			"node_states", l{l{"node", "a-1", "state", "up"}, l{"node", "b-1", "state", "up"}}},
 		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "b-1", "region", "b", "status", "alive"}},
 		"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1", "home_region", "a", "term", 3, "replicas", l{
 			l{"node", "a-1", "suffrage", "voter", "state", "leader", "lag", 0}, l{"node", "b-1", "suffrage", "voter", "state", "follower", "lag", 12}}}},
@@ -186,16 +187,17 @@ func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 		slow = append(slow, 1000+99000*(i/35))
 	}
 	replies := cluster()
-	replies["PHONON.STATUS"] = l{"node", "a-1", "healthy", 1, "warnings", l{"a certificate ends soon", "degraded: a-3 is down", `node a-3 does not answer: run "phononctl node remove a-3"`},
-		"health", l{l{"group", "a", "readable", 1, "writable", 1, "spare", 0, "needed", l{l{"node", "a-1", "why", "group a would stop"}}, "replicas", voters}}}
+	replies["PHONON.STATUS"] = l{"node", "a-1", "healthy", 1, "warnings", l{"a certificate ends soon", "degraded: a-3 is down", `node a-3 is down: run "phononctl node remove a-3"`},
+		"health", l{l{"group", "a", "readable", 1, "writable", 1, "spare", 0, "needed", l{l{"node", "a-1", "why", "group a would stop"}}, "replicas", voters}},
+		"node_states", l{l{"node", "a-1", "state", "up"}, l{"node", "a-2", "state", "up"}, l{"node", "a-3", "state", "down"}}}
 	replies["PHONON.MEMBERS"] = l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "a-2", "region", "a", "status", "alive"}, l{"id", "a-3", "region", "a", "status", "dead"}}
 	replies["PHONON.HISTORY"] = l{l{"node", "a-2", "region", "a", "from", 1_800_000_000, "step", 10, "events", l{},
 		"series", l{l{"what", "sync-p99", "group", "a", "values", slow}, l{"what", "commands", "group", "", "values", slow}}}}
 	page := get(t, open(t, replies), "/",
 		"Degraded:</strong> a-3 is down. One more failure loses quorum in group a.", "A certificate ends soon.", "Only a-2 is safe to restart.",
-		"<code>phononctl node remove a-3</code>", "Node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100 ms (baseline 1.0 ms).", ">Slow<")
-	if n := strings.Count(page, "a-3 is down"); n != 1 {
-		t.Errorf("the overview says %d times that a-3 is down", n)
+		"<code>phononctl node remove a-3</code>", "Node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100 ms (baseline 1.0 ms).", ">Up, slow<", ">Down<")
+	if n := strings.Count(page, "Degraded:"); n != 1 {
+		t.Errorf("the overview says %d times that the cluster is degraded", n)
 	}
 }
 
@@ -231,7 +233,8 @@ func TestVerdictReflectsGroupHealth(t *testing.T) {
 		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
 		o := overview{Deadlocks: new(result[[]client.Deadlock]), Stats: new(result[client.Stats])}
-		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{Status: "alive"}, {Status: "alive"}}
+		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{ID: "a"}, {ID: "b"}}
+		o.Status.NodeStates = []client.NodeState{{Node: "a", State: "up"}, {Node: "b", State: "up"}}
 		if got := o.Verdict(); got != want {
 			t.Errorf("verdict = %v, want %v", got, want)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/client"
+	"phonond/cluster/status"
 )
 
 // figure is a key figure of the front page.
@@ -30,8 +31,8 @@ func (o overview) Figures() []figure {
 			f.Note = unknownNote(o.History.Err)
 		case ok:
 			f.Value = format(v)
-			if down := len(o.down()); down > 0 {
-				f.Note = fmt.Sprintf("%d of %d nodes", len(o.Members)-down, len(o.Members))
+			if up := len(o.nodesIn(status.NodeUp)); up < len(o.Members) {
+				f.Note = fmt.Sprintf("%d of %d nodes", up, len(o.Members))
 			}
 		case len(values) == 0 && len(lines.combined("memory", largest)) == 0:
 			f.Note = "No samples yet"

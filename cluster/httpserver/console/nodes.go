@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/client"
+	"phonond/cluster/status"
 )
 
 // group is the data of the group page.
@@ -20,21 +21,23 @@ type group struct {
 func (g group) Quorum() int { return g.Voters/2 + 1 }
 
 func readGroup(r *request) (any, error) {
+	states := fetch(r, r.Status) // without it, a node that does not respond is unreachable
 	groups, err := r.Groups(r.ctx)
-	if err != nil {
+	if r.parts.Wait(); err != nil {
 		return nil, err
 	}
-	found := topology{Groups: groups}.group(r.query.Get("name"))
+	t := topology{Status: states.value, Groups: groups}
+	found := t.group(r.query.Get("name"))
 	if found == nil {
 		return nil, fmt.Errorf("there is no group %q", r.query.Get("name"))
 	}
 	g := group{Group: *found}
 	var home, away []string
 	for _, replica := range g.Replicas {
-		v := newReplicaView(g.Group, replica)
+		v := t.replicaView(g.Group, replica)
 		g.Members = append(g.Members, v)
 		if v.Suffrage == "voter" {
-			if g.Voters++; v.Role != "offline" {
+			if g.Voters++; !v.Lost {
 				g.VotersUp++
 			}
 		}
@@ -81,10 +84,10 @@ func readNode(r *request) (any, error) {
 	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
 	case t.starting(m.ID) != "":
 		n.Restart = finding{Class: "bad", Text: t.starting(m.ID)}
-	case m.Status != "alive" && t.runsOutOfReach(m.ID):
-		n.Restart = finding{Class: "bad", Text: "The node is running, but out of reach. Check the network between it and " + t.Status.Node}
-	case m.Status != "alive":
-		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
+	case t.state(m.ID) == status.NodeUnreachable:
+		n.Restart = finding{Class: "bad", Text: "The node is unreachable, but may be running. Check the network between it and " + t.Status.Node}
+	case t.state(m.ID) == status.NodeDown:
+		n.Restart = finding{Class: "bad", Text: "The node is down. Start it, or check the network between it and " + t.Status.Node}
 	case n.Unavailable:
 		n.Restart = finding{Class: "bad", Text: "Keep this node running until all groups are available"}
 	case len(needed) > 0:

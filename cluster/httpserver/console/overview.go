@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"phonond/client"
+	"phonond/cluster/status"
 )
 
 // overviewRows limits each list of the front page.
@@ -75,12 +76,11 @@ func (o overview) Verdict() verdict {
 			degraded = append(degraded, g.Group)
 		}
 	}
-	down, nodes := o.down(), ""
-	switch {
-	case o.inMinority() || slices.ContainsFunc(down, o.runsOutOfReach):
-		nodes = o.Status.Node + " cannot reach " + andList(down) + ". "
-	case len(down) > 0:
-		nodes = andList(down) + pick(down, " is", " are") + " down. "
+	nodes := ""
+	for _, state := range []string{status.NodeDown, status.NodeUnreachable, status.NodeStarting} {
+		if ids := o.nodesIn(state); ids != nil {
+			nodes += andList(ids) + pick(ids, " is ", " are ") + state + ". "
+		}
 	}
 	nodes += failedLinks(o.Status.FailedLinks)
 	groups := func(names []string) string { return pick(names, "group ", "groups ") + andList(names) }
@@ -144,7 +144,7 @@ func (o overview) Findings() (list []finding) {
 		name = strings.TrimSuffix(name, ":")
 		f := finding{Class: "warn", Text: text}
 		switch {
-		case kind == "degraded:" && len(o.down()) > 0:
+		case kind == "degraded:" && len(o.nodesIn(status.NodeUp)) < len(o.Members):
 			continue
 		case strings.Contains(text, `"phononctl records --state dead"`):
 			f.Link, f.LinkText = recordsLink(client.RecordDead, ""), "View dead letters"
@@ -177,29 +177,16 @@ func (o overview) Findings() (list []finding) {
 	return list
 }
 
-// Down reports whether any node is down.
-func (o overview) Down() bool { return len(o.down()) > 0 }
-
 // Restarts says which nodes may be restarted.
 func (o overview) Restarts() string {
-	var free []string
-	up := 0
-	for _, m := range o.Members {
-		if m.Status != "alive" {
-			continue
-		}
-		if up++; len(o.Status.RestartObstacles(m.ID, 1)) == 0 {
-			free = append(free, m.ID)
-		}
-	}
+	up := o.nodesIn(status.NodeUp)
+	free := slices.DeleteFunc(slices.Clone(up), func(id string) bool { return len(o.Status.RestartObstacles(id, 1)) > 0 })
 	switch {
-	case len(o.Status.Health) == 0: // release 0.2.0 does not report group health
-		return ""
 	case !o.Status.Healthy:
 		return "Resolve the failure before you restart a running node."
 	case len(free) == 0:
 		return "No node is safe to restart."
-	case len(free) < up:
+	case len(free) < len(up):
 		return "Only " + andList(free) + pick(free, " is safe to restart.", " are safe to restart, one at a time.") + restartHint(o.Slow, "")
 	}
 	return "Any node is safe to restart, one at a time." + restartHint(o.Slow, "")

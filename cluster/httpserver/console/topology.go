@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/cluster/status"
 )
 
 // topology holds the nodes and groups, and their health.
@@ -37,19 +38,19 @@ func (t topology) member(id string) *client.Member {
 	return nil
 }
 
-// down returns the nodes that do not respond.
-func (t topology) down() (ids []string) {
+// state returns the state of a node, such as [status.NodeDown].
+func (t topology) state(id string) string {
+	return cmp.Or(t.Status.StateOf(id), status.NodeUnreachable)
+}
+
+// nodesIn returns the nodes that are in a state.
+func (t topology) nodesIn(state string) (ids []string) {
 	for _, m := range t.Members {
-		if m.Status != "alive" {
+		if t.state(m.ID) == state {
 			ids = append(ids, m.ID)
 		}
 	}
 	return ids
-}
-
-// runsOutOfReach reports whether a node that does not respond is known to be running.
-func (t topology) runsOutOfReach(id string) bool {
-	return len(t.Status.FailedLinks) > 0 && slices.ContainsFunc(t.Status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == id && !n.Down })
 }
 
 // starting returns the warning that says what a starting node waits for, or "".
@@ -62,8 +63,8 @@ func (t topology) starting(id string) string {
 	return ""
 }
 
-// inMinority reports whether this node reaches so few others that it may be the one that is cut off.
-func (t topology) inMinority() bool { return len(t.down()) > 0 && 2*len(t.down()) >= len(t.Members) }
+// inMinority reports whether this node reaches so few others that it may be the one that is partitioned.
+func (t topology) inMinority() bool { return 2*len(t.nodesIn(status.NodeUp)) <= len(t.Members) }
 
 func (t topology) group(name string) *client.Group {
 	if i := slices.IndexFunc(t.Groups, func(g client.Group) bool { return g.Group == name }); i >= 0 {
@@ -82,18 +83,21 @@ type nodeView struct {
 	Replicas []replicaView
 }
 
-// replicaView is a node's replica of a group. A replica that does not respond has no role.
+// replicaView is a node's replica of a group.
 type replicaView struct {
 	client.Replica
 	Group string
-	Role  string // leader, voter, learner or offline
+	Role  string // leader, voter or learner; if the replica does not respond, the state of its node
+	Lost  bool   // the replica does not respond
 }
 
-func newReplicaView(g client.Group, r client.Replica) replicaView {
-	v := replicaView{r, g.Group, r.Suffrage}
+func (t topology) replicaView(g client.Group, r client.Replica) replicaView {
+	v := replicaView{r, g.Group, r.Suffrage, r.State == status.NodeUnreachable}
 	switch {
-	case r.State == "unreachable":
-		v.Role = "offline"
+	case v.Lost && t.state(r.Node) == status.NodeUp: // it has not opened this replica yet
+		v.Role = status.NodeStarting
+	case v.Lost:
+		v.Role = t.state(r.Node)
 	case r.Node == g.Leader:
 		v.Role = "leader"
 	}
@@ -101,22 +105,18 @@ func newReplicaView(g client.Group, r client.Replica) replicaView {
 }
 
 func (t topology) nodeView(m client.Member) nodeView {
-	n := nodeView{Member: m, State: badge{"good", "Up"}}
+	n := nodeView{Member: m, State: badge{"good", capitalized(t.state(m.ID))}}
 	switch {
-	case t.starting(m.ID) != "":
-		n.State = badge{"bad", "Starting"}
-	case m.Status != "alive" && (t.inMinority() || t.runsOutOfReach(m.ID)):
-		n.State = badge{"bad", "Unreachable"}
-	case m.Status != "alive":
-		n.State = badge{"bad", "Down"}
+	case t.state(m.ID) != status.NodeUp:
+		n.State.Class = "bad"
 	case m.Demoted:
-		n.State = badge{"warn", "Rejoining"}
+		n.State = badge{"warn", "Up, demoted"}
 	case len(slowOn(t.Slow, m.ID)) > 0:
-		n.State = badge{"warn", "Slow"}
+		n.State = badge{"warn", "Up, slow"}
 	}
 	for _, g := range t.Groups {
 		if i := slices.IndexFunc(g.Replicas, func(r client.Replica) bool { return r.Node == m.ID }); i >= 0 {
-			n.Replicas = append(n.Replicas, newReplicaView(g, g.Replicas[i]))
+			n.Replicas = append(n.Replicas, t.replicaView(g, g.Replicas[i]))
 		}
 	}
 	return n

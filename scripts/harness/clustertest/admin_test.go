@@ -149,7 +149,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 			t.Error("no group has a replica on east-1")
 		}
 		status, err := admin.Status(ctx)
-		if all := strings.Join(status.Warnings, "\n"); err != nil || !status.Healthy || !strings.Contains(all, "node east-1 does not answer") {
+		if all := strings.Join(status.Warnings, "\n"); err != nil || !status.Healthy || !strings.Contains(all, "node east-1 is down") {
 			t.Errorf("status: %+v, %v", status, err)
 		}
 	}, twoByTwo...)

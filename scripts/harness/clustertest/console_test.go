@@ -99,7 +99,7 @@ func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 		for _, path := range paths {
 			expectText(t, path+" without quorum", c.read("us-1", path), append(emptyAnswers, "could not be loaded")...)
 		}
-		expectText(t, "the overview", c.read("us-1", "/"), append(emptyAnswers, "Unavailable: us-1 cannot reach us-2 and us-3.", "Locks held Unknown", "Deadlocks are unknown", "!safe to restart")...)
+		expectText(t, "the overview", c.read("us-1", "/"), append(emptyAnswers, "Unavailable: us-2 and us-3 are unreachable.", "Locks held Unknown", "Deadlocks are unknown", "!safe to restart")...)
 	}, Region{"us", 3})
 }
 
@@ -164,8 +164,8 @@ func TestConsoleRemembersDeadNodeAndDoesNotCountOnIt(t *testing.T) {
 		c.Crash("us-2")
 		time.Sleep(time.Minute)
 		expectText(t, "the overview", c.read("us-1", "/"), "Degraded: us-2 is down. One more failure loses quorum")
-		expectText(t, "the group", c.read("us-1", "/group?name=us"), "us-2 us offline voter", "2 of 3 up", "New leader us-3 Transfer")
-		expectText(t, "its history", c.read("us-1", "/hour?node=us-2"), "Memory node us-2", "The node has started", "The node is unreachable")
+		expectText(t, "the group", c.read("us-1", "/group?name=us"), "us-2 us voter, down", "2 of 3 up", "New leader us-3 Transfer")
+		expectText(t, "its history", c.read("us-1", "/hour?node=us-2"), "Memory node us-2", "The node has started", "The node is down")
 		c.Start("us-2")
 		c.WaitReady("us-2")
 		time.Sleep(20 * time.Second)

@@ -77,7 +77,7 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 		r.waitStatus("c-1", "the goal is not met", func(s client.Status) bool {
 			g := healthOf(s, "a")
 			return s.Healthy && s.GoalUnmet && slices.Equal(g.FatalRegions, []string{"b"}) && len(g.FatalNodes) == 0 && len(s.FailedLinks) == 0 &&
-				warns(s, `^the survival goal is not met, because `+dead+` does not answer: losing region b would stop groups? (system, )?a\b`) &&
+				warns(s, `^the survival goal is not met, because `+dead+` is down: losing region b would stop groups? (system, )?a\b`) &&
 				warns(s, `^repair will replace the votes of `+dead+` in [34]\ds at the earliest \(repair_after is 1m0s\)`)
 		})
 		r.expectPage("a-1", "/metrics?", `\nphonond_group_goal_met{group="a"} 0\n`, `\nphonond_group_fatal_failure{failure="region b",group="a"} 1\n`)
@@ -101,7 +101,7 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 		}
 		r.Start(dead)
 		r.waitStatus("c-1", "the pause keeps the node demoted", func(s client.Status) bool {
-			return warns(s, "^node "+dead+" is back, but stays demoted: membership changes are paused")
+			return warns(s, "^node "+dead+" is up, but stays demoted: membership changes are paused")
 		})
 	})
 }
@@ -187,12 +187,12 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 			time.Sleep(reportDelay)
 			r.waitStatus("b-1", "the leader is out of reach", func(s client.Status) bool {
 				return !s.Healthy && !warns(s, "election|recover|restart|has no leader") && s.Needs("a-1") != nil &&
-					warns(s, `^group a cannot be reached: its leader a-1 does not answer node b-1, but is followed by .*c-1`) &&
+					warns(s, `^group a cannot be reached: its leader a-1 is unreachable from node b-1, but is followed by .*c-1`) &&
 					warns(s, `^the link between node b-1 and region a has been down for \d+s, and no node relays`)
 			})
 			r.expectNoRecovery("b-1")
-			r.expectPage("b-1", "/?", "b-1 cannot reach a-1", ">Unreachable<", "!(is|are) down", "!>Down<")
-			r.expectPage("b-1", "/node?name=a-1&", "The node is running", "!Start it")
+			r.expectPage("b-1", "/?", "a-1 (and .* are|is) unreachable|a-1, .* are unreachable", ">Unreachable<", "!(is|are) down", "!>Down<")
+			r.expectPage("b-1", "/node?name=a-1&", "may be running", "!Start it")
 			r.expectPage("b-1", "/metrics?", `\nphonond_serving 0\n`)
 		})
 	}
@@ -266,7 +266,7 @@ func TestPinnedLeaderIsShown(t *testing.T) {
 			r.t.Fatal(err)
 		}
 		r.waitStatus("b-1", "group a is pinned", func(s client.Status) bool {
-			return healthOf(s, "a").Pinned == "c-1" && warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) && !warns(s, "returns automatically")
+			return healthOf(s, "a").Pinned == "c-1" && warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) && !warns(s, "instead of its home")
 		})
 		if groups, err := admin.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g client.Group) bool { return g.Group == "a" && g.Pinned == "c-1" }) {
 			r.t.Errorf("groups = %+v, %v; want group a pinned to c-1", groups, err)

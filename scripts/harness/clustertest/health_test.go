@@ -84,7 +84,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		for _, name := range []string{"east-1", "east-2"} {
 			c.waitStatus(name, "no group can be written", func(s client.Status) bool {
 				return !s.Healthy && len(s.Health) == 2 && s.Health[0].Readable && !s.Health[0].Writable && s.Health[1].Readable && !s.Health[1].Writable &&
-					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 does not answer")
+					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 is down")
 			})
 			if err := c.Node(name).ReadyNow(t.Context(), "east"); err == nil || !strings.Contains(err.Error(), "group east cannot be written") {
 				t.Errorf("readiness of %s for group east = %v, want not writable", name, err)
@@ -231,7 +231,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 			c.recover(operator, "east")
 			c.waitStatus("east-1", "the other nodes need a restart", func(s client.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
-				return strings.Contains(all, "node east-2 does not answer") && strings.Contains(all, "node east-3 does not answer") &&
+				return strings.Contains(all, "node east-2 is unreachable") && strings.Contains(all, "node east-3 is unreachable") &&
 					strings.Count(all, "restart it") == 2 && !strings.Contains(all, "add nodes")
 			})
 			for _, name := range others {

@@ -17,7 +17,7 @@
   const show = () => {
     const age = Date.now() - readAt, seconds = Math.round(age / 1000), paused = pause()
     const old = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
-    const [tone, state, why] = failed ? ['bad', 'Offline', 'Disconnected from the node'] : paused ? ['warn', 'Paused', paused] :
+    const [tone, state, why] = failed ? ['bad', 'Disconnected', 'Disconnected from the node'] : paused ? ['warn', 'Paused', paused] :
       age > outdatedAfter ? ['warn', 'Waiting', 'Waiting for the node'] : main.dataset.failed ? ['bad', main.dataset.failed, ''] : ['good', 'Live', '']
     button.className = banner.className = tone
     button.textContent = `${state} · ${old} ago`

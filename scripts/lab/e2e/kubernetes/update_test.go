@@ -37,7 +37,7 @@ func TestUpdateScriptFailsInsteadOfWaitingForEver(t *testing.T) {
 		{"exec is forbidden", "exec", "1", "Error from server (Forbidden): pods/exec", "", atOnce},
 		{"eviction is forbidden", "create", "1", "Error from server (Forbidden): pods/eviction", "", atOnce},
 		{"two budgets", "create", "1", "This pod has more than one PodDisruptionBudget", "", atOnce},
-		{"unsafe restart", "exec", "1", "no: phonond-1 does not answer", "", atTimeout},
+		{"unsafe restart", "exec", "1", "no: phonond-1 is down", "", atTimeout},
 		{"stopping container, Docker", "exec", "126", "OCI runtime exec failed: cannot exec in a stopped container", "", atTimeout},
 		{"dead worker", "exec", "1", "error dialing backend", "", atTimeout},
 		{"password not reloaded yet", "exec", "3", "WRONGPASS", "", atTimeout},

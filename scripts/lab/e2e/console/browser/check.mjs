@@ -120,7 +120,7 @@ const loads = async (_, page) => {
   await page.locator('main:not(:has(.failure, .unknown))').waitFor(patience)
 }
 const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
-const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No records|No such client|It holds no|It waits for no/
+const claimsNothing = /Not held|No lock|No session|No resource|No process|No unclaimed|No records|No such client|It holds no|It waits for no/
 
 async function checkRefresh(page, open, main) {
   const live = page.locator('#live'), refreshed = () => page.evaluate(() => new Promise(done => addEventListener('refreshed', () => done(), { once: true })))
@@ -227,7 +227,7 @@ const stages = {
 
   async degraded() {
     await awaitOverview('Degraded: west-2 is down')
-    await asAdmin(async (page, open, main) => { await open('/hour'); await main.getByText('The node is unreachable').first().waitFor(patience) })
+    await asAdmin(async (page, open, main) => { await open('/hour'); await main.getByText('The node is down').first().waitFor(patience) })
     if (SHORT !== 'true') await lookAtAll('degraded', 'default', PASSWORD, loads)
   },
 

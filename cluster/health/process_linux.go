@@ -1,4 +1,4 @@
-package info
+package health
 
 import (
 	"bytes"
@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-func readUsage() (u processUsage) {
+// ReadProcess measures this process.
+func ReadProcess() (u Process) {
 	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if fields := bytes.Fields(text); len(fields) > 1 {
 			pages, _ := strconv.ParseInt(string(fields[1]), 10, 64)
-			u.resident = pages * int64(os.Getpagesize())
+			u.Resident = pages * int64(os.Getpagesize())
 		}
 	}
 	var info syscall.Sysinfo_t
 	if syscall.Sysinfo(&info) == nil {
-		u.machine = int64(info.Totalram) * int64(info.Unit)
+		u.Machine = int64(info.Totalram) * int64(info.Unit)
 	}
 	var r syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &r) == nil {
-		u.system, u.user = time.Duration(r.Stime.Nano()), time.Duration(r.Utime.Nano())
+		u.System, u.User = time.Duration(r.Stime.Nano()), time.Duration(r.Utime.Nano())
 	}
 	return u
 }

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package health
+
+// ReadProcess measures this process, on Linux only.
+func ReadProcess() Process { return Process{} }

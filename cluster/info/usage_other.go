@@ -1,5 +1,0 @@
-//go:build !linux
-
-package info
-
-func readUsage() processUsage { return processUsage{} }
