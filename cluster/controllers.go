@@ -64,7 +64,7 @@ func (n *Node) wireControllers(clocks *clocksync.Clocks) {
 	c.migrator = migration.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.backend.table, Peers: n.peers, Survey: &n.survey, Router: n.backend.router.Load,
 		Groups: n.localGroups, OnFinish: n.commands.admin.AnnounceMigration, Limits: migration.DefaultLimits(),
-		KeyCommands: func() int64 { return n.clients.server.KeyCommands() },
+		KeyCommands: func() int64 { return n.clients.server.Meter().KeyCommands() },
 	}
 	if hook := hooks.Of(n.cfg.Network).Migration; hook != nil {
 		hook(&c.migrator.Limits)

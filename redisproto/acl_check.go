@@ -26,7 +26,7 @@ func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
 	}
 	c.srv.denials.note(c, denial{reason: reasons[why], context: context, object: objectOf(e, what), user: u.Name})
 	c.auditDenied(e.spec, args)
-	c.reject(e, deniedText(why, e))
+	c.reject(e.spec, deniedText(why, e))
 	return true
 }
 

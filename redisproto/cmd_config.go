@@ -82,9 +82,10 @@ func configRewrite(*Client, [][]byte) resp.Value {
 }
 
 // CONFIG RESETSTAT
+//
+// It keeps the slow log and the latency events, which SLOWLOG RESET and LATENCY RESET delete.
 func configResetStat(c *Client, _ [][]byte) resp.Value {
-	c.srv.stats.reset()
-	c.srv.meter.reset()
+	c.srv.meter.Reset()
 	if c.srv.cfg.ResetStats != nil {
 		c.srv.cfg.ResetStats()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/stats"
 )
 
 // maxSpikes is how many samples of an event are kept, as in Redis.
@@ -33,12 +34,6 @@ type event struct {
 
 // spike is a latency sample: its Unix time in seconds, and the command's duration in ms.
 type spike struct{ at, ms int64 }
-
-func (l *latencies) init() { l.events = map[string]*event{} }
-
-func (l *latencies) settings() []Setting {
-	return []Setting{Number("latency-monitor-threshold", &l.threshold, 0, 1<<63-1)}
-}
 
 func (l *latencies) note(spec *command.Spec, took time.Duration) {
 	threshold, ms := l.threshold.Load(), took.Milliseconds()
@@ -70,7 +65,7 @@ func (l *latencies) note(spec *command.Spec, took time.Duration) {
 
 // LATENCY LATEST
 func latencyLatest(c *Client, _ [][]byte) resp.Value {
-	l := &c.srv.meter.latency
+	l := &c.srv.latency
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var list []resp.Value
@@ -84,7 +79,7 @@ func latencyLatest(c *Client, _ [][]byte) resp.Value {
 
 // LATENCY HISTORY event
 func latencyHistory(c *Client, args [][]byte) resp.Value {
-	l := &c.srv.meter.latency
+	l := &c.srv.latency
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var list []resp.Value
@@ -98,7 +93,7 @@ func latencyHistory(c *Client, args [][]byte) resp.Value {
 
 // LATENCY RESET [event [event ...]]
 func latencyReset(c *Client, args [][]byte) resp.Value {
-	l := &c.srv.meter.latency
+	l := &c.srv.latency
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := len(l.events)
@@ -115,7 +110,7 @@ func latencyReset(c *Client, args [][]byte) resp.Value {
 //
 // Each column is a sample: its height shows the duration, the text below it the age.
 func latencyGraph(c *Client, args [][]byte) resp.Value {
-	l := &c.srv.meter.latency
+	l := &c.srv.latency
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.events[string(args[2])]
@@ -176,7 +171,7 @@ func shortAge(s int64) string {
 
 // LATENCY DOCTOR
 func latencyDoctor(c *Client, _ [][]byte) resp.Value {
-	l := &c.srv.meter.latency
+	l := &c.srv.latency
 	if l.threshold.Load() == 0 {
 		return verbatim("Latency monitoring is off on this node. CONFIG SET latency-monitor-threshold <milliseconds> turns it on.\n")
 	}
@@ -202,9 +197,9 @@ func latencyDoctor(c *Client, _ [][]byte) resp.Value {
 // LATENCY HISTOGRAM [command [command ...]]
 func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	var list []resp.Value
-	for _, m := range c.srv.meter.used() {
-		if m.calls.Load() > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool { return namesCommand(string(a), m.name) })) {
-			list = append(list, resp.Str(m.name), m.histogram())
+	for _, m := range c.srv.meter.Commands() {
+		if m.Calls > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool { return namesCommand(string(a), m.Name) })) {
+			list = append(list, resp.Str(m.Name), histogram(&m))
 		}
 	}
 	return resp.Pairs(list...)
@@ -217,14 +212,14 @@ func namesCommand(asked, name string) bool {
 }
 
 // histogram returns the call count and the cumulative latency distribution, in microseconds.
-func (s *commandStats) histogram() resp.Value {
+func histogram(c *stats.CommandCounts) resp.Value {
 	var pairs []resp.Value
 	seen := int64(0)
-	for i := range s.buckets {
-		if n := s.buckets[i].Load(); n > 0 {
+	for i, n := range c.Buckets {
+		if n > 0 {
 			seen += n
-			pairs = append(pairs, resp.Int64(LatencyBucketBound(i).Microseconds()), resp.Int64(seen))
+			pairs = append(pairs, resp.Int64(stats.BucketBound(i).Microseconds()), resp.Int64(seen))
 		}
 	}
-	return resp.Pairs(resp.Str("calls"), resp.Int64(s.calls.Load()), resp.Str("histogram_usec"), resp.Pairs(pairs...))
+	return resp.Pairs(resp.Str("calls"), resp.Int64(c.Calls), resp.Str("histogram_usec"), resp.Pairs(pairs...))
 }

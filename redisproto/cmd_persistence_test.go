@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"phonond/redisproto/resp"
 )
 
 func TestPersistenceCommandRepliesMatchRedis(t *testing.T) {
@@ -51,7 +49,7 @@ func TestErrorStatsEscapeInfoSeparators(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Close()
-	srv.meter.countError(resp.Err("my:own#error happened"))
+	srv.meter.Reject(nil, "my:own#error happened")
 	if list := srv.InfoErrorStats(); len(list) != 1 || list[0].Name != "errorstat_my_own_error" {
 		t.Errorf("errorstats = %v, want only errorstat_my_own_error", list)
 	}

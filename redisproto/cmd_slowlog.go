@@ -35,24 +35,12 @@ type slowEntry struct {
 	addr, name string
 }
 
-func (l *slowlog) init() {
-	l.threshold.Store(10_000)
-	l.length.Store(128)
-}
-
-func (l *slowlog) settings() []Setting {
-	return []Setting{
-		Number("slowlog-log-slower-than", &l.threshold, -1, 1<<63-1),
-		Number("slowlog-max-len", &l.length, 0, 1<<63-1),
-	}
-}
-
 // note adds a command to the slow log if it was slow.
-func (l *slowlog) note(c *Client, spec *command.Spec, args [][]byte, took time.Duration) {
+func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, addr, name string) {
 	if slow := l.threshold.Load(); slow < 0 || took.Microseconds() < slow || spec.Has(command.NoSlowlog) {
 		return
 	}
-	e := slowEntry{at: time.Now(), took: took, args: abridged(spec, args), addr: c.addr, name: c.name}
+	e := slowEntry{at: time.Now(), took: took, args: abridged(spec, args), addr: addr, name: name}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.id = l.nextID
@@ -99,7 +87,7 @@ func slowlogGet(c *Client, args [][]byte) resp.Value {
 		}
 		count = n
 	}
-	l := &c.srv.meter.slow
+	l := &c.srv.slowlog
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if count < 0 || count > int64(len(l.entries)) {
@@ -116,7 +104,7 @@ func slowlogGet(c *Client, args [][]byte) resp.Value {
 
 // SLOWLOG LEN
 func slowlogLen(c *Client, _ [][]byte) resp.Value {
-	l := &c.srv.meter.slow
+	l := &c.srv.slowlog
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return resp.Int(len(l.entries))
@@ -124,7 +112,7 @@ func slowlogLen(c *Client, _ [][]byte) resp.Value {
 
 // SLOWLOG RESET
 func slowlogReset(c *Client, _ [][]byte) resp.Value {
-	l := &c.srv.meter.slow
+	l := &c.srv.slowlog
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = nil

@@ -142,7 +142,7 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 	}
 	if m.bytes+size > c.srv.cfg.MaxMulti || len(m.queue) >= c.srv.cfg.MaxMultiCommands {
 		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // mark the transaction as full, so that later commands are rejected too
-		c.reject(e, resp.Err("ERR the transaction is too big; split it into smaller ones"))
+		c.reject(e.spec, resp.Err("ERR the transaction is too big; split it into smaller ones"))
 		return
 	}
 	m.bytes += size

@@ -184,10 +184,11 @@ func (s *Server) newSettings() map[string]Setting {
 		Number("tracking-table-max-keys", &s.trackingTable.limit, 0, 1<<62),
 		Number("busy-reply-threshold", &t.busy, 0, math.MaxInt64), Number("lua-time-limit", &t.busy, 0, math.MaxInt64),
 		s.requirePass(),
+		Number("slowlog-log-slower-than", &s.slowlog.threshold, -1, math.MaxInt64),
+		Number("slowlog-max-len", &s.slowlog.length, 0, math.MaxInt64),
+		Number("latency-monitor-threshold", &s.latency.threshold, 0, math.MaxInt64),
 	)
 	add(Fixed("aclfile", ""), Fixed("acl-pubsub-default", "resetchannels"), Number("acllog-max-len", &s.denials.max, 0, 1<<20))
-	add(s.meter.slow.settings()...)
-	add(s.meter.latency.settings()...)
 	add(c.Settings...)
 	return rows
 }

@@ -101,7 +101,7 @@ type localReply struct {
 type output struct {
 	buf      []byte  // the encoded replies; nil if there are none
 	pooled   *[]byte // backing array of buf, from the outputs pool
-	commands int64   // commands run since the last flush, not yet added to [Stats]
+	commands int64   // commands run since the last flush, not yet added to [stats.Counters]
 	unsent   int64   // approximate size of the replies not yet encoded into buf
 	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit

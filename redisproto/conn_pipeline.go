@@ -45,7 +45,7 @@ func (c *Client) sendReplies(now time.Time) {
 	c.flush()
 	c.lastActive.Store(now.UnixMilli())
 	c.srv.stats.Commands.Add(c.out.commands)
-	c.srv.rates.note(now)
+	c.srv.stats.Sample(now)
 	c.out.commands = 0
 }
 
@@ -85,24 +85,24 @@ func (c *Client) dispatch(args [][]byte) {
 		if e.spec.Name == "exec" {
 			c.feedMonitors(e.spec, c.db, args) // monitors see an invalid EXEC, because it still discards the transaction
 		}
-		c.reject(e, resp.ErrArity(e.spec.Name))
+		c.reject(e.spec, resp.ErrArity(e.spec.Name))
 	case c.multi != nil && e.spec.Has(command.NoMulti):
-		c.reject(e, resp.Err("ERR Command not allowed inside a transaction"))
+		c.reject(e.spec, resp.Err("ERR Command not allowed inside a transaction"))
 	case c.account.perms.Load() == nil && !e.spec.Has(command.NoAuth):
 		c.auditDenied(e.spec, args)
-		c.reject(e, resp.ErrNoAuth)
+		c.reject(e.spec, resp.ErrNoAuth)
 	case c.blockedBySubscription(e):
-		c.reject(e, errSubscriberMode(e))
+		c.reject(e.spec, errSubscriberMode(e))
 	case c.monitoring && e.run == nil:
-		c.reject(e, resp.Err("ERR Replica can't interact with the keyspace"))
+		c.reject(e.spec, resp.Err("ERR Replica can't interact with the keyspace"))
 	case c.longKey(e.spec, args):
 		c.srv.stats.KeyLimit.Add(1)
-		c.reject(e, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
+		c.reject(e.spec, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
 	case c.rejectIfGated(e, args):
 	case c.multi != nil && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.db, Args: args}):
-		c.reject(e, resp.ErrNoMemory)
+		c.reject(e.spec, resp.ErrNoMemory)
 	case !c.inLoop.executes && c.srv.pause.Load() != nil && !c.waitWhilePaused(e.spec):
 	case c.multi != nil && !e.unqueued:
 		c.enqueue(e, args)
@@ -115,7 +115,7 @@ func (c *Client) dispatch(args [][]byte) {
 func (c *Client) rejectIfTooLong(e *entry, args [][]byte) bool {
 	errReply := e.spec.TooLong(args)
 	if errReply != "" {
-		c.reject(e, resp.Err(errReply))
+		c.reject(e.spec, resp.Err(errReply))
 	}
 	return errReply != ""
 }
@@ -130,21 +130,21 @@ func (c *Client) rejectIfGated(e *entry, args [][]byte) bool {
 	if errReply.Kind == resp.None {
 		return false
 	}
-	c.reject(e, errReply)
+	c.reject(e.spec, errReply)
 	return true
 }
 
 // reject answers a command with an error instead of executing it. Inside MULTI that makes EXEC fail; a rejected
 // EXEC discards the transaction.
-func (c *Client) reject(e *entry, errReply resp.Value) {
+func (c *Client) reject(spec *command.Spec, errReply resp.Value) {
 	if c.multi != nil {
 		c.multi.aborted = true
 	}
-	if e != nil && e.spec.Name == "exec" {
+	if spec != nil && spec.Name == "exec" {
 		c.leaveMulti()
 		errReply = resp.Err("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(errReply.Str, "ERR "))
 	}
-	c.srv.meter.reject(e, errReply)
+	c.srv.meter.Reject(spec, errReply.Str)
 	c.reply(errReply)
 }
 
@@ -302,6 +302,14 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 		}
 	}
 	return replies[:len(calls)]
+}
+
+// record counts a call. For a batched one, took is an equal share of the batch's duration.
+func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, took time.Duration) {
+	if c.srv.meter.Record(spec, args, &reply, took) {
+		c.srv.slowlog.note(spec, args, took, c.addr, c.name)
+		c.srv.latency.note(spec, took)
+	}
 }
 
 // recordCalls adds the pending calls, which were executed as one batch, to the command statistics.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"phonond/redisproto/stats"
 )
 
 const (
@@ -38,7 +40,7 @@ type replyQueue struct {
 	wg          *sync.WaitGroup // the server's wait group, which tracks the sending goroutine
 	ctx         context.Context // the server's context; its cancellation closes the connection
 	open        context.Context // cancelled when shutdown starts
-	stats       *Stats
+	stats       *stats.Counters
 	buffers     *buffers     // the buffer memory budget shared by all clients
 	limit       atomic.Int64 // maximum number of queued bytes
 	waiting     atomic.Int64 // current number of queued bytes

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"phonond/redisproto/stats"
 )
 
 // The write side is shut down only after the queue is drained.
@@ -24,7 +26,7 @@ func TestCloseWriteSendsQueuedRepliesFirst(t *testing.T) {
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	o := &replyQueue{Conn: conn, timeout: time.Minute, wg: &wg, ctx: t.Context(), stats: new(Stats), buffers: new(buffers), queued: true}
+	o := &replyQueue{Conn: conn, timeout: time.Minute, wg: &wg, ctx: t.Context(), stats: new(stats.Counters), buffers: new(buffers), queued: true}
 	o.limit.Store(1 << 20)
 	for range 100 {
 		if _, err := o.Write([]byte("+OK\r\n")); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
+	"phonond/redisproto/stats"
 )
 
 const (
@@ -31,7 +32,7 @@ type wire struct {
 	client           *Client
 	tls              *secureConn // nil on a plain connection
 	in               respcodec.Reader
-	stats            *Stats
+	stats            *stats.Counters
 	tune             *tunables
 	handshakeTimeout time.Duration // timeout of the TLS handshake
 

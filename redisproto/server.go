@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"phonond/redisproto/acl"
+	"phonond/redisproto/command"
+	"phonond/redisproto/stats"
 )
 
 // ErrServerClosed is returned by Serve after Shutdown or Close.
@@ -40,15 +42,16 @@ type Server struct {
 	cfg           Config
 	backend       Backend
 	table         *table
-	stats         Stats
+	stats         stats.Counters
 	hub           hub
 	trackingTable trackingTable
 	tune          tunables
-	meter         meter
+	meter         *stats.Meter
+	slowlog       slowlog
+	latency       latencies
 	buffers       buffers
 	pause         atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
-	rates         rates
-	loops         []*eventLoop // the event loops; clients are assigned to them by id
+	loops         []*eventLoop          // the event loops; clients are assigned to them by id
 
 	peakMemory atomic.Int64 // highest memory use that MEMORY STATS has seen, in bytes
 
@@ -123,8 +126,14 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s.buffers.limit.Store(int64(cfg.MaxBuffers))
 	s.buffers.evictLargest = s.evictLargest
 	s.trackingTable.init(s, cfg.MaxTracked)
-	s.meter.init(s.table)
-	s.rates.stats = &s.stats
+	var specs []*command.Spec
+	for _, e := range s.table.all() {
+		specs = append(specs, e.spec)
+	}
+	s.meter = stats.NewMeter(&s.stats, specs)
+	s.slowlog.threshold.Store(10_000)
+	s.slowlog.length.Store(128)
+	s.latency.events = map[string]*event{}
 	for range cmp.Or(cfg.loops, 1+runtime.GOMAXPROCS(0)/coresPerLoop) {
 		s.loops = append(s.loops, &eventLoop{srv: s})
 	}

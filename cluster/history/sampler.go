@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/redisproto"
+	"phonond/redisproto/stats"
 )
 
 // Source provides a node's values for the history. Only Down may block.
@@ -96,7 +97,7 @@ func (s *Sampler) values() map[Name]int64 {
 	seconds := int64(SampleInterval / time.Second)
 	v := s.resources()
 	if server := s.Server(); server != nil {
-		calls := server.LatencyHistogram()
+		calls := server.Meter().LatencyHistogram()
 		since := make([]int64, len(calls))
 		total := int64(0)
 		for i, n := range calls {
@@ -106,7 +107,7 @@ func (s *Sampler) values() map[Name]int64 {
 			total += since[i]
 		}
 		s.calls = calls
-		top := func(i int) int64 { return redisproto.LatencyBucketBound(i).Microseconds() }
+		top := func(i int) int64 { return stats.BucketBound(i).Microseconds() }
 		v[Name{What: "commands"}] = total / seconds
 		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
 		v[Name{What: "clients"}] = int64(server.ClientCount())

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
 	"phonond/redisproto"
+	"phonond/redisproto/stats"
 )
 
 // collector reads a Source on each scrape.
@@ -119,24 +120,23 @@ func (s sink) histogram(r *Definition, sum time.Duration, bounds []time.Duration
 }
 
 func (s sink) server(server *redisproto.Server) {
-	bounds := redisproto.CommandBounds()
-	for _, c := range server.CommandCounts() {
+	bounds := stats.CoarseBounds()
+	for _, c := range server.Meter().Commands() {
 		s.set(commands, float64(c.Calls-c.Failed), c.Name, "ok")
 		s.set(commands, float64(c.Failed), c.Name, "failed")
 		s.set(commands, float64(c.Rejected), c.Name, "rejected")
-		s.histogram(commandDuration, c.Took, bounds, c.Counts, c.Name)
+		s.histogram(commandDuration, c.Took, bounds, c.Coarse(), c.Name)
 	}
-	for kind, n := range server.ErrorCounts() {
+	for kind, n := range server.Meter().Errors() {
 		s.set(errorReplies, float64(n), kind)
 	}
-	hits, misses := server.KeyspaceLookups()
-	s.set(keyReads, float64(hits), "hit")
-	s.set(keyReads, float64(misses), "miss")
+	n := server.Stats()
+	s.set(keyReads, float64(n.KeyspaceHits.Load()), "hit")
+	s.set(keyReads, float64(n.KeyspaceMisses.Load()), "miss")
 	s.set(clients, float64(server.ClientCount()))
 	s.set(clientsMax, float64(server.MaxClients()))
 	s.set(clientsBlocked, float64(server.Blocked()))
 	s.set(clientBuffers, float64(server.ClientBuffers()))
-	n := server.Stats()
 	s.set(connections, float64(n.Connections.Load()), "accepted")
 	s.set(connections, float64(n.Rejected.Load()), "refused")
 	for limit, count := range map[string]int64{

@@ -2,50 +2,24 @@ package redisproto
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
-	"sync/atomic"
-)
+	"time"
 
-// Stats counts events since the server was created or since the last CONFIG RESETSTAT. All
-// fields may be read at any time.
-type Stats struct {
-	Connections     atomic.Int64 // connections accepted
-	Rejected        atomic.Int64 // connections rejected by maxclients or protected mode
-	Commands        atomic.Int64 // commands received, including those answered with an error
-	InputBytes      atomic.Int64 // bytes received, after decryption
-	OutputBytes     atomic.Int64 // bytes sent, after encryption
-	ProtocolErrors  atomic.Int64 // connections closed for invalid bytes or a command over a limit
-	Evicted         atomic.Int64 // connections closed because Config.MaxBuffers was reached
-	QueryLimit      atomic.Int64 // ProtocolErrors caused by an oversized command
-	IdleTimeouts    atomic.Int64 // connections closed because the client was idle
-	WriteTimeouts   atomic.Int64 // connections closed because the client read its replies too slowly
-	Outages         atomic.Int64 // connections closed because of Config.CloseOnOutage
-	KeyLimit        atomic.Int64 // commands rejected for an oversized key
-	ValueLimit      atomic.Int64 // commands rejected because the resulting string would be too long
-	OutputLimit     atomic.Int64 // connections closed because too many replies or messages were queued
-	AuthFailures    atomic.Int64 // wrong passwords
-	Panics          atomic.Int64 // connections closed because a command panicked, which is a defect
-	AcceptErrors    atomic.Int64 // failed accepts, for example for lack of file descriptors
-	UnknownCommands atomic.Int64
-}
+	"phonond/redisproto/stats"
+)
 
 // Field is one line of INFO.
 type Field struct{ Name, Value string }
 
 func field(name string, n int64) Field { return Field{name, strconv.FormatInt(n, 10)} }
 
-func (s *Stats) reset() {
-	for _, n := range []*atomic.Int64{
-		&s.Connections, &s.Rejected, &s.Commands, &s.InputBytes, &s.OutputBytes, &s.ProtocolErrors,
-		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.Outages, &s.KeyLimit, &s.ValueLimit, &s.OutputLimit,
-		&s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands,
-	} {
-		n.Store(0)
-	}
-}
-
 // Stats returns the server's counters.
-func (s *Server) Stats() *Stats { return &s.stats }
+func (s *Server) Stats() *stats.Counters { return &s.stats }
+
+// Meter returns the server's counters by command.
+func (s *Server) Meter() *stats.Meter { return s.meter }
 
 // ClientCount returns how many connections are open.
 func (s *Server) ClientCount() int {
@@ -77,24 +51,25 @@ func (s *Server) ClientBuffers() int64 { return s.buffers.held.Load() }
 // InfoStats returns this package's share of the fields in the "stats" section of INFO.
 func (s *Server) InfoStats() []Field {
 	keys, items, prefixes := s.trackingTable.counts()
+	commands, input, output := s.stats.Rates(time.Now())
 	return []Field{
 		field("total_connections_received", s.stats.Connections.Load()),
 		field("total_commands_processed", s.stats.Commands.Load()),
-		field("instantaneous_ops_per_sec", s.rates.commands()),
-		{"instantaneous_input_kbps", fmt.Sprintf("%.2f", s.rates.input())},
-		{"instantaneous_output_kbps", fmt.Sprintf("%.2f", s.rates.output())},
+		field("instantaneous_ops_per_sec", int64(commands)),
+		{"instantaneous_input_kbps", fmt.Sprintf("%.2f", input/1024)},
+		{"instantaneous_output_kbps", fmt.Sprintf("%.2f", output/1024)},
 		field("total_net_input_bytes", s.stats.InputBytes.Load()),
 		field("total_net_output_bytes", s.stats.OutputBytes.Load()),
 		field("rejected_connections", s.stats.Rejected.Load()),
-		field("keyspace_hits", s.meter.hits.Load()),
-		field("keyspace_misses", s.meter.misses.Load()),
+		field("keyspace_hits", s.stats.KeyspaceHits.Load()),
+		field("keyspace_misses", s.stats.KeyspaceMisses.Load()),
 		field("pubsub_channels", s.hub.size(channels)),
 		field("pubsub_patterns", s.hub.size(patterns)),
 		field("pubsubshard_channels", s.hub.size(shards)),
 		field("tracking_total_keys", keys),
 		field("tracking_total_items", items),
 		field("tracking_total_prefixes", prefixes),
-		field("total_error_replies", s.meter.errorCount.Load()),
+		field("total_error_replies", s.stats.ErrorReplies.Load()),
 		field("evicted_clients", s.stats.Evicted.Load()),
 		field("client_query_buffer_limit_disconnections", s.stats.QueryLimit.Load()),
 		field("client_output_buffer_limit_disconnections", s.stats.OutputLimit.Load()),
@@ -109,4 +84,35 @@ func (s *Server) InfoStats() []Field {
 		field("value_limit_rejections", s.stats.ValueLimit.Load()),
 		field("unknown_commands", s.stats.UnknownCommands.Load()),
 	}
+}
+
+// InfoCommandStats returns the fields of the section "commandstats" of INFO.
+func (s *Server) InfoCommandStats() (list []Field) {
+	for _, c := range s.meter.Commands() {
+		usec := c.Took.Microseconds()
+		list = append(list, Field{"cmdstat_" + c.Name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+			c.Calls, usec, float64(usec)/float64(max(c.Calls, 1)), c.Rejected, c.Failed)})
+	}
+	return list
+}
+
+// InfoErrorStats returns the fields of the section "errorstats" of INFO.
+func (s *Server) InfoErrorStats() (list []Field) {
+	counts := s.meter.Errors()
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		list = append(list, Field{"errorstat_" + kind, fmt.Sprintf("count=%d", counts[kind])})
+	}
+	return list
+}
+
+// InfoLatencyStats returns the fields of INFO latencystats. Percentiles are rounded up to bucket bounds, so
+// they may be nearly twice too high.
+func (s *Server) InfoLatencyStats() (list []Field) {
+	for _, c := range s.meter.Commands() {
+		if c.Calls > 0 {
+			list = append(list, Field{"latency_percentiles_usec_" + c.Name,
+				fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", c.Percentile(0.5), c.Percentile(0.99), c.Percentile(0.999))})
+		}
+	}
+	return list
 }
