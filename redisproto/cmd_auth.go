@@ -42,7 +42,7 @@ func auth(c *Client, args [][]byte) resp.Value {
 // As in Redis, AUTH and SETNAME take effect in order and are not undone if a later option fails. The protocol
 // version changes last.
 func hello(c *Client, args [][]byte) resp.Value {
-	proto := c.proto
+	proto := c.wire.Proto()
 	if len(args) > 1 {
 		n, ok := respcodec.Integer(args[1])
 		switch {
@@ -78,7 +78,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 	if c.receivesMessages() {
 		c.holdMessages() // no message in the new protocol version may precede the reply to HELLO
 	}
-	c.update(func() { c.proto = proto })
+	c.wire.SetProto(proto)
 	return resp.Pairs(
 		resp.Str("server"), resp.Str("redis"),
 		resp.Str("version"), resp.Str(c.srv.cfg.Version),

@@ -131,7 +131,7 @@ func container(name string, arity int, group, since, summary string) command.Spe
 
 // PING [message]
 func ping(c *Client, args [][]byte) resp.Value {
-	if len(args) < 3 && c.proto == 2 && c.subscriptions() > 0 {
+	if len(args) < 3 && c.wire.Proto() == 2 && c.subscriptions() > 0 {
 		return pingReply(args)
 	}
 	if len(args) > 2 {
@@ -171,10 +171,8 @@ func reset(c *Client, _ [][]byte) resp.Value {
 	c.srv.mu.Lock()
 	c.forgetUser()
 	c.srv.mu.Unlock()
-	c.update(func() {
-		c.db, c.proto, c.name = 0, 2, ""
-		c.noTouch = false
-	})
+	c.update(func() { c.db, c.name, c.noTouch = 0, "", false })
+	c.wire.SetProto(2)
 	c.drop.all = false
 	return resp.Status("RESET")
 }

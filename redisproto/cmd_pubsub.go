@@ -74,7 +74,7 @@ func (c *Client) subscribed(kind topic) int {
 // blockedBySubscription reports whether a RESP2 subscriber is barred from this command, whose reply it could
 // not tell from a message.
 func (c *Client) blockedBySubscription(e *entry) bool {
-	if c.proto > 2 || c.subscriptions() == 0 {
+	if c.wire.Proto() > 2 || c.subscriptions() == 0 {
 		return false
 	}
 	switch e.spec.Name {

@@ -160,8 +160,8 @@ func (c *Client) endTracking() {
 // loop assumes that nobody else writes to its clients.
 func (c *Client) acceptRedirects(from *Client) {
 	c.redirects.Store(true)
-	c.wire.out.setQueued(true)
-	for c.wire.out.looped() && c.ctx.Err() == nil && from.ctx.Err() == nil {
+	c.wire.Out.SetQueued(true)
+	for c.wire.Out.Detached() && c.ctx.Err() == nil && from.ctx.Err() == nil {
 		c.loop.wake(c)
 		time.Sleep(time.Millisecond) // wait until the event loop has answered c's current command
 	}

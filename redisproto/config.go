@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -189,4 +191,19 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: Logger is nil", ErrBadConfig)
 	}
 	return nil
+}
+
+// limit sets the initial limits of t. CONFIG SET changes them until the node restarts.
+func (c *Config) limit(t *clientconn.Transport) {
+	l := &t.Limits
+	l.Args, l.Inline, l.WriteTimeout, l.HandshakeTimeout = c.MaxArgs, c.MaxInline, c.WriteTimeout, c.HandshakeTimeout
+	for at, n := range map[*atomic.Int64]int{
+		&l.Bulk: c.MaxBulk, &l.Query: c.MaxQuery, &l.Output: c.MaxOutput,
+		&l.PubSub: c.MaxPubSubOutput, &l.PubSubSoft: c.SoftPubSubOutput, &t.Budget.Limit: c.MaxBuffers,
+	} {
+		at.Store(int64(n))
+	}
+	l.Idle.Store(int64(c.IdleTimeout))
+	l.KeepAlive.Store(int64(c.KeepAlive))
+	l.SoftTimeout.Store(int64(c.SoftPubSubTimeout))
 }

@@ -128,28 +128,6 @@ func parseBytes(s string) (int64, bool) {
 	return int64(n) * unit, true
 }
 
-// tunables are the settings that CONFIG SET changes on this node until it restarts. Any goroutine may read
-// them.
-type tunables struct {
-	maxClients, bulk, query, output    atomic.Int64
-	pubsub, pubsubSoft                 atomic.Int64
-	idle, keepAlive, pubsubSoftTimeout atomic.Int64 // durations in nanoseconds
-	busy                               atomic.Int64 // busy-reply-threshold in ms; unused, since a slow script blocks no other command
-}
-
-func (t *tunables) init(c *Config) {
-	for at, n := range map[*atomic.Int64]int{
-		&t.maxClients: c.MaxClients, &t.bulk: c.MaxBulk, &t.query: c.MaxQuery, &t.output: c.MaxOutput,
-		&t.pubsub: c.MaxPubSubOutput, &t.pubsubSoft: c.SoftPubSubOutput,
-	} {
-		at.Store(int64(n))
-	}
-	t.busy.Store(5000)
-	t.idle.Store(int64(c.IdleTimeout))
-	t.keepAlive.Store(int64(c.KeepAlive))
-	t.pubsubSoftTimeout.Store(int64(c.SoftPubSubTimeout))
-}
-
 // The lowest values that Redis accepts for its protocol size limits, in bytes.
 const (
 	minBulk  = 1 << 20
@@ -158,7 +136,9 @@ const (
 
 // newSettings returns all settings that CONFIG shows, by name. None shows a password.
 func (s *Server) newSettings() map[string]Setting {
-	t, c := &s.tune, &s.cfg
+	t, c := &s.transport.Limits, &s.cfg
+	var busy atomic.Int64 // busy-reply-threshold in ms; unused, since a slow script blocks no other command
+	busy.Store(5000)
 	protected := "no"
 	if c.Protected {
 		protected = "yes"
@@ -174,15 +154,15 @@ func (s *Server) newSettings() map[string]Setting {
 		Fixed("protected-mode", protected),
 		Fixed("enable-debug-command", c.Debug),
 		s.maxClients(),
-		seconds("timeout", &t.idle),
-		seconds("tcp-keepalive", &t.keepAlive),
+		seconds("timeout", &t.Idle),
+		seconds("tcp-keepalive", &t.KeepAlive),
 		// Config.MaxQuery caps both settings, because a log entry cannot hold a longer command.
-		Bytes("proto-max-bulk-len", &t.bulk, min(minBulk, int64(c.MaxBulk)), int64(c.MaxQuery)),
-		Bytes("client-query-buffer-limit", &t.query, min(minQuery, int64(c.MaxQuery)), int64(c.MaxQuery)),
+		Bytes("proto-max-bulk-len", &t.Bulk, min(minBulk, int64(c.MaxBulk)), int64(c.MaxQuery)),
+		Bytes("client-query-buffer-limit", &t.Query, min(minQuery, int64(c.MaxQuery)), int64(c.MaxQuery)),
 		s.outputLimits(),
-		Bytes("maxmemory-clients", &s.buffers.limit, 0, 1<<44),
+		Bytes("maxmemory-clients", &s.transport.Budget.Limit, 0, 1<<44),
 		Number("tracking-table-max-keys", &s.trackingTable.limit, 0, 1<<62),
-		Number("busy-reply-threshold", &t.busy, 0, math.MaxInt64), Number("lua-time-limit", &t.busy, 0, math.MaxInt64),
+		Number("busy-reply-threshold", &busy, 0, math.MaxInt64), Number("lua-time-limit", &busy, 0, math.MaxInt64),
 		s.requirePass(),
 		Number("slowlog-log-slower-than", &s.slowlog.threshold, -1, math.MaxInt64),
 		Number("slowlog-max-len", &s.slowlog.length, 0, math.MaxInt64),
@@ -195,7 +175,7 @@ func (s *Server) newSettings() map[string]Setting {
 
 // maxClients returns the maxclients setting.
 func (s *Server) maxClients() Setting {
-	row, limit := Number("maxclients", &s.tune.maxClients, 1, 1<<32-1), s.cfg.ClientsLimit
+	row, limit := Number("maxclients", &s.clientLimit, 1, 1<<32-1), s.cfg.ClientsLimit
 	set := row.Set
 	row.Set = func(value string) (func(context.Context) error, error) {
 		apply, err := set(value)
@@ -229,21 +209,21 @@ func (s *Server) requirePass() Setting {
 
 // outputLimits returns the client-output-buffer-limit setting.
 func (s *Server) outputLimits() Setting {
-	t := &s.tune
+	t := &s.transport.Limits
 	const name = "client-output-buffer-limit"
 	return Setting{
 		Name: name,
 		Get: func() string {
-			return fmt.Sprintf("normal %d 0 0 pubsub %d %d %d", t.output.Load(),
-				t.pubsub.Load(), t.pubsubSoft.Load(), time.Duration(t.pubsubSoftTimeout.Load())/time.Second)
+			return fmt.Sprintf("normal %d 0 0 pubsub %d %d %d", t.Output.Load(),
+				t.PubSub.Load(), t.PubSubSoft.Load(), time.Duration(t.SoftTimeout.Load())/time.Second)
 		},
 		Set: func(value string) (func(context.Context) error, error) {
 			words := strings.Fields(value)
 			if len(words)%4 != 0 {
 				return nil, settingError("Wrong number of arguments in buffer limit configuration.")
 			}
-			normal := t.output.Load()
-			pubsub, pubsubSoft, softTimeout := t.pubsub.Load(), t.pubsubSoft.Load(), t.pubsubSoftTimeout.Load()
+			normal := t.Output.Load()
+			pubsub, pubsubSoft, softTimeout := t.PubSub.Load(), t.PubSubSoft.Load(), t.SoftTimeout.Load()
 			for ; len(words) > 0; words = words[4:] {
 				n, ok := parseBytes(words[1])
 				soft, ok2 := parseBytes(words[2])
@@ -264,13 +244,10 @@ func (s *Server) outputLimits() Setting {
 				}
 			}
 			return func(context.Context) error {
-				t.output.Store(normal)
-				t.pubsub.Store(pubsub)
-				t.pubsubSoft.Store(pubsubSoft)
-				t.pubsubSoftTimeout.Store(softTimeout)
-				for _, c := range s.all() {
-					c.limitOutput()
-				}
+				t.Output.Store(normal)
+				t.PubSub.Store(pubsub)
+				t.PubSubSoft.Store(pubsubSoft)
+				t.SoftTimeout.Store(softTimeout)
 				return nil
 			}, nil
 		},

@@ -8,13 +8,12 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"phonond/redisproto/acl"
+	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/redisproto/respcodec"
 )
 
 // Client is a connection and its state: database, protocol version, name and so on. One goroutine at a time,
@@ -22,7 +21,7 @@ import (
 // documented as safe for that.
 type Client struct {
 	srv     *Server
-	wire    *wire
+	wire    *clientconn.Conn
 	loop    *eventLoop // the event loop that may adopt the client
 	id      int64
 	addr    string
@@ -30,9 +29,8 @@ type Client struct {
 	created time.Time
 	ctx     context.Context
 	cancel  context.CancelFunc
-	evicted atomic.Bool // the client is being disconnected to free buffer memory
-	quit    bool        // close the connection once the pending replies are sent
-	divert  bool        // close the connection after the current pipeline: see [Server.DivertClients]
+	quit    bool // close the connection once the pending replies are sent
+	divert  bool // close the connection after the current pipeline: see [Server.DivertClients]
 
 	account    account
 	batch      batch
@@ -63,7 +61,6 @@ type Client struct {
 	mu          sync.Mutex
 	unblock     context.CancelCauseFunc // cancels the blocked command; nil if there is none
 	db          int
-	proto       int
 	name        string
 	libName     string
 	libVer      string
@@ -133,7 +130,7 @@ type subscriptions struct {
 
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	c := &Client{
-		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(), proto: 2,
+		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(),
 		addr: conn.RemoteAddr().String(), laddr: conn.LocalAddr().String(),
 	}
 	if in, ok := conn.(*inProcessConn); ok {
@@ -143,16 +140,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 		}
 	}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
-	out := &replyQueue{Conn: detachable(conn), timeout: s.cfg.WriteTimeout, wg: &s.wg, ctx: s.ctx, open: s.open, stats: &s.stats, buffers: &s.buffers}
-	c.wire = &wire{
-		Conn: out, out: out, client: c, stats: &s.stats,
-		tune: &s.tune, handshakeTimeout: s.cfg.HandshakeTimeout,
-		in: respcodec.Reader{Limits: respcodec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
-	}
-	if config != nil {
-		c.wire.tls = newSecureConn(out, config)
-		c.wire.Conn = c.wire.tls
-	}
+	c.wire = s.transport.New(c.ctx, conn, config)
 	c.lastActive.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	c.forgetUser()
@@ -171,9 +159,6 @@ func (c *Client) Context() context.Context { return c.ctx }
 // DB returns the selected database.
 func (c *Client) DB() int { return c.db }
 
-// Proto returns the protocol version of the replies, 2 or 3.
-func (c *Client) Proto() int { return c.proto }
-
 // User returns the authenticated user, or "" before AUTH.
 func (c *Client) User() string {
 	if u := c.account.perms.Load(); u != nil {
@@ -190,7 +175,7 @@ func (c *Client) Library() string { return c.libName }
 
 // Kill closes the connection immediately, dropping unsent replies. Any goroutine may call it.
 func (c *Client) Kill() {
-	c.wire.out.abort() // close the socket before cancelling, so that cancelled commands cannot send replies
+	c.wire.Out.Abort() // close the socket before cancelling, so that cancelled commands cannot send replies
 	c.cancel()
 	c.loop.wake(c)
 }
@@ -206,24 +191,7 @@ func (c *Client) update(f func()) {
 func (c *Client) setUser(u *acl.User) {
 	c.account.passwordHash, c.account.configured = "", false
 	c.account.perms.Store(u)
-	c.wire.in.Authenticated = u != nil
-	c.limitOutput()
-}
-
-// limitOutput applies the output buffer limits for the client's current state. Any goroutine may call it.
-func (c *Client) limitOutput() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	limit, soft := c.srv.tune.output.Load(), int64(0)
-	if c.subscriptions() > 0 {
-		limit, soft = c.srv.tune.pubsub.Load(), c.srv.tune.pubsubSoft.Load()
-		c.wire.out.softTimeout.Store(c.srv.tune.pubsubSoftTimeout.Load())
-	}
-	if c.account.perms.Load() == nil {
-		limit = min(limit, maxUnauthOutput)
-	}
-	c.wire.out.limit.Store(limit)
-	c.wire.out.soft.Store(soft)
+	c.wire.SetAuthenticated(u != nil)
 }
 
 // forgetUser returns the connection to its state before AUTH. The caller holds Server.mu.
@@ -278,25 +246,11 @@ func (c *Client) infoLine(now time.Time) string {
 		flags = "N"
 	}
 	idle := max(now.UnixMilli()-c.lastActive.Load(), 0) / 1000
-	waiting := c.wire.out.waiting.Load()
+	waiting := c.wire.Out.Len()
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s "+
 		"redir=%d resp=%d lib-name=%s lib-ver=%s",
-		c.id, c.addr, c.laddr, descriptor(c.wire.out.Conn), c.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.db,
+		c.id, c.addr, c.laddr, c.wire.Descriptor(), c.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.db,
 		c.subs.counts[channels].Load(), c.subs.counts[patterns].Load(), c.subs.counts[shards].Load(), queued,
-		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.proto, c.libName, c.libVer)
-}
-
-// descriptor returns the file descriptor of conn, or -1 if it has none.
-func descriptor(conn net.Conn) int {
-	fd := -1
-	note := func(n uintptr) { fd = int(n) }
-	if s, ok := conn.(interface{ control(func(uintptr)) }); ok {
-		s.control(note)
-	} else if sc, ok := conn.(syscall.Conn); ok {
-		if raw, err := sc.SyscallConn(); err == nil {
-			raw.Control(note)
-		}
-	}
-	return fd
+		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.wire.Proto(), c.libName, c.libVer)
 }

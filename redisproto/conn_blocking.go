@@ -43,7 +43,7 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	c.update(func() { c.unblock = cancel })
 	c.srv.blocked.Add(1)
 	began, gone := time.Now(), false
-	stop := c.wire.readAhead(func() {
+	stop := c.wire.ReadAhead(func() {
 		gone, c.halfClosed = true, time.Since(began) < halfCloseWindow
 		cancel(errDisconnected)
 	})
@@ -93,7 +93,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	ok := false
 	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call, c.stalled) })
 	c.waited = 0
-	if cause == errDisconnected && ok && c.halfClosed && c.ctx.Err() == nil && !(c.wire.in.Empty() && len(c.wire.ahead) == 0) {
+	if cause == errDisconnected && ok && c.halfClosed && c.ctx.Err() == nil && c.wire.Pipelined() {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply
 	}
 	switch {

@@ -177,7 +177,7 @@ func TestLongPipelineRunsAfterBlockingCommand(t *testing.T) {
 	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
-	const n = 3 * maxAhead / 20
+	const n = 10_000 // about three times what the server reads ahead
 	p.send(cmd("BLPOP", "q", "0"))
 	eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
 	sent := make(chan struct{})

@@ -358,7 +358,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 	}
 	eventually(t, "most clients to be evicted", func() bool {
 		// The memory of a client being evicted may be handed to others before it is freed.
-		if held := srv.ClientBuffers(); held > 2*8<<20+20*2*bufferShare {
+		if held := srv.ClientBuffers(); held > 2*8<<20+20*2*128<<10 { // each client may always use 128 KiB each way
 			t.Fatalf("client buffers hold %d bytes, more than twice MaxBuffers", held)
 		}
 		well.exchange(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")

@@ -37,9 +37,11 @@ func (c *Client) sendReplies(now time.Time) {
 	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
 		c.divert = true
 	}
-	if c.divert || c.multi == nil && c.wire.leaving() {
+	// Shutdown may close the connection here: a client that awaits replies has not sent its next command. A partly
+	// received command is completed first.
+	if c.divert || c.multi == nil && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined() {
 		c.quit = true
-		c.wire.cork()
+		c.wire.Cork()
 	}
 	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || len(c.out.buf) > longReply || c.localReads.reader != nil
 	c.flush()
@@ -333,12 +335,12 @@ func (c *Client) write(v resp.Value) {
 	}
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
-	if c.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.out.limit.Load()/2) {
-		c.out.buf, c.out.unsent = respcodec.AppendReply(c.output(), v, c.proto), behind
+	if c.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
+		c.out.buf, c.out.unsent = respcodec.AppendReply(c.output(), v, c.wire.Proto()), behind
 		return
 	}
-	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.out.limit.Load()
-	c.out.buf = respcodec.AppendReplyParts(c.output(), v, c.proto, c)
+	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.Out.Limit()
+	c.out.buf = respcodec.AppendReplyParts(c.output(), v, c.wire.Proto(), c)
 	switch {
 	case c.out.partial:
 		c.out.buf = c.Take(c.out.buf)
@@ -365,7 +367,7 @@ const maxUnsent = 32 << 20
 func (c *Client) Take(b []byte) []byte {
 	c.holdMessages()
 	if c.out.unsent = max(c.out.unsent-int64(len(b)), 0); c.out.overlong {
-		c.wire.out.waitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
+		c.wire.Out.WaitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
 	}
 	c.out.buf, c.inLoop.needsGoroutine, c.out.partial = b, true, true
 	c.send()

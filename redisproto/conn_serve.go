@@ -1,6 +1,13 @@
 package redisproto
 
-import "runtime/debug"
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+
+	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
+)
 
 // serve is a client's goroutine. It executes commands until the connection closes or the event loop adopts the
 // client.
@@ -23,13 +30,13 @@ func (c *Client) readLoop() (looped bool) {
 		c.deliver(replies)
 	}
 	for !c.quit {
-		args, err := c.wire.in.Next()
+		args, err := c.wire.In.Next()
 		if args != nil {
 			if c.run(args); !c.quit {
 				continue
 			}
 		}
-		if !c.quit && err == nil && c.pending() > 0 && c.wire.fillNow() {
+		if !c.quit && err == nil && c.pending() > 0 && c.wire.FillNow() {
 			continue
 		}
 		if c.out.commands > 0 {
@@ -38,21 +45,45 @@ func (c *Client) readLoop() (looped bool) {
 		switch {
 		case c.quit:
 		case err != nil:
-			if !c.wire.sendProtocolError(err) {
+			if !c.sendProtocolError(err) {
 				return false
 			}
 			c.quit = true
 		case c.loop.adopt(c):
 			return true
-		case c.wire.fill() != nil:
-			return false
+		default:
+			if c.awaitBytes(); c.wire.Fill(c.listening()) != nil {
+				return false
+			}
 		}
 	}
 	if c.outage.closing {
 		c.delayClose()
 	}
-	c.wire.linger()
+	c.wire.Linger()
 	return false
+}
+
+// sendProtocolError replies with a protocol error. It sends nothing and returns false if the peer speaks
+// another protocol, whose connection must close immediately.
+func (c *Client) sendProtocolError(err error) (linger bool) {
+	c.srv.stats.ProtocolErrors.Add(1)
+	text := "ERR " + err.Error()
+	switch {
+	case errors.Is(err, respcodec.ErrTooBigQuery):
+		c.srv.stats.QueryLimit.Add(1)
+		text += fmt.Sprintf(": client-query-buffer-limit is %d", c.wire.In.Query)
+	case errors.Is(err, respcodec.ErrForeign):
+		if warningDue(&c.srv.warned) {
+			c.srv.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
+				"client", c.addr)
+		}
+		return false
+	}
+	if !c.drop.all && !c.drop.this {
+		c.wire.Write(respcodec.AppendReply(nil, resp.Err(text), 2))
+	}
+	return true
 }
 
 // panicked logs a recovered panic and closes the connection.

@@ -15,5 +15,5 @@ func (c *Client) SetPeerTimeout(d time.Duration) {
 		return
 	}
 	c.peerTimeout = d
-	setPeerTimeout(c.wire.out.Conn, d, d/2, max(d/6, time.Second), 3)
+	c.wire.SetPeerTimeout(d)
 }

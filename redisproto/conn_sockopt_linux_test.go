@@ -21,7 +21,7 @@ func TestSetPeerTimeoutSetsSocketOptions(t *testing.T) {
 	_, addr := start(t, cfg, newMemBackend())
 	dial(t, addr).exchange(cmd("MEET"), "+OK\r\n")
 	option := func(name int) int {
-		n, err := unix.GetsockoptInt(descriptor(client.wire.out.Conn), unix.IPPROTO_TCP, name)
+		n, err := unix.GetsockoptInt(client.wire.Descriptor(), unix.IPPROTO_TCP, name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -25,8 +26,11 @@ func TestPipelineThatHasArrivedIsOneBatch(t *testing.T) {
 		for range 40 {
 			p.send(cmd("SET", "k", strings.Repeat("v", 900)))
 		}
-		socket := clientOf(srv, p).wire.out.Conn.(*socket)
-		eventually(t, "the pipeline to arrive", func() bool { return unsent(t, p) == 0 && socket.unread() })
+		fd := clientOf(srv, p).wire.Descriptor()
+		eventually(t, "the pipeline to arrive", func() bool {
+			unread, _ := unix.IoctlGetInt(fd, unix.TIOCINQ)
+			return unsent(t, p) == 0 && unread > 0
+		})
 		m.mu.Unlock()
 		p.want(":1\r\n" + strings.Repeat("+OK\r\n", 40))
 		m.mu.Lock()
@@ -43,7 +47,12 @@ func unsent(t *testing.T, p peer) int {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
 	}
-	n, err := unix.IoctlGetInt(descriptor(conn), unix.TIOCOUTQ)
+	raw, err := conn.(syscall.Conn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var n int
+	raw.Control(func(fd uintptr) { n, err = unix.IoctlGetInt(int(fd), unix.TIOCOUTQ) })
 	if err != nil {
 		t.Fatal(err)
 	}

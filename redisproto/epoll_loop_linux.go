@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -72,7 +73,6 @@ const (
 type loopState struct {
 	idle        atomic.Bool
 	readPending atomic.Bool // bytes arrived while the client was not idle
-	socket      *socket
 	timer       *time.Timer // fires when the client's idle timeout expires
 	iteration   int64       // the last iteration that served the client
 }
@@ -127,30 +127,20 @@ func (l *eventLoop) close() {
 // goroutine must stop using c.
 func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
-	if m.needsGoroutine || w.buffered() || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
+	if m.needsGoroutine || w.Buffered() || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
 		m.needsGoroutine, m.simplePipelines = false, 0
 		return false
 	}
-	if m.simplePipelines++; m.simplePipelines < adoptAfter {
-		return false
-	}
-	socket, ok := w.out.Conn.(*socket)
-	if !ok {
+	if m.simplePipelines++; m.simplePipelines < adoptAfter || !w.Detachable() {
 		return false
 	}
 	if l.begin.Do(l.start); l.wakeFD == nil {
 		return false
 	}
-	if m.socket == nil {
-		m.socket = socket
-	}
 	m.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
-	if !w.out.detach(socket, func() bool { return socket.detach(l.epoll, eventFor(c.id)) }) {
+	if !w.Detach(l.epoll, eventFor(c.id)) {
 		return false
 	}
-	w.timed = false
-	w.in.Reset(nil)
-	w.reserveBuffer(0)
 	l.release(c)
 	return true
 }
@@ -167,11 +157,11 @@ func idIn(e unix.EpollEvent) int64 { return int64(uint32(e.Fd)) | int64(e.Pad)<<
 // release marks a client idle, or moves it to its own goroutine if the event loop cannot keep serving it.
 func (l *eventLoop) release(c *Client) {
 	m := &c.inLoop
-	if c.quit || m.needsGoroutine || !c.wire.out.detached() {
+	if c.quit || m.needsGoroutine || !c.wire.MayStayDetached() {
 		l.handOff(c)
 		return
 	}
-	if idle := time.Duration(l.srv.tune.idle.Load()); idle > 0 {
+	if idle := time.Duration(l.srv.transport.Limits.Idle.Load()); idle > 0 {
 		if m.timer == nil {
 			m.timer = time.AfterFunc(idle, func() { l.expire(c) })
 		} else {
@@ -179,10 +169,10 @@ func (l *eventLoop) release(c *Client) {
 		}
 	}
 	m.idle.Store(true)
-	if c.ctx.Err() != nil || c.wire.drainBy.Load() != 0 {
+	if c.ctx.Err() != nil || c.wire.Draining() {
 		l.wake(c)
 	} else if m.readPending.Swap(false) {
-		m.socket.rearm()
+		c.wire.Rearm()
 	}
 }
 
@@ -192,8 +182,7 @@ func (l *eventLoop) handOff(c *Client) {
 	if c.inLoop.timer != nil {
 		c.inLoop.timer.Stop()
 	}
-	c.wire.out.reattach()
-	c.wire.readBy(time.Time{}) // reapply any shutdown deadline, which the socket ignored while in the event loop
+	c.wire.Attach()
 	go l.srv.serve(c)
 }
 
@@ -209,7 +198,7 @@ func (l *eventLoop) expire(c *Client) {
 	if !c.inLoop.idle.CompareAndSwap(true, false) {
 		return
 	}
-	idle := time.Duration(l.srv.tune.idle.Load())
+	idle := time.Duration(l.srv.transport.Limits.Idle.Load())
 	if idle == 0 || time.Since(time.UnixMilli(c.lastActive.Load())) < idle {
 		l.release(c)
 		return
@@ -421,8 +410,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	if len(l.input) < maxLoopRead {
 		l.input = make([]byte, inputSize)
 	}
-	n, more, err := c.wire.readNow(l.input[:maxLoopRead])
-	if err == errWouldBlock {
+	n, more, err := c.wire.ReadInto(l.input[:maxLoopRead])
+	if err == clientconn.ErrWouldBlock {
 		l.release(c)
 		return batchKey, false
 	}
@@ -430,18 +419,15 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.handOff(c)
 		return batchKey, false
 	}
-	c.srv.stats.InputBytes.Add(int64(n))
-	c.wire.in.Reset(l.input[:n:n])
 	l.input = l.input[n:]
 	var buf [8][][]byte
 	commands, simple := c.simple(buf[:0])
 	if !simple || more {
-		c.wire.in.Rewind()
-		c.wire.unanswered = n
+		c.wire.In.Rewind()
 		l.handOff(c)
 		return batchKey, false
 	}
-	c.wire.in.Reset(nil)
+	c.wire.In.Reset(nil)
 	c.inLoop.executes = true
 	for _, args := range commands {
 		if c.run(args); c.outage.closing {
@@ -462,9 +448,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 
 // simple parses the buffered commands. It returns false if the last one is incomplete or any of them may block.
 func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
-	in, tune := &c.wire.in, &c.srv.tune
-	in.Bulk, in.Query = int(tune.bulk.Load()), int(tune.query.Load())
-	if p := c.srv.pause.Load(); p != nil && time.Now().Before(p.until) || c.wire.drainBy.Load() != 0 {
+	in := &c.wire.In
+	if p := c.srv.pause.Load(); p != nil && time.Now().Before(p.until) || c.wire.Draining() {
 		return nil, false
 	}
 	for {

@@ -213,18 +213,21 @@ func TestEventLoopRemovesClosedConnections(t *testing.T) {
 			p.Conn.(*net.TCPConn).CloseWrite()
 			p.want("+PONG\r\n")
 		},
-		"by the server":    func(p peer) { clientOf(srv, p).Kill() },
-		"with a command":   func(p peer) { p.exchange(cmd("QUIT"), "+OK\r\n") },
-		"by a reset":       func(p peer) { p.Conn.(*net.TCPConn).SetLinger(0); p.Conn.Close() },
-		"by wrong bytes":   func(p peer) { p.exchange("*x\r\n", "-ERR Protocol error: invalid multibulk length\r\n") },
-		"by a time-out":    func(p peer) { srv.tune.idle.Store(int64(30 * time.Millisecond)); p.exchange(cmd("PING"), "+PONG\r\n") },
+		"by the server":  func(p peer) { clientOf(srv, p).Kill() },
+		"with a command": func(p peer) { p.exchange(cmd("QUIT"), "+OK\r\n") },
+		"by a reset":     func(p peer) { p.Conn.(*net.TCPConn).SetLinger(0); p.Conn.Close() },
+		"by wrong bytes": func(p peer) { p.exchange("*x\r\n", "-ERR Protocol error: invalid multibulk length\r\n") },
+		"by a time-out": func(p peer) {
+			srv.transport.Limits.Idle.Store(int64(30 * time.Millisecond))
+			p.exchange(cmd("PING"), "+PONG\r\n")
+		},
 		"by a defect":      func(p peer) { p.send(cmd("BOOM")); p.wantEnd() },
 		"while it is busy": func(p peer) { p.send(strings.Repeat(cmd("COUNT"), 50)); p.Conn.Close() },
 	} {
 		p := looped(t, srv, addr)
 		end(p)
 		eventually(t, "the end "+what, func() bool { return srv.ClientCount() == 0 })
-		srv.tune.idle.Store(0)
+		srv.transport.Limits.Idle.Store(0)
 	}
 	if idle, panics := srv.Stats().IdleTimeouts.Load(), srv.Stats().Panics.Load(); idle != 1 || panics != 1 {
 		t.Errorf("IdleTimeouts = %d and Panics = %d, want 1 each", idle, panics)

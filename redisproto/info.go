@@ -32,13 +32,13 @@ func (s *Server) ClientCount() int {
 func (s *Server) Blocked() int64 { return s.blocked.Load() }
 
 // MaxClients returns how many clients may be connected.
-func (s *Server) MaxClients() int64 { return s.tune.maxClients.Load() }
+func (s *Server) MaxClients() int64 { return s.clientLimit.Load() }
 
 // InfoClients returns the fields of the section "clients" of INFO.
 func (s *Server) InfoClients() []Field {
 	return []Field{
 		field("connected_clients", int64(s.ClientCount())),
-		field("maxclients", s.tune.maxClients.Load()),
+		field("maxclients", s.clientLimit.Load()),
 		field("blocked_clients", s.blocked.Load()),
 		field("tracking_clients", s.Tracking()),
 	}
@@ -46,7 +46,7 @@ func (s *Server) InfoClients() []Field {
 
 // ClientBuffers returns the memory that incomplete commands and queued replies of all clients
 // take, in bytes. [Config.MaxBuffers] is its limit.
-func (s *Server) ClientBuffers() int64 { return s.buffers.held.Load() }
+func (s *Server) ClientBuffers() int64 { return s.transport.Budget.Held.Load() }
 
 // InfoStats returns this package's share of the fields in the "stats" section of INFO.
 func (s *Server) InfoStats() []Field {

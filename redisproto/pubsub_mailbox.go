@@ -38,14 +38,14 @@ type mailbox struct {
 func (c *Client) sendMessage(f frame) {
 	c.box.mu.Lock()
 	defer c.box.mu.Unlock()
-	proto := c.protocol()
-	if !c.box.held && len(c.box.queue) == 0 && (c.box.blocked || proto == 2 || c.subscriptions() == 0 || !c.wire.plain().unread()) {
+	proto := c.wire.Proto()
+	if !c.box.held && len(c.box.queue) == 0 && (c.box.blocked || proto == 2 || c.subscriptions() == 0 || !c.wire.Unread()) {
 		c.wire.Write(f.in(proto)) // a write error closes the connection by itself
 		return
 	}
 	c.box.bytes += int64(len(f.resp2))
-	if c.box.bytes > c.wire.out.limit.Load() {
-		c.wire.out.overflow()
+	if c.box.bytes > c.wire.Out.Limit() {
+		c.wire.Out.Overflow()
 		return
 	}
 	c.box.queue = append(c.box.queue, f)
@@ -55,17 +55,10 @@ func (c *Client) sendMessage(f frame) {
 // message precedes the reply to PUBLISH but follows the reply to EXEC.
 func (c *Client) deliverPublished(f frame, from *Client) {
 	if from == c && !c.executing { // Publish has called Deliver, so this is the client's goroutine
-		c.wire.Write(f.in(c.proto))
+		c.wire.Write(f.in(c.wire.Proto()))
 		return
 	}
 	c.sendMessage(f)
-}
-
-// protocol returns the client's RESP version, 2 or 3. Any goroutine may call it.
-func (c *Client) protocol() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.proto
 }
 
 // holdMessages holds messages back until flush has sent the replies.
@@ -82,16 +75,16 @@ func (c *Client) holdMessages() {
 // replies to that input. All earlier commands must have been answered. If only a partial command arrives, the
 // next call releases the messages.
 func (c *Client) awaitBytes() {
-	if c.subscriptions() == 0 {
+	// Only RESP3 clients pay for this wait; RESP2 subscribers can send few commands.
+	if c.wire.Proto() == 2 || c.subscriptions() == 0 || c.wire.HasReadAhead() {
 		return
 	}
-	s := c.wire.plain()
 	c.box.mu.Lock()
-	if !s.unread() {
+	if !c.wire.Unread() {
 		c.release()
 	}
 	c.box.mu.Unlock()
-	if s.await() {
+	if c.wire.Await() {
 		c.holdMessages()
 	}
 }
@@ -106,10 +99,10 @@ func (c *Client) setBlocked(on bool) {
 // release sends the held messages. It drops them if a RESP2 client unsubscribed inside EXEC, since the client
 // would mistake them for replies. box.mu must be held.
 func (c *Client) release() {
-	wanted := c.proto > 2 || c.listening()
+	wanted := c.wire.Proto() > 2 || c.listening()
 	for _, f := range c.box.queue {
 		if wanted {
-			c.wire.Write(f.in(c.proto))
+			c.wire.Write(f.in(c.wire.Proto()))
 		}
 	}
 	c.box.queue, c.box.bytes, c.box.held = nil, 0, false
@@ -120,7 +113,7 @@ func (c *Client) writeHeld() {
 	c.box.mu.Lock()
 	defer c.box.mu.Unlock()
 	for _, f := range c.box.queue {
-		c.out.buf = append(c.output(), f.in(c.proto)...)
+		c.out.buf = append(c.output(), f.in(c.wire.Proto())...)
 	}
 	c.box.queue, c.box.bytes = nil, 0
 }
@@ -136,9 +129,9 @@ func (c *Client) receivesMessages() bool {
 // listen must be called after every change to subscriptions, monitoring or tracking. It makes writes
 // non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
-	c.wire.out.setQueued(c.listening() || c.tracked != nil)
+	c.wire.Out.SetQueued(c.listening() || c.tracked != nil)
 	if c.redirects.Load() { // check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently
-		c.wire.out.setQueued(true)
+		c.wire.Out.SetQueued(true)
 	}
-	c.limitOutput()
+	c.wire.Out.SetSubscriber(c.subscriptions() > 0)
 }

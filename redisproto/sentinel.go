@@ -68,7 +68,7 @@ func (s *Server) RejectClients(reject bool) {
 		return
 	}
 	for _, c := range s.clients {
-		c.wire.drain(time.Now())
+		c.wire.Drain(time.Now())
 		c.loop.wake(c)
 	}
 }

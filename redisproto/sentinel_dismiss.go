@@ -26,7 +26,7 @@ func (c *Client) mayBeDismissed() bool {
 	case c.listening(), c.redirects.Load(): // it would miss messages
 	case c.tracked != nil && c.tracked.options.Load().redirect != 0: // its invalidations would stop unnoticed
 	case c.drop.all, c.drop.this: // it would not learn that its next commands are lost
-	case !c.wire.in.Empty(), len(c.wire.ahead) > 0: // its pipeline continues
+	case c.wire.Pipelined():
 	default:
 		c.mu.Lock()
 		defer c.mu.Unlock()

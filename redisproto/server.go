@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"phonond/redisproto/acl"
+	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/stats"
 )
@@ -45,11 +46,11 @@ type Server struct {
 	stats         stats.Counters
 	hub           hub
 	trackingTable trackingTable
-	tune          tunables
+	clientLimit   atomic.Int64
 	meter         *stats.Meter
 	slowlog       slowlog
 	latency       latencies
-	buffers       buffers
+	transport     *clientconn.Transport
 	pause         atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
 	loops         []*eventLoop          // the event loops; clients are assigned to them by id
 
@@ -63,8 +64,7 @@ type Server struct {
 	shut          context.CancelFunc
 	gone          chan struct{} // closed when the server's last goroutine has exited
 	wg            sync.WaitGroup
-	reject        chan struct{} // semaphore for rejectConn's goroutines
-	blocked       atomic.Int64  // number of clients in a blocking command
+	blocked       atomic.Int64 // number of clients in a blocking command
 	catalog       *acl.Catalog
 	users         atomic.Pointer[users]
 	confirmed     bool      // ConfirmUsers has been called; guarded by mu
@@ -106,14 +106,15 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 		backend:   backend,
 		table:     commands,
 		gone:      make(chan struct{}),
-		reject:    make(chan struct{}, maxRejecting),
 		clients:   map[int64]*Client{},
 		listeners: map[net.Listener]struct{}{},
 	}
 	s.accounts, s.maxSubscriptions = s, maxSubscriptions
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.open, s.shut = context.WithCancel(s.ctx)
-	s.tune.init(&s.cfg)
+	s.clientLimit.Store(int64(cfg.MaxClients))
+	s.transport = &clientconn.Transport{Stats: &s.stats, Tasks: &s.wg, Open: s.open, Running: s.ctx}
+	cfg.limit(s.transport)
 	s.catalog = newCatalog(s.table)
 	s.inProcessUser = s.parseUser(defaultUser, acl.Default)
 	s.denials.max.Store(maxDenials)
@@ -123,8 +124,7 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 			u.passwords = []string{cfg.Password}
 		}
 	})
-	s.buffers.limit.Store(int64(cfg.MaxBuffers))
-	s.buffers.evictLargest = s.evictLargest
+	s.transport.Budget.EvictLargest = s.evictLargest
 	s.trackingTable.init(s, cfg.MaxTracked)
 	var specs []*command.Spec
 	for _, e := range s.table.all() {
@@ -178,7 +178,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	by := time.Now().Add(drainWindow)
 	for _, c := range s.clients {
-		c.wire.drain(by)
+		c.wire.Drain(by)
 		c.loop.wake(c)
 	}
 	s.mu.Unlock()
@@ -201,7 +201,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.cancel()
 	s.mu.Lock()
 	for _, c := range s.clients {
-		c.wire.out.abort()
+		c.wire.Out.Abort()
 	}
 	s.mu.Unlock()
 	<-s.gone
@@ -221,7 +221,7 @@ func (s *Server) Close() error {
 // removeClient releases the resources of a closed connection.
 func (s *Server) removeClient(c *Client) {
 	c.cancel()
-	s.buffers.held.Add(-c.wire.held.Swap(0))
+	c.wire.FreeInput()
 	c.leaveAll()
 	c.announce() // does not wait, because c.ctx is cancelled
 	c.setMonitoring(false)
@@ -230,4 +230,28 @@ func (s *Server) removeClient(c *Client) {
 	delete(s.clients, c.id)
 	s.mu.Unlock()
 	s.wg.Done()
+}
+
+// evictLargest disconnects the client with the largest buffers if needed; see [clientconn.Budget.EvictLargest].
+func (s *Server) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (soon int64, enough bool) {
+	var most *Client
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	soon = b.Held.Load() // includes clients already removed from s.clients
+	missing := soon + extra - b.Limit.Load()
+	for _, c := range s.clients {
+		if c.wire.Closing() {
+			continue
+		}
+		n := c.wire.Held()
+		if soon -= n; n > ownBytes {
+			most, ownBytes = c, n
+		}
+	}
+	if missing <= soon || most == nil {
+		return soon, missing <= max(soon, 0)
+	}
+	most.wire.Evict()
+	go most.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
+	return soon + ownBytes, true
 }

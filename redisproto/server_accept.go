@@ -1,7 +1,6 @@
 package redisproto
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
-	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -20,9 +18,6 @@ const (
 	// maxAcceptPause.
 	acceptPause    = 5 * time.Millisecond
 	maxAcceptPause = time.Second
-	// maxRejecting limits how many rejected connections are sent an error concurrently. Any others are just
-	// closed.
-	maxRejecting = 64
 	// warnInterval rate-limits each kind of warning about closed connections.
 	warnInterval = time.Minute
 )
@@ -79,64 +74,23 @@ func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 		return nil
 	case s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()):
 		errReply = errProtected
-	case int64(len(s.clients)) >= s.tune.maxClients.Load():
+	case int64(len(s.clients)) >= s.clientLimit.Load():
 		errReply = errMaxClients
 	}
 	if errReply.IsError() {
 		s.stats.Rejected.Add(1)
-		s.rejectConn(conn, errReply, config != nil)
+		if config == nil {
+			s.transport.Reject(conn, errReply)
+		} else {
+			conn.Close() // the peer expects TLS
+		}
 		return nil
 	}
-	s.keepAlive(conn)
 	s.stats.Connections.Add(1)
 	c := newClient(s, s.ids.next(s.clients), conn, config)
 	s.clients[c.id] = c
 	s.wg.Add(1)
 	return c
-}
-
-// keepAlive enables TCP keepalive on conn.
-func (s *Server) keepAlive(conn net.Conn) {
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		idle := time.Duration(s.tune.keepAlive.Load())
-		// As in Redis, three unanswered probes close the connection, after twice the idle time in total.
-		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: idle > 0, Idle: idle, Interval: max(idle/3, time.Second), Count: 3})
-	}
-}
-
-// rejectConn closes conn, first sending the error unless the peer expects TLS.
-func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, expectsTLS bool) {
-	if expectsTLS {
-		conn.Close()
-		return
-	}
-	select {
-	case s.reject <- struct{}{}:
-	default:
-		conn.Close()
-		return
-	}
-	s.wg.Go(func() {
-		defer func() { <-s.reject }()
-		defer conn.Close()
-		stop := context.AfterFunc(s.ctx, func() { conn.Close() })
-		defer stop()
-		conn.SetDeadline(time.Now().Add(lingerTime))
-		if _, err := conn.Write(respcodec.AppendReply(nil, errReply, 2)); err != nil {
-			return
-		}
-		if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-			io.Copy(io.Discard, io.LimitReader(conn, lingerBytes))
-		}
-	})
-}
-
-// warnForeignProtocol logs a rate-limited warning about a client that does not speak RESP.
-func (s *Server) warnForeignProtocol(c *Client) {
-	if warningDue(&s.warned) {
-		s.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
-			"client", c.addr)
-	}
 }
 
 // warningDue reports whether a warning that was last logged at the given Unix time may be repeated, and if so updates

@@ -140,13 +140,13 @@ func (t *tracker) push(what resp.Value) {
 	if redirect != 0 {
 		if to = t.client.srv.byID(redirect); to == nil {
 			t.broken.Store(true)
-			if t.client.protocol() > 2 {
+			if t.client.wire.Proto() > 2 {
 				t.client.sendMessage(newFrame(resp.Str("tracking-redir-broken"), resp.Int64(redirect)))
 			}
 			return
 		}
 	}
-	if to.protocol() == 2 && (redirect == 0 || to.subscriptions() == 0) {
+	if to.wire.Proto() == 2 && (redirect == 0 || to.subscriptions() == 0) {
 		return
 	}
 	f := newFrame(resp.Str("message"), resp.Str(invalidateChannel), what)

@@ -298,10 +298,10 @@ func TestTrackingRedirectTargetMovesToItsOwnGoroutine(t *testing.T) {
 	to := srv.byID(1)
 	eventually(t, "the loop to serve the client", func() bool {
 		p.runStep("s: GET k")
-		return to.wire.out.looped() || runtime.GOOS != "linux"
+		return to.wire.Out.Detached() || runtime.GOOS != "linux"
 	})
 	p.runStep("a: CLIENT TRACKING on redirect {s}")
-	if to.wire.out.looped() {
+	if to.wire.Out.Detached() {
 		t.Error("REDIRECT target is still in the event loop")
 	}
 	for i := range 20 {

@@ -1,4 +1,4 @@
-package redisproto
+package clientconn
 
 import (
 	"errors"
@@ -33,12 +33,12 @@ type stream interface {
 	SetWriteDeadline(time.Time) error
 }
 
-// detachable returns a connection that the event loop can adopt, if conn has a file descriptor.
-func detachable(conn net.Conn) net.Conn {
+// newSocket returns nil if conn has no file descriptor.
+func newSocket(conn net.Conn) *socket {
 	if s, ok := conn.(stream); ok {
 		return &socket{Conn: conn, stream: s, fd: -1}
 	}
-	return conn
+	return nil
 }
 
 func (s *socket) attached() stream {
@@ -101,8 +101,11 @@ func (s *socket) CloseWrite() error {
 	return err
 }
 
-// control calls f with the file descriptor, unless the socket is closed.
+// control calls f with the file descriptor, unless the socket is closed or nil.
 func (s *socket) control(f func(fd uintptr)) {
+	if s == nil {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stream == nil {
@@ -132,9 +135,6 @@ func (s *socket) await() bool {
 
 // unread reports whether the socket has unread bytes. s may be nil. Any goroutine may call it.
 func (s *socket) unread() bool {
-	if s == nil {
-		return false
-	}
 	n := 0
 	s.control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) })
 	return n > 0
@@ -175,8 +175,9 @@ func (s *socket) attach() {
 	}
 }
 
-// rearm makes the edge-triggered epoll report a detached socket's unread bytes again.
-func (s *socket) rearm() {
+// Rearm makes the edge-triggered epoll report a detached socket's unread bytes again.
+func (c *Conn) Rearm() {
+	s := c.Out.socket
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.fd >= 0 {
@@ -184,10 +185,10 @@ func (s *socket) rearm() {
 	}
 }
 
-// readNow reads without blocking, and returns [errWouldBlock] if no bytes have arrived. s may be nil.
+// readNow reads without blocking, and returns [ErrWouldBlock] if no bytes have arrived. s may be nil.
 func (s *socket) readNow(b []byte) (int, error) {
 	if s == nil {
-		return 0, errWouldBlock
+		return 0, ErrWouldBlock
 	}
 	if n, err := s.call(unix.SYS_READ, b); err != net.ErrClosed {
 		return n, err
@@ -206,6 +207,9 @@ func (s *socket) writeNow(b []byte) (int, error) {
 	return n, err
 }
 
+// maxRawCall is the most bytes that a system call copies without telling Go's scheduler.
+const maxRawCall = 16 << 10
+
 // call makes a non-blocking read or write system call. It bypasses Go's scheduler unless b is large.
 func (s *socket) call(trap uintptr, b []byte) (int, error) {
 	s.mu.Lock()
@@ -214,7 +218,7 @@ func (s *socket) call(trap uintptr, b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	enter := unix.RawSyscall
-	if len(b) > longReply {
+	if len(b) > maxRawCall {
 		enter = unix.Syscall
 	}
 	n, _, errno := enter(trap, uintptr(s.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
@@ -222,4 +226,55 @@ func (s *socket) call(trap uintptr, b []byte) (int, error) {
 		return 0, errno
 	}
 	return int(n), nil
+}
+
+// Detachable reports whether the connection has a socket for Detach.
+func (c *Conn) Detachable() bool { return c.Out.socket != nil }
+
+// Detach hands the socket to an epoll instance, which makes writes non-blocking until something is queued or Attach is
+// called. No input may be buffered. It returns false, changing nothing, if bytes are queued or the connection has failed.
+func (c *Conn) Detach(epoll int, event unix.EpollEvent) bool {
+	q := &c.Out
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.sending || q.queued || q.err != nil || !q.socket.detach(epoll, event) {
+		return false
+	}
+	q.detached, q.until, c.timed = true, time.Time{}, false
+	c.FreeInput()
+	return true
+}
+
+// MayStayDetached reports whether the socket is still detached and usable by the event loop.
+func (c *Conn) MayStayDetached() bool {
+	q := &c.Out
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.detached && !q.queued && q.err == nil
+}
+
+// Attach undoes Detach.
+func (c *Conn) Attach() {
+	c.Out.mu.Lock()
+	c.Out.attach()
+	c.Out.mu.Unlock()
+	c.readBy(time.Time{}) // reapply any deadline of Drain, which the detached socket ignored
+}
+
+// setKeepAlive sets TCP keepalive and TCP_USER_TIMEOUT. The latter is needed because the kernel sends no probes
+// while data is unacknowledged, and by default retransmits for about 15 minutes.
+func (q *Queue) setKeepAlive(d time.Duration, probes net.KeepAliveConfig) {
+	seconds := func(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
+	q.socket.control(func(fd uintptr) {
+		unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
+		unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, seconds(probes.Idle))
+		unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, seconds(probes.Interval))
+		unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPCNT, probes.Count)
+		unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
+	})
+}
+
+// cork delays small writes until the write side is shut down, for at most 200 ms.
+func (s *socket) cork() {
+	s.control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 1) })
 }

@@ -1,4 +1,4 @@
-package redisproto
+package clientconn
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// errWouldBlock is returned by a read that does not wait, if no bytes have arrived. It is a temporary [net.Error], so
+// ErrWouldBlock is returned by a read that does not wait, if no bytes have arrived. It is a temporary [net.Error], so
 // crypto/tls keeps a partial record and continues with it in the next read.
-var errWouldBlock error = syscall.EAGAIN
+var ErrWouldBlock error = syscall.EAGAIN
 
 // secureConn is a client's TLS connection. [tls.Conn.Read] returns one record at a time, and cannot tell whether it
 // would block. So secureConn reads the socket itself, and passes crypto/tls only what has arrived. As on a plain
@@ -76,7 +76,7 @@ func (s *secureConn) decrypt(b []byte) (n int, err error) {
 	for s.buffered && n < len(b) && err == nil {
 		var more int
 		more, err = s.Conn.Read(b[n:])
-		if n += more; errors.Is(err, errWouldBlock) {
+		if n += more; errors.Is(err, ErrWouldBlock) {
 			s.buffered, err = false, nil
 		}
 	}
@@ -97,7 +97,7 @@ func (r *recordSource) Read(b []byte) (int, error) {
 	case !r.established:
 		return r.Conn.Read(b)
 	case r.received == nil:
-		return 0, errWouldBlock
+		return 0, ErrWouldBlock
 	}
 	n := copy(b, r.received.b[r.next:r.received.n])
 	if r.next += n; r.next == r.received.n {

@@ -1,0 +1,110 @@
+package clientconn
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+)
+
+// errBuffersFull is returned when a client needs more buffer memory but the [Budget] is exhausted.
+var errBuffersFull = errors.New("clientconn: total client buffer limit reached")
+
+// bufferShare is how many bytes each client may always use for input, and again for output, even at the global
+// limit. It keeps a slow but live reader from being disconnected because of other clients.
+const bufferShare = 128 << 10
+
+// Budget limits the total memory for incomplete commands and unsent replies. Per-client limits are not enough,
+// because memory would run out if all clients reached them.
+type Budget struct {
+	Limit atomic.Int64 // maximum total in bytes; 0 for no limit
+	Held  atomic.Int64 // bytes in use by all clients
+	// EvictLargest makes room for a client that needs more memory (extra) and would then hold ownBytes. Unless
+	// pending disconnects free enough, it disconnects the client with the largest buffers, if they exceed
+	// ownBytes. It returns how many bytes will be freed soon, and whether that may suffice.
+	EvictLargest func(b *Budget, ownBytes, extra int64) (soon int64, enough bool)
+}
+
+// take adds extra to the bytes in use; a negative value releases memory. ownBytes is the client's resulting
+// input or output total. take fails only if ownBytes exceeds bufferShare and the global total would exceed the
+// limit plus overdraft (at most twice the limit).
+func (b *Budget) take(ownBytes, extra, overdraft int64) bool {
+	for {
+		limit, held := b.Limit.Load(), b.Held.Load()
+		if extra >= 0 && limit > 0 && ownBytes > bufferShare && held+extra > limit+min(overdraft, limit) {
+			return false
+		}
+		if b.Held.CompareAndSwap(held, held+extra) {
+			return true
+		}
+	}
+}
+
+// maxEvictions limits how many clients are evicted to queue one client's reply.
+const maxEvictions = 16
+
+// takeOrEvict is like take, for a client that cannot wait. It evicts clients with larger buffers and treats
+// their memory as already free. It returns false if the calling client must be disconnected instead.
+func (b *Budget) takeOrEvict(ownBytes, extra int64) bool {
+	soon, enough := int64(0), true
+	for range maxEvictions {
+		if b.take(ownBytes, extra, soon) {
+			return true
+		}
+		if soon, enough = b.EvictLargest(b, ownBytes, extra); !enough {
+			return false
+		}
+	}
+	return false
+}
+
+// A client that needs buffer memory retries up to evictTries times, evictWait apart, while larger clients are
+// evicted.
+const (
+	evictWait  = time.Millisecond
+	evictTries = 1000
+	// evictEvery is how many failed tries to reserve buffer memory cause one more client to be evicted.
+	evictEvery = 100
+)
+
+// reserveBuffer charges a read buffer of this size to the global limit, or returns errBuffersFull.
+func (c *Conn) reserveBuffer(size int64) error {
+	all, more := &c.t.Budget, size-c.held.Load()
+	if more == 0 {
+		return nil
+	}
+	late := int64(0) // bytes that evicted clients should have freed by now; one that sent QUIT may read its replies slowly
+	for tries := 0; !all.take(size, more, 0); tries++ {
+		soon, enough := all.EvictLargest(all, size, more+late)
+		if late = 0; tries%evictEvery == evictEvery-1 {
+			late = soon
+		}
+		switch {
+		case c.Closing():
+			return errBuffersFull
+		case tries == evictTries, !enough && soon <= 0:
+			c.t.Stats.Evicted.Add(1)
+			return errBuffersFull
+		}
+		time.Sleep(evictWait) // wait for an evicted client's memory to be freed
+	}
+	c.held.Store(size)
+	return nil
+}
+
+// FreeInput drops the read buffer, and returns its memory to the budget.
+func (c *Conn) FreeInput() {
+	c.In.Discard()
+	c.t.Budget.Held.Add(-c.held.Swap(0))
+}
+
+// Held returns the memory that is charged to the budget for this connection. Any goroutine may call it.
+func (c *Conn) Held() int64 { return c.held.Load() + c.Out.held() }
+
+// Evict records that the connection is about to be closed to free its memory. Any goroutine may call it.
+func (c *Conn) Evict() {
+	c.evicted.Store(true)
+	c.t.Stats.Evicted.Add(1)
+}
+
+// Closing reports whether the connection is being evicted or killed. Any goroutine may call it.
+func (c *Conn) Closing() bool { return c.evicted.Load() || c.ctx.Err() != nil }
