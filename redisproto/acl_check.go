@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"time"
 
 	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
@@ -16,15 +17,16 @@ func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
 	if u == nil || u.Unlimited() {
 		return false
 	}
-	why, what := c.srv.check(u, e, args)
+	why, what := c.srv.table.check(u, e, args)
 	if why == acl.Allowed {
 		return false
 	}
 	context := "toplevel"
-	if c.multi != nil {
+	if c.tx.open {
 		context = "multi"
 	}
-	c.srv.denials.note(c, denial{reason: reasons[why], context: context, object: objectOf(e, what), user: u.Name})
+	line := c.infoLine(time.Now())
+	c.srv.users.denials.note(denial{client: line, reason: reasons[why], context: context, object: objectOf(e, what), user: u.Name})
 	c.auditDenied(e.spec, args)
 	c.reject(e.spec, deniedText(why, e))
 	return true
@@ -52,7 +54,7 @@ func deniedText(why acl.Reason, e *entry) resp.Value {
 }
 
 // check returns whether a user may execute a command. If not, object is the key or channel that is denied.
-func (s *Server) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
+func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
 	if u.Unlimited() || e.spec.Has(command.NoAuth) {
 		return acl.Allowed, ""
 	}
@@ -62,7 +64,7 @@ func (s *Server) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, ob
 		return why, object
 	}
 	for _, name := range e.spec.Calls(args) {
-		inner := s.table.byName[name]
+		inner := t.byName[name]
 		for i := range call.Keys {
 			call.Keys[i].Access = accessTo(inner.spec)
 		}
@@ -145,20 +147,20 @@ func channelsOf(spec *command.Spec, args [][]byte) (names []string, patterns boo
 
 // MayRun reports whether a user may execute a command without arguments.
 func (s *Server) MayRun(user, name string) bool {
-	u, e := s.users.Load().byName[user], s.table.byName[name]
+	u, e := s.users.named(user), s.table.byName[name]
 	if u == nil || e == nil {
 		return false
 	}
-	why, _ := s.check(u, e, nil)
+	why, _ := s.table.check(u, e, nil)
 	return why == acl.Allowed
 }
 
-// checkInScript is like [Server.check] for a command called by a script, whose reply is not filtered.
-func (s *Server) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
+// checkInScript is like [table.check] for a command called by a script, whose reply is not filtered.
+func (t *table) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
 	if showsNames(e.spec) && !u.MayUse(acl.Key{Access: acl.Read, Prefix: true}) {
 		return acl.DeniedKey, "*"
 	}
-	return s.check(u, e, args)
+	return t.check(u, e, args)
 }
 
 // MayCall reports whether a script running as user may execute a command. The user "" is unrestricted.
@@ -167,11 +169,11 @@ func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 	if user == "" || !known {
 		return known, known
 	}
-	u := s.users.Load().byName[user]
+	u := s.users.named(user)
 	if u == nil || !e.spec.ArityOK(len(args)) {
 		return false, true
 	}
-	why, _ := s.checkInScript(u, e, args)
+	why, _ := s.table.checkInScript(u, e, args)
 	return why == acl.Allowed, true
 }
 
@@ -182,15 +184,15 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Valu
 	if user == "" || !ok || !e.spec.ArityOK(len(args)) {
 		return errReply
 	}
-	u := s.users.Load().byName[user]
+	u := s.users.named(user)
 	if u == nil {
 		return resp.Err("ERR The user executing the script was deleted")
 	}
-	why, what := s.checkInScript(u, e, args)
+	why, what := s.table.checkInScript(u, e, args)
 	if why == acl.Allowed {
 		return errReply
 	}
-	s.denials.note(nil, denial{reason: reasons[why], context: "lua", object: objectOf(e, what), user: user})
+	s.users.denials.note(denial{reason: reasons[why], context: "lua", object: objectOf(e, what), user: user})
 	switch why {
 	case acl.DeniedKey:
 		return resp.Err("ERR The user executing the script can't access at least one of the keys mentioned in the command arguments")
@@ -203,7 +205,7 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Valu
 // filterReply removes the names and values of keys that the client's user may not read.
 func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
 	if spec.Name == "ref.records" { // its rows tell no more than REF.INSPECT, which needs no permission for GET
-		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayRead)
+		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.account.mayRead)
 	}
 	if spec.ShowsOwners {
 		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)
@@ -242,7 +244,4 @@ func (c *Client) MayUseAll() bool {
 }
 
 // MayUse reports whether the client may read and write a key.
-func (c *Client) MayUse(key string) bool {
-	u := c.account.perms.Load()
-	return u != nil && u.MayUse(acl.Key{Name: key, Access: acl.Read | acl.Write})
-}
+func (c *Client) MayUse(key string) bool { return c.account.may(acl.Read|acl.Write, key) }

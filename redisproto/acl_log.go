@@ -35,15 +35,12 @@ type denial struct {
 	last                          time.Time
 }
 
-// note records a denial. c is nil if the client may be on another node.
-func (d *denials) note(c *Client, n denial) {
+// note records a denial.
+func (d *denials) note(n denial) {
 	n.count, n.last = 1, time.Now()
 	n.object, n.user = n.object[:min(len(n.object), maxDenied)], n.user[:min(len(n.user), maxDenied)]
 	if n.context == "" {
 		n.context = "toplevel"
-	}
-	if c != nil {
-		n.client = c.infoLine(n.last)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,7 +61,7 @@ func resetsLog(args [][]byte) bool {
 
 // ACL LOG [count|RESET]
 func aclLog(c *Client, args [][]byte) resp.Value {
-	d := &c.srv.denials
+	d := &c.srv.users.denials
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	count := int64(10)

@@ -171,9 +171,8 @@ func TestLoginsWithOutdatedPasswordsAreClosedOnceACLsAreLoaded(t *testing.T) {
 
 // A configured password does not come from the saved users, so removing it closes no connection of a starting node.
 func TestPasswordRotationKeepsClientsOfStartingNode(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Password = "old"
-	srv, addr := start(t, cfg, newMemBackend())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	srv.SetPasswords([]string{"old"})
 	srv.SetUsers(map[string]string{"default": "on >saved ~* &* +@all"})
 	configured, saved := dial(t, addr), dial(t, addr)
 	configured.exchange(lines("AUTH old"), "+OK\r\n")

@@ -1,9 +1,13 @@
 package redisproto
 
 import (
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
@@ -25,53 +29,100 @@ type inProcessConn struct {
 // browser's.
 func InProcess(conn net.Conn, user, addr string) net.Conn { return &inProcessConn{conn, user, addr} }
 
-// users is an immutable snapshot of all ACL users.
+// account is a client's identity and permissions. Other goroutines read passwordHash and configured under users.mu.
+type account struct {
+	inProcess    *inProcessConn           // set for in-process connections, which need no password
+	passwordHash string                   // SHA-256 of the login password, if any
+	configured   bool                     // that password came from [Server.SetPasswords], not from rules
+	deletingSelf atomic.Bool              // the client is deleting its own user, and must still get the reply
+	perms        atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
+}
+
+// validFor reports whether the account's credentials would also be valid for u.
+func (a *account) validFor(u *acl.User) bool {
+	return a.inProcess != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, a.passwordHash))
+}
+
+// may reports whether the account has the given access to key. Any goroutine may call it.
+func (a *account) may(access acl.Access, key string) bool {
+	u := a.perms.Load()
+	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: access}))
+}
+
+func (a *account) mayRead(key string) bool { return a.may(acl.Read, key) }
+
+// users holds the ACL users, and keeps the accounts of clients in step with them.
 type users struct {
+	catalog      *acl.Catalog
+	log          *slog.Logger
+	unrestricted *acl.User // the user of in-process connections that name none
+	denials      denials
+	confirmed    atomic.Bool // see [Server.ConfirmUsers]
+
+	mu      sync.Mutex // orders logins and changes, so that no account keeps stale permissions
+	current atomic.Pointer[userSet]
+}
+
+// userSet is an immutable snapshot of all ACL users.
+type userSet struct {
 	byName    map[string]*acl.User
 	rules     map[string]string // ACL rules by user name, as passed to [Server.SetUsers]
 	passwords []string          // passwords of the default user in addition to those in its rules
 }
 
-// newCatalog returns the commands and categories that ACL rules may name.
-func newCatalog(t *table) *acl.Catalog {
+// init creates the default user, and gives the commands of t their ids in the catalog.
+func (us *users) init(t *table, log *slog.Logger) {
 	var commands []acl.Command
-	all := t.all()
-	for _, e := range all {
+	for _, e := range t.all() {
 		commands = append(commands, acl.Command{Name: e.spec.Name, Categories: e.categories()})
 	}
-	catalog := acl.NewCatalog(commands, categoryNames, command.IsMissing)
-	for _, e := range all {
-		e.id = catalog.ID(e.spec.Name)
+	us.catalog, us.log = acl.NewCatalog(commands, categoryNames, command.IsMissing), log
+	for _, e := range t.all() {
+		e.id = us.catalog.ID(e.spec.Name)
 	}
-	return catalog
+	us.unrestricted = us.parse(defaultUser, acl.Default)
+	us.denials.max.Store(maxDenials)
+	us.current.Store(&userSet{byName: map[string]*acl.User{defaultUser: us.parse(defaultUser, acl.Default)}})
 }
+
+// named returns a user, or nil.
+func (us *users) named(name string) *acl.User { return us.current.Load().byName[name] }
 
 // SetPasswords replaces the passwords that the default user has in addition to those in its rules.
 // Authenticated clients stay connected.
 func (s *Server) SetPasswords(passwords []string) {
-	s.replaceUsers(func(u *users) { u.passwords = slices.Clone(passwords) })
+	s.replaceUsers(func(u *userSet) { u.passwords = slices.Clone(passwords) })
 }
 
 // SetUsers replaces the ACL rules, keyed by user name. The default user is unrestricted unless it has rules.
 // SetUsers closes the connections of deleted users, and those with subscriptions that are not permitted any
 // more.
 func (s *Server) SetUsers(rules map[string]string) {
-	if !maps.Equal(rules, s.users.Load().rules) {
-		s.replaceUsers(func(u *users) { u.rules = maps.Clone(rules) })
+	if !maps.Equal(rules, s.users.current.Load().rules) {
+		s.replaceUsers(func(u *userSet) { u.rules = maps.Clone(rules) })
 	}
 }
 
-func (s *Server) replaceUsers(change func(*users)) {
-	s.mu.Lock()
-	next := *s.users.Load()
+func (s *Server) replaceUsers(change func(*userSet)) {
+	gone := s.users.replace(change, s.clients.all)
+	for _, c := range append(gone, s.hub.unauthorizedSubscribers()...) {
+		c.Kill()
+	}
+}
+
+// replace changes the users and the permissions of clients. It returns the clients that must be disconnected.
+func (us *users) replace(change func(*userSet), clients func() []*Client) (gone []*Client) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	next := *us.current.Load()
 	change(&next)
-	outdated := !s.confirmed && !maps.Equal(next.rules, s.users.Load().rules) // clients may have logged in under stale rules
+	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, us.current.Load().rules) // clients may have logged in under stale rules
 	next.byName = map[string]*acl.User{}
 	for name, rules := range next.rules {
-		next.byName[name] = s.parseUser(name, rules)
+		next.byName[name] = us.parse(name, rules)
 	}
 	if next.byName[defaultUser] == nil {
-		next.byName[defaultUser] = s.parseUser(defaultUser, acl.Default)
+		next.byName[defaultUser] = us.parse(defaultUser, acl.Default)
 	}
 	if d := next.byName[defaultUser]; len(next.passwords) > 0 {
 		d.NoPassword = false
@@ -79,104 +130,102 @@ func (s *Server) replaceUsers(change func(*users)) {
 			d.Passwords = append(d.Passwords, acl.HashPassword(password))
 		}
 	}
-	s.users.Store(&next)
-	var gone []*Client
-	for _, c := range s.clients {
+	us.current.Store(&next)
+	for _, c := range clients() {
 		before := c.account.perms.Load()
-		if before == nil || before == s.inProcessUser {
+		if before == nil || before == us.unrestricted {
 			continue
 		}
 		now := next.byName[before.Name]
 		switch {
-		case now != nil && (!outdated || c.mayStay(now) || now.On && c.account.configured):
+		case now != nil && (!outdated || c.account.validFor(now) || now.On && c.account.configured):
 			c.account.perms.Store(now)
 		case !c.account.deletingSelf.Load():
 			gone = append(gone, c)
 		}
 	}
-	s.mu.Unlock()
-	for _, c := range append(gone, s.hub.unauthorizedSubscribers()...) {
-		c.Kill()
-	}
-}
-
-// mayStay reports whether the client's credentials would also be valid for u.
-func (c *Client) mayStay(u *acl.User) bool {
-	return c.account.inProcess != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, c.account.passwordHash))
+	return gone
 }
 
 // ConfirmUsers declares that [Server.SetUsers] has received the cluster's current users. Until then the node
 // has only those from before its restart, so SetUsers also closes connections whose credentials the new rules
 // make invalid.
-func (s *Server) ConfirmUsers() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.confirmed = true
-}
+func (s *Server) ConfirmUsers() { s.users.confirmed.Store(true) }
 
-// parseUser parses stored rules, which were validated when set. If this release cannot parse them, the user
+// parse parses stored rules, which were validated when set. If this release cannot parse them, the user
 // gets no permissions.
-func (s *Server) parseUser(name, rules string) *acl.User {
-	u, err := s.catalog.Parse(name, rules)
+func (us *users) parse(name, rules string) *acl.User {
+	u, err := us.catalog.Parse(name, rules)
 	if err != nil {
-		s.cfg.Logger.Error("cannot parse a user's ACL rules; the user has no permissions on this node", "user", name, "error", err)
-		return s.catalog.New(name)
+		us.log.Error("cannot parse a user's ACL rules; the user has no permissions on this node", "user", name, "error", err)
+		return us.catalog.New(name)
 	}
 	return u
 }
 
-// unauthorizedSubscribers returns the clients with a subscription that their user is not permitted.
-func (h *hub) unauthorizedSubscribers() (list []*Client) {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for kind, byName := range h.members {
-		for name, members := range byName {
-			for c := range members {
-				if u := c.account.perms.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
-					list = append(list, c)
-				}
-			}
-		}
-	}
-	return list
-}
-
 // HasPassword reports whether clients have to authenticate.
-func (s *Server) HasPassword() bool {
-	u := s.accounts.users.Load().byName[defaultUser]
-	return !u.On || !u.NoPassword
-}
+func (s *Server) HasPassword() bool { return !isOpen(s.accounts.users.named(defaultUser)) }
+
+func isOpen(u *acl.User) bool { return u.On && u.NoPassword }
 
 // Authenticate reports whether the credentials of an HTTP client are valid, and records a failure in ACL LOG.
 func (s *Server) Authenticate(user, password string) bool {
-	if u := s.users.Load().byName[user]; u != nil && u.Accepts(password) {
+	if u := s.users.named(user); u != nil && u.Accepts(password) {
 		return true
 	}
 	s.stats.AuthFailures.Add(1)
-	s.denials.note(nil, denial{reason: "auth", object: "HTTP", user: user})
+	s.users.denials.note(denial{reason: "auth", object: "HTTP", user: user})
 	return false
+}
+
+// reset returns an account to its state before AUTH, and reports whether it has a user even so. That is the case if
+// anonymous is set, or if the default user of source needs no password.
+func (us *users) reset(a *account, source *users, anonymous bool) bool {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	var u *acl.User
+	switch {
+	case a.inProcess != nil && a.inProcess.user == "":
+		u = us.unrestricted
+	case a.inProcess != nil:
+		u = us.named(a.inProcess.user)
+	case anonymous || isOpen(source.named(defaultUser)):
+		u = us.named(defaultUser)
+	}
+	a.passwordHash, a.configured = "", false
+	a.perms.Store(u)
+	return u != nil
+}
+
+// login gives an account a user of source, and reports whether the credentials were valid.
+func (us *users) login(a *account, source *users, name, password string) bool {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	set := source.current.Load()
+	u := set.byName[name]
+	if u == nil || !u.Accepts(password) {
+		return false
+	}
+	if source != us {
+		u = us.parse(name, acl.Default) // on the Sentinel port, only [Server.Restrict] applies ACL rules
+	}
+	a.passwordHash, a.configured = acl.HashPassword(password), name == defaultUser && slices.Contains(set.passwords, password)
+	a.perms.Store(u)
+	return true
 }
 
 // login authenticates the connection as user, or returns an error reply. command names the client's command for
 // ACL LOG.
 func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
 	s := c.srv.accounts
-	c.srv.mu.Lock() // without the lock, a concurrent SetUsers could leave the client with stale permissions
-	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
-		defer c.srv.mu.Unlock()
-		if s != c.srv {
-			u = c.srv.parseUser(u.Name, acl.Default) // on the Sentinel port, only [Server.Restrict] applies ACL rules
-		}
-		c.setUser(u)
-		c.account.passwordHash = acl.HashPassword(string(password))
-		c.account.configured = u.Name == defaultUser && slices.Contains(s.users.Load().passwords, string(password))
+	if c.srv.users.login(&c.account, &s.users, string(user), string(password)) {
+		c.wire.SetAuthenticated(true)
 		return errReply
 	}
-	c.srv.mu.Unlock()
 	if errReply, loading := s.backend.Loading(); loading {
 		return errReply // the node is starting, so the user may exist but not be loaded yet
 	}
 	s.stats.AuthFailures.Add(1)
-	s.denials.note(c, denial{reason: "auth", object: command, user: string(user)})
+	s.users.denials.note(denial{client: c.infoLine(time.Now()), reason: "auth", object: command, user: string(user)})
 	return errWrongPass
 }

@@ -68,13 +68,13 @@ func (c *Client) auditExec(calls []command.Call, outcome resp.Value) {
 
 // auditDenied audits a call that the client is not permitted to make.
 func (c *Client) auditDenied(spec *command.Spec, args [][]byte) {
-	c.srv.audit(spec, args, c.auditEntry(c.db), AuditDenied)
+	c.srv.audit(spec, args, c.auditEntry(c.attrs.db), AuditDenied)
 }
 
 func (c *Client) auditEntry(db int) AuditEntry {
 	e := AuditEntry{User: c.User(), Client: c.addr, DB: db}
-	if c.multi != nil {
-		e.User, e.Within = c.multi.perms.Name, "multi" // a queued AUTH does not change whose permissions were checked
+	if c.tx.open {
+		e.User, e.Within = c.tx.perms.Name, "multi" // a queued AUTH does not change whose permissions were checked
 	}
 	return e
 }

@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -50,16 +51,16 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
-	if name == defaultUser && len(c.srv.users.Load().passwords) > 0 && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
+	if name == defaultUser && len(c.srv.users.current.Load().passwords) > 0 && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
 		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
 	}
-	return c.changeUsers(func(users map[string]string) error {
-		u := c.srv.catalog.New(name)
+	return c.srv.changeUsers(c.ctx, func(users map[string]string) error {
+		u := c.srv.users.catalog.New(name)
 		if old, ok := users[name]; ok || name == defaultUser {
 			if !ok {
 				old = acl.Default
 			}
-			u = c.srv.parseUser(name, old)
+			u = c.srv.users.parse(name, old)
 		}
 		for _, rule := range rules {
 			if err := u.Apply(rule); err != nil {
@@ -73,13 +74,13 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 
 // changeUsers applies change to the cluster's ACL rules. It rejects a change that would leave no user able to
 // run ACL SETUSER.
-func (c *Client) changeUsers(change func(users map[string]string) error) resp.Value {
-	err := c.srv.backend.ChangeUsers(c.ctx, func(users map[string]string) error {
+func (s *Server) changeUsers(ctx context.Context, change func(users map[string]string) error) resp.Value {
+	err := s.backend.ChangeUsers(ctx, func(users map[string]string) error {
 		before := maps.Clone(users)
 		if err := change(users); err != nil {
 			return err
 		}
-		if c.srv.hasAdmin(before) && !c.srv.hasAdmin(users) {
+		if s.hasAdmin(before) && !s.hasAdmin(users) {
 			return errNoAdmin
 		}
 		return nil
@@ -102,9 +103,9 @@ var errNoAdmin = errors.New("this change would leave no user able to run ACL SET
 func (s *Server) hasAdmin(rules map[string]string) bool {
 	setUser, _ := s.table.find([][]byte{[]byte("acl"), []byte("setuser")})
 	may := func(name, rules string) bool {
-		u := s.parseUser(name, rules)
-		why, _ := s.check(u, setUser, nil)
-		return why == acl.Allowed && u.On && (u.NoPassword || len(u.Passwords) > 0 || name == defaultUser && len(s.users.Load().passwords) > 0)
+		u := s.users.parse(name, rules)
+		why, _ := s.table.check(u, setUser, nil)
+		return why == acl.Allowed && u.On && (u.NoPassword || len(u.Passwords) > 0 || name == defaultUser && len(s.users.current.Load().passwords) > 0)
 	}
 	if _, ok := rules[defaultUser]; !ok {
 		return true
@@ -122,7 +123,7 @@ func (s *Server) hasAdmin(rules map[string]string) bool {
 func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 	users := map[string]string{}
 	for _, line := range lines {
-		u, err := s.catalog.UserOf(line)
+		u, err := s.users.catalog.UserOf(line)
 		if err != nil {
 			return nil, err
 		}
@@ -145,7 +146,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 		own = own || string(name) == c.User()
 	}
 	c.account.deletingSelf.Store(own)
-	reply := c.changeUsers(func(users map[string]string) error {
+	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) error {
 		deleted = 0
 		for _, name := range args[2:] {
 			if _, ok := users[string(name)]; ok {
@@ -157,7 +158,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 	})
 	if reply.IsError() {
 		c.account.deletingSelf.Store(false)
-		c.quit = c.srv.users.Load().byName[c.User()] == nil // the client's own user may have been deleted despite the error
+		c.quit = c.srv.users.named(c.User()) == nil // the client's own user may have been deleted despite the error
 		return reply
 	}
 	c.quit = c.quit || own
@@ -166,7 +167,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 
 // ACL GETUSER username
 func aclGetUser(c *Client, args [][]byte) resp.Value {
-	u := c.srv.users.Load().byName[string(args[2])]
+	u := c.srv.users.named(string(args[2]))
 	if u == nil {
 		return resp.Null
 	}
@@ -193,33 +194,21 @@ func aclGetUser(c *Client, args [][]byte) resp.Value {
 // ACL LIST
 func aclList(c *Client, _ [][]byte) resp.Value {
 	var lines []string
-	for _, u := range c.srv.sortedUsers() {
-		lines = append(lines, "user "+u.Name+" "+u.String())
+	byName := c.srv.users.current.Load().byName
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		lines = append(lines, "user "+name+" "+byName[name].String())
 	}
 	return resp.Strs(lines...)
 }
 
-func (s *Server) sortedUsers() []*acl.User {
-	byName := s.users.Load().byName
-	var list []*acl.User
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		list = append(list, byName[name])
-	}
-	return list
-}
-
 // ACL USERS
 func aclUsers(c *Client, _ [][]byte) resp.Value {
-	var names []string
-	for _, u := range c.srv.sortedUsers() {
-		names = append(names, u.Name)
-	}
-	return resp.Strs(names...)
+	return resp.Strs(slices.Sorted(maps.Keys(c.srv.users.current.Load().byName))...)
 }
 
 // ACL DRYRUN username command [arg [arg ...]]
 func aclDryRun(c *Client, args [][]byte) resp.Value {
-	u := c.srv.users.Load().byName[string(args[2])]
+	u := c.srv.users.named(string(args[2]))
 	e, ok := c.srv.table.find(args[3:])
 	switch {
 	case u == nil:
@@ -229,7 +218,7 @@ func aclDryRun(c *Client, args [][]byte) resp.Value {
 	case !e.spec.ArityOK(len(args) - 3):
 		return resp.ErrArity(e.spec.Name)
 	}
-	switch why, what := c.srv.check(u, e, args[3:]); why {
+	switch why, what := c.srv.table.check(u, e, args[3:]); why {
 	case acl.Allowed:
 		return resp.OK
 	case acl.DeniedCommand:
@@ -255,7 +244,7 @@ func aclCat(c *Client, args [][]byte) resp.Value {
 	if len(args) == 2 {
 		return resp.Strs(categoryNames...)
 	}
-	commands, ok := c.srv.catalog.Category(strings.ToLower(string(args[2])))
+	commands, ok := c.srv.users.catalog.Category(strings.ToLower(string(args[2])))
 	if len(args) > 3 {
 		return errSubcommand(args)
 	}

@@ -64,7 +64,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 			}
 			args = args[3:]
 		case bytes.EqualFold(args[0], []byte("SETNAME")) && len(args) > 1:
-			if errReply := c.setName(args[1]); errReply.IsError() {
+			if errReply := c.attrs.setName(args[1]); errReply.IsError() {
 				return errReply
 			}
 			args = args[2:]
@@ -76,7 +76,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 		return errHelloNoAuth
 	}
 	if c.receivesMessages() {
-		c.holdMessages() // no message in the new protocol version may precede the reply to HELLO
+		c.box.hold() // no message in the new protocol version may precede the reply to HELLO
 	}
 	c.wire.SetProto(proto)
 	return resp.Pairs(
@@ -102,7 +102,7 @@ func plain(text []byte) bool {
 
 // CLIENT SETNAME name
 func clientSetName(c *Client, args [][]byte) resp.Value {
-	return c.setName(args[2])
+	return c.attrs.setName(args[2])
 }
 
 // maxLabel limits the client name, library name and library version, in bytes.
@@ -112,32 +112,32 @@ func errLongLabel(label string) resp.Value {
 	return resp.Err("ERR " + label + " is longer than " + strconv.Itoa(maxLabel) + " bytes")
 }
 
-func (c *Client) setName(name []byte) resp.Value {
+func (a *attributes) setName(name []byte) resp.Value {
 	switch {
 	case len(name) > maxLabel:
 		return errLongLabel("the client's name")
 	case !plain(name):
 		return errBadName
 	}
-	c.update(func() { c.name = string(name) })
+	a.update(func() { a.name = string(name) })
 	return resp.OK
 }
 
 // CLIENT GETNAME
 func clientGetName(c *Client, _ [][]byte) resp.Value {
-	if c.name == "" {
+	if c.attrs.name == "" {
 		return resp.Null
 	}
-	return resp.Str(c.name)
+	return resp.Str(c.attrs.name)
 }
 
 // CLIENT SETINFO LIB-NAME name | LIB-VER version
 func clientSetInfo(c *Client, args [][]byte) resp.Value {
-	field, label := &c.libName, "lib-name"
+	field, label := &c.attrs.libName, "lib-name"
 	switch {
 	case bytes.EqualFold(args[2], []byte("LIB-NAME")):
 	case bytes.EqualFold(args[2], []byte("LIB-VER")):
-		field, label = &c.libVer, "lib-ver"
+		field, label = &c.attrs.libVer, "lib-ver"
 	default:
 		return resp.Err("ERR Unrecognized option " + quoted(args[2]))
 	}
@@ -147,6 +147,6 @@ func clientSetInfo(c *Client, args [][]byte) resp.Value {
 	if !plain(args[3]) {
 		return resp.Err("ERR " + label + " cannot contain spaces, newlines or special characters.")
 	}
-	c.update(func() { *field = string(args[3]) })
+	c.attrs.update(func() { *field = string(args[3]) })
 	return resp.OK
 }

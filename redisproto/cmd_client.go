@@ -2,7 +2,6 @@ package redisproto
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -19,138 +18,104 @@ func clientInfo(c *Client, _ [][]byte) resp.Value { return verbatim(c.infoLine(t
 
 func verbatim(text string) resp.Value { return resp.Value{Kind: resp.Verbatim, Str: text} }
 
-// all returns this node's clients, oldest first.
-func (s *Server) all() []*Client {
-	s.mu.Lock()
-	list := make([]*Client, 0, len(s.clients))
-	for _, c := range s.clients {
-		if c.ctx.Err() == nil { // skip killed clients
-			list = append(list, c)
-		}
-	}
-	s.mu.Unlock()
-	slices.SortFunc(list, func(a, b *Client) int { return cmp.Compare(a.id, b.id) })
-	return list
+// clientFilter selects connections for CLIENT LIST and CLIENT KILL. A zero field matches any.
+type clientFilter struct {
+	ids         map[int64]bool
+	addr, laddr string // remote and local address
+	kind, user  string // client type and ACL user
+	skipMe      bool   // do not close the connection that sent CLIENT KILL
 }
+
+func (f *clientFilter) fits(c *Client) bool {
+	kind := "normal" // this server has no connections of the types master and replica
+	if c.box.subs.total() > 0 {
+		kind = "pubsub"
+	}
+	return (f.ids == nil || f.ids[c.id]) && (f.kind == "" || f.kind == kind) &&
+		(f.user == "" || f.user == c.User()) && (f.addr == "" || f.addr == c.addr) && (f.laddr == "" || f.laddr == c.laddr)
+}
+
+// named reports whether the filter names its clients, by id or address. They may be on any node.
+func (f *clientFilter) named() bool { return f.ids != nil || f.addr != "" }
 
 // CLIENT LIST [TYPE type] [ID id [id ...]]
 //
 // Clients selected by id may be on other nodes.
 func clientList(c *Client, args [][]byte) resp.Value {
-	chosen, errReply := parseListed(args)
-	if errReply.IsError() {
+	var f clientFilter
+	if errReply := f.parseList(args); errReply.IsError() {
 		return errReply
 	}
-	text := c.srv.list(chosen)
-	if chosen.ids != nil {
-		text += c.listRemote(args)
+	text := c.srv.list(&f)
+	if f.named() {
+		remote := slices.DeleteFunc(slices.Clone(args[3:]), func(arg []byte) bool {
+			id, _ := respcodec.Integer(arg)
+			return c.srv.clients.get(id) != nil
+		})
+		if len(remote) > 0 {
+			for _, answer := range c.queryNodes(slices.Concat(args[:3], remote)...) {
+				text += answer.Str
+			}
+		}
 	}
 	return verbatim(text)
 }
 
-// clientListFilter is the filter of a CLIENT LIST command.
-type clientListFilter struct {
-	ids  map[int64]bool // client ids to match; nil matches any
-	kind string         // client type to match; "" matches any
-}
-
-func parseListed(args [][]byte) (chosen clientListFilter, errReply resp.Value) {
+func (f *clientFilter) parseList(args [][]byte) (errReply resp.Value) {
 	switch {
 	case len(args) == 2:
 	case len(args) == 4 && bytes.EqualFold(args[2], []byte("TYPE")):
-		var known bool
-		if chosen.kind, known = clientType(args[3]); !known {
-			return chosen, errClientType(args[3])
-		}
+		return f.parseType(args[3])
 	case len(args) > 3 && bytes.EqualFold(args[2], []byte("ID")):
-		chosen.ids = map[int64]bool{}
+		f.ids = map[int64]bool{}
 		for _, arg := range args[3:] {
 			id, ok := respcodec.Integer(arg)
 			if !ok {
-				return chosen, resp.Err("ERR Invalid client ID")
+				return resp.Err("ERR Invalid client ID")
 			}
-			chosen.ids[id] = true
+			f.ids[id] = true
 		}
 	default:
-		return chosen, resp.ErrSyntax
+		return resp.ErrSyntax
 	}
-	return chosen, errReply
+	return errReply
 }
 
 // list returns the CLIENT LIST lines of this node's clients that match the filter.
-func (s *Server) list(chosen clientListFilter) string {
+func (s *Server) list(f *clientFilter) string {
 	var b strings.Builder
 	now := time.Now()
-	for _, c := range s.all() {
-		if (chosen.ids == nil || chosen.ids[c.id]) && (chosen.kind == "" || chosen.kind == c.kind()) {
-			b.WriteString(c.infoLine(now))
-			b.WriteByte('\n')
-		}
+	for _, c := range s.clients.matching(f) {
+		b.WriteString(c.infoLine(now))
+		b.WriteByte('\n')
 	}
 	return b.String()
 }
 
-// clientType parses the TYPE argument of CLIENT LIST and CLIENT KILL.
-func clientType(name []byte) (kind string, known bool) {
-	switch kind = strings.ToLower(string(name)); kind {
-	case "normal", "pubsub", "master", "replica":
-		return kind, true
-	case "slave":
-		return "replica", true
+// parseType parses the TYPE argument of CLIENT LIST and CLIENT KILL.
+func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
+	if f.kind = strings.ToLower(string(name)); !slices.Contains([]string{"normal", "pubsub", "master", "replica", "slave"}, f.kind) {
+		return resp.Err("ERR Unknown client type " + quoted(name))
 	}
-	return "", false
+	return errReply
 }
-
-// kind returns the type of the connection. This server has no connections of the types master
-// and replica.
-func (c *Client) kind() string {
-	if c.subscriptions() > 0 {
-		return "pubsub"
-	}
-	return "normal"
-}
-
-func errClientType(name []byte) resp.Value {
-	return resp.Err("ERR Unknown client type " + quoted(name))
-}
-
-// killFilter selects the connections that CLIENT KILL closes.
-type killFilter struct {
-	id          int64  // client id to match; 0 matches any
-	addr, laddr string // remote and local address to match; "" matches any
-	kind, user  string // client type and ACL user to match; "" matches any
-	never       bool   // the filter matches no connection
-	skipMe      bool   // do not close the connection that sent CLIENT KILL
-}
-
-func (f *killFilter) fits(c *Client) bool {
-	return !f.never && (f.id == 0 || f.id == c.id) && (f.kind == "" || f.kind == c.kind()) &&
-		(f.user == "" || f.user == c.User()) && (f.addr == "" || f.addr == c.addr) && (f.laddr == "" || f.laddr == c.laddr)
-}
-
-// named reports whether the filter selects a single client, by id or address. It may be on any node.
-func (f *killFilter) named() bool { return f.id != 0 || f.addr != "" }
-
-// has reports whether f matches a client of this node.
-func (s *Server) has(f *killFilter) bool { return slices.ContainsFunc(s.all(), f.fits) }
 
 // CLIENT KILL address, or CLIENT KILL filter value [filter value ...]
 //
 // A client selected by id or address may be on another node.
 func clientKill(c *Client, args [][]byte) resp.Value {
-	f := killFilter{skipMe: true}
+	f, query, killed := clientFilter{skipMe: len(args) > 3}, args, 0
 	if len(args) == 3 {
-		f = killFilter{addr: string(args[2]), never: len(args[2]) == 0}
-	} else if errReply := f.parse(c.srv, args[2:]); errReply.IsError() {
+		query = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
+	}
+	if errReply := f.parseKill(query[2:], &c.srv.users); errReply.IsError() {
 		return errReply
 	}
-	killed := c.srv.kill(&f, c)
-	if f.named() && !c.srv.has(&killFilter{id: f.id, addr: f.addr}) {
-		query := args
-		if len(args) == 3 {
-			query = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
-		}
-		killed += c.sumOverNodes(query)
+	if len(args) > 3 || f.named() { // an empty address matches no client
+		killed = c.srv.kill(&f, c)
+	}
+	if f.named() && len(c.srv.clients.matching(&clientFilter{ids: f.ids, addr: f.addr})) == 0 {
+		killed += sum(c.queryNodes(query...))
 	}
 	if len(args) > 3 {
 		return resp.Int(killed)
@@ -161,12 +126,39 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// sum adds up the nodes' replies to a CLIENT command.
+func sum(answers []resp.Value) (n int) {
+	for _, answer := range answers {
+		n += int(answer.Int) // a node of release 0.2.0 replies with an error, which counts as 0
+	}
+	return n
+}
+
+// handleClientQuery runs CLIENT LIST, KILL or UNBLOCK by id, or KILL by address, on behalf of another node.
+func (s *Server) handleClientQuery(args [][]byte) resp.Value {
+	var f clientFilter
+	switch strings.ToUpper(string(args[1])) {
+	case "LIST":
+		if !f.parseList(args).IsError() {
+			return resp.Str(s.list(&f))
+		}
+	case "KILL":
+		if !f.parseKill(args[2:], &s.users).IsError() && f.named() {
+			return resp.Int(s.kill(&f, nil))
+		}
+	case "UNBLOCK":
+		reply, _ := s.unblock(args)
+		return reply
+	}
+	return resp.ErrSyntax
+}
+
 // kill closes the matching connections of this node and returns their number. by is the caller, or nil if it is
 // on another node.
-func (s *Server) kill(f *killFilter, by *Client) (killed int) {
-	for _, c := range s.all() {
+func (s *Server) kill(f *clientFilter, by *Client) (killed int) {
+	for _, c := range s.clients.matching(f) {
 		switch {
-		case !f.fits(c) || c == by && f.skipMe:
+		case c == by && f.skipMe:
 			continue
 		case c == by:
 			c.quit = true // close the caller's own connection only after the reply
@@ -178,7 +170,7 @@ func (s *Server) kill(f *killFilter, by *Client) (killed int) {
 	return killed
 }
 
-func (f *killFilter) parse(s *Server, args [][]byte) resp.Value {
+func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 	for ; len(args) > 0; args = args[2:] {
 		if len(args) == 1 {
 			return resp.ErrSyntax
@@ -190,19 +182,17 @@ func (f *killFilter) parse(s *Server, args [][]byte) resp.Value {
 			if !ok || id < 1 {
 				return resp.Err("ERR client-id should be greater than 0")
 			}
-			f.id = id
+			f.ids = map[int64]bool{id: true}
 		case "addr":
 			f.addr = string(value)
 		case "laddr":
 			f.laddr = string(value)
 		case "type":
-			kind, known := clientType(value)
-			if !known {
-				return errClientType(value)
+			if errReply := f.parseType(value); errReply.IsError() {
+				return errReply
 			}
-			f.kind = kind
 		case "user":
-			if f.user = string(value); s.users.Load().byName[f.user] == nil {
+			if f.user = string(value); users.named(f.user) == nil {
 				return resp.Err("ERR No such user " + quoted(value))
 			}
 		case "skipme":
@@ -233,30 +223,34 @@ func yesNo(arg []byte, yes, no string) (value, ok bool) {
 func clientReply(c *Client, args [][]byte) resp.Value {
 	switch strings.ToLower(string(args[2])) {
 	case "on":
-		c.drop.all = false
-		c.drop.this = false
+		c.out.drop.all = false
+		c.out.drop.this = false
 		return resp.OK
 	case "off":
-		c.drop.all = true
+		c.out.drop.all = true
 		return resp.Value{}
 	case "skip":
-		c.drop.next = !c.drop.all
+		c.out.drop.next = !c.out.drop.all
 		return resp.Value{}
 	}
 	return resp.ErrSyntax
 }
 
 // CLIENT NO-EVICT ON|OFF
-func clientNoEvict(c *Client, args [][]byte) resp.Value { return c.toggle(&c.noEvict, args[2]) }
+func clientNoEvict(c *Client, args [][]byte) resp.Value {
+	return c.attrs.toggle(&c.attrs.noEvict, args[2])
+}
 
 // CLIENT NO-TOUCH ON|OFF
-func clientNoTouch(c *Client, args [][]byte) resp.Value { return c.toggle(&c.noTouch, args[2]) }
+func clientNoTouch(c *Client, args [][]byte) resp.Value {
+	return c.attrs.toggle(&c.attrs.noTouch, args[2])
+}
 
-func (c *Client) toggle(flag *bool, arg []byte) resp.Value {
+func (a *attributes) toggle(flag *bool, arg []byte) resp.Value {
 	on, ok := yesNo(arg, "on", "off")
 	if !ok {
 		return resp.ErrSyntax
 	}
-	c.update(func() { *flag = on })
+	a.update(func() { *flag = on })
 	return resp.OK
 }

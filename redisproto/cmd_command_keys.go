@@ -122,8 +122,8 @@ func keysFrom(flags, beginBy string, begin resp.Value, findBy string, find resp.
 }
 
 // keysOf returns the keys in a command for COMMAND GETKEYS and COMMAND GETKEYSANDFLAGS.
-func (s *Server) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, errReply resp.Value) {
-	e, ok := s.table.find(args)
+func (t *table) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, errReply resp.Value) {
+	e, ok := t.find(args)
 	switch {
 	case !ok:
 		return nil, nil, resp.Err("ERR Invalid command specified")
@@ -141,7 +141,7 @@ func (s *Server) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, errRe
 
 // COMMAND GETKEYS command [arg ...]
 func commandGetKeys(c *Client, args [][]byte) resp.Value {
-	_, keys, errReply := c.srv.keysOf(args[2:])
+	_, keys, errReply := c.srv.table.keysOf(args[2:])
 	if errReply.IsError() {
 		return errReply
 	}
@@ -154,7 +154,7 @@ func commandGetKeys(c *Client, args [][]byte) resp.Value {
 
 // COMMAND GETKEYSANDFLAGS command [arg ...]
 func commandGetKeysAndFlags(c *Client, args [][]byte) resp.Value {
-	spec, keys, errReply := c.srv.keysOf(args[2:])
+	spec, keys, errReply := c.srv.table.keysOf(args[2:])
 	if errReply.IsError() {
 		return errReply
 	}

@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"bytes"
 	"slices"
 
 	"phonond/redisproto/command"
@@ -131,8 +132,8 @@ func container(name string, arity int, group, since, summary string) command.Spe
 
 // PING [message]
 func ping(c *Client, args [][]byte) resp.Value {
-	if len(args) < 3 && c.wire.Proto() == 2 && c.subscriptions() > 0 {
-		return pingReply(args)
+	if len(args) < 3 && c.wire.Proto() == 2 && c.box.subs.total() > 0 {
+		return resp.Strs("pong", string(bytes.Join(args[1:], nil))) // a RESP2 subscriber expects messages
 	}
 	if len(args) > 2 {
 		return resp.ErrArity("ping")
@@ -161,19 +162,17 @@ func quit(c *Client, _ [][]byte) resp.Value {
 
 // RESET
 func reset(c *Client, _ [][]byte) resp.Value {
-	c.leaveMulti()
+	c.tx.end()
 	c.leaveAll()
 	c.setMonitoring(false)
 	c.endTracking()
 	if c.localReads.reader, c.localReads.allowStale = nil, false; c.localReads.always {
-		c.enableLocalReads()
+		c.localReads.enable(c.srv.cfg.NewLocalReader)
 	}
-	c.srv.mu.Lock()
 	c.forgetUser()
-	c.srv.mu.Unlock()
-	c.update(func() { c.db, c.name, c.noTouch = 0, "", false })
+	c.attrs.update(func() { c.attrs.db, c.attrs.name, c.attrs.noTouch = 0, "", false })
 	c.wire.SetProto(2)
-	c.drop.all = false
+	c.out.drop.all = false
 	return resp.Status("RESET")
 }
 
@@ -183,8 +182,8 @@ func selectDB(c *Client, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if n != c.db {
-		c.update(func() { c.db = n })
+	if n != c.attrs.db {
+		c.attrs.update(func() { c.attrs.db = n })
 	}
 	return resp.OK
 }

@@ -2,6 +2,9 @@ package redisproto
 
 import (
 	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/command"
@@ -14,65 +17,64 @@ import (
 // Until RESET, the client sees all commands that the clients of this node execute, except those
 // with the flag Admin.
 func monitor(c *Client, _ [][]byte) resp.Value {
-	if c.executing {
+	if c.tx.executing {
 		return resp.Err("ERR MONITOR isn't allowed for DENY BLOCKING client")
 	}
-	if c.monitoring {
+	if c.box.monitoring.Load() {
 		return resp.Value{}
 	}
-	c.holdMessages() // no monitor output may precede the reply to MONITOR
+	c.box.hold() // no monitor output may precede the reply to MONITOR
 	c.setMonitoring(true)
 	return resp.OK
 }
 
 func (c *Client) setMonitoring(on bool) {
-	if c.monitoring == on {
-		return
+	if c.box.monitoring.Swap(on) != on {
+		c.listen()
+		c.srv.monitors.set(&c.box, on)
 	}
-	c.update(func() { c.monitoring = on })
-	c.listen()
-	h := &c.srv.hub
-	h.mu.Lock()
-	defer h.mu.Unlock()
+}
+
+// monitors holds the mailboxes of the clients in MONITOR mode.
+type monitors struct {
+	any   atomic.Bool // boxes is not empty; readable without mu
+	mu    sync.RWMutex
+	boxes []*mailbox
+}
+
+func (m *monitors) set(box *mailbox, on bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if on {
-		if h.monitors == nil {
-			h.monitors = map[*Client]struct{}{}
-		}
-		h.monitors[c] = struct{}{}
+		m.boxes = append(m.boxes, box)
 	} else {
-		delete(h.monitors, c)
+		m.boxes = slices.DeleteFunc(m.boxes, func(b *mailbox) bool { return b == box })
 	}
-	h.watched.Store(len(h.monitors) > 0)
+	m.any.Store(len(m.boxes) > 0)
 }
 
 // feedMonitors sends a command to the MONITOR clients. It is nearly free if there are none.
 func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
-	if !c.srv.hub.watched.Load() || spec.Has(command.Admin) {
+	if !c.srv.monitors.any.Load() || spec.Has(command.Admin) {
 		return
 	}
-	now := time.Now()
-	b := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, c.shownAddr())
+	now, addr := time.Now(), c.addr
+	if c.wire.RemoteAddr().Network() == "unix" {
+		addr = "unix:" + c.laddr
+	}
+	b := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, addr)
 	for i := range args {
 		b = appendRepr(append(b, ' '), shownArg(spec, args, i))
 	}
 	line := respcodec.AppendReply(nil, resp.Status(string(b)), 2)
-	h := &c.srv.hub
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for m := range h.monitors {
-		if m == c && spec.Name == "quit" {
-			continue // a monitor does not see its own QUIT
+	m := &c.srv.monitors
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, box := range m.boxes {
+		if box != &c.box || spec.Name != "quit" { // a monitor does not see its own QUIT
+			box.send(frame{line, line})
 		}
-		m.sendMessage(frame{line, line})
 	}
-}
-
-// shownAddr returns the client's address in the form that monitors see.
-func (c *Client) shownAddr() string {
-	if c.wire.RemoteAddr().Network() == "unix" {
-		return "unix:" + c.laddr
-	}
-	return c.addr
 }
 
 // appendRepr appends text in double quotes, with escapes for what is not printable ASCII.

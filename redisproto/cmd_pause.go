@@ -2,11 +2,12 @@ package redisproto
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/redisproto/respcodec"
 )
 
 // pause is an active CLIENT PAUSE on this node. It is immutable; a new CLIENT PAUSE replaces it.
@@ -14,6 +15,24 @@ type pause struct {
 	until time.Time
 	all   bool          // pause all commands, not only writes
 	ended chan struct{} // closed when the pause is replaced or lifted
+}
+
+// pauser holds the latest pause, which may have expired.
+type pauser struct{ latest atomic.Pointer[pause] }
+
+// active returns the pause that is in force, or nil. It reads the clock only if there has been one.
+func (p *pauser) active() *pause {
+	if latest := p.latest.Load(); latest != nil && time.Now().Before(latest.until) {
+		return latest
+	}
+	return nil
+}
+
+// set replaces the pause; nil lifts it.
+func (p *pauser) set(next *pause) {
+	if old := p.latest.Swap(next); old != nil {
+		close(old.ended)
+	}
 }
 
 // CLIENT PAUSE timeout [WRITE|ALL]
@@ -29,61 +48,46 @@ func clientPause(c *Client, args [][]byte) resp.Value {
 		}
 		all = !write
 	}
-	ms, ok := respcodec.Integer(args[2])
-	switch {
-	case !ok:
-		return resp.Err("ERR timeout is not an integer or out of range")
-	case ms < 0:
-		return resp.Err("ERR timeout is negative")
+	timeout, errReply := parseTimeout(args[2])
+	if errReply.IsError() {
+		return errReply
 	}
-	// The cap, about three centuries, keeps the Duration from overflowing.
-	next := &pause{until: time.Now().Add(time.Duration(min(ms, 1e13)) * time.Millisecond), all: all, ended: make(chan struct{})}
-	old := c.srv.pause.Load()
-	if old != nil && time.Now().Before(old.until) { // keep the later deadline and the stricter mode
+	next := &pause{until: time.Now().Add(timeout), all: all, ended: make(chan struct{})}
+	if old := c.srv.pause.active(); old != nil { // keep the later deadline and the stricter mode
 		next.all = next.all || old.all
 		if old.until.After(next.until) {
 			next.until = old.until
 		}
 	}
-	c.srv.setPause(next)
+	c.srv.pause.set(next)
 	return resp.OK
 }
 
 // CLIENT UNPAUSE
 func clientUnpause(c *Client, _ [][]byte) resp.Value {
-	c.srv.setPause(nil)
+	c.srv.pause.set(nil)
 	return resp.OK
-}
-
-func (s *Server) setPause(next *pause) {
-	if old := s.pause.Swap(next); old != nil {
-		close(old.ended)
-	}
 }
 
 // waitWhilePaused blocks while CLIENT PAUSE applies to the command. It returns false, and the command is
 // dropped, if the client disconnects or the server shuts down meanwhile.
 func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 	for {
-		p := c.srv.pause.Load()
+		p := c.srv.pause.active()
 		// In-process clients (the watchdog and the console) must be able to read during a pause.
 		if p == nil || (!p.all || c.account.inProcess != nil) && !mayWrite(spec) {
 			return true
 		}
-		left := time.Until(p.until)
-		if left <= 0 {
-			return true
-		}
 		c.executePending()
-		cause := c.block(left, func(ctx context.Context) {
+		cause := c.block(max(time.Until(p.until), 1), func(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-p.ended:
 			}
 		})
 		c.waited = 0
-		c.deferMessages()
-		if cause == errDisconnected || cause == ErrServerClosed {
+		c.box.holdIfListening()
+		if errors.Is(cause, errDisconnected) || cause == ErrServerClosed {
 			c.quit = true
 			return false
 		}

@@ -25,14 +25,14 @@ func TestClientPauseDelaysCommands(t *testing.T) {
 	writer.send(cmd("GET", "k") + cmd("SET", "k", "1") + cmd("GET", "k"))
 	gone.send(cmd("SET", "k", "2"))
 	writer.want("$-1\r\n") // the command pipelined before the paused SET is still answered
-	eventually(t, "two clients to wait", func() bool { return srv.blocked.Load() == 2 })
+	eventually(t, "two clients to wait", func() bool { return srv.clients.blocked.Load() == 2 })
 	reader.exchange(cmd("GET", "k"), "$-1\r\n")
 	gone.Conn.Close()
 	eventually(t, "one to be gone", func() bool { return srv.ClientCount() == 3 })
 	admin.exchange(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the active pause keeps its later deadline, and now covers reads too
 	reader.send(cmd("GET", "k"))
-	eventually(t, "readers to wait, too", func() bool { return srv.blocked.Load() == 2 })
-	srv.setPause(nil) // like CLIENT UNPAUSE, which would itself be paused
+	eventually(t, "readers to wait, too", func() bool { return srv.clients.blocked.Load() == 2 })
+	srv.pause.set(nil) // like CLIENT UNPAUSE, which would itself be paused
 	writer.want("+OK\r\n$1\r\n1\r\n")
 	reader.exchange("", "$")
 	admin.exchange(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")
@@ -40,5 +40,13 @@ func TestClientPauseDelaysCommands(t *testing.T) {
 	admin.exchange(cmd("PING"), "+PONG\r\n")
 	if d := time.Since(began); d < 30*time.Millisecond {
 		t.Errorf("a pause of 50 ms lasted %v", d)
+	}
+}
+
+func TestLongestPauseDoesNotOverflow(t *testing.T) {
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	dial(t, addr).exchange(cmd("CLIENT", "PAUSE", "9999999999999", "WRITE"), "+OK\r\n")
+	if srv.Paused() == nil {
+		t.Error("the server is not paused")
 	}
 }

@@ -39,17 +39,17 @@ func bgsave(c *Client, args [][]byte) resp.Value {
 	if len(args) > 2 || len(args) == 2 && !bytes.EqualFold(args[1], []byte("SCHEDULE")) {
 		return resp.ErrSyntax
 	}
-	return c.background("Background saving")
+	return background("Background saving", c.tx.executing)
 }
 
 // BGREWRITEAOF
 func bgrewriteaof(c *Client, _ [][]byte) resp.Value {
-	return c.background("Background append only file rewriting")
+	return background("Background append only file rewriting", c.tx.executing)
 }
 
 // background returns Redis's reply to a command that starts background work.
-func (c *Client) background(work string) resp.Value {
-	if c.executing {
+func background(work string, inExec bool) resp.Value {
+	if inExec {
 		return resp.Status(work + " scheduled")
 	}
 	return resp.Status(work + " started")

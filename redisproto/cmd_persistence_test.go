@@ -34,9 +34,8 @@ func TestShutdownAndReplicaOfCommandsAreRejected(t *testing.T) {
 }
 
 func TestConfigGetRedactsPassword(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Password = "sesame"
-	_, addr := start(t, cfg, newMemBackend())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	srv.SetPasswords([]string{"sesame"})
 	p := dial(t, addr)
 	p.exchange(lines("AUTH sesame", "CONFIG GET requirepass"), "+OK\r\n*2\r\n$11\r\nrequirepass\r\n$10\r\n(redacted)\r\n")
 	p.exchange(lines("CONFIG SET requirepass ''"), "-ERR CONFIG SET failed (possibly related to argument 'requirepass') - "+

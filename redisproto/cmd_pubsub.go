@@ -53,28 +53,10 @@ func shardChannels(last int, c Command) Command {
 	return c
 }
 
-// subscriptions returns the number of the client's subscriptions of all kinds. Any goroutine
-// may call it.
-func (c *Client) subscriptions() int {
-	n := 0
-	for kind := range c.subs.counts {
-		n += int(c.subs.counts[kind].Load())
-	}
-	return n
-}
-
-// subscribed returns the count for a (un)subscribe confirmation. Shard channels are counted separately.
-func (c *Client) subscribed(kind topic) int {
-	if kind == shards {
-		return int(c.subs.counts[shards].Load())
-	}
-	return int(c.subs.counts[channels].Load() + c.subs.counts[patterns].Load())
-}
-
 // blockedBySubscription reports whether a RESP2 subscriber is barred from this command, whose reply it could
 // not tell from a message.
 func (c *Client) blockedBySubscription(e *entry) bool {
-	if c.wire.Proto() > 2 || c.subscriptions() == 0 {
+	if c.wire.Proto() > 2 || c.box.subs.total() == 0 {
 		return false
 	}
 	switch e.spec.Name {
@@ -92,28 +74,24 @@ func errSubscriberMode(e *entry) resp.Value {
 // SUBSCRIBE channel [channel ...], PSUBSCRIBE, SSUBSCRIBE
 func subscribe(kind topic, verb string) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
-		if kind == shards && c.executing {
+		if kind == shards && c.tx.executing {
 			return resp.Err("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 		}
-		if c.subscriptions()+len(args)-1 > c.srv.maxSubscriptions {
+		if c.box.subs.total()+len(args)-1 > c.srv.hub.perClient {
 			return resp.Err("ERR too many subscriptions on this connection; unsubscribe, or use another connection")
 		}
 		for _, arg := range args[1:] {
 			name := string(arg)
-			c.holdMessages() // no message may precede the subscription's confirmation
-			if _, ok := c.subs.names[kind][name]; !ok {
-				if c.subs.names[kind] == nil {
-					c.subs.names[kind] = map[string]struct{}{}
-				}
-				c.subs.names[kind][name] = struct{}{}
-				c.subs.counts[kind].Add(1)
+			c.box.hold() // no message may precede the subscription's confirmation
+			if !c.box.subs.has(kind, name) {
+				c.box.subs.set(kind, name, true)
 				c.listen()
 				c.srv.hub.join(kind, name, c)
 				if !c.account.perms.Load().MaySubscribe(name, kind == patterns) {
 					c.quit = true // the user's permissions changed after the ACL check of this command
 				}
 			}
-			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.subscribed(kind)))
+			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.box.subs.confirmed(kind)))
 		}
 		return resp.Value{}
 	}
@@ -122,18 +100,18 @@ func subscribe(kind topic, verb string) runFunc {
 // UNSUBSCRIBE [channel [channel ...]], PUNSUBSCRIBE, SUNSUBSCRIBE
 func unsubscribe(kind topic, verb string) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
-		names := slices.Sorted(maps.Keys(c.subs.names[kind]))
+		names := slices.Sorted(maps.Keys(c.box.subs.names[kind]))
 		if len(args) > 1 {
 			names = names[:0]
 			for _, arg := range args[1:] {
 				names = append(names, string(arg))
 			}
 		} else if len(names) == 0 {
-			c.push(resp.Str(verb), resp.Null, resp.Int(c.subscribed(kind)))
+			c.push(resp.Str(verb), resp.Null, resp.Int(c.box.subs.confirmed(kind)))
 		}
 		for _, name := range names {
 			c.leave(kind, name)
-			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.subscribed(kind)))
+			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.box.subs.confirmed(kind)))
 		}
 		return resp.Value{}
 	}
@@ -141,24 +119,25 @@ func unsubscribe(kind topic, verb string) runFunc {
 
 // leave removes a subscription after writing the held messages, which must precede the confirmation.
 func (c *Client) leave(kind topic, name string) {
-	if _, ok := c.subs.names[kind][name]; !ok {
+	if !c.box.subs.has(kind, name) {
 		return
 	}
 	c.srv.hub.leave(kind, name, c)
-	if c.box.held && !c.executing {
-		c.writeHeld()
+	if c.box.held && !c.tx.executing {
+		for _, f := range c.box.takeHeld() {
+			c.out.buf = append(c.out.buffer(), f.in(c.wire.Proto())...)
+		}
 	}
-	if c.redirects.Load() {
-		c.holdMessages() // a RESP2 client must get no invalidation after its last unsubscribe
+	if c.box.redirects.Load() {
+		c.box.hold() // a RESP2 client must get no invalidation after its last unsubscribe
 	}
-	delete(c.subs.names[kind], name)
-	c.subs.counts[kind].Add(-1)
+	c.box.subs.set(kind, name, false)
 	c.listen()
 }
 
 // leaveAll ends all subscriptions.
 func (c *Client) leaveAll() {
-	for kind, names := range c.subs.names {
+	for kind, names := range c.box.subs.names {
 		for name := range names {
 			c.leave(topic(kind), name)
 		}
@@ -169,8 +148,8 @@ func (c *Client) leaveAll() {
 // sent and before data commands, which may publish on another node, so a pipeline of changes waits only once.
 // box.mu must not be held while there are changes, or the wait would block publishers.
 func (c *Client) announce() {
-	if c.subs.unannounced {
-		c.subs.unannounced = false
+	if c.box.subs.unannounced {
+		c.box.subs.unannounced = false
 		c.srv.backend.AnnounceSubscribers(c.ctx)
 	}
 }
@@ -187,9 +166,9 @@ func publish(shard bool) runFunc {
 		if len(c.batch.calls) > 0 {
 			c.executePending()
 		}
-		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c.cause, c})
+		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c.tx.cause, c})
 		c.batch.bytes += len(args[1]) + len(args[2])
-		if c.listening() || len(c.batch.messages) >= maxCalls || c.batch.bytes >= maxCallBytes {
+		if c.box.listening() || c.batch.full() {
 			c.executePending()
 		}
 		return resp.Value{}
@@ -245,12 +224,4 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 // PUBSUB NUMPAT
 func pubsubNumPat(c *Client, _ [][]byte) resp.Value {
 	return resp.Int(len(union(c.queryNodes([]byte("PATTERNS")))))
-}
-
-// pingReply returns the reply to a PING from a RESP2 subscriber.
-func pingReply(args [][]byte) resp.Value {
-	if len(args) == 1 {
-		return resp.Strs("pong", "")
-	}
-	return resp.Strs("pong", string(args[1]))
 }

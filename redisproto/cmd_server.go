@@ -88,7 +88,7 @@ func moduleLoad(*Client, [][]byte) resp.Value {
 // SCRIPT DEBUG YES|SYNC|NO
 func scriptDebug(c *Client, args [][]byte) resp.Value {
 	switch mode := strings.ToUpper(string(args[2])); {
-	case c.executing:
+	case c.tx.executing:
 		return resp.Err("ERR SCRIPT DEBUG must be called outside a pipeline")
 	case mode == "NO":
 		return resp.OK
@@ -117,7 +117,7 @@ const maxSleep = time.Hour
 
 // DEBUG SLEEP seconds
 func debugCmd(c *Client, args [][]byte) resp.Value {
-	if allowed := c.srv.cfg.Debug; allowed != "yes" && (allowed != "local" || !c.local()) {
+	if allowed := c.srv.cfg.Debug; allowed != "yes" && (allowed != "local" || !isLocal(c.addr)) {
 		return resp.Err(`ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it ` +
 			`from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.`)
 	}
@@ -143,9 +143,9 @@ func debugCmd(c *Client, args [][]byte) resp.Value {
 	return errSubcommand([][]byte{args[0], echo(args[1], maxEcho)})
 }
 
-// local reports whether the client is on this machine.
-func (c *Client) local() bool {
-	ap, err := netip.ParseAddrPort(c.addr)
+// isLocal reports whether a client's address is on this machine.
+func isLocal(addr string) bool {
+	ap, err := netip.ParseAddrPort(addr)
 	return err != nil || ap.Addr().Unmap().IsLoopback() // an address without a port is a Unix socket
 }
 

@@ -46,7 +46,7 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if errReply = c.srv.backend.Track(c.ctx); errReply.IsError() {
 		return errReply
 	}
-	if to := c.srv.byID(o.redirect); to != nil {
+	if to := c.srv.clients.get(o.redirect); to != nil {
 		to.acceptRedirects(c)
 	}
 	c.track(o)
@@ -71,12 +71,12 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 		case name == "redirect" && len(args) > 1:
 			args = args[1:]
 			id, ok := respcodec.Integer(args[0])
-			switch {
+			switch to := c.srv.clients.get(id); {
 			case o.redirect != 0:
 				return o, nil, resp.Err("ERR A client can only redirect to a single other client")
 			case !ok:
 				return o, nil, resp.ErrNotInteger
-			case !c.mayRedirect(c.srv.byID(id)):
+			case to == nil, !c.MayUseAll() && c.User() != to.User(): // only an unrestricted user may target another's client
 				return o, nil, resp.Err("ERR The client ID you want redirect to does not exist")
 			}
 			o.redirect = id
@@ -85,12 +85,6 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 		}
 	}
 	return o, prefixes, errReply
-}
-
-// mayRedirect reports whether c may redirect invalidations to the given client, which may be nil. Only an
-// unrestricted user may target another user's client.
-func (c *Client) mayRedirect(to *Client) bool {
-	return to != nil && (c.MayUseAll() || c.User() == to.User())
 }
 
 // fits returns an error reply if the options conflict with each other or with the client's current ones.
@@ -133,15 +127,15 @@ func errOverlap(prefix, which, other string) resp.Value {
 func (c *Client) track(o trackOptions) {
 	t := c.tracked
 	if t == nil {
-		t = &tracker{client: c}
+		t = &tracker{id: c.id, account: &c.account, box: &c.box, table: &c.srv.trackingTable}
 	}
 	t.options.Store(&o)
 	t.broken.Store(false)
-	if c.executing { // inside EXEC, the transaction's reads have already run without tracking
+	if c.tx.executing { // inside EXEC, the transaction's reads have already run without tracking
 		t.hold()
-		t.invalidateAll()
+		t.invalidate(nil)
 	}
-	c.update(func() { c.tracked = t })
+	c.tracked = t
 	c.listen()
 	c.srv.trackingTable.add(t)
 }
@@ -152,14 +146,14 @@ func (c *Client) endTracking() {
 		return
 	}
 	c.srv.trackingTable.remove(c.tracked)
-	c.update(func() { c.tracked = nil })
+	c.tracked = nil
 	c.listen()
 }
 
 // acceptRedirects makes c a REDIRECT target. It permanently moves c to its own goroutine, because the event
 // loop assumes that nobody else writes to its clients.
 func (c *Client) acceptRedirects(from *Client) {
-	c.redirects.Store(true)
+	c.box.redirects.Store(true)
 	c.wire.Out.SetQueued(true)
 	for c.wire.Out.Detached() && c.ctx.Err() == nil && from.ctx.Err() == nil {
 		c.loop.wake(c)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/acl"
@@ -20,12 +21,17 @@ var (
 	errAborted  = resp.Err("EXECABORT Transaction discarded because of previous errors.")
 )
 
-// transaction is the state of a connection between MULTI and EXEC or DISCARD.
+// transaction is a connection's state from WATCH or MULTI until EXEC or DISCARD.
 type transaction struct {
-	queue   []queuedCommand
-	bytes   int
-	aborted bool      // a command was rejected, so EXEC will fail
-	perms   *acl.User // the client's permissions at the time of MULTI
+	open      bool // between MULTI and the end of EXEC or DISCARD
+	aborted   bool // a command was rejected, so EXEC will fail
+	executing bool // EXEC is writing its reply, which no message may interrupt
+	watched   watches
+	queue     []queuedCommand
+	bytes     int
+	perms     *acl.User     // the client's permissions at the time of MULTI
+	cause     *command.Call // while executing, the [Message.Cause] of the transaction's messages
+	length    atomic.Int64  // 1 + the number of accepted commands, or 0 unless open; any goroutine may read it
 }
 
 type queuedCommand struct {
@@ -66,34 +72,34 @@ func multiCommands() []Command {
 
 // MULTI
 func multi(c *Client, _ [][]byte) resp.Value {
-	if c.multi != nil {
+	if c.tx.open {
 		return resp.Err("ERR MULTI calls can not be nested")
 	}
-	c.multi = &transaction{perms: c.account.perms.Load()}
-	c.queued.Store(0)
+	c.tx.open, c.tx.perms = true, c.account.perms.Load()
+	c.tx.length.Store(1)
 	return resp.OK
 }
 
 // DISCARD
 func discard(c *Client, _ [][]byte) resp.Value {
-	if c.multi == nil {
+	if !c.tx.open {
 		return resp.Err("ERR DISCARD without MULTI")
 	}
-	c.leaveMulti()
+	c.tx.end()
 	return resp.OK
 }
 
 // WATCH key [key ...]
 func watch(c *Client, args [][]byte) resp.Value {
-	if c.multi != nil {
+	if c.tx.open {
 		return resp.Err("ERR WATCH inside MULTI is not allowed")
 	}
 	var keys [][]byte
-	size := c.watched.bytes
+	size := c.tx.watched.bytes
 	fresh := map[watchedKey]struct{}{}
 	for _, arg := range args[1:] {
-		k := watchedKey{c.db, string(arg)}
-		_, before := c.watched.seen[k]
+		k := watchedKey{c.attrs.db, string(arg)}
+		_, before := c.tx.watched.seen[k]
 		if _, twice := fresh[k]; before || twice {
 			continue
 		}
@@ -104,57 +110,55 @@ func watch(c *Client, args [][]byte) resp.Value {
 	switch {
 	case len(keys) == 0:
 		return resp.OK
-	case len(c.watched.seen)+len(fresh) > c.srv.cfg.MaxWatched || size > c.srv.cfg.MaxMulti:
+	case len(c.tx.watched.seen)+len(fresh) > c.srv.cfg.MaxWatched || size > c.srv.cfg.MaxMulti:
 		return resp.Err("ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first")
 	}
-	versions, errReply := c.srv.backend.Watch(c.ctx, c.db, keys)
+	versions, errReply := c.srv.backend.Watch(c.ctx, c.attrs.db, keys)
 	if errReply.IsError() {
 		return errReply
 	}
-	c.watched.versions = append(c.watched.versions, versions...)
-	c.watched.bytes = size
-	if c.watched.seen == nil {
-		c.watched.seen = fresh
-		return resp.OK
+	c.tx.watched.versions = append(c.tx.watched.versions, versions...)
+	c.tx.watched.bytes = size
+	if c.tx.watched.seen == nil {
+		c.tx.watched.seen = fresh
+	} else {
+		maps.Copy(c.tx.watched.seen, fresh)
 	}
-	maps.Copy(c.watched.seen, fresh)
 	return resp.OK
 }
 
 // UNWATCH
 func unwatch(c *Client, _ [][]byte) resp.Value {
-	c.watched = watches{}
+	c.tx.watched = watches{}
 	return resp.OK
 }
 
-// leaveMulti discards the transaction and the watched keys.
-func (c *Client) leaveMulti() {
-	c.multi, c.watched = nil, watches{}
-	c.queued.Store(-1)
+// end discards the transaction and the watched keys.
+func (t *transaction) end() {
+	t.open, t.aborted, t.watched, t.queue, t.bytes, t.perms = false, false, watches{}, nil, 0, nil
+	t.length.Store(0)
 }
 
-// enqueue adds a command to the transaction.
-func (c *Client) enqueue(e *entry, args [][]byte) {
-	m := c.multi
+// enqueue adds a command to the transaction, unless that would exceed a limit.
+func (t *transaction) enqueue(e *entry, args [][]byte, maxBytes, maxCommands int) bool {
 	size := 0
 	for _, a := range args {
 		size += len(a) + argOverhead
 	}
-	if m.bytes+size > c.srv.cfg.MaxMulti || len(m.queue) >= c.srv.cfg.MaxMultiCommands {
-		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // mark the transaction as full, so that later commands are rejected too
-		c.reject(e.spec, resp.Err("ERR the transaction is too big; split it into smaller ones"))
-		return
+	if t.bytes+size > maxBytes || len(t.queue) >= maxCommands {
+		t.queue, t.bytes = nil, maxBytes // mark the transaction as full, so that later commands are rejected too
+		return false
 	}
-	m.bytes += size
-	if !m.aborted {
+	t.bytes += size
+	if !t.aborted {
 		own := make([][]byte, len(args)) // copy, so that the arguments do not pin the read buffer
 		for i, a := range args {
 			own[i] = bytes.Clone(a)
 		}
-		m.queue = append(m.queue, queuedCommand{e, own})
+		t.queue = append(t.queue, queuedCommand{e, own})
 	}
-	c.queued.Add(1)
-	c.reply(replyQueued)
+	t.length.Add(1)
+	return true
 }
 
 // EXEC
@@ -162,17 +166,17 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 // The data commands run first, in one backend call. Local commands then run in their original positions.
 // Replies are written one by one because, as in Redis, a command may change the format of later replies.
 func multiExec(c *Client, _ [][]byte) resp.Value {
-	if c.multi == nil {
+	if !c.tx.open {
 		return resp.Err("ERR EXEC without MULTI")
 	}
-	defer c.leaveMulti()
-	if c.multi.aborted {
+	defer c.tx.end()
+	if c.tx.aborted {
 		return errAborted
 	}
-	queue := c.multi.queue
-	if u := c.account.perms.Load(); u != c.multi.perms {
+	queue := c.tx.queue
+	if u := c.account.perms.Load(); u != c.tx.perms {
 		for _, cmd := range queue {
-			if why, _ := c.srv.check(u, cmd.entry, cmd.args); why != acl.Allowed {
+			if why, _ := c.srv.table.check(u, cmd.entry, cmd.args); why != acl.Allowed {
 				c.auditDenied(cmd.spec, cmd.args)
 				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" + cmd.spec.Name + "' with these arguments")
 			}
@@ -181,7 +185,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	calls := c.plan(queue)
 	var replies []resp.Value
 	var took time.Duration // the backend's time per data command
-	if len(calls) > 0 || len(c.watched.versions) > 0 {
+	if len(calls) > 0 || len(c.tx.watched.versions) > 0 {
 		if c.tracked != nil {
 			// A queued CLIENT CACHING would run after the transaction's reads, so apply it to them in advance.
 			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Name == "client|caching" })
@@ -204,15 +208,15 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		}
 		replies = outcome.Elems
 	}
-	c.executing = true
+	c.tx.executing = true
 	if slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Has(command.PubSub) }) {
-		c.cause = firstWithKeys(calls)
+		c.tx.cause = firstWithKeys(calls)
 	}
 	if c.receivesMessages() {
-		c.holdMessages() // a message must not arrive in the middle of the reply
+		c.box.hold() // a message must not arrive in the middle of the reply
 	}
-	if !c.drop.all && !c.drop.this {
-		c.out.buf = respcodec.AppendArray(c.output(), len(queue))
+	if !c.out.drop.now() {
+		c.out.buf = respcodec.AppendArray(c.out.buffer(), len(queue))
 	}
 	for _, cmd := range queue {
 		if cmd.run != nil {
@@ -220,7 +224,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 			continue
 		}
 		c.executePending()
-		c.feedMonitors(cmd.spec, c.db, cmd.args)
+		c.feedMonitors(cmd.spec, c.attrs.db, cmd.args)
 		if replies[0].Kind == resp.None {
 			replies[0] = resp.ErrInternal // the backend's reply violates the contract of Backend.Exec
 		}
@@ -229,7 +233,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		replies = replies[1:]
 	}
 	c.executePending()
-	c.executing, c.cause = false, nil
+	c.tx.executing, c.tx.cause = false, nil
 	return resp.Value{}
 }
 
@@ -247,7 +251,7 @@ func firstWithKeys(calls []command.Call) *command.Call {
 // position in the queue.
 func (c *Client) plan(queue []queuedCommand) []command.Call {
 	var calls []command.Call
-	db := c.db
+	db := c.attrs.db
 	for _, cmd := range queue {
 		switch {
 		case cmd.run == nil:

@@ -53,9 +53,8 @@ func TestMultiRejectsWritesWhenMemoryIsFull(t *testing.T) {
 }
 
 func TestTransactionsBeforeAuthMatchRedis(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Password = "sesame"
-	_, mine := start(t, cfg, newMemBackend())
+	srv, mine := start(t, DefaultConfig(), newMemBackend())
+	srv.SetPasswords([]string{"sesame"})
 	compare(t, mine, realRedis(t, "--requirepass", "sesame"), []string{
 		lines("MULTI", "EXEC", "AUTH sesame", "MULTI", "RESET", "MULTI", "EXEC", "EXEC x", "WATCH a", "DISCARD"),
 		lines("AUTH sesame", "MULTI", "AUTH wrong", "AUTH sesame", "PING", "EXEC"),

@@ -20,9 +20,6 @@ var ErrBadConfig = errors.New("redisproto: bad configuration")
 type Config struct {
 	// Commands are additional commands that the node answers without the backend. Default none.
 	Commands []Command
-	// Password is the password of the user "default". Default "": clients need not
-	// authenticate.
-	Password string
 	// Protected rejects non-local clients if no password is set. Default true.
 	Protected bool
 	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".

@@ -168,14 +168,14 @@ func (s *Server) newSettings() map[string]Setting {
 		Number("slowlog-max-len", &s.slowlog.length, 0, math.MaxInt64),
 		Number("latency-monitor-threshold", &s.latency.threshold, 0, math.MaxInt64),
 	)
-	add(Fixed("aclfile", ""), Fixed("acl-pubsub-default", "resetchannels"), Number("acllog-max-len", &s.denials.max, 0, 1<<20))
+	add(Fixed("aclfile", ""), Fixed("acl-pubsub-default", "resetchannels"), Number("acllog-max-len", &s.users.denials.max, 0, 1<<20))
 	add(c.Settings...)
 	return rows
 }
 
 // maxClients returns the maxclients setting.
 func (s *Server) maxClients() Setting {
-	row, limit := Number("maxclients", &s.clientLimit, 1, 1<<32-1), s.cfg.ClientsLimit
+	row, limit := Number("maxclients", &s.clients.limit, 1, 1<<32-1), s.cfg.ClientsLimit
 	set := row.Set
 	row.Set = func(value string) (func(context.Context) error, error) {
 		apply, err := set(value)

@@ -10,73 +10,57 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/acl"
 	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// Client is a connection and its state: database, protocol version, name and so on. One goroutine at a time,
-// the client's own or the event loop's, uses it and calls [Command.Run]. Other goroutines may call only methods
-// documented as safe for that.
+// Client is a connection and its state. Its owner, which is its own goroutine or the event loop, uses it and calls
+// [Command.Run]. Other goroutines may call only methods documented as safe for that.
 type Client struct {
-	srv     *Server
-	wire    *clientconn.Conn
-	loop    *eventLoop // the event loop that may adopt the client
-	id      int64
-	addr    string
-	laddr   string
-	created time.Time
-	ctx     context.Context
-	cancel  context.CancelFunc
-	quit    bool // close the connection once the pending replies are sent
-	divert  bool // close the connection after the current pipeline: see [Server.DivertClients]
+	srv         *Server
+	wire        *clientconn.Conn
+	loop        *eventLoop // the event loop that may adopt the client
+	id          int64
+	addr, laddr string
+	created     time.Time
+	ctx         context.Context
+	cancel      context.CancelFunc
+	quit        bool // close the connection once the pending replies are sent
+	divert      bool // close the connection after the current pipeline: see [Server.DivertClients]
 
 	account    account
+	attrs      attributes
 	batch      batch
 	out        output
-	drop       dropped
+	tx         transaction
+	box        mailbox
+	tracked    *tracker // non-nil while CLIENT TRACKING is on
 	outage     outageState
 	inLoop     loopMember
 	localReads localReads
 
-	multi      *transaction // non-nil between MULTI and EXEC
-	watched    watches
-	executing  bool          // EXEC is writing its reply, which no message may interrupt
-	cause      *command.Call // while executing, the [Message.Cause] of the transaction's messages
-	queued     atomic.Int64  // commands queued since MULTI; -1 outside a transaction
-	waited     time.Duration // time the current command spent blocked, excluded from its latency
-	halfClosed bool          // the client had already half-closed when its last command blocked
-
-	subs      subscriptions
-	box       mailbox
-	tracked   *tracker    // non-nil while CLIENT TRACKING is on; also guarded by mu
-	redirects atomic.Bool // the client is or was another client's tracking REDIRECT target
-
+	blocked    atomic.Pointer[blockedCall] // nil unless CLIENT UNBLOCK can end the current command
+	waited     time.Duration               // time the current command spent blocked, excluded from its latency
 	lastCmd    atomic.Pointer[command.Spec]
 	lastActive atomic.Int64 // time of the client's last activity, in Unix ms
-
-	// mu guards the fields below. The connection's goroutine may read them without it, except unblock and
-	// peerTimeout, which other goroutines also write.
-	mu          sync.Mutex
-	unblock     context.CancelCauseFunc // cancels the blocked command; nil if there is none
-	db          int
-	name        string
-	libName     string
-	libVer      string
-	monitoring  bool
-	noEvict     bool
-	noTouch     bool
-	peerTimeout time.Duration // the timeout from SetPeerTimeout; 0 if unset
 }
 
-// account is a client's identity and permissions.
-type account struct {
-	inProcess    *inProcessConn           // set for in-process connections, which need no password
-	passwordHash string                   // SHA-256 of the login password, if any; guarded by Server.mu
-	configured   bool                     // that password came from [Server.SetPasswords], not from rules; guarded by Server.mu
-	deletingSelf atomic.Bool              // the client is deleting its own user, and must still get the reply
-	perms        atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
+// attributes are what commands such as SELECT and CLIENT SETNAME set. Only the client's owner changes them, so it reads
+// them without mu.
+type attributes struct {
+	mu                    sync.Mutex
+	db                    int
+	name, libName, libVer string
+	noEvict, noTouch      bool
+	peerTimeout           time.Duration // see [Client.SetPeerTimeout]; 0 if unset; only the owner reads it
+}
+
+// update runs f with mu held.
+func (a *attributes) update(f func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f()
 }
 
 // batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
@@ -86,6 +70,12 @@ type batch struct {
 	bytes    int       // total size of the batched arguments
 	locals   []localReply
 }
+
+// len returns the number of calls, or of messages to publish.
+func (b *batch) len() int { return len(b.calls) + len(b.messages) }
+
+// full reports whether the batch must be executed before it grows further.
+func (b *batch) full() bool { return b.len() >= maxCalls || b.bytes >= maxCallBytes }
 
 // localReply is the reply to a locally executed command, held until the batched commands before it have
 // replied.
@@ -102,6 +92,7 @@ type output struct {
 	unsent   int64   // approximate size of the replies not yet encoded into buf
 	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit
+	drop     dropped
 }
 
 // dropped records which replies CLIENT REPLY suppresses.
@@ -110,6 +101,9 @@ type dropped struct {
 	this bool // drop the current command's reply
 	next bool // drop the next command's reply (CLIENT REPLY SKIP)
 }
+
+// now reports whether the current command's reply is dropped.
+func (d *dropped) now() bool { return d.all || d.this }
 
 // loopMember is the client's state with respect to the event loop.
 type loopMember struct {
@@ -120,14 +114,6 @@ type loopMember struct {
 	longReplies     []resp.Value // replies that the event loop has left for the client's goroutine to write
 }
 
-// subscriptions holds the client's channels, patterns and shard channels.
-type subscriptions struct {
-	names  [topics]map[string]struct{}
-	counts [topics]atomic.Int32 // number of subscriptions of each kind; any goroutine may read them
-	// unannounced is set while other nodes may not know of a change: see [Client.announce].
-	unannounced bool
-}
-
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	c := &Client{
 		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(),
@@ -136,14 +122,13 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	if in, ok := conn.(*inProcessConn); ok {
 		c.account.inProcess = in
 		if in.addr != "" {
-			c.addr, c.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
+			c.addr, c.attrs.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
 		}
 	}
-	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	c.ctx, c.cancel = context.WithCancel(s.life.ctx)
 	c.wire = s.transport.New(c.ctx, conn, config)
+	c.box.wire = c.wire
 	c.lastActive.Store(c.created.UnixMilli())
-	c.queued.Store(-1)
-	c.forgetUser()
 	return c
 }
 
@@ -157,7 +142,7 @@ func (c *Client) Addr() string { return c.addr }
 func (c *Client) Context() context.Context { return c.ctx }
 
 // DB returns the selected database.
-func (c *Client) DB() int { return c.db }
+func (c *Client) DB() int { return c.attrs.db }
 
 // User returns the authenticated user, or "" before AUTH.
 func (c *Client) User() string {
@@ -168,10 +153,10 @@ func (c *Client) User() string {
 }
 
 // Name returns the name that CLIENT SETNAME or HELLO has set, or "".
-func (c *Client) Name() string { return c.name }
+func (c *Client) Name() string { return c.attrs.name }
 
 // Library returns the library name set by CLIENT SETINFO, or "".
-func (c *Client) Library() string { return c.libName }
+func (c *Client) Library() string { return c.attrs.libName }
 
 // Kill closes the connection immediately, dropping unsent replies. Any goroutine may call it.
 func (c *Client) Kill() {
@@ -180,66 +165,55 @@ func (c *Client) Kill() {
 	c.loop.wake(c)
 }
 
-// update runs f with mu held.
-func (c *Client) update(f func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	f()
-}
-
-// setUser sets the authenticated user, nil for none. The caller holds Server.mu.
-func (c *Client) setUser(u *acl.User) {
-	c.account.passwordHash, c.account.configured = "", false
-	c.account.perms.Store(u)
-	c.wire.SetAuthenticated(u != nil)
-}
-
-// forgetUser returns the connection to its state before AUTH. The caller holds Server.mu.
-func (c *Client) forgetUser() {
-	switch {
-	case c.account.inProcess != nil && c.account.inProcess.user == "":
-		c.setUser(c.srv.inProcessUser)
-	case c.account.inProcess != nil:
-		c.setUser(c.srv.users.Load().byName[c.account.inProcess.user])
-	case c.srv.anonymous || !c.srv.HasPassword():
-		c.setUser(c.srv.users.Load().byName[defaultUser])
-	default:
-		c.setUser(nil)
+// SetPeerTimeout makes the operating system close the connection once the peer has been unresponsive for d. This
+// detects power loss and partitions; an idle peer still answers keepalive probes. The shortest timeout set so far applies.
+func (c *Client) SetPeerTimeout(d time.Duration) {
+	d = max(d, 2*time.Second) // keepalive times are whole seconds
+	if c.attrs.peerTimeout == 0 || d < c.attrs.peerTimeout {
+		c.attrs.peerTimeout = d
+		c.wire.SetPeerTimeout(d)
 	}
 }
 
+// forgetUser returns the connection to its state before AUTH.
+func (c *Client) forgetUser() {
+	c.wire.SetAuthenticated(c.srv.users.reset(&c.account, &c.srv.accounts.users, c.srv.anonymous))
+}
+
 // infoLine returns the client's line in CLIENT LIST. Fields for unsupported features have Redis's idle values.
+// Any goroutine may call it.
 func (c *Client) infoLine(now time.Time) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	tracked := c.srv.trackingTable.of(c.id)
+	c.attrs.mu.Lock()
+	defer c.attrs.mu.Unlock()
 	cmd := "NULL"
 	if spec := c.lastCmd.Load(); spec != nil {
 		cmd = spec.Name
 	}
 	user := cmp.Or(c.User(), defaultUser) // like Redis, show the default user before AUTH
 	flags := ""
-	if c.monitoring {
+	if c.box.monitoring.Load() {
 		flags += "O"
 	}
-	if c.subscriptions() > 0 {
+	if c.box.subs.total() > 0 {
 		flags += "P"
 	}
-	queued := c.queued.Load()
+	queued := c.tx.length.Load() - 1
 	if queued >= 0 {
 		flags += "x"
 	}
-	if c.unblock != nil {
+	if c.blocked.Load() != nil {
 		flags += "b"
 	}
 	redirect := int64(-1)
-	if c.tracked != nil {
-		flags += c.tracked.flags()
-		redirect = c.tracked.options.Load().redirect
+	if tracked != nil {
+		flags += tracked.flags()
+		redirect = tracked.options.Load().redirect
 	}
-	if c.noEvict {
+	if c.attrs.noEvict {
 		flags += "e"
 	}
-	if c.noTouch {
+	if c.attrs.noTouch {
 		flags += "T"
 	}
 	if flags == "" {
@@ -250,7 +224,7 @@ func (c *Client) infoLine(now time.Time) string {
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s "+
 		"redir=%d resp=%d lib-name=%s lib-ver=%s",
-		c.id, c.addr, c.laddr, c.wire.Descriptor(), c.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.db,
-		c.subs.counts[channels].Load(), c.subs.counts[patterns].Load(), c.subs.counts[shards].Load(), queued,
-		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.wire.Proto(), c.libName, c.libVer)
+		c.id, c.addr, c.laddr, c.wire.Descriptor(), c.attrs.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.attrs.db,
+		c.box.subs.counts[channels].Load(), c.box.subs.counts[patterns].Load(), c.box.subs.counts[shards].Load(), queued,
+		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.wire.Proto(), c.attrs.libName, c.attrs.libVer)
 }

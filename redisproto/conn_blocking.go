@@ -1,8 +1,10 @@
 package redisproto
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"time"
@@ -17,6 +19,7 @@ var (
 	errBlockTimeout = errors.New("redisproto: blocking command timed out")
 	errUnblocked    = errors.New("redisproto: unblocked by another client")
 	errDisconnected = errors.New("redisproto: client disconnected")
+	errHalfClosed   = fmt.Errorf("%w, perhaps only its sending side", errDisconnected)
 )
 
 // An EOF within halfCloseWindow after a command blocks counts as a half-close that was sent with the command.
@@ -24,13 +27,18 @@ const halfCloseWindow = time.Second
 
 var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
+// blockedCall is a command that is blocked.
+type blockedCall struct {
+	cancel context.CancelCauseFunc
+	gone   error // set if the client has disconnected meanwhile
+}
+
 // block runs f, which may block until ctx is cancelled. That happens after timeout (0 for none), on CLIENT
 // UNBLOCK, on disconnect, and on shutdown. block returns the cause, or nil if f returned first. A disconnect
-// always yields errDisconnected.
+// always yields errDisconnected or errHalfClosed.
 func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
-	c.halfClosed = false
-	c.setBlocked(true)
-	defer c.setBlocked(false)
+	c.box.setBlocked(true)
+	defer c.box.setBlocked(false)
 	if c.flush(); c.quit { // send the replies to earlier commands
 		return errDisconnected
 	}
@@ -39,20 +47,23 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	if timeout > 0 {
 		defer time.AfterFunc(timeout, func() { cancel(errBlockTimeout) }).Stop()
 	}
-	defer context.AfterFunc(c.srv.open, func() { cancel(ErrServerClosed) })()
-	c.update(func() { c.unblock = cancel })
-	c.srv.blocked.Add(1)
-	began, gone := time.Now(), false
+	defer context.AfterFunc(c.srv.life.open, func() { cancel(ErrServerClosed) })()
+	wait := &blockedCall{cancel: cancel}
+	c.blocked.Store(wait)
+	c.srv.clients.blocked.Add(1)
+	began := time.Now()
 	stop := c.wire.ReadAhead(func() {
-		gone, c.halfClosed = true, time.Since(began) < halfCloseWindow
+		if wait.gone = errDisconnected; time.Since(began) < halfCloseWindow {
+			wait.gone = errHalfClosed
+		}
 		cancel(errDisconnected)
 	})
 	defer func() {
 		stop()
 		c.waited += time.Since(began)
-		c.srv.blocked.Add(-1)
-		c.update(func() { c.unblock = nil })
-		if gone || c.ctx.Err() != nil {
+		c.srv.clients.blocked.Add(-1)
+		c.blocked.Store(nil)
+		if cause = cmp.Or(wait.gone, cause); c.ctx.Err() != nil {
 			cause = errDisconnected
 		}
 	}()
@@ -66,7 +77,7 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 // If ok is false, the command must return the first result as its reply. Commands never block inside a
 // transaction: there f is not called and ok is true.
 func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (instead resp.Value, ok bool) {
-	if c.executing {
+	if c.tx.executing {
 		return resp.Value{}, true
 	}
 	switch c.block(timeout, f) {
@@ -93,7 +104,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	ok := false
 	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call, c.stalled) })
 	c.waited = 0
-	if cause == errDisconnected && ok && c.halfClosed && c.ctx.Err() == nil && c.wire.Pipelined() {
+	if cause == errHalfClosed && ok && c.wire.Pipelined() {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply
 	}
 	switch {
@@ -108,7 +119,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 		c.quit = true
 		return true
 	}
-	if c.quit = cause == errDisconnected; !c.quit {
+	if c.quit = errors.Is(cause, errDisconnected); !c.quit {
 		c.record(call.Spec, call.Args, reply, 0)
 		c.reply(reply)
 		c.flush()
@@ -125,7 +136,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 func clientUnblock(c *Client, args [][]byte) resp.Value {
 	reply, here := c.srv.unblock(args)
 	if !here && !reply.IsError() {
-		return resp.Int(c.sumOverNodes(args))
+		return resp.Int(sum(c.queryNodes(args...)))
 	}
 	return reply
 }
@@ -146,18 +157,15 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 	if !ok {
 		return resp.ErrNotInteger, false
 	}
-	c := s.byID(id)
+	c := s.clients.get(id)
 	if c == nil {
 		return resp.Int(0), false
 	}
-	unblocked := false
-	c.update(func() {
-		if unblocked = c.unblock != nil; unblocked {
-			c.unblock(cause)
-			c.unblock = nil
-		}
-	})
-	return resp.Flag(unblocked), true
+	wait := c.blocked.Swap(nil)
+	if wait != nil {
+		wait.cancel(cause)
+	}
+	return resp.Flag(wait != nil), true
 }
 
 // WAIT numreplicas timeout
@@ -170,24 +178,26 @@ func waitReplicas(c *Client, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	ms, ok := respcodec.Integer(args[2])
+	timeout, errReply := parseTimeout(args[2])
+	if errReply.IsError() {
+		return errReply
+	}
+	if int64(c.srv.backend.Replicas()) < enough {
+		if instead, ok := c.Block(timeout, func(ctx context.Context) { <-ctx.Done() }); !ok {
+			return instead
+		}
+	}
+	return resp.Int64(min(int64(c.srv.backend.Replicas()), max(enough, 0)))
+}
+
+// parseTimeout parses a number of milliseconds, which it caps at the longest Duration.
+func parseTimeout(arg []byte) (timeout time.Duration, errReply resp.Value) {
+	ms, ok := respcodec.Integer(arg)
 	switch {
 	case !ok:
-		return resp.Err("ERR timeout is not an integer or out of range")
+		return 0, resp.Err("ERR timeout is not an integer or out of range")
 	case ms < 0:
-		return resp.Err("ERR timeout is negative")
+		return 0, resp.Err("ERR timeout is negative")
 	}
-	have := func() resp.Value { return resp.Int64(min(int64(c.srv.backend.Replicas()), max(enough, 0))) }
-	if have().Int >= enough || c.executing {
-		return have()
-	}
-	timeout := time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-	switch c.block(timeout, func(ctx context.Context) { <-ctx.Done() }) {
-	case errBlockTimeout:
-		return have()
-	case errUnblocked:
-		return replyUnblocked
-	}
-	c.quit = true
-	return resp.Value{}
+	return time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond, errReply
 }

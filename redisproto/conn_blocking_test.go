@@ -42,7 +42,7 @@ func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 	for range 2 {
 		p.send(lines("SET a 1", "BLPOP q 0", "GET a") + "*1\r\n$4\r\nPI")
 		p.want("+OK\r\n")
-		eventually(t, "the client to wait", func() bool { return m.waits() == 1 && srv.blocked.Load() == 1 })
+		eventually(t, "the client to wait", func() bool { return m.waits() == 1 && srv.clients.blocked.Load() == 1 })
 		p.send("NG\r\n" + cmd("ECHO", "late"))
 		q.exchange(cmd("PING"), "+PONG\r\n")
 		if line := clientLine(t, q, 1); !strings.Contains(line, " flags=b ") || !strings.Contains(line, " cmd=blpop ") {
@@ -78,7 +78,7 @@ func TestDisconnectedBlockedClientPopsNothing(t *testing.T) {
 			tt.end(p, q)
 			eventually(t, "the client to disconnect", func() bool { return m.waits() == 0 && srv.ClientCount() == 1 })
 			q.exchange(cmd("RPUSH", "q", "x")+cmd("BLPOP", "q", "0")+cmd("GET", "b"), ":1\r\n"+popped+"$-1\r\n")
-			if n := srv.blocked.Load(); n != 0 {
+			if n := srv.clients.blocked.Load(); n != 0 {
 				t.Errorf("%d clients still blocked, want 0", n)
 			}
 		})
@@ -162,7 +162,7 @@ func TestShutdownClosesBlockedClients(t *testing.T) {
 	p, q := dial(t, addr), dial(t, addr)
 	p.send(cmd("PING") + cmd("BLPOP", "q", "0") + cmd("PING"))
 	q.send(cmd("PING") + cmd("WAIT", "1", "0") + cmd("PING"))
-	eventually(t, "the clients to wait", func() bool { return srv.blocked.Load() == 2 })
+	eventually(t, "the clients to wait", func() bool { return srv.clients.blocked.Load() == 2 })
 	if err := srv.Shutdown(context.Background()); err != nil {
 		t.Error(err)
 	}
@@ -202,7 +202,7 @@ func TestPartialTLSRecordSurvivesEndOfBlockingCommand(t *testing.T) {
 	p.exchange(cmd("PING"), "+PONG\r\n")
 	for i := range 20 {
 		p.send(cmd("WAIT", "1", "0"))
-		eventually(t, "the client to wait", func() bool { return srv.blocked.Load() == 1 })
+		eventually(t, "the client to wait", func() bool { return srv.clients.blocked.Load() == 1 })
 		slow.hold = 3 + 5*i // bytes of the record sent while the client is blocked
 		p.send(cmd("ECHO", fmt.Sprint(i)))
 		q, _ := net.Dial("tcp", addr)

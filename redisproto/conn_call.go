@@ -31,9 +31,9 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 func (c *Client) signature(spec *command.Spec, mark string) string {
 	u := c.account.perms.Load()
 	if spec.RunsScript() && !u.Unlimited() {
-		return command.Signature(c.addr, c.name, u.Name, mark)
+		return command.Signature(c.addr, c.attrs.name, u.Name, mark)
 	}
-	signature := command.Signature(c.addr, c.name, "", mark)
+	signature := command.Signature(c.addr, c.attrs.name, "", mark)
 	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(command.LevelMerge) {
 		return command.WithAccount(signature, u.Name)
 	}

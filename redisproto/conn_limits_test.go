@@ -141,7 +141,7 @@ func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := DefaultConfig()
-			cfg.Protected, cfg.Password = tt.protected, tt.password
+			cfg.Protected = tt.protected
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
@@ -150,7 +150,7 @@ func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 			if tt.remoteListener {
 				ln = remoteListener{ln}
 			}
-			startOn(t, cfg, newMemBackend(), ln)
+			startOn(t, cfg, newMemBackend(), ln).SetPasswords(strings.Fields(tt.password))
 			p := dial(t, addr)
 			p.exchange(cmd("PING"), tt.want)
 			if strings.HasPrefix(tt.want, "-DENIED") {
@@ -286,9 +286,8 @@ func TestWriteTimeoutClosesStalledReader(t *testing.T) {
 
 // An unauthenticated client that does not read its error replies has a much lower output limit.
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Password = "sesame"
-	srv, addr := start(t, cfg, newMemBackend())
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	srv.SetPasswords([]string{"sesame"})
 	p := dial(t, addr)
 	p.exchange(cmd("PING"), "-NOAUTH Authentication required.\r\n")
 	flood := []byte(strings.Repeat(cmd("PING"), 4000))
@@ -364,7 +363,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 		well.exchange(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
 		return srv.Stats().Evicted.Load() >= 10
 	})
-	for _, c := range srv.all() {
+	for _, c := range srv.clients.matching(&clientFilter{}) {
 		if c.Addr() != well.LocalAddr().String() {
 			c.Kill()
 		}

@@ -45,7 +45,7 @@ func localReadCommands() []Command {
 
 // READONLY
 func readOnly(c *Client, _ [][]byte) resp.Value {
-	c.enableLocalReads()
+	c.localReads.enable(c.srv.cfg.NewLocalReader)
 	return resp.OK
 }
 
@@ -55,12 +55,13 @@ func readWrite(c *Client, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-func (c *Client) enableLocalReads() {
-	if c.srv.cfg.NewLocalReader == nil {
+// enable allows stale reads, unless newReader is nil.
+func (r *localReads) enable(newReader func() LocalReader) {
+	if newReader == nil {
 		return
 	}
-	if c.localReads.allowStale = true; c.localReads.reader == nil {
-		c.localReads.reader = c.srv.cfg.NewLocalReader()
+	if r.allowStale = true; r.reader == nil {
+		r.reader = newReader()
 	}
 }
 
@@ -69,26 +70,26 @@ func (c *Client) do(calls []command.Call) []resp.Value {
 	replies, ok := c.tryLocalRead(calls, false)
 	if !ok {
 		replies = c.srv.do(c.ctx, calls)
-		c.sawLatest()
+		c.localReads.sawLatest()
 	}
 	return replies
 }
 
 // exec is like [Client.do], but executes calls as one transaction.
 func (c *Client) exec(calls []command.Call) resp.Value {
-	if len(c.watched.versions) == 0 {
+	if len(c.tx.watched.versions) == 0 {
 		if replies, ok := c.tryLocalRead(calls, true); ok {
 			return resp.List(replies...)
 		}
 	}
-	defer c.sawLatest()
-	return c.srv.backend.Exec(c.ctx, c.watched.versions, calls)
+	defer c.localReads.sawLatest()
+	return c.srv.backend.Exec(c.ctx, c.tx.watched.versions, calls)
 }
 
 // sawLatest records that the client may have seen the latest state, so that local reads do not go back in time.
-func (c *Client) sawLatest() {
-	if c.localReads.reader != nil {
-		c.localReads.reader.SawLatest()
+func (r *localReads) sawLatest() {
+	if r.reader != nil {
+		r.reader.SawLatest()
 	}
 }
 

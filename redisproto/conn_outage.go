@@ -54,29 +54,24 @@ func (o *outageState) observe(spec *command.Spec) {
 // isOwn reports whether a command is phonond's own. DELIFEQ is not Redis's either, but Valkey's.
 func isOwn(spec *command.Spec) bool { return spec.Since == "" && spec.Name != "delifeq" }
 
-// closesOnOutage reports whether an outage closes the connection. It never closes one to which a session is bound,
-// because only phonond's own commands bind one.
-func (c *Client) closesOnOutage() bool {
-	return c.srv.cfg.CloseOnOutage && c.account.inProcess == nil && !c.knowsPhonond()
-}
-
 // knowsPhonond reports whether the client was written for phonond. All releases of the Go client, and so of phononctl,
 // send PING before go-redis's HELLO. So does redis-py with RESP3 and health checks, but it then gives another name.
-func (c *Client) knowsPhonond() bool {
-	goClient := c.outage.dialect == pingThenHello && (c.libName == "" || strings.HasPrefix(c.libName, "go-redis"))
-	return goClient || c.outage.dialect == phonondDialect || strings.Contains(c.libName, ownLibrary)
+func (o *outageState) knowsPhonond(library string) bool {
+	goClient := o.dialect == pingThenHello && (library == "" || strings.HasPrefix(library, "go-redis"))
+	return goClient || o.dialect == phonondDialect || strings.Contains(library, ownLibrary)
 }
 
 // closeInsteadOf reports whether an outage reply must be withheld, and if so makes the connection close after the
 // earlier replies. An element of EXEC's reply is always sent: the transaction has been applied, and a library would
-// repeat it after a broken connection.
+// repeat it after a broken connection. A connection to which a session is bound stays, because only phonond's own
+// commands bind one.
 func (c *Client) closeInsteadOf(reply resp.Value) bool {
-	if c.executing || !c.closesOnOutage() {
+	if c.tx.executing || !c.srv.cfg.CloseOnOutage || c.account.inProcess != nil || c.outage.knowsPhonond(c.attrs.libName) {
 		return false
 	}
 	c.outage.closing, c.quit = true, true
 	c.srv.stats.Outages.Add(1)
-	if warningDue(&c.srv.outageWarned) {
+	if c.srv.outageWarning.due() {
 		c.srv.cfg.Logger.Warn("closing client connections instead of replying with an error, because resp.close_on_outage is set; see phononctl status",
 			"client", c.addr, "error", reply.Str)
 	}
@@ -99,6 +94,6 @@ func (c *Client) delayClose() {
 	select {
 	case <-time.After(minLifetime - time.Since(c.created)):
 	case <-c.ctx.Done():
-	case <-c.srv.open.Done():
+	case <-c.srv.life.open.Done():
 	}
 }

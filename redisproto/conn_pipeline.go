@@ -22,12 +22,6 @@ const (
 	maxEcho = 128
 )
 
-// replyToPending executes the pending calls and sends all outstanding replies.
-func (c *Client) replyToPending() {
-	c.executePending()
-	c.sendReplies(time.Now())
-}
-
 // longReply is the reply size above which a client gets its own goroutine, so that it does not delay the event
 // loop.
 const longReply = 16 << 10
@@ -39,7 +33,7 @@ func (c *Client) sendReplies(now time.Time) {
 	}
 	// Shutdown may close the connection here: a client that awaits replies has not sent its next command. A partly
 	// received command is completed first.
-	if c.divert || c.multi == nil && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined() {
+	if c.divert || !c.tx.open && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined() {
 		c.quit = true
 		c.wire.Cork()
 	}
@@ -54,22 +48,15 @@ func (c *Client) sendReplies(now time.Time) {
 // run answers one command, or adds it to the pending calls.
 func (c *Client) run(args [][]byte) {
 	c.out.commands++
-	c.deferMessages()
+	c.box.holdIfListening()
 	c.dispatch(args)
-	if c.drop.this {
+	if c.out.drop.this {
 		c.executePending() // execute now, while CLIENT REPLY still suppresses this command's reply
-		c.drop.this = false
+		c.out.drop.this = false
 	}
-	c.drop.this, c.drop.next = c.drop.next, false
-	if c.tracked != nil {
+	c.out.drop.this, c.out.drop.next = c.out.drop.next, false
+	if c.tracked != nil && !c.tx.open {
 		c.tracked.endCaching(args)
-	}
-}
-
-// deferMessages holds messages until all received commands have been answered.
-func (c *Client) deferMessages() {
-	if c.listening() || c.redirects.Load() {
-		c.holdMessages()
 	}
 }
 
@@ -85,31 +72,33 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(nil, unknown(e, args))
 	case !e.spec.ArityOK(len(args)):
 		if e.spec.Name == "exec" {
-			c.feedMonitors(e.spec, c.db, args) // monitors see an invalid EXEC, because it still discards the transaction
+			c.feedMonitors(e.spec, c.attrs.db, args) // monitors see an invalid EXEC, because it still discards the transaction
 		}
 		c.reject(e.spec, resp.ErrArity(e.spec.Name))
-	case c.multi != nil && e.spec.Has(command.NoMulti):
+	case c.tx.open && e.spec.Has(command.NoMulti):
 		c.reject(e.spec, resp.Err("ERR Command not allowed inside a transaction"))
 	case c.account.perms.Load() == nil && !e.spec.Has(command.NoAuth):
 		c.auditDenied(e.spec, args)
 		c.reject(e.spec, resp.ErrNoAuth)
 	case c.blockedBySubscription(e):
 		c.reject(e.spec, errSubscriberMode(e))
-	case c.monitoring && e.run == nil:
+	case c.box.monitoring.Load() && e.run == nil:
 		c.reject(e.spec, resp.Err("ERR Replica can't interact with the keyspace"))
-	case c.longKey(e.spec, args):
+	case longKey(e.spec, args, c.srv.cfg.MaxKey):
 		c.srv.stats.KeyLimit.Add(1)
 		c.reject(e.spec, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
 	case c.rejectIfGated(e, args):
-	case c.multi != nil && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.db, Args: args}):
+	case c.tx.open && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
 		c.reject(e.spec, resp.ErrNoMemory)
-	case !c.inLoop.executes && c.srv.pause.Load() != nil && !c.waitWhilePaused(e.spec):
-	case c.multi != nil && !e.unqueued:
-		c.enqueue(e, args)
-	default:
+	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil && !c.waitWhilePaused(e.spec):
+	case !c.tx.open || e.unqueued:
 		c.execute(e, args)
+	case c.tx.enqueue(e, args, c.srv.cfg.MaxMulti, c.srv.cfg.MaxMultiCommands):
+		c.reply(replyQueued)
+	default:
+		c.reject(e.spec, resp.Err("ERR the transaction is too big; split it into smaller ones"))
 	}
 }
 
@@ -139,11 +128,11 @@ func (c *Client) rejectIfGated(e *entry, args [][]byte) bool {
 // reject answers a command with an error instead of executing it. Inside MULTI that makes EXEC fail; a rejected
 // EXEC discards the transaction.
 func (c *Client) reject(spec *command.Spec, errReply resp.Value) {
-	if c.multi != nil {
-		c.multi.aborted = true
+	if c.tx.open {
+		c.tx.aborted = true
 	}
 	if spec != nil && spec.Name == "exec" {
-		c.leaveMulti()
+		c.tx.end()
 		errReply = resp.Err("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(errReply.Str, "ERR "))
 	}
 	c.srv.meter.Reject(spec, errReply.Str)
@@ -159,7 +148,7 @@ func (c *Client) execute(e *entry, args [][]byte) {
 		return
 	}
 	if !e.dataless {
-		c.sawLatest()
+		c.localReads.sawLatest()
 	}
 }
 
@@ -175,11 +164,11 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 	began := time.Now()
 	v := e.run(c, args)
 	c.record(e.spec, args, v, time.Since(began)-c.waited)
-	c.audit(e.spec, c.db, args, v)
+	c.audit(e.spec, c.attrs.db, args, v)
 	c.waited = 0
-	c.feedMonitors(e.spec, c.db, args)
+	c.feedMonitors(e.spec, c.attrs.db, args)
 	c.reply(c.filterReply(e.spec, args, v))
-	if c.monitoring {
+	if c.box.monitoring.Load() {
 		c.flush() // a monitor sees each of its own commands right after the reply
 	}
 }
@@ -187,14 +176,14 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 // submit adds a data command to the pending calls. If the command blocks, submit executes it
 // instead, and returns false.
 func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
-	call := c.call(e, c.db, args)
+	call := c.call(e, c.attrs.db, args)
 	if c.tracked != nil {
 		c.tracked.note(e.spec, args, false)
 	}
 	if len(c.batch.messages) > 0 {
 		c.executePending()
 	}
-	c.feedMonitors(e.spec, c.db, args)
+	c.feedMonitors(e.spec, c.attrs.db, args)
 	if e.blocks && !c.inLoop.executes && c.executeBlocking(call) {
 		return false
 	}
@@ -202,15 +191,15 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	for _, a := range args {
 		c.batch.bytes += len(a)
 	}
-	if len(c.batch.calls) >= maxCalls || c.batch.bytes >= maxCallBytes {
+	if c.batch.full() {
 		c.executePending()
 	}
 	return true
 }
 
-// longKey reports whether one of the command's keys is longer than the limit.
-func (c *Client) longKey(spec *command.Spec, args [][]byte) bool {
-	long := func(arg []byte) bool { return len(arg) > c.srv.cfg.MaxKey }
+// longKey reports whether one of the command's keys is longer than limit.
+func longKey(spec *command.Spec, args [][]byte, limit int) bool {
+	long := func(arg []byte) bool { return len(arg) > limit }
 	if !spec.HasKeys() || !slices.ContainsFunc(args, long) {
 		return false
 	}
@@ -221,24 +210,20 @@ func (c *Client) longKey(spec *command.Spec, args [][]byte) bool {
 // reply writes v, or holds it until the pending calls before it have been answered.
 func (c *Client) reply(v resp.Value) {
 	switch {
-	case v.Kind == resp.None || c.drop.all || c.drop.this:
-	case c.pending() == 0:
+	case v.Kind == resp.None || c.out.drop.now():
+	case c.batch.len() == 0:
 		c.write(v)
 	default:
-		c.batch.locals = append(c.batch.locals, localReply{c.pending(), v})
+		c.batch.locals = append(c.batch.locals, localReply{c.batch.len(), v})
 	}
 }
 
-// pending returns the number of calls, or of messages to publish, that the backend has not
-// executed yet.
-func (c *Client) pending() int { return len(c.batch.calls) + len(c.batch.messages) }
-
 // executePending executes the pending calls or messages, and writes their replies.
 func (c *Client) executePending() {
-	if c.pending() == 0 || c.outage.closing {
+	if c.batch.len() == 0 || c.outage.closing {
 		return
 	}
-	if len(c.batch.messages) > 0 && c.listening() && !c.executing {
+	if len(c.batch.messages) > 0 && c.box.listening() && !c.tx.executing {
 		c.send() // a message that the client publishes to itself must not arrive before the replies to earlier commands
 	}
 	replies := c.callBackend()
@@ -255,7 +240,7 @@ func (c *Client) deliver(replies []resp.Value) {
 			c.write(locals[0].value)
 			locals = locals[1:]
 		}
-		if !c.drop.all && !c.drop.this {
+		if !c.out.drop.now() {
 			if i < len(c.batch.calls) {
 				reply = c.filterReply(c.batch.calls[i].Spec, c.batch.calls[i].Args, reply)
 			}
@@ -309,7 +294,7 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 // record counts a call. For a batched one, took is an equal share of the batch's duration.
 func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, took time.Duration) {
 	if c.srv.meter.Record(spec, args, &reply, took) {
-		c.srv.slowlog.note(spec, args, took, c.addr, c.name)
+		c.srv.slowlog.note(spec, args, took, c.addr, c.attrs.name)
 		c.srv.latency.note(spec, took)
 	}
 }
@@ -330,22 +315,22 @@ func (c *Client) write(v resp.Value) {
 	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
 		return
 	}
-	if v.IsError() && c.divertsAfter(v) {
+	if v.IsError() && c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
 		c.divert = true
 	}
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
-	if c.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
-		c.out.buf, c.out.unsent = respcodec.AppendReply(c.output(), v, c.wire.Proto()), behind
+	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
+		c.out.buf, c.out.unsent = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto()), behind
 		return
 	}
 	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.Out.Limit()
-	c.out.buf = respcodec.AppendReplyParts(c.output(), v, c.wire.Proto(), c)
+	c.out.buf = respcodec.AppendReplyParts(c.out.buffer(), v, c.wire.Proto(), c)
 	switch {
 	case c.out.partial:
 		c.out.buf = c.Take(c.out.buf)
 	case len(c.out.buf) < resp.PartSize:
-	case c.executing:
+	case c.tx.executing:
 		c.out.buf = c.Take(c.out.buf)
 	default:
 		c.inLoop.needsGoroutine = true
@@ -365,38 +350,30 @@ const maxUnsent = 32 << 20
 // Take implements [resp.Sink] by sending one chunk of a long reply. Messages are held until the reply is
 // complete. If the reply exceeds the output limit, Take blocks until the client has read enough.
 func (c *Client) Take(b []byte) []byte {
-	c.holdMessages()
+	c.box.hold()
 	if c.out.unsent = max(c.out.unsent-int64(len(b)), 0); c.out.overlong {
 		c.wire.Out.WaitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
 	}
 	c.out.buf, c.inLoop.needsGoroutine, c.out.partial = b, true, true
 	c.send()
-	return c.output()
+	return c.out.buffer()
 }
 
 // flush sends the output buffer, and then the messages that were held back. Inside EXEC it does
 // nothing, because no message may arrive in the middle of the reply.
 func (c *Client) flush() {
-	if c.executing {
+	if c.tx.executing {
 		return
 	}
 	c.announce()
 	if c.box.held {
-		c.sendHeld()
+		c.box.releaseAfter(c.send)
 	} else {
 		c.send()
 	}
-	if c.tracked != nil && c.pending() == 0 {
+	if c.tracked != nil && c.batch.len() == 0 {
 		c.tracked.release()
 	}
-}
-
-// sendHeld sends the output buffer, and then the messages that were held back.
-func (c *Client) sendHeld() {
-	c.box.mu.Lock()
-	defer c.box.mu.Unlock()
-	defer c.release()
-	c.send()
 }
 
 // send sends the output buffer.
@@ -422,13 +399,13 @@ const maxOutput = 2 << 20
 // outputs pools output buffers. A connection holds one only while it has replies to write.
 var outputs = sync.Pool{New: func() any { return new([]byte) }}
 
-// output returns the buffer to which replies are appended.
-func (c *Client) output() []byte {
-	if c.out.buf == nil {
-		c.out.pooled = outputs.Get().(*[]byte)
-		c.out.buf = (*c.out.pooled)[:0]
+// buffer returns the buffer to which replies are appended.
+func (o *output) buffer() []byte {
+	if o.buf == nil {
+		o.pooled = outputs.Get().(*[]byte)
+		o.buf = (*o.pooled)[:0]
 	}
-	return c.out.buf
+	return o.buf
 }
 
 // unknown returns the error for a command that is not in the table. e is the container if only

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"time"
 
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
@@ -36,11 +37,12 @@ func (c *Client) readLoop() (looped bool) {
 				continue
 			}
 		}
-		if !c.quit && err == nil && c.pending() > 0 && c.wire.FillNow() {
+		if !c.quit && err == nil && c.batch.len() > 0 && c.wire.FillNow() {
 			continue
 		}
 		if c.out.commands > 0 {
-			c.replyToPending()
+			c.executePending()
+			c.sendReplies(time.Now())
 		}
 		switch {
 		case c.quit:
@@ -52,7 +54,7 @@ func (c *Client) readLoop() (looped bool) {
 		case c.loop.adopt(c):
 			return true
 		default:
-			if c.awaitBytes(); c.wire.Fill(c.listening()) != nil {
+			if c.box.awaitBytes(); c.wire.Fill(c.box.listening()) != nil {
 				return false
 			}
 		}
@@ -74,13 +76,13 @@ func (c *Client) sendProtocolError(err error) (linger bool) {
 		c.srv.stats.QueryLimit.Add(1)
 		text += fmt.Sprintf(": client-query-buffer-limit is %d", c.wire.In.Query)
 	case errors.Is(err, respcodec.ErrForeign):
-		if warningDue(&c.srv.warned) {
+		if c.srv.foreignWarning.due() {
 			c.srv.cfg.Logger.Warn("closed a connection that does not speak the Redis protocol (HTTP, or TLS on the plaintext port)",
 				"client", c.addr)
 		}
 		return false
 	}
-	if !c.drop.all && !c.drop.this {
+	if !c.out.drop.now() {
 		c.wire.Write(respcodec.AppendReply(nil, resp.Err(text), 2))
 	}
 	return true

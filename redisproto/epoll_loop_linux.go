@@ -127,7 +127,7 @@ func (l *eventLoop) close() {
 // goroutine must stop using c.
 func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
-	if m.needsGoroutine || w.Buffered() || c.multi != nil || c.receivesMessages() || c.drop.all || c.drop.this || c.box.held {
+	if m.needsGoroutine || w.Buffered() || c.tx.open || c.receivesMessages() || c.out.drop.now() || c.box.held {
 		m.needsGoroutine, m.simplePipelines = false, 0
 		return false
 	}
@@ -151,8 +151,14 @@ func eventFor(id int64) unix.EpollEvent {
 	return unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(id), Pad: int32(id >> 32)}
 }
 
-// idIn returns the client id stored by eventFor.
-func idIn(e unix.EpollEvent) int64 { return int64(uint32(e.Fd)) | int64(e.Pad)<<32 }
+// getReady sets each element of list to the client whose id eventFor stored in the matching event, or to nil.
+func (r *registry) getReady(list []*Client, events []unix.EpollEvent) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, e := range events {
+		list[i] = r.byID[int64(uint32(e.Fd))|int64(e.Pad)<<32]
+	}
+}
 
 // release marks a client idle, or moves it to its own goroutine if the event loop cannot keep serving it.
 func (l *eventLoop) release(c *Client) {
@@ -342,11 +348,7 @@ type loopBatch struct {
 // take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
 func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopBatch {
 	clients := make([]*Client, len(ready))
-	l.srv.mu.Lock()
-	for i, e := range ready {
-		clients[i] = l.srv.clients[idIn(e)]
-	}
-	l.srv.mu.Unlock()
+	l.srv.clients.getReady(clients, ready)
 	for i, c := range clients {
 		if c == nil {
 			continue
@@ -421,7 +423,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	}
 	l.input = l.input[n:]
 	var buf [8][][]byte
-	commands, simple := c.simple(buf[:0])
+	commands, simple := l.parseSimple(c, buf[:0])
 	if !simple || more {
 		c.wire.In.Rewind()
 		l.handOff(c)
@@ -435,7 +437,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		}
 	}
 	c.inLoop.executes = false
-	if c.pending() == 0 {
+	if c.batch.len() == 0 {
 		l.finish(c, time.Now())
 		return batchKey, true
 	}
@@ -446,10 +448,10 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	return batchKey, true
 }
 
-// simple parses the buffered commands. It returns false if the last one is incomplete or any of them may block.
-func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
+// parseSimple parses a client's buffered commands. It returns false if the last one is incomplete or any of them may block.
+func (l *eventLoop) parseSimple(c *Client, commands [][][]byte) ([][][]byte, bool) {
 	in := &c.wire.In
-	if p := c.srv.pause.Load(); p != nil && time.Now().Before(p.until) || c.wire.Draining() {
+	if l.srv.pause.active() != nil || c.wire.Draining() {
 		return nil, false
 	}
 	for {
@@ -457,7 +459,7 @@ func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 		if err != nil || args == nil {
 			return commands, err == nil && in.Empty()
 		}
-		if e, ok := c.srv.table.find(args); !ok || !e.simple && !c.returnsImmediately(e, args) {
+		if e, ok := c.srv.table.find(args); !ok || !e.simple && !l.returnsImmediately(e, c.attrs.db, args) {
 			return nil, false
 		}
 		commands = append(commands, args)
@@ -466,31 +468,31 @@ func (c *Client) simple(commands [][][]byte) ([][][]byte, bool) {
 
 // returnsImmediately reports whether a call of a blocking command will not block, so that executeBlocking would
 // return false.
-func (c *Client) returnsImmediately(e *entry, args [][]byte) bool {
+func (l *eventLoop) returnsImmediately(e *entry, db int, args [][]byte) bool {
 	if !e.blocks || !e.spec.ArityOK(len(args)) {
 		return false
 	}
-	timeout, errReply := c.srv.backend.Timeout(command.Call{Spec: e.spec, DB: c.db, Args: args})
+	timeout, errReply := l.srv.backend.Timeout(command.Call{Spec: e.spec, DB: db, Args: args})
 	return errReply.IsError() || timeout < 0
 }
 
 // do executes the batch, using local reads where possible.
 func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 	if !r.batchKey.Local {
-		return s.do(s.ctx, r.calls)
+		return s.do(s.life.ctx, r.calls)
 	}
-	if replies, ok := s.cfg.ReadLatest(s.ctx, r.calls, false); ok {
+	if replies, ok := s.cfg.ReadLatest(s.life.ctx, r.calls, false); ok {
 		return replies
 	}
 	local := make([][]resp.Value, len(r.clients)) // nil for clients whose calls must go to the leader
 	var left []command.Call
 	for i, c := range r.clients {
 		var ok bool
-		if local[i], ok = s.cfg.ReadLatest(s.ctx, c.batch.calls, false); !ok {
+		if local[i], ok = s.cfg.ReadLatest(s.life.ctx, c.batch.calls, false); !ok {
 			local[i], left = nil, append(left, c.batch.calls...)
 		}
 	}
-	fromLeader := s.do(s.ctx, left)
+	fromLeader := s.do(s.life.ctx, left)
 	for i, c := range r.clients {
 		if local[i] == nil {
 			n := len(c.batch.calls)

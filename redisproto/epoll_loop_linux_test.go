@@ -36,7 +36,7 @@ func adopted(t testing.TB, srv *Server, p peer) peer {
 }
 
 func clientOf(srv *Server, p peer) *Client {
-	for _, c := range srv.all() {
+	for _, c := range srv.clients.matching(&clientFilter{}) {
 		if c.Addr() == p.LocalAddr().String() {
 			return c
 		}

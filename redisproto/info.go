@@ -21,25 +21,18 @@ func (s *Server) Stats() *stats.Counters { return &s.stats }
 // Meter returns the server's counters by command.
 func (s *Server) Meter() *stats.Meter { return s.meter }
 
-// ClientCount returns how many connections are open.
-func (s *Server) ClientCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.clients)
-}
-
 // Blocked returns how many clients are in a blocking command.
-func (s *Server) Blocked() int64 { return s.blocked.Load() }
+func (s *Server) Blocked() int64 { return s.clients.blocked.Load() }
 
 // MaxClients returns how many clients may be connected.
-func (s *Server) MaxClients() int64 { return s.clientLimit.Load() }
+func (s *Server) MaxClients() int64 { return s.clients.limit.Load() }
 
 // InfoClients returns the fields of the section "clients" of INFO.
 func (s *Server) InfoClients() []Field {
 	return []Field{
 		field("connected_clients", int64(s.ClientCount())),
-		field("maxclients", s.clientLimit.Load()),
-		field("blocked_clients", s.blocked.Load()),
+		field("maxclients", s.clients.limit.Load()),
+		field("blocked_clients", s.clients.blocked.Load()),
 		field("tracking_clients", s.Tracking()),
 	}
 }

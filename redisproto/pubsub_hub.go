@@ -22,12 +22,55 @@ const (
 	topics // the number of kinds of subscription
 )
 
-// hub indexes this node's subscribers and monitors.
+// subscriptions holds a client's channels, patterns and shard channels.
+type subscriptions struct {
+	names  [topics]map[string]struct{}
+	counts [topics]atomic.Int32 // number of subscriptions of each kind; any goroutine may read them
+	// unannounced is set while other nodes may not know of a change: see [Client.announce].
+	unannounced bool
+}
+
+func (s *subscriptions) has(kind topic, name string) bool {
+	_, ok := s.names[kind][name]
+	return ok
+}
+
+// set adds or removes a subscription.
+func (s *subscriptions) set(kind topic, name string, on bool) {
+	switch {
+	case !on:
+		delete(s.names[kind], name)
+	case s.names[kind] == nil:
+		s.names[kind] = map[string]struct{}{name: {}}
+	default:
+		s.names[kind][name] = struct{}{}
+	}
+	s.counts[kind].Store(int32(len(s.names[kind])))
+	s.unannounced = true
+}
+
+// total returns the number of subscriptions of all kinds. Any goroutine may call it.
+func (s *subscriptions) total() int { return s.confirmed(channels) + s.confirmed(shards) }
+
+// confirmed returns the count for a (un)subscribe confirmation. Shard channels are counted separately.
+func (s *subscriptions) confirmed(kind topic) int {
+	if kind == shards {
+		return int(s.counts[shards].Load())
+	}
+	return int(s.counts[channels].Load() + s.counts[patterns].Load())
+}
+
+// hub indexes this node's subscribers.
 type hub struct {
-	mu       sync.RWMutex
-	members  [topics]map[string]map[*Client]struct{} // the subscribers by channel, pattern or shard channel
-	monitors map[*Client]struct{}
-	watched  atomic.Bool // some client is in MONITOR mode; readable without mu
+	perClient int              // the most subscriptions that a client may have
+	report    func(Topic, int) // gets each new subscriber count; called with mu held, so that they arrive in order
+
+	mu      sync.RWMutex
+	members [topics]map[string]map[*Client]struct{} // the subscribers by channel, pattern or shard channel
+}
+
+func (k topic) named(name string) Topic {
+	return Topic{Shard: k == shards, Pattern: k == patterns, Name: name}
 }
 
 func (h *hub) join(kind topic, name string, c *Client) {
@@ -40,7 +83,7 @@ func (h *hub) join(kind topic, name string, c *Client) {
 		h.members[kind][name] = map[*Client]struct{}{}
 	}
 	h.members[kind][name][c] = struct{}{}
-	h.report(kind, name, c)
+	h.report(kind.named(name), len(h.members[kind][name]))
 }
 
 // leave removes a subscription. No message is delivered for it after leave returns.
@@ -51,14 +94,7 @@ func (h *hub) leave(kind topic, name string, c *Client) {
 	if len(h.members[kind][name]) == 0 {
 		delete(h.members[kind], name)
 	}
-	h.report(kind, name, c)
-}
-
-// report passes a subscriber count that c has changed to the backend. h.mu must be held, so that counts arrive
-// in order.
-func (h *hub) report(kind topic, name string, c *Client) {
-	c.srv.backend.SetSubscribers(Topic{Shard: kind == shards, Pattern: kind == patterns, Name: name}, len(h.members[kind][name]))
-	c.subs.unannounced = true
+	h.report(kind.named(name), len(h.members[kind][name]))
 }
 
 // size returns how many channels, patterns or shard channels have subscribers on this node.
@@ -81,31 +117,49 @@ func (s *Server) Deliver(messages []Message) []int {
 func (h *hub) deliver(m Message) (count int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	kind, verb := channels, "message"
-	if m.Shard {
-		kind, verb = shards, "smessage"
-	}
-	if members := h.members[kind][m.Channel]; len(members) > 0 {
-		f := newFrame(resp.Str(verb), resp.Str(m.Channel), resp.Str(m.Payload))
-		for c := range members {
-			c.deliverPublished(f, m.from)
+	channel, payload := resp.Str(m.Channel), resp.Str(m.Payload)
+	send := func(members map[*Client]struct{}, elems ...resp.Value) {
+		if len(members) == 0 {
+			return
 		}
 		count += len(members)
+		f := newFrame(elems...)
+		for c := range members {
+			// As in Redis, a client's own message precedes the reply to PUBLISH but follows the reply to EXEC.
+			if c == m.from && !c.tx.executing { // Publish has called Deliver, so this is the client's goroutine
+				c.wire.Write(f.in(c.wire.Proto()))
+			} else {
+				c.box.send(f)
+			}
+		}
 	}
 	if m.Shard {
+		send(h.members[shards][m.Channel], resp.Str("smessage"), channel, payload)
 		return count
 	}
+	send(h.members[channels][m.Channel], resp.Str("message"), channel, payload)
 	for pattern, members := range h.members[patterns] {
-		if !glob.Match(pattern, m.Channel) {
-			continue
+		if glob.Match(pattern, m.Channel) {
+			send(members, resp.Str("pmessage"), resp.Str(pattern), channel, payload)
 		}
-		f := newFrame(resp.Str("pmessage"), resp.Str(pattern), resp.Str(m.Channel), resp.Str(m.Payload))
-		for c := range members {
-			c.deliverPublished(f, m.from)
-		}
-		count += len(members)
 	}
 	return count
+}
+
+// unauthorizedSubscribers returns the clients with a subscription that their user is not permitted.
+func (h *hub) unauthorizedSubscribers() (list []*Client) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for kind, byName := range h.members {
+		for name, members := range byName {
+			for c := range members {
+				if u := c.account.perms.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
+					list = append(list, c)
+				}
+			}
+		}
+	}
+	return list
 }
 
 // HandleQuery answers a [Backend.QueryNodes] query about this node's clients. A query is a PUBSUB subcommand

@@ -2,7 +2,9 @@ package redisproto
 
 import (
 	"sync"
+	"sync/atomic"
 
+	"phonond/redisproto/clientconn"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -26,6 +28,11 @@ func (f frame) in(proto int) []byte {
 // client. As in Redis, a message that arrives after a command is held until the command's reply is sent, unless
 // a command is blocked.
 type mailbox struct {
+	wire       *clientconn.Conn
+	subs       subscriptions
+	monitoring atomic.Bool
+	redirects  atomic.Bool // the client is or was another client's tracking REDIRECT target
+
 	mu      sync.Mutex
 	held    bool    // messages are being held back; only the client's goroutine writes this, and reads it without mu
 	blocked bool    // a command of the client is blocked
@@ -33,105 +40,108 @@ type mailbox struct {
 	bytes   int64   // size of the queued messages, as encoded in RESP2
 }
 
-// sendMessage sends or queues a message without blocking, and closes the connection if the output limit is
+// send sends or queues a message without blocking, and closes the connection if the output limit is
 // exceeded. Any goroutine may call it while [Client.receivesMessages] is true.
-func (c *Client) sendMessage(f frame) {
-	c.box.mu.Lock()
-	defer c.box.mu.Unlock()
-	proto := c.wire.Proto()
-	if !c.box.held && len(c.box.queue) == 0 && (c.box.blocked || proto == 2 || c.subscriptions() == 0 || !c.wire.Unread()) {
-		c.wire.Write(f.in(proto)) // a write error closes the connection by itself
+func (b *mailbox) send(f frame) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	proto := b.wire.Proto()
+	if !b.held && len(b.queue) == 0 && (b.blocked || proto == 2 || b.subs.total() == 0 || !b.wire.Unread()) {
+		b.wire.Write(f.in(proto)) // a write error closes the connection by itself
 		return
 	}
-	c.box.bytes += int64(len(f.resp2))
-	if c.box.bytes > c.wire.Out.Limit() {
-		c.wire.Out.Overflow()
+	b.bytes += int64(len(f.resp2))
+	if b.bytes > b.wire.Out.Limit() {
+		b.wire.Out.Overflow()
 		return
 	}
-	c.box.queue = append(c.box.queue, f)
+	b.queue = append(b.queue, f)
 }
 
-// deliverPublished sends a message published by from, which is nil on other nodes. As in Redis, a client's own
-// message precedes the reply to PUBLISH but follows the reply to EXEC.
-func (c *Client) deliverPublished(f frame, from *Client) {
-	if from == c && !c.executing { // Publish has called Deliver, so this is the client's goroutine
-		c.wire.Write(f.in(c.wire.Proto()))
+// hold holds messages back until flush has sent the replies.
+func (b *mailbox) hold() {
+	if b.held {
 		return
 	}
-	c.sendMessage(f)
-}
-
-// holdMessages holds messages back until flush has sent the replies.
-func (c *Client) holdMessages() {
-	if c.box.held {
-		return
-	}
-	c.box.mu.Lock()
-	c.box.held = true
-	c.box.mu.Unlock()
+	b.mu.Lock()
+	b.held = true
+	b.mu.Unlock()
 }
 
 // awaitBytes blocks until a subscriber's socket is readable, and then holds messages so that they follow the
 // replies to that input. All earlier commands must have been answered. If only a partial command arrives, the
 // next call releases the messages.
-func (c *Client) awaitBytes() {
+func (b *mailbox) awaitBytes() {
 	// Only RESP3 clients pay for this wait; RESP2 subscribers can send few commands.
-	if c.wire.Proto() == 2 || c.subscriptions() == 0 || c.wire.HasReadAhead() {
+	if b.wire.Proto() == 2 || b.subs.total() == 0 || b.wire.HasReadAhead() {
 		return
 	}
-	c.box.mu.Lock()
-	if !c.wire.Unread() {
-		c.release()
+	b.mu.Lock()
+	if !b.wire.Unread() {
+		b.release()
 	}
-	c.box.mu.Unlock()
-	if c.wire.Await() {
-		c.holdMessages()
+	b.mu.Unlock()
+	if b.wire.Await() {
+		b.hold()
 	}
 }
 
 // setBlocked records whether a command is blocked. Commands pipelined after it do not hold messages back.
-func (c *Client) setBlocked(on bool) {
-	c.box.mu.Lock()
-	defer c.box.mu.Unlock()
-	c.box.blocked = on
+func (b *mailbox) setBlocked(on bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.blocked = on
 }
 
 // release sends the held messages. It drops them if a RESP2 client unsubscribed inside EXEC, since the client
-// would mistake them for replies. box.mu must be held.
-func (c *Client) release() {
-	wanted := c.wire.Proto() > 2 || c.listening()
-	for _, f := range c.box.queue {
+// would mistake them for replies. mu must be held.
+func (b *mailbox) release() {
+	wanted := b.wire.Proto() > 2 || b.listening()
+	for _, f := range b.queue {
 		if wanted {
-			c.wire.Write(f.in(c.wire.Proto()))
+			b.wire.Write(f.in(b.wire.Proto()))
 		}
 	}
-	c.box.queue, c.box.bytes, c.box.held = nil, 0, false
+	b.queue, b.bytes, b.held = nil, 0, false
 }
 
-// writeHeld moves the held messages to the output buffer, and keeps holding later ones.
-func (c *Client) writeHeld() {
-	c.box.mu.Lock()
-	defer c.box.mu.Unlock()
-	for _, f := range c.box.queue {
-		c.out.buf = append(c.output(), f.in(c.wire.Proto())...)
+// releaseAfter calls sendReplies and then sends the held messages, with no other message in between.
+func (b *mailbox) releaseAfter(sendReplies func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer b.release()
+	sendReplies()
+}
+
+// takeHeld removes and returns the held messages, and keeps holding later ones.
+func (b *mailbox) takeHeld() (held []frame) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	held, b.queue, b.bytes = b.queue, nil, 0
+	return held
+}
+
+// holdIfListening holds messages until all received commands have been answered, if any can arrive.
+func (b *mailbox) holdIfListening() {
+	if b.listening() || b.redirects.Load() {
+		b.hold()
 	}
-	c.box.queue, c.box.bytes = nil, 0
 }
 
 // listening reports whether the client is a subscriber or a monitor.
-func (c *Client) listening() bool { return c.monitoring || c.subscriptions() > 0 }
+func (b *mailbox) listening() bool { return b.monitoring.Load() || b.subs.total() > 0 }
 
 // receivesMessages reports whether the client may get out-of-band messages, including invalidations.
 func (c *Client) receivesMessages() bool {
-	return c.listening() || c.tracked != nil || c.redirects.Load()
+	return c.box.listening() || c.tracked != nil || c.box.redirects.Load()
 }
 
 // listen must be called after every change to subscriptions, monitoring or tracking. It makes writes
 // non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
-	c.wire.Out.SetQueued(c.listening() || c.tracked != nil)
-	if c.redirects.Load() { // check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently
+	c.wire.Out.SetQueued(c.box.listening() || c.tracked != nil)
+	if c.box.redirects.Load() { // check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently
 		c.wire.Out.SetQueued(true)
 	}
-	c.wire.Out.SetSubscriber(c.subscriptions() > 0)
+	c.wire.Out.SetSubscriber(c.box.subs.total() > 0)
 }

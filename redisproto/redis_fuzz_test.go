@@ -311,7 +311,7 @@ func FuzzRedis(f *testing.F) {
 			return
 		}
 		whole := slices.Concat(script, []byte(cmd("ECHO", sentinel)))
-		got := varying.ReplaceAllString(answers(t, DefaultConfig(), split(bytes.Clone(whole), seed)...), "N")
+		got := varying.ReplaceAllString(answers(t, DefaultConfig(), nil, split(bytes.Clone(whole), seed)...), "N")
 		all := redisAnswers(t, theirs, append([]byte(cmd("FLUSHALL")), whole...))
 		want := varying.ReplaceAllString(strings.TrimPrefix(all, "+OK\r\n"), "N")
 		if got == want {

@@ -166,9 +166,8 @@ func TestProtocolErrorsMatchRedis(t *testing.T) {
 }
 
 func TestRepliesBeforeAuthMatchRedis(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Password = "sesame"
-	_, mine := start(t, cfg, newMemBackend())
+	srv, mine := start(t, DefaultConfig(), newMemBackend())
+	srv.SetPasswords([]string{"sesame"})
 	compare(t, mine, realRedis(t, "--requirepass", "sesame"), []string{
 		"*11\r\n", "*2\r\n$16385\r\n", lines("PING") + "*11\r\n", lines("HELLO 3 AUTH default x") + "*11\r\n",
 		lines("PING", "nosuch", "GET", "CLIENT FOO", "QUIT"),

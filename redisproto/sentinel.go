@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -34,11 +33,11 @@ var sentinelShares = []string{
 // [Server.Restrict]. Unless requireAuth is set, clients need not authenticate.
 func (s *Server) NewSentinel(commands []Command, requireAuth bool) *Server {
 	cfg := s.cfg
-	cfg.Mode, cfg.Settings, cfg.Password, cfg.loops = modeSentinel, nil, "", 1
+	cfg.Mode, cfg.Settings, cfg.loops = modeSentinel, nil, 1
 	cfg.MaxBulk, cfg.MaxQuery = sentinelMaxBulk, sentinelMaxQuery
 	cfg.MaxOutput, cfg.MaxPubSubOutput = sentinelMaxOutput, sentinelMaxOutput
 	sentinel := newServer(cfg, noData{}, newTable(nil, sharedWithSentinel(), commands))
-	sentinel.accounts, sentinel.anonymous, sentinel.maxSubscriptions = s, !requireAuth, sentinelMaxSubscriptions
+	sentinel.accounts, sentinel.anonymous, sentinel.hub.perClient = s, !requireAuth, sentinelMaxSubscriptions
 	return sentinel
 }
 
@@ -62,14 +61,8 @@ func (noData) AnnounceSubscribers(context.Context)          {}
 // RejectClients closes all connections once their pending messages are sent, and closes new ones without a reply until
 // it is called with false. Client libraries try the next sentinel after a connection error, but not after an error reply.
 func (s *Server) RejectClients(reject bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.rejecting = reject; !reject {
-		return
-	}
-	for _, c := range s.clients {
-		c.wire.Drain(time.Now())
-		c.loop.wake(c)
+	if s.clients.rejecting.Store(reject); reject {
+		s.clients.drain(time.Now())
 	}
 }
 
@@ -79,16 +72,11 @@ func (s *Server) DivertClients(on bool) { s.diverting.Store(on) }
 
 // DisconnectClients closes all connections but those from within the process.
 func (s *Server) DisconnectClients() {
-	for _, c := range s.all() {
+	for _, c := range s.clients.all() {
 		if c.account.inProcess == nil {
 			c.Kill()
 		}
 	}
-}
-
-// divertsAfter reports whether an error reply ends the connection. See [Server.DivertClients].
-func (c *Client) divertsAfter(errReply resp.Value) bool {
-	return c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(errReply.Str, "CLUSTERDOWN ")
 }
 
 // ReplicaOf returns the master's address if the connection presents itself as that of a replica. See

@@ -21,16 +21,14 @@ func (s *Server) DismissClients(selects func(connected time.Time) bool) {
 func (c *Client) mayBeDismissed() bool {
 	switch {
 	case c.account.inProcess != nil, c.localReads.always: // no sentinel names these ports as a master
-	case strings.Contains(c.libName, ownLibrary): // it chooses its node without Sentinel
-	case c.multi != nil, len(c.watched.versions) > 0:
-	case c.listening(), c.redirects.Load(): // it would miss messages
+	case strings.Contains(c.attrs.libName, ownLibrary): // it chooses its node without Sentinel
+	case c.tx.open, len(c.tx.watched.versions) > 0:
+	case c.box.listening(), c.box.redirects.Load(): // it would miss messages
 	case c.tracked != nil && c.tracked.options.Load().redirect != 0: // its invalidations would stop unnoticed
-	case c.drop.all, c.drop.this: // it would not learn that its next commands are lost
+	case c.out.drop.now(): // it would not learn that its next commands are lost
 	case c.wire.Pipelined():
 	default:
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.peerTimeout == 0 // otherwise a session is bound to the connection
+		return c.attrs.peerTimeout == 0 // otherwise a session is bound to the connection
 	}
 	return false
 }

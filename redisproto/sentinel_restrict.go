@@ -1,6 +1,8 @@
 package redisproto
 
 import (
+	"time"
+
 	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -13,13 +15,14 @@ func (s *Server) Restrict(cmd Command, equivalent string) Command {
 	cmd.Audit.Policy = command.AuditNever // the usual audit cannot tell a denial from an error
 	cmd.Run = func(c *Client, args [][]byte) resp.Value {
 		entry := AuditEntry{Client: c.addr}
-		u := s.currentUser(c)
-		if u == nil {
+		u := s.users.named(c.User())
+		if u == nil || !c.account.validFor(u) { // changes of users do not close this port's connections, so each call checks again
 			s.audit(&audited, args, entry, AuditDenied)
 			return resp.ErrNoAuth
 		}
 		if entry.User = u.Name; !s.MayRun(u.Name, equivalent) {
-			s.denials.note(c, denial{reason: reasons[acl.DeniedCommand], object: equivalent, user: u.Name})
+			line := c.infoLine(time.Now())
+			s.users.denials.note(denial{client: line, reason: reasons[acl.DeniedCommand], object: equivalent, user: u.Name})
 			s.audit(&audited, args, entry, AuditDenied)
 			return deniedText(acl.DeniedCommand, s.table.byName[equivalent])
 		}
@@ -28,15 +31,4 @@ func (s *Server) Restrict(cmd Command, equivalent string) Command {
 		return reply
 	}
 	return cmd
-}
-
-// currentUser returns the user of s as whom a client of the Sentinel port acts, or nil if its credentials are missing
-// or have become invalid. Changes of users do not close that port's connections, so each call checks again.
-func (s *Server) currentUser(c *Client) *acl.User {
-	c.srv.mu.Lock()
-	defer c.srv.mu.Unlock()
-	if u := s.users.Load().byName[c.User()]; u != nil && c.mayStay(u) {
-		return u
-	}
-	return nil
 }

@@ -11,8 +11,9 @@ import (
 
 func TestRestrictedSentinelCommandChecksCurrentUsers(t *testing.T) {
 	cfg, audit := DefaultConfig(), make(chan string, 1)
-	cfg.Password, cfg.Audit = "secret", func(e AuditEntry) { audit <- fmt.Sprintf("%s: %s: %s", e.User, e.Command, e.Outcome) }
+	cfg.Audit = func(e AuditEntry) { audit <- fmt.Sprintf("%s: %s: %s", e.User, e.Command, e.Outcome) }
 	data, _ := start(t, cfg, newMemBackend())
+	data.SetPasswords([]string{"secret"})
 	data.ConfirmUsers()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

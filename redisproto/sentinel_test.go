@@ -10,9 +10,8 @@ import (
 
 // startSentinel runs a server with the password "secret", and its Sentinel port.
 func startSentinel(t *testing.T, requireAuth bool) (data, sentinel *Server, dataAddr, sentinelAddr string) {
-	cfg := DefaultConfig()
-	cfg.Password = "secret"
-	data, dataAddr = start(t, cfg, newMemBackend())
+	data, dataAddr = start(t, DefaultConfig(), newMemBackend())
+	data.SetPasswords([]string{"secret"})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

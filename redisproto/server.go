@@ -1,9 +1,3 @@
-// Package redisproto is a node's Redis protocol server; package cluster starts it and supplies the listeners.
-// It reads commands, answers those about the connection or the node, and passes the rest to a [Backend] in
-// batches. It never stores keys and knows nothing of the cluster.
-//
-// The conn_* files serve a connection, cmd_* implement the commands that the node answers itself, and epoll_*
-// are the Linux event loop.
 package redisproto
 
 import (
@@ -17,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/acl"
 	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
 	"phonond/redisproto/stats"
@@ -40,51 +33,83 @@ const coresPerLoop = 4
 
 // Server serves Redis clients on any number of listeners.
 type Server struct {
-	cfg           Config
-	backend       Backend
-	table         *table
-	stats         stats.Counters
-	hub           hub
-	trackingTable trackingTable
-	clientLimit   atomic.Int64
-	meter         *stats.Meter
-	slowlog       slowlog
-	latency       latencies
-	transport     *clientconn.Transport
-	pause         atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
-	loops         []*eventLoop          // the event loops; clients are assigned to them by id
-
-	peakMemory atomic.Int64 // highest memory use that MEMORY STATS has seen, in bytes
-
+	cfg      Config
+	backend  Backend
+	table    *table
 	settings map[string]Setting // the CONFIG settings by name
 
-	ctx           context.Context // cancelled when the server stops; parent of all client contexts
-	cancel        context.CancelFunc
-	open          context.Context // cancelled when Shutdown starts; aborts blocked commands
-	shut          context.CancelFunc
-	gone          chan struct{} // closed when the server's last goroutine has exited
-	wg            sync.WaitGroup
-	blocked       atomic.Int64 // number of clients in a blocking command
-	catalog       *acl.Catalog
-	users         atomic.Pointer[users]
-	confirmed     bool      // ConfirmUsers has been called; guarded by mu
-	inProcessUser *acl.User // the unrestricted user of in-process connections
-	denials       denials
-	warned        atomic.Int64 // Unix time of the last warning about a client that does not speak RESP
-	outageWarned  atomic.Int64 // the same for a connection that an outage has closed
+	life      lifecycle
+	transport clientconn.Transport
+	clients   registry
+	loops     []*eventLoop // clients are assigned to them by id
+	pause     pauser
 
-	accounts         *Server                            // the server whose users may log in: this one, except on a Sentinel port
-	anonymous        bool                               // clients need not authenticate
-	maxSubscriptions int                                // per connection
-	diverting        atomic.Bool                        // see [Server.DivertClients]
-	dismisses        atomic.Pointer[func(*Client) bool] // see [Server.DismissClients]
+	users     users
+	accounts  *Server // the server whose users may log in: this one, except on a Sentinel port
+	anonymous bool    // clients need not authenticate
+
+	hub           hub
+	monitors      monitors
+	trackingTable trackingTable
+
+	stats      stats.Counters
+	meter      *stats.Meter
+	slowlog    slowlog
+	latency    latencies
+	peakMemory atomic.Int64 // highest memory use that MEMORY STATS has seen, in bytes
+
+	foreignWarning, outageWarning throttle // about clients that do not speak RESP, and that an outage disconnects
+
+	diverting atomic.Bool                        // see [Server.DivertClients]
+	dismisses atomic.Pointer[func(*Client) bool] // see [Server.DismissClients]
+}
+
+// lifecycle stops a server's listeners and goroutines.
+type lifecycle struct {
+	ctx    context.Context // cancelled when the server stops; parent of all client contexts
+	cancel context.CancelFunc
+	open   context.Context // cancelled when Shutdown starts; aborts blocked commands
+	shut   context.CancelFunc
+	wg     sync.WaitGroup // counts the listeners, the clients, and the goroutines that those start
+	gone   chan struct{}  // closed when the server's last goroutine has exited
 
 	mu        sync.Mutex
-	closing   bool
-	rejecting bool // see [Server.RejectClients]
-	ids       ids
-	clients   map[int64]*Client
-	listeners map[net.Listener]struct{}
+	listeners map[net.Listener]struct{} // nil once they have been closed
+}
+
+// track registers ln until untrack, unless the listeners have been closed.
+func (l *lifecycle) track(ln net.Listener) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.listeners != nil {
+		l.listeners[ln] = struct{}{}
+		l.wg.Add(1)
+	}
+	return l.listeners != nil
+}
+
+func (l *lifecycle) untrack(ln net.Listener) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.listeners, ln)
+	l.wg.Done()
+}
+
+// closeListeners reports whether this was its first call.
+func (l *lifecycle) closeListeners() (first bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ln := range l.listeners {
+		ln.Close()
+	}
+	first, l.listeners = l.listeners != nil, nil
+	return first
+}
+
+func (l *lifecycle) closing() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.listeners == nil
 }
 
 // New returns a server for cfg. It returns [ErrBadConfig] for an invalid cfg, and panics if a
@@ -101,33 +126,22 @@ func New(cfg Config, backend Backend) (*Server, error) {
 }
 
 func newServer(cfg Config, backend Backend, commands *table) *Server {
-	s := &Server{
-		cfg:       cfg,
-		backend:   backend,
-		table:     commands,
-		gone:      make(chan struct{}),
-		clients:   map[int64]*Client{},
-		listeners: map[net.Listener]struct{}{},
-	}
-	s.accounts, s.maxSubscriptions = s, maxSubscriptions
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.open, s.shut = context.WithCancel(s.ctx)
-	s.clientLimit.Store(int64(cfg.MaxClients))
-	s.transport = &clientconn.Transport{Stats: &s.stats, Tasks: &s.wg, Open: s.open, Running: s.ctx}
-	cfg.limit(s.transport)
-	s.catalog = newCatalog(s.table)
-	s.inProcessUser = s.parseUser(defaultUser, acl.Default)
-	s.denials.max.Store(maxDenials)
-	s.users.Store(&users{})
-	s.replaceUsers(func(u *users) {
-		if cfg.Password != "" {
-			u.passwords = []string{cfg.Password}
-		}
-	})
-	s.transport.Budget.EvictLargest = s.evictLargest
-	s.trackingTable.init(s, cfg.MaxTracked)
+	s := &Server{cfg: cfg, backend: backend, table: commands}
+	s.accounts = s
+	life := &s.life
+	life.gone, life.listeners = make(chan struct{}), map[net.Listener]struct{}{}
+	life.ctx, life.cancel = context.WithCancel(context.Background())
+	life.open, life.shut = context.WithCancel(life.ctx)
+	s.transport = clientconn.Transport{Stats: &s.stats, Tasks: &life.wg, Open: life.open, Running: life.ctx}
+	s.transport.Budget.EvictLargest = s.clients.evictLargest
+	cfg.limit(&s.transport)
+	s.clients.byID = map[int64]*Client{}
+	s.clients.limit.Store(int64(cfg.MaxClients))
+	s.users.init(commands, cfg.Logger)
+	s.hub.report, s.hub.perClient = backend.SetSubscribers, maxSubscriptions
+	s.trackingTable.init(cfg.MaxTracked, &s.clients)
 	var specs []*command.Spec
-	for _, e := range s.table.all() {
+	for _, e := range commands.all() {
 		specs = append(specs, e.spec)
 	}
 	s.meter = stats.NewMeter(&s.stats, specs)
@@ -147,64 +161,42 @@ func (s *Server) Serve(ln net.Listener) error { return s.ServeTLS(ln, nil) }
 
 // ServeTLS is like [Server.Serve], but uses TLS on every connection unless config is nil.
 func (s *Server) ServeTLS(ln net.Listener, config *tls.Config) error {
-	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
-		ln.Close()
+	defer ln.Close()
+	if !s.life.track(ln) {
 		return ErrServerClosed
 	}
-	s.listeners[ln] = struct{}{}
-	s.mu.Unlock()
-	err := s.accept(ln, config)
-	ln.Close()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.listeners, ln)
-	if s.closing {
-		return nil
-	}
-	return err
+	defer s.life.untrack(ln)
+	return s.accept(ln, config)
 }
 
 // Shutdown stops accepting clients, answers the pipelines already received, and aborts blocked commands without
 // a reply. It then closes the connections and waits for all goroutines. If ctx is done first, it cancels
 // running commands, closes all connections immediately, waits for the goroutines and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.mu.Lock()
-	first := !s.closing
-	s.closing = true
-	for ln := range s.listeners {
-		ln.Close()
-	}
-	by := time.Now().Add(drainWindow)
-	for _, c := range s.clients {
-		c.wire.Drain(by)
-		c.loop.wake(c)
-	}
-	s.mu.Unlock()
-	s.shut()
+	s.clients.close()
+	first := s.life.closeListeners()
+	s.clients.drain(time.Now().Add(drainWindow))
+	s.life.shut()
 	if first {
 		go func() { // this goroutine exits last; every caller of Shutdown waits for it
-			s.wg.Wait()
-			s.cancel()
+			s.life.wg.Wait()
+			s.life.cancel()
 			for _, l := range s.loops {
 				l.close()
 			}
-			close(s.gone)
+			close(s.life.gone)
 		}()
 	}
 	select {
-	case <-s.gone:
+	case <-s.life.gone:
 		return nil
 	case <-ctx.Done():
 	}
-	s.cancel()
-	s.mu.Lock()
-	for _, c := range s.clients {
+	s.life.cancel()
+	for _, c := range s.clients.all() {
 		c.wire.Out.Abort()
 	}
-	s.mu.Unlock()
-	<-s.gone
+	<-s.life.gone
 	return ctx.Err()
 }
 
@@ -226,32 +218,6 @@ func (s *Server) removeClient(c *Client) {
 	c.announce() // does not wait, because c.ctx is cancelled
 	c.setMonitoring(false)
 	c.endTracking()
-	s.mu.Lock()
-	delete(s.clients, c.id)
-	s.mu.Unlock()
-	s.wg.Done()
-}
-
-// evictLargest disconnects the client with the largest buffers if needed; see [clientconn.Budget.EvictLargest].
-func (s *Server) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (soon int64, enough bool) {
-	var most *Client
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	soon = b.Held.Load() // includes clients already removed from s.clients
-	missing := soon + extra - b.Limit.Load()
-	for _, c := range s.clients {
-		if c.wire.Closing() {
-			continue
-		}
-		n := c.wire.Held()
-		if soon -= n; n > ownBytes {
-			most, ownBytes = c, n
-		}
-	}
-	if missing <= soon || most == nil {
-		return soon, missing <= max(soon, 0)
-	}
-	most.wire.Evict()
-	go most.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
-	return soon + ownBytes, true
+	s.clients.remove(c.id)
+	s.life.wg.Done()
 }

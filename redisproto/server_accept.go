@@ -29,7 +29,8 @@ var (
 		"and restart the server.")
 )
 
-// accept serves ln until it is closed, and returns that error. It retries other errors with backoff.
+// accept serves ln until it is closed, and returns that error unless the server has closed it. It retries other errors
+// with backoff.
 func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 	pause := acceptPause
 	for {
@@ -37,67 +38,60 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 		if err == nil {
 			if c := s.admit(conn, config); c != nil {
 				if _, c.localReads.always = ln.(readOnlyListener); c.localReads.always {
-					c.enableLocalReads()
+					c.localReads.enable(s.cfg.NewLocalReader)
 				}
 				go s.serve(c)
 			}
 			pause = acceptPause
 			continue
 		}
-		if errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) || s.isClosing() {
+		if s.life.closing() {
+			return nil
+		}
+		if errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) {
 			return err
 		}
 		s.stats.AcceptErrors.Add(1)
 		s.cfg.Logger.Warn("cannot accept a client", "error", err, "pause", pause)
 		select {
 		case <-time.After(pause):
-		case <-s.ctx.Done():
+		case <-s.life.open.Done():
 		}
 		pause = min(2*pause, maxAcceptPause)
 	}
 }
 
-func (s *Server) isClosing() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.closing
-}
-
 // admit creates a client for conn, or rejects conn and returns nil.
 func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var errReply resp.Value
-	switch {
-	case s.closing || s.rejecting:
-		conn.Close()
-		return nil
-	case s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()):
-		errReply = errProtected
-	case int64(len(s.clients)) >= s.clientLimit.Load():
-		errReply = errMaxClients
-	}
-	if errReply.IsError() {
-		s.stats.Rejected.Add(1)
-		if config == nil {
-			s.transport.Reject(conn, errReply)
-		} else {
-			conn.Close() // the peer expects TLS
+	errReply, silent := errProtected, s.clients.rejecting.Load()
+	if !s.cfg.Protected || s.HasPassword() || local(conn.RemoteAddr()) {
+		c, full := s.clients.add(func(id int64) *Client { return newClient(s, id, conn, config) })
+		if c != nil {
+			s.stats.Connections.Add(1)
+			s.life.wg.Add(1)
+			c.forgetUser() // after add, so that no change of the users is missed
+			return c
 		}
-		return nil
+		errReply, silent = errMaxClients, !full
 	}
-	s.stats.Connections.Add(1)
-	c := newClient(s, s.ids.next(s.clients), conn, config)
-	s.clients[c.id] = c
-	s.wg.Add(1)
-	return c
+	if !silent {
+		s.stats.Rejected.Add(1)
+	}
+	if silent || config != nil { // a peer that expects TLS could not read the error
+		conn.Close()
+	} else {
+		s.transport.Reject(conn, errReply)
+	}
+	return nil
 }
 
-// warningDue reports whether a warning that was last logged at the given Unix time may be repeated, and if so updates
-// that time.
-func warningDue(warned *atomic.Int64) bool {
-	now, last := time.Now().Unix(), warned.Load()
-	return now-last >= int64(warnInterval/time.Second) && warned.CompareAndSwap(last, now)
+// throttle limits how often a warning is logged.
+type throttle struct{ last atomic.Int64 } // Unix time
+
+// due reports whether the warning may be logged now, and if so records that it was.
+func (t *throttle) due() bool {
+	now, last := time.Now().Unix(), t.last.Load()
+	return now-last >= int64(warnInterval/time.Second) && t.last.CompareAndSwap(last, now)
 }
 
 // local reports whether a peer is on this machine.
@@ -111,7 +105,7 @@ func local(addr net.Addr) bool {
 
 // Paused returns an error while CLIENT PAUSE is blocking writes.
 func (s *Server) Paused() error {
-	if p := s.pause.Load(); p != nil && time.Now().Before(p.until) {
+	if p := s.pause.active(); p != nil {
 		return fmt.Errorf("CLIENT PAUSE is blocking writes for another %v; run CLIENT UNPAUSE on that node to resume", time.Until(p.until).Round(time.Second))
 	}
 	return nil

@@ -85,14 +85,15 @@ func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "her
 const firstID = 1000
 
 // answers feeds pieces to a new server over one connection and returns all its output.
-func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
+func answers(t *testing.T, cfg Config, passwords []string, pieces ...[]byte) string {
 	t.Helper()
 	m := newMemBackend()
 	srv, err := New(cfg, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv.ids.last = firstID
+	srv.SetPasswords(passwords)
+	srv.clients.last = firstID
 	conn := &recordedConn{pieces: pieces, closed: make(chan struct{})}
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
 	ln.conn <- conn
@@ -136,20 +137,18 @@ func FuzzStream(f *testing.F) {
 		f.Add([]byte(in), uint64(i), i%3 == 0)
 		f.Add([]byte(cmd("AUTH", "sesame")+in), uint64(i), true)
 	}
-	open := DefaultConfig()
-	open.MaxBulk, open.MaxQuery, open.MaxInline, open.MaxArgs = 20<<10, 64<<10, 256, 32 // limits that short inputs can reach
-	locked := open
-	locked.Password = "sesame"
+	cfg := DefaultConfig()
+	cfg.MaxBulk, cfg.MaxQuery, cfg.MaxInline, cfg.MaxArgs = 20<<10, 64<<10, 256, 32 // limits that short inputs can reach
 	f.Fuzz(func(t *testing.T, in []byte, seed uint64, password bool) {
 		if bytes.Contains(bytes.ToLower(in), []byte("fill")) || bytes.Contains(bytes.ToLower(in), []byte("boom")) {
 			return // FILL may have a reply of any size, and BOOM panics on purpose
 		}
-		cfg := open
+		var passwords []string
 		if password {
-			cfg = locked
+			passwords = []string{"sesame"}
 		}
-		want := timingFields.ReplaceAllString(answers(t, cfg, bytes.Clone(in)), "")
-		got := timingFields.ReplaceAllString(answers(t, cfg, split(bytes.Clone(in), seed)...), "")
+		want := timingFields.ReplaceAllString(answers(t, cfg, passwords, bytes.Clone(in)), "")
+		got := timingFields.ReplaceAllString(answers(t, cfg, passwords, split(bytes.Clone(in), seed)...), "")
 		if got != want {
 			t.Fatalf("input %q\nsplit as %q\n got %q\nwant %q", in, split(bytes.Clone(in), seed), got, want)
 		}

@@ -16,7 +16,10 @@ import (
 // Invalidations are held while the backend executes the client's commands. Otherwise one could overtake the
 // reply with the old value, which the client would then cache.
 type tracker struct {
-	client  *Client
+	id      int64 // the client's
+	account *account
+	box     *mailbox
+	table   *trackingTable
 	options atomic.Pointer[trackOptions]
 	broken  atomic.Bool // the REDIRECT target has disconnected
 	// caching is set by CLIENT CACHING for the next command or transaction.
@@ -60,14 +63,14 @@ func (t *tracker) note(spec *command.Spec, args [][]byte, caching bool) {
 		return
 	}
 	if keys, _ := spec.Keys(nil, args); len(keys) > 0 {
-		t.client.srv.trackingTable.remember(t.client.id, keys)
+		t.table.remember(t.id, keys)
 	}
 }
 
-// endCaching is called after each command. CLIENT CACHING applies to the next command or transaction, not
+// endCaching is called after each command outside MULTI. CLIENT CACHING applies to the next command or transaction, not
 // counting other CLIENT subcommands.
 func (t *tracker) endCaching(args [][]byte) {
-	if t.caching.Load() && t.client.multi == nil && !bytes.EqualFold(args[0], []byte("client")) {
+	if t.caching.Load() && !bytes.EqualFold(args[0], []byte("client")) {
 		t.caching.Store(false)
 	}
 }
@@ -77,7 +80,7 @@ func (t *tracker) isOwnChange(c command.KeyChange) bool {
 	return c.By != "" && c.By == t.options.Load().trackingID
 }
 
-// invalidate sends an invalidation for keys, or holds it until the pending replies are sent.
+// invalidate sends an invalidation for keys (nil for all), or holds it until the pending replies are sent.
 func (t *tracker) invalidate(keys []string) {
 	t.mu.Lock()
 	if !t.busy {
@@ -89,21 +92,10 @@ func (t *tracker) invalidate(keys []string) {
 	for _, key := range keys {
 		t.bytes += len(key) + argOverhead
 	}
-	if t.all = t.all || t.bytes > maxMissed; t.all {
+	if t.all = t.all || keys == nil || t.bytes > maxMissed; t.all {
 		t.missed = nil
 	} else {
 		t.missed = append(t.missed, keys...)
-	}
-}
-
-// invalidateAll is like invalidate, but tells the client to drop all cached keys.
-func (t *tracker) invalidateAll() {
-	t.mu.Lock()
-	busy := t.busy
-	t.all = t.all || busy
-	t.mu.Unlock()
-	if !busy {
-		t.sendAll()
 	}
 }
 
@@ -116,49 +108,39 @@ func (t *tracker) release() {
 	keys, all := t.missed, t.all
 	t.busy, t.missed, t.bytes, t.all = false, nil, 0, false
 	t.mu.Unlock()
-	if all {
-		t.sendAll()
-	} else if len(keys) > 0 {
+	if all || len(keys) > 0 { // keys is nil if all is set
 		t.send(keys)
 	}
 }
 
-func (t *tracker) send(keys []string) {
-	slices.Sort(keys)
-	t.push(resp.Strs(slices.Compact(keys)...))
-}
-
-func (t *tracker) sendAll() { t.push(resp.Null) }
-
 // invalidateChannel is the channel of RESP2 invalidations. Any subscription suffices to receive them.
 const invalidateChannel = "__redis__:invalidate"
 
-// push sends an invalidation to the client or its REDIRECT target. It drops the invalidation if the receiver
-// could mistake it for a reply.
-func (t *tracker) push(what resp.Value) {
-	to, redirect := t.client, t.options.Load().redirect
+// send sends an invalidation for keys (nil for all) to the client or its REDIRECT target. It drops the invalidation if
+// the receiver could mistake it for a reply.
+func (t *tracker) send(keys []string) {
+	to, redirect := t.box, t.options.Load().redirect
 	if redirect != 0 {
-		if to = t.client.srv.byID(redirect); to == nil {
+		target := t.table.clients.get(redirect)
+		if target == nil {
 			t.broken.Store(true)
-			if t.client.wire.Proto() > 2 {
-				t.client.sendMessage(newFrame(resp.Str("tracking-redir-broken"), resp.Int64(redirect)))
+			if t.box.wire.Proto() > 2 {
+				t.box.send(newFrame(resp.Str("tracking-redir-broken"), resp.Int64(redirect)))
 			}
 			return
 		}
+		to = &target.box
 	}
-	if to.wire.Proto() == 2 && (redirect == 0 || to.subscriptions() == 0) {
+	if to.wire.Proto() == 2 && (redirect == 0 || to.subs.total() == 0) {
 		return
+	}
+	what := resp.Null
+	if slices.Sort(keys); keys != nil {
+		what = resp.Strs(slices.Compact(keys)...)
 	}
 	f := newFrame(resp.Str("message"), resp.Str(invalidateChannel), what)
 	f.resp3 = newFrame(resp.Str("invalidate"), what).resp3
-	to.sendMessage(f)
-}
-
-// byID returns this node's client with the given id, or nil.
-func (s *Server) byID(id int64) *Client {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.clients[id]
+	to.send(f)
 }
 
 // flags returns the tracking flags for CLIENT LIST.

@@ -1,13 +1,13 @@
 package redisproto
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 
-	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
 )
 
@@ -15,10 +15,10 @@ import (
 // changes, its readers get an invalidation and the entry is dropped until the next read. As in Redis, keys are
 // tracked by name, regardless of database.
 type trackingTable struct {
-	srv   *Server
-	run   string       // random id of this server instance
-	limit atomic.Int64 // upper bound on the sum of the fields items and long; 0 for no limit
-	count atomic.Int64 // len(trackers), readable without mu
+	clients *registry    // finds REDIRECT targets
+	run     string       // random id of this server instance
+	limit   atomic.Int64 // upper bound on the sum of the fields items and long; 0 for no limit
+	count   atomic.Int64 // len(trackers), readable without mu
 
 	mu       sync.Mutex
 	trackers map[int64]*tracker // the tracking clients by client id
@@ -31,8 +31,8 @@ type trackingTable struct {
 	longest   int // upper bound on the prefix lengths in listeners
 }
 
-func (t *trackingTable) init(s *Server, limit int) {
-	t.srv, t.run = s, strconv.FormatUint(rand.Uint64(), 36)
+func (t *trackingTable) init(limit int, clients *registry) {
+	t.clients, t.run = clients, strconv.FormatUint(rand.Uint64(), 36)
 	t.limit.Store(int64(limit))
 	t.trackers, t.readers, t.listeners = map[int64]*tracker{}, map[string][]int64{}, map[string]map[*tracker]struct{}{}
 }
@@ -63,13 +63,10 @@ func (s *Server) InvalidateAll() {
 	t := &s.trackingTable
 	t.mu.Lock()
 	t.forgetReaders()
-	var all []*tracker
-	for _, tr := range t.trackers {
-		all = append(all, tr)
-	}
+	all := slices.Collect(maps.Values(t.trackers))
 	t.mu.Unlock()
 	for _, tr := range all {
-		tr.invalidateAll()
+		tr.invalidate(nil)
 	}
 }
 
@@ -102,17 +99,11 @@ func (t *trackingTable) findListeners(c command.KeyChange, pending map[*tracker]
 	}
 	for n := range min(len(c.Key), t.longest) + 1 {
 		for tr := range t.listeners[c.Key[:n]] {
-			if !tr.isOwnChange(c) && tr.client.mayRead(c.Key) {
+			if !tr.isOwnChange(c) && tr.account.mayRead(c.Key) {
 				pending[tr] = append(pending[tr], c.Key)
 			}
 		}
 	}
-}
-
-// mayRead reports whether the client's user may read key. Any goroutine may call it.
-func (c *Client) mayRead(key string) bool {
-	u := c.account.perms.Load()
-	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: acl.Read}))
 }
 
 // remember records that a client is about to read keys. If the table is full, it evicts and invalidates other
@@ -162,7 +153,7 @@ func (t *trackingTable) evict(pending map[*tracker][]string) {
 func (t *trackingTable) add(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.trackers[tr.client.id] = tr
+	t.trackers[tr.id] = tr
 	t.count.Store(int64(len(t.trackers)))
 	for _, prefix := range tr.options.Load().prefixes {
 		if t.listeners[prefix] == nil {
@@ -177,7 +168,7 @@ func (t *trackingTable) add(tr *tracker) {
 func (t *trackingTable) remove(tr *tracker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.trackers, tr.client.id)
+	delete(t.trackers, tr.id)
 	t.count.Store(int64(len(t.trackers)))
 	for _, prefix := range tr.options.Load().prefixes {
 		if delete(t.listeners[prefix], tr); len(t.listeners[prefix]) == 0 {
@@ -190,6 +181,13 @@ func (t *trackingTable) remove(tr *tracker) {
 	if len(t.trackers) == 0 {
 		t.forgetReaders()
 	}
+}
+
+// of returns the tracker of a client, or nil.
+func (t *trackingTable) of(id int64) *tracker {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.trackers[id]
 }
 
 // counts returns the numbers of tracked keys, (key, client) pairs and prefixes.

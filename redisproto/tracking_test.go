@@ -295,7 +295,7 @@ func TestTrackingRedirectTargetMovesToItsOwnGoroutine(t *testing.T) {
 	p := newClientSet(t, addr)
 	p.runStep("s: HELLO 3")
 	p.runStep("a: PING")
-	to := srv.byID(1)
+	to := srv.clients.get(1)
 	eventually(t, "the loop to serve the client", func() bool {
 		p.runStep("s: GET k")
 		return to.wire.Out.Detached() || runtime.GOOS != "linux"

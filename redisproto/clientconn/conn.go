@@ -289,8 +289,7 @@ func (c *Conn) Descriptor() int {
 	return fd
 }
 
-// SetPeerTimeout makes the operating system close the connection once the peer has been unresponsive for d. Any
-// goroutine may call it.
+// SetPeerTimeout makes the operating system close the connection once the peer has been unresponsive for d.
 func (c *Conn) SetPeerTimeout(d time.Duration) {
 	c.Out.setKeepAlive(d, net.KeepAliveConfig{Enable: true, Idle: d / 2, Interval: max(d/6, time.Second), Count: 3})
 }

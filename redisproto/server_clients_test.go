@@ -51,8 +51,10 @@ func TestClientIDsIncreaseAndFitIn53Bits(t *testing.T) {
 	second.SetNode(NodeNumbers-1, started.Add(time.Second)) // simulate a restart of the node one second later
 	last := int64(0)
 	for _, s := range []*Server{first, second} {
+		s.clients.byID = map[int64]*Client{}
+		s.clients.limit.Store(clientsPerSecond)
 		for range clientsPerSecond {
-			id := s.ids.next(nil)
+			id := register(&s.clients).id
 			if id <= last || id >= 1<<53 {
 				t.Fatalf("id %d follows %d, want increasing ids below 2^53", id, last)
 			}
@@ -61,15 +63,38 @@ func TestClientIDsIncreaseAndFitIn53Bits(t *testing.T) {
 	}
 }
 
+func register(r *registry) *Client {
+	c, _ := r.add(func(id int64) *Client { return &Client{id: id} })
+	return c
+}
+
 func TestClientIDsInUseAreSkipped(t *testing.T) {
-	i := ids{node: 1, last: 1<<countBits - 2}
-	used := map[int64]*Client{}
-	for range 3 {
-		id := i.next(used)
-		if used[id] != nil || id>>countBits != 1 {
-			t.Fatalf("id %x is in use or has the wrong node number", id)
+	r := registry{byID: map[int64]*Client{}, node: 1, last: 1<<countBits - 2}
+	r.limit.Store(3)
+	for i := range 3 {
+		if c := register(&r); len(r.all()) != i+1 || r.get(c.id) != c || c.id>>countBits != 1 {
+			t.Fatalf("id %x is in use or has the wrong node number", c.id)
 		}
-		used[id] = new(Client)
-		i.last -= 1
+		r.last--
 	}
+}
+
+func TestRegistryTellsFullFromRefusing(t *testing.T) {
+	r := registry{byID: map[int64]*Client{}}
+	r.limit.Store(1)
+	refuses := func(wantFull bool) {
+		t.Helper()
+		if c, full := r.add(nil); c != nil || full != wantFull {
+			t.Errorf("add = %v, %v; want nil, %v", c, full, wantFull)
+		}
+	}
+	first := register(&r)
+	refuses(true)
+	r.remove(first.id)
+	r.rejecting.Store(true)
+	refuses(false)
+	r.rejecting.Store(false)
+	r.remove(register(&r).id)
+	r.close()
+	refuses(false)
 }
