@@ -29,7 +29,7 @@ func aclCommands() Command {
 			newCommand("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)", "username command [arg [arg ...]]",
 				"Checks whether a user may execute a command, without executing it.").redacting(redactDryRun).Unaudited(),
 			newCommand("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "", "Always fails: users are stored in the cluster, not in a file."),
-			newCommand("acl|save", 2, own|command.Admin, aclSave, "6.0.0", "O(1)", "", "Does nothing: users are stored in the cluster, not in a file.").Unaudited(),
+			newCommand("acl|save", 2, own|command.Admin, replyOK, "6.0.0", "O(1)", "", "Does nothing: users are stored in the cluster, not in a file.").Unaudited(),
 			categories(newCommand("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "", "Returns the user of this connection.")),
 			categories(newCommand("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]", "Lists the ACL categories, or the commands in one.")),
 			categories(newCommand("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]", "Generates a random password.")),
@@ -232,9 +232,6 @@ func aclDryRun(c *Client, args [][]byte) resp.Value {
 func aclLoad(*Client, [][]byte) resp.Value {
 	return resp.Err("ERR there is no ACL file to load: users are stored in the cluster; change them with ACL SETUSER")
 }
-
-// ACL SAVE
-func aclSave(*Client, [][]byte) resp.Value { return resp.OK }
 
 // ACL WHOAMI
 func aclWhoAmI(c *Client, _ [][]byte) resp.Value { return resp.Str(c.User()) }

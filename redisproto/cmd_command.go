@@ -95,10 +95,7 @@ func (e *entry) flags() (names []string) {
 // info describes e as COMMAND INFO does.
 func (e *entry) info() resp.Value {
 	s := e.spec
-	var flags, cats, subs []resp.Value
-	for _, name := range e.flags() {
-		flags = append(flags, resp.Status(name))
-	}
+	var cats, subs []resp.Value
 	for _, cat := range e.categories() {
 		cats = append(cats, resp.Status("@"+cat))
 	}
@@ -110,7 +107,7 @@ func (e *entry) info() resp.Value {
 		first, last, step = 1, s.LastChannel, 1
 	}
 	return resp.List(
-		resp.Str(s.Name), resp.Int(s.Arity), resp.Value{Kind: resp.Set, Elems: flags},
+		resp.Str(s.Name), resp.Int(s.Arity), flagSet(strings.Join(e.flags(), " ")),
 		resp.Int(first), resp.Int(last), resp.Int(step),
 		resp.Value{Kind: resp.Set, Elems: cats}, resp.Value{Kind: resp.Set},
 		resp.Value{Kind: resp.Set, Elems: keySpecs(s)}, resp.Value{Kind: resp.Set, Elems: subs},

@@ -62,7 +62,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 	var specs []resp.Value
 	switch {
 	case s.KeywordKeys != nil:
-		specs = append(specs, keysAfterWord(first, s.Keyword, s.KeywordFrom))
+		specs = append(specs, keysAfterWord(first, s.Keyword, s.KeywordFrom, -1, 2)) // the first half of the rest, as in XREAD
 	case s.NumKeys > 0:
 		if s.FirstKey > 0 {
 			specs = append(specs, keyRange(first, s.FirstKey, 0, 1))
@@ -75,42 +75,26 @@ func keySpecs(s *command.Spec) []resp.Value {
 		specs = append(specs, keyRange(first, s.FirstKey, last, s.KeyStep))
 	}
 	for _, option := range s.KeyOptions {
-		specs = append(specs, keyAfterOption(others, option, -s.Arity))
+		specs = append(specs, keysAfterWord(others, option, -s.Arity, 0, 0))
 	}
-	for _, flags := range s.UnknownKeys {
-		specs = append(specs, keysUnknown(flags))
+	for _, flags := range s.UnknownKeys { // keys without a fixed position, such as those matching a pattern
+		specs = append(specs, keysFrom(flags, "unknown", resp.Pairs(), "unknown", resp.Pairs()))
 	}
 	return specs
 }
 
-// keysUnknown returns the specification of keys that have no fixed position, such as those matching a pattern.
-func keysUnknown(flags string) resp.Value {
-	return keysFrom(flags, "unknown", resp.Pairs(), "unknown", resp.Pairs())
-}
-
 func keyRange(flags string, begin, last, step int) resp.Value {
-	return keySpec(flags, begin, "range", lastKey(last, step))
+	return keySpec(flags, begin, "range", resp.Fields("lastkey", last, "keystep", step, "limit", 0))
 }
 
-func lastKey(last, step int) resp.Value {
-	return resp.Pairs(resp.Str("lastkey"), resp.Int(last), resp.Str("keystep"), resp.Int(step), resp.Str("limit"), resp.Int(0))
-}
-
-// keysAfterWord returns the specification of keys that fill the first half of the arguments after a keyword, as
-// in XREAD.
-func keysAfterWord(flags, word string, from int) resp.Value {
-	begin := resp.Pairs(resp.Str("keyword"), resp.Str(word), resp.Str("startfrom"), resp.Int(from))
-	return keysFrom(flags, "keyword", begin, "range", resp.Fields("lastkey", -1, "keystep", 1, "limit", 2))
+// keysAfterWord returns the specification of keys that follow a keyword, which is searched from the given position.
+func keysAfterWord(flags, word string, from, last, limit int) resp.Value {
+	begin := resp.Fields("keyword", word, "startfrom", from)
+	return keysFrom(flags, "keyword", begin, "range", resp.Fields("lastkey", last, "keystep", 1, "limit", limit))
 }
 
 func keySpec(flags string, begin int, kind string, find resp.Value) resp.Value {
 	return keysFrom(flags, "index", resp.Pairs(resp.Str("index"), resp.Int(begin)), kind, find)
-}
-
-// keyAfterOption returns the specification of a key that follows an option, searched from position first.
-func keyAfterOption(flags, option string, first int) resp.Value {
-	begin := resp.Pairs(resp.Str("keyword"), resp.Str(option), resp.Str("startfrom"), resp.Int(first))
-	return keysFrom(flags, "keyword", begin, "range", lastKey(0, 1))
 }
 
 func keysFrom(flags, beginBy string, begin resp.Value, findBy string, find resp.Value) resp.Value {

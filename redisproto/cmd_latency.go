@@ -145,11 +145,7 @@ func latencyGraph(c *Client, args [][]byte) resp.Value {
 	}
 	for i := range width {
 		for _, age := range ages {
-			if i < len(age) {
-				b.WriteByte(age[i])
-			} else {
-				b.WriteByte(' ')
-			}
+			b.WriteByte(fmt.Sprintf("%-*s", width, age)[i])
 		}
 		b.WriteByte('\n')
 	}

@@ -3,6 +3,7 @@ package redisproto
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,27 +80,16 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 
 // appendRepr appends text in double quotes, with escapes for what is not printable ASCII.
 func appendRepr(b, text []byte) []byte {
+	const escaped, letters = "\\\"\n\r\t\a\b", `\"nrtab`
 	b = append(b, '"')
 	for _, ch := range text {
-		switch ch {
-		case '\\', '"':
-			b = append(b, '\\', ch)
-		case '\n':
-			b = append(b, `\n`...)
-		case '\r':
-			b = append(b, `\r`...)
-		case '\t':
-			b = append(b, `\t`...)
-		case '\a':
-			b = append(b, `\a`...)
-		case '\b':
-			b = append(b, `\b`...)
+		switch i := strings.IndexByte(escaped, ch); {
+		case i >= 0:
+			b = append(b, '\\', letters[i])
+		case ch < ' ' || ch > '~':
+			b = fmt.Appendf(b, `\x%02x`, ch)
 		default:
-			if ch < ' ' || ch > '~' {
-				b = fmt.Appendf(b, `\x%02x`, ch)
-			} else {
-				b = append(b, ch)
-			}
+			b = append(b, ch)
 		}
 	}
 	return append(b, '"')

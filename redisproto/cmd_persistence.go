@@ -18,7 +18,7 @@ func persistenceCommands() []Command {
 	return []Command{
 		categories(newCommand("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		newCommand("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
+		newCommand("save", 1, admin|command.NoMulti, replyOK, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
 		newCommand("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
 		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes compact their logs automatically.").Unaudited(),
 		newCommand("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
@@ -31,8 +31,8 @@ func persistenceCommands() []Command {
 // LASTSAVE
 func lastSave(*Client, [][]byte) resp.Value { return resp.Int64(time.Now().Unix()) }
 
-// SAVE
-func save(*Client, [][]byte) resp.Value { return resp.OK }
+// replyOK implements the commands that have nothing to do, such as SAVE.
+func replyOK(*Client, [][]byte) resp.Value { return resp.OK }
 
 // BGSAVE [SCHEDULE]
 func bgsave(c *Client, args [][]byte) resp.Value {

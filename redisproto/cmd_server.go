@@ -108,9 +108,7 @@ func role(c *Client, _ [][]byte) resp.Value {
 }
 
 // LOLWUT [VERSION version]
-func lolwut(c *Client, _ [][]byte) resp.Value {
-	return verbatim("Redis ver. " + c.srv.cfg.Version + "\n")
-}
+func lolwut(*Client, [][]byte) resp.Value { return verbatim("Redis ver. " + Version + "\n") }
 
 // maxSleep bounds DEBUG SLEEP.
 const maxSleep = time.Hour

@@ -13,6 +13,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// Version is the Redis version that HELLO and INFO report, from which clients infer features.
+const Version = "7.0.15"
+
 // ErrBadConfig is returned when a field of [Config] has an invalid value.
 var ErrBadConfig = errors.New("redisproto: bad configuration")
 
@@ -29,9 +32,6 @@ type Config struct {
 	CloseOnOutage bool
 	// Databases is the number of databases. Default 16.
 	Databases int
-	// Version is the Redis version that HELLO reports, from which clients infer features. Default "7.0.15".
-	Version string
-
 	// Mode is the mode that HELLO reports: "standalone" (the default) or "cluster".
 	Mode string
 
@@ -115,7 +115,6 @@ func DefaultConfig() Config {
 		Protected:         true,
 		Databases:         16,
 		Debug:             "no",
-		Version:           "7.0.15",
 		Mode:              "standalone",
 		MaxClients:        10000,
 		WriteTimeout:      time.Minute,
@@ -182,8 +181,6 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: WriteTimeout is not positive", ErrBadConfig)
 	case c.HandshakeTimeout <= 0:
 		return fmt.Errorf("%w: HandshakeTimeout is not positive", ErrBadConfig)
-	case c.Version == "":
-		return fmt.Errorf("%w: Version is empty", ErrBadConfig)
 	case c.Logger == nil:
 		return fmt.Errorf("%w: Logger is nil", ErrBadConfig)
 	}

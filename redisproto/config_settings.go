@@ -51,55 +51,41 @@ func nothing(context.Context) error { return nil }
 
 // Number returns an integer setting that is stored in at and ranges from low to high.
 func Number(name string, at *atomic.Int64, low, high int64) Setting {
-	return variable(name, at, func(s string) (int64, error) {
-		n, ok := respcodec.Integer([]byte(s))
-		if !ok {
-			return 0, errors.New("argument couldn't be parsed into an integer")
-		}
-		return n, within(n, low, high)
-	}, 1)
+	return variable(name, at, low, high, 1, parseNumber)
 }
 
 // Bytes returns a setting that is an amount of memory from low to high. CONFIG SET accepts
 // units, as in 64mb.
 func Bytes(name string, at *atomic.Int64, low, high int64) Setting {
-	return variable(name, at, func(s string) (int64, error) {
-		n, ok := parseBytes(s)
-		if !ok {
-			return 0, errors.New("argument must be a memory value")
-		}
-		return n, within(n, low, high)
-	}, 1)
+	return variable(name, at, low, high, 1, parseBytes)
 }
 
 // seconds returns a setting that clients see in seconds and that is stored in nanoseconds.
 func seconds(name string, at *atomic.Int64) Setting {
-	number := Number(name, at, 0, 1<<31-1)
-	return variable(name, at, func(s string) (int64, error) {
-		_, err := number.Set(s)
-		n, _ := strconv.ParseInt(s, 10, 64)
-		return n * int64(time.Second), err
-	}, int64(time.Second))
+	return variable(name, at, 0, 1<<31-1, int64(time.Second), parseNumber)
 }
 
-// variable returns a setting that is stored in at. parse converts a value to the stored number,
-// and CONFIG GET shows the stored number divided by unit.
-func variable(name string, at *atomic.Int64, parse func(string) (int64, error), unit int64) Setting {
+// variable returns a setting that ranges from low to high, and is stored in at, multiplied by unit.
+func variable(name string, at *atomic.Int64, low, high, unit int64, parse func(string) (int64, error)) Setting {
 	return Setting{
 		Name: name,
 		Get:  func() string { return strconv.FormatInt(at.Load()/unit, 10) },
 		Set: func(value string) (func(context.Context) error, error) {
 			n, err := parse(value)
-			return func(context.Context) error { at.Store(n); return nil }, err
+			if err == nil && (n < low || n > high) {
+				err = fmt.Errorf("argument must be between %d and %d inclusive", low, high)
+			}
+			return func(context.Context) error { at.Store(n * unit); return nil }, err
 		},
 	}
 }
 
-func within(n, low, high int64) error {
-	if n < low || n > high {
-		return fmt.Errorf("argument must be between %d and %d inclusive", low, high)
+func parseNumber(s string) (int64, error) {
+	n, ok := respcodec.Integer([]byte(s))
+	if !ok {
+		return 0, errors.New("argument couldn't be parsed into an integer")
 	}
-	return nil
+	return n, nil
 }
 
 // units are the suffixes of an amount of memory, with their values in bytes.
@@ -109,23 +95,17 @@ var units = map[string]int64{
 }
 
 // parseBytes parses an amount of memory as Redis does, and also with the units of Kubernetes, as in 512Mi.
-func parseBytes(s string) (int64, bool) {
-	digits := len(s)
-	if i := strings.IndexFunc(s, func(r rune) bool { return r < '0' || r > '9' }); i >= 0 {
-		digits = i
+func parseBytes(s string) (int64, error) {
+	suffix := strings.TrimLeft(s, "0123456789")
+	unit, known := units[strings.ToLower(suffix)]
+	if !known || suffix == s {
+		return 0, errors.New("argument must be a memory value")
 	}
-	unit, known := units[strings.ToLower(s[digits:])]
-	n, err := strconv.ParseUint(s[:digits], 10, 64)
-	if errors.Is(err, strconv.ErrRange) {
-		n, err = 1<<63-1, nil // an overflowing value exceeds the upper limit of every setting
+	n, err := strconv.ParseInt(strings.TrimSuffix(s, suffix), 10, 64)
+	if err != nil || n > math.MaxInt64/unit {
+		return math.MaxInt64, nil // an overflowing value exceeds the upper limit of every setting
 	}
-	if !known || err != nil {
-		return 0, false
-	}
-	if n > uint64(1<<63-1)/uint64(unit) {
-		return 1<<63 - 1, true
-	}
-	return int64(n) * unit, true
+	return n * unit, nil
 }
 
 // The lowest values that Redis accepts for its protocol size limits, in bytes.
@@ -225,11 +205,11 @@ func (s *Server) outputLimits() Setting {
 			normal := t.Output.Load()
 			pubsub, pubsubSoft, softTimeout := t.PubSub.Load(), t.PubSubSoft.Load(), t.SoftTimeout.Load()
 			for ; len(words) > 0; words = words[4:] {
-				n, ok := parseBytes(words[1])
-				soft, ok2 := parseBytes(words[2])
+				n, errHard := parseBytes(words[1])
+				soft, errSoft := parseBytes(words[2])
 				seconds, err := strconv.ParseUint(words[3], 10, 31)
 				switch {
-				case !ok || !ok2 || err != nil:
+				case errHard != nil || errSoft != nil || err != nil:
 					return nil, settingError("Error in hard, soft or soft_seconds setting in buffer limit configuration.")
 				case !strings.EqualFold(words[0], "normal") && !strings.EqualFold(words[0], "pubsub"):
 					return nil, settingError("Invalid client class specified in buffer limit configuration.")

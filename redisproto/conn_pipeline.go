@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -411,26 +412,14 @@ func (o *output) buffer() []byte {
 // unknown returns the error for a command that is not in the table. e is the container if only
 // the subcommand is unknown, and nil otherwise.
 func unknown(e *entry, args [][]byte) resp.Value {
-	var b strings.Builder
 	if e != nil {
-		b.WriteString("ERR unknown subcommand '")
-		b.Write(echo(args[1], maxEcho))
-		b.WriteString("'. Try ")
-		b.WriteString(strings.ToUpper(e.spec.Name))
-		b.WriteString(" HELP.")
-	} else {
-		b.WriteString("ERR unknown command '")
-		b.Write(echo(args[0], maxEcho))
-		b.WriteString("', with args beginning with: ")
-		for room := maxEcho; len(args) > 1 && room > 0; args = args[1:] {
-			n := b.Len()
-			b.WriteByte('\'')
-			b.Write(echo(args[1], room))
-			b.WriteString("' ")
-			room -= b.Len() - n
-		}
+		return resp.Err("ERR unknown subcommand " + quoted(echo(args[1], maxEcho)) + ". Try " + strings.ToUpper(e.spec.Name) + " HELP.")
 	}
-	return resp.Err(resp.OneLine(b.String()))
+	shown := ""
+	for i := 1; i < len(args) && len(shown) < maxEcho; i++ {
+		shown += quoted(echo(args[i], maxEcho-len(shown))) + " "
+	}
+	return resp.Err("ERR unknown command " + quoted(echo(args[0], maxEcho)) + ", with args beginning with: " + shown)
 }
 
 // errSubcommand is the error for a subcommand with too many arguments.
@@ -440,12 +429,8 @@ func errSubcommand(args [][]byte) resp.Value {
 
 // echo truncates arg as Redis does in errors: at limit bytes or the first NUL.
 func echo(arg []byte, limit int) []byte {
-	for i, ch := range arg[:min(len(arg), limit)] {
-		if ch == 0 {
-			return arg[:i]
-		}
-	}
-	return arg[:min(len(arg), limit)]
+	arg, _, _ = bytes.Cut(arg[:min(len(arg), limit)], []byte{0})
+	return arg
 }
 
 // quoted returns an argument in quotes, for an error reply.

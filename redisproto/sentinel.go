@@ -45,9 +45,8 @@ func sharedWithSentinel() []Command {
 	private := func(c Command) bool { return !slices.Contains(sentinelShares, c.Name) }
 	list := slices.DeleteFunc(connCommands(), private)
 	client := &list[slices.IndexFunc(list, func(c Command) bool { return c.Name == "client" })]
-	accept := func(*Client, [][]byte) resp.Value { return resp.OK }
 	client.Subs = append(slices.DeleteFunc(client.Subs, private), // rueidis turns tracking on for every connection
-		early("client|tracking", -3, own, accept, "6.0.0", "O(1)", "ON|OFF [option ...]", "Accepted, without effect: this port serves no keys."))
+		early("client|tracking", -3, own, replyOK, "6.0.0", "O(1)", "ON|OFF [option ...]", "Accepted, without effect: this port serves no keys."))
 	return list
 }
 

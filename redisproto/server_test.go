@@ -151,7 +151,6 @@ func TestNewRejectsInvalidConfig(t *testing.T) {
 		"idle":      func(c *Config) { c.IdleTimeout = -1 },
 		"write":     func(c *Config) { c.WriteTimeout = 0 },
 		"logger":    func(c *Config) { c.Logger = nil },
-		"version":   func(c *Config) { c.Version = "" },
 		"handshake": func(c *Config) { c.HandshakeTimeout = 0 },
 	} {
 		cfg := DefaultConfig()

@@ -135,9 +135,6 @@ func (s *selector) applyCommand(c *Catalog, rule string) error {
 
 // allow updates the set of allowed commands according to a "+" or "-" rule.
 func (s *selector) allow(c *Catalog, rule string) error {
-	if s.allowed == nil {
-		s.allowed = c.none()
-	}
 	if rule[1:] == "@all" {
 		for id := range c.commands {
 			s.allowed.put(id, rule[0] == '+')

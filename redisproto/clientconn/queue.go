@@ -108,11 +108,11 @@ func (q *Queue) Write(b []byte) (int, error) {
 	}
 	extra := int64(len(rest))
 	if q.full(extra) {
-		q.fail()
+		q.fail(errOutputFull, &q.t.Stats.OutputLimit)
 		return len(b) - len(rest), q.err
 	}
 	if !q.t.Budget.takeOrEvict(q.waiting.Load()+extra, extra) {
-		q.evict()
+		q.fail(errBuffersFull, &q.t.Stats.Evicted)
 		return len(b) - len(rest), q.err
 	}
 	q.waiting.Add(extra)
@@ -145,18 +145,11 @@ func (q *Queue) WaitForSpace(extra, rest int64) {
 	}()
 	for full() {
 		if !q.t.Budget.takeOrEvict(q.held(), 0) {
-			q.evict()
+			q.fail(errBuffersFull, &q.t.Stats.Evicted)
 			return
 		}
 		q.space.Wait()
 	}
-}
-
-// evict closes the connection because the [Budget] is exhausted. q.mu must be held.
-func (q *Queue) evict() {
-	q.err = errBuffersFull
-	q.t.Stats.Evicted.Add(1)
-	q.Conn.Close()
 }
 
 // held returns the bytes retained because the client has not read them.
@@ -214,11 +207,11 @@ func (q *Queue) full(extra int64) bool {
 	return false
 }
 
-// fail closes the connection because the client does not read its replies. q.mu must be held.
-func (q *Queue) fail() {
+// fail closes the connection because the client does not read its replies, and counts that. q.mu must be held.
+func (q *Queue) fail(why error, count *atomic.Int64) {
 	if q.err == nil {
-		q.err = errOutputFull
-		q.t.Stats.OutputLimit.Add(1)
+		q.err = why
+		count.Add(1)
 		q.Conn.Close()
 	}
 }
@@ -228,7 +221,7 @@ func (q *Queue) fail() {
 func (q *Queue) Overflow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.fail()
+	q.fail(errOutputFull, &q.t.Stats.OutputLimit)
 }
 
 // SetQueued sets whether Write queues all bytes, so that it never waits for the client.

@@ -299,36 +299,25 @@ func Signature(addr, name, user, mark string) string {
 	return addr
 }
 
-// Sender returns the address and the name of the client, or "" if the call does not contain
-// them.
-func (c *Call) Sender() string {
+// signed returns field i of the client's [Signature], or "".
+func (c *Call) signed(i int) (field string) {
 	if c.Client == nil {
 		return ""
 	}
-	sender, _, _ := strings.Cut(*c.Client, "\x00")
-	return sender
+	for rest := *c.Client; i >= 0; i-- {
+		field, rest, _ = strings.Cut(rest, "\x00")
+	}
+	return field
 }
+
+// Sender returns the address and the name of the client, or "" if the call does not contain them.
+func (c *Call) Sender() string { return c.signed(0) }
 
 // User returns the user whose permissions restrict the call's script, or "" if it is unrestricted.
-func (c *Call) User() string {
-	if c.Client == nil {
-		return ""
-	}
-	_, rest, _ := strings.Cut(*c.Client, "\x00")
-	user, _, _ := strings.Cut(rest, "\x00")
-	return user
-}
+func (c *Call) User() string { return c.signed(1) }
 
 // TrackingID returns the cluster-wide id of a client that tracks keys with NOLOOP, or "". See [KeyChange].
-func (c *Call) TrackingID() string {
-	if c.Client == nil {
-		return ""
-	}
-	_, rest, _ := strings.Cut(*c.Client, "\x00")
-	_, rest, _ = strings.Cut(rest, "\x00")
-	mark, _, _ := strings.Cut(rest, "\x00")
-	return mark
-}
+func (c *Call) TrackingID() string { return c.signed(2) }
 
 // WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing. It requires
 // feature level [LevelMerge]: older nodes would parse the name as part of the tracking id.

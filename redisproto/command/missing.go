@@ -1,5 +1,7 @@
 package command
 
+import "slices"
+
 // MissingSet is a set of Redis 7.0 commands that phonond omits for one reason. Calls get "unknown command".
 type MissingSet struct {
 	Kind     string   // short heading for the set in the manual
@@ -25,17 +27,8 @@ var Missing = []MissingSet{
 	},
 }
 
-// missing is the set of the command names in [Missing].
-var missing = func() map[string]bool {
-	names := map[string]bool{}
-	for _, a := range Missing {
-		for _, name := range a.Commands {
-			names[name] = true
-		}
-	}
-	return names
-}()
-
 // IsMissing reports whether Redis 7.0 has a command that phonond does not have. The name is in
 // lower case.
-func IsMissing(name string) bool { return missing[name] }
+func IsMissing(name string) bool {
+	return slices.ContainsFunc(Missing, func(set MissingSet) bool { return slices.Contains(set.Commands, name) })
+}
