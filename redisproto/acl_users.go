@@ -88,6 +88,11 @@ func (us *users) init(t *table, log *slog.Logger) {
 // named returns a user, or nil.
 func (us *users) named(name string) *acl.User { return us.current.Load().byName[name] }
 
+// hasConfiguredPassword reports whether a user has a password from [Server.SetPasswords].
+func (us *users) hasConfiguredPassword(name string) bool {
+	return name == defaultUser && len(us.current.Load().passwords) > 0
+}
+
 // SetPasswords replaces the passwords that the default user has in addition to those in its rules.
 // Authenticated clients stay connected.
 func (s *Server) SetPasswords(passwords []string) {

@@ -51,7 +51,7 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
-	if name == defaultUser && len(c.srv.users.current.Load().passwords) > 0 && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
+	if c.srv.users.hasConfiguredPassword(name) && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
 		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
 	}
 	return c.srv.changeUsers(c.ctx, func(users map[string]string) error {
@@ -105,7 +105,7 @@ func (s *Server) hasAdmin(rules map[string]string) bool {
 	may := func(name, rules string) bool {
 		u := s.users.parse(name, rules)
 		why, _ := s.table.check(u, setUser, nil)
-		return why == acl.Allowed && u.On && (u.NoPassword || len(u.Passwords) > 0 || name == defaultUser && len(s.users.current.Load().passwords) > 0)
+		return why == acl.Allowed && u.On && (u.NoPassword || len(u.Passwords) > 0 || s.users.hasConfiguredPassword(name))
 	}
 	if _, ok := rules[defaultUser]; !ok {
 		return true

@@ -52,11 +52,8 @@ func hello(c *Client, args [][]byte) resp.Value {
 			return errNoProto
 		}
 		proto = int(n)
-		args = args[2:]
-	} else {
-		args = nil
 	}
-	for len(args) > 0 {
+	for args = args[min(2, len(args)):]; len(args) > 0; {
 		switch {
 		case bytes.EqualFold(args[0], []byte("AUTH")) && len(args) > 2:
 			if errReply := c.login("HELLO", args[1], args[2]); errReply.IsError() {

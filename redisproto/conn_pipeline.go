@@ -91,7 +91,8 @@ func (c *Client) dispatch(args [][]byte) {
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
 	case c.rejectIfGated(e, args):
-	case c.tx.open && !e.unqueued && e.spec.Has(command.DenyOOM) && c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
+	case c.tx.open && !e.unqueued && e.spec.Has(command.DenyOOM) &&
+		c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
 		c.reject(e.spec, resp.ErrNoMemory)
 	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil && !c.waitWhilePaused(e.spec):
 	case !c.tx.open || e.unqueued:

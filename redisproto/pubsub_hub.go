@@ -123,7 +123,7 @@ func (h *hub) deliver(m Message) (count int) {
 			return
 		}
 		count += len(members)
-		f := newFrame(elems...)
+		f := newFrame(slices.Clone(elems)...) // a copy, so that elems needs no allocation if there is no subscriber
 		for c := range members {
 			// As in Redis, a client's own message precedes the reply to PUBLISH but follows the reply to EXEC.
 			if c == m.from && !c.tx.executing { // Publish has called Deliver, so this is the client's goroutine

@@ -173,7 +173,7 @@ func (s *Server) ServeTLS(ln net.Listener, config *tls.Config) error {
 // a reply. It then closes the connections and waits for all goroutines. If ctx is done first, it cancels
 // running commands, closes all connections immediately, waits for the goroutines and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.clients.close()
+	s.clients.closed.Store(true)
 	first := s.life.closeListeners()
 	s.clients.drain(time.Now().Add(drainWindow))
 	s.life.shut()

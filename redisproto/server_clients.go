@@ -29,18 +29,18 @@ type registry struct {
 	limit     atomic.Int64 // maxclients
 	blocked   atomic.Int64 // number of clients in a blocking command
 	rejecting atomic.Bool  // see [Server.RejectClients]
+	closed    atomic.Bool  // the server is shutting down
 
 	mu         sync.Mutex
 	byID       map[int64]*Client
 	node, last int64 // the parts of the latest id
-	closed     bool  // the server is shutting down
 }
 
 // add registers the client that create returns for a new id. It returns nil if the registry is full or refuses clients.
 func (r *registry) add(create func(id int64) *Client) (c *Client, full bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if refuses := r.closed || r.rejecting.Load(); refuses || int64(len(r.byID)) >= r.limit.Load() {
+	if refuses := r.closed.Load() || r.rejecting.Load(); refuses || int64(len(r.byID)) >= r.limit.Load() {
 		return nil, !refuses
 	}
 	for {
@@ -79,14 +79,7 @@ func (r *registry) matching(f *clientFilter) []*Client {
 	return list
 }
 
-// close makes add refuse all clients from now on.
-func (r *registry) close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.closed = true
-}
-
-// drain makes all clients stop reading at the given time.
+// drain makes all clients stop reading at the given time. Set closed or rejecting first, so that none is missed.
 func (r *registry) drain(by time.Time) {
 	for _, c := range r.all() { // without mu, because waking takes the lock of a reply queue
 		c.wire.Drain(by)

@@ -95,6 +95,6 @@ func TestRegistryTellsFullFromRefusing(t *testing.T) {
 	refuses(false)
 	r.rejecting.Store(false)
 	r.remove(register(&r).id)
-	r.close()
+	r.closed.Store(true)
 	refuses(false)
 }

@@ -13,11 +13,11 @@ type Counters struct {
 	InputBytes      atomic.Int64 // bytes received, after decryption
 	OutputBytes     atomic.Int64 // bytes sent, after encryption
 	ProtocolErrors  atomic.Int64 // connections closed for invalid bytes or a command over a limit
-	Evicted         atomic.Int64 // connections closed because Config.MaxBuffers was reached
+	Evicted         atomic.Int64 // connections closed because resp.max_buffers was reached
 	QueryLimit      atomic.Int64 // ProtocolErrors caused by an oversized command
 	IdleTimeouts    atomic.Int64 // connections closed because the client was idle
 	WriteTimeouts   atomic.Int64 // connections closed because the client read its replies too slowly
-	Outages         atomic.Int64 // connections closed because of Config.CloseOnOutage
+	Outages         atomic.Int64 // connections closed because of resp.close_on_outage
 	KeyLimit        atomic.Int64 // commands rejected for an oversized key
 	ValueLimit      atomic.Int64 // commands rejected because the resulting string would be too long
 	OutputLimit     atomic.Int64 // connections closed because too many replies or messages were queued
