@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"phonond/fsm/codec"
 	"phonond/fsm/oplog"
 )
 
@@ -68,27 +69,27 @@ func mainArgument(r *oplog.Request, buffer []byte) []byte {
 	return nil
 }
 
-func (e *encoder) partialRequests(list []partialRequest) {
-	e.uvarint(uint64(len(list)))
+func encodePartialRequests(e *codec.Encoder, list []partialRequest) {
+	e.Uvarint(uint64(len(list)))
 	for _, u := range list {
-		e.uint64(u.proposer)
-		e.uvarint(u.seq)
-		e.uvarint(u.whole)
-		e.string(string(u.data))
+		e.Uint64(u.proposer)
+		e.Uvarint(u.seq)
+		e.Uvarint(u.whole)
+		e.Text(string(u.data))
 	}
 }
 
-func (d *snapshotReader) partialRequests() (list []partialRequest) {
-	n := d.count()
-	if d.err == nil && (n > maxPartialRequests) {
-		d.failf("too many partial requests: %d", n)
+func decodePartialRequests(d *codec.Decoder) (list []partialRequest) {
+	n := d.Count()
+	if d.Err == nil && (n > maxPartialRequests) {
+		d.Failf("too many partial requests: %d", n)
 	}
 	for range n {
-		u := partialRequest{proposer: d.uint64(), seq: d.uvarint(), whole: d.uvarint(), data: []byte(d.string())}
-		if d.err == nil && uint64(len(u.data)) >= u.whole {
-			d.failf("partial request of %d bytes already has %d", u.whole, len(u.data))
+		u := partialRequest{proposer: d.Uint64(), seq: d.Uvarint(), whole: d.Uvarint(), data: []byte(d.Text())}
+		if d.Err == nil && uint64(len(u.data)) >= u.whole {
+			d.Failf("partial request of %d bytes already has %d", u.whole, len(u.data))
 		}
-		if d.err != nil {
+		if d.Err != nil {
 			return nil
 		}
 		list = append(list, u)

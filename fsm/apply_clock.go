@@ -3,6 +3,10 @@ package fsm
 import (
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/dict"
+	"phonond/fsm/expiry"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -56,7 +60,7 @@ func (m *machine) advance(e *oplog.Entry, term uint64) {
 	m.wall += passed + step
 }
 
-func (m *machine) expired(e *record) bool { return e.more != nil && m.instant().passed(e.more.expiry) }
+func (m *machine) expired(e *record) bool { return e.more != nil && m.instant().Passed(e.more.expiry) }
 
 func (m *machine) ExpiredKeys() int64 { return m.expiredKeys }
 
@@ -65,12 +69,12 @@ func (m *machine) ExpiredKeys() int64 { return m.expiredKeys }
 // a snapshot follows it too.
 func (m *machine) expireDue(limit int) {
 	for ; limit > 0; limit-- {
-		if first, db := m.ks.nextHolderExpiry(); first.at != 0 && first.at < m.clock {
-			m.expireHolders(db, first.key)
+		if first, db := m.ks.nextHolderExpiry(); first.At != 0 && first.At < m.clock {
+			m.expireHolders(db, first.Key)
 			continue
 		}
-		if first, db := m.ks.nextKeyExpiry(); first.at != 0 && first.at < m.clock {
-			m.expireKey(db, first.key)
+		if first, db := m.ks.nextKeyExpiry(); first.At != 0 && first.At < m.clock {
+			m.expireKey(db, first.Key)
 		} else if !m.expireAbsolute() {
 			return
 		}
@@ -80,28 +84,28 @@ func (m *machine) expireDue(limit int) {
 // expireAbsolute deletes the key with the earliest absolute deadline, and reports whether that had passed.
 func (m *machine) expireAbsolute() bool {
 	first, db := m.ks.nextAbsoluteExpiry()
-	if first.at == 0 || first.at >= m.wall {
+	if first.At == 0 || first.At >= m.wall {
 		return false
 	}
-	m.expireKey(db, first.key)
+	m.expireKey(db, first.Key)
 	return true
 }
 
 func (m *machine) NextDeadline() int64 {
 	key, _ := m.ks.nextKeyExpiry()
-	holder, _ := m.ks.nextHolderExpiry()
+	grant, _ := m.ks.nextHolderExpiry()
 	absolute, _ := m.ks.nextAbsoluteExpiry()
-	at := m.instant().clockOf(expiry(-absolute.at))
+	at := m.instant().ClockOf(expiry.Time(-absolute.At))
 	if at != 0 && m.slew == mayJump { // the next entry may step the wall time past any deadline, so reads must wait for it
 		at = min(at, max(m.clock, 1))
 	}
-	return expiries{first: key.at}.merge(expiries{first: holder.at}).merge(expiries{first: at}).first
+	return expiry.Earliest(expiry.Earliest(key.At, grant.At), at)
 }
 
 // expireKey deletes an expired key.
 func (m *machine) expireKey(db int, key string) {
 	d := &m.ks[db]
-	n := d.keys.get([]byte(key))
+	n := d.keys.Get([]byte(key))
 	m.reportAllExpired(db, n)
 	m.version++
 	m.noteDeletion(db, key)
@@ -116,21 +120,21 @@ func (m *machine) expireKey(db int, key string) {
 
 func (m *machine) Due(clock int64, f func(db int, key string)) {
 	for db := range m.ks {
-		scan := func(tree *btree.BTreeG[deadline], now int64) {
+		scan := func(tree *btree.BTreeG[expiry.Deadline], now int64) {
 			n := 0
 			for d := range tree.Scan {
-				if n++; d.at >= now || n > m.cfg.Expiries {
+				if n++; d.At >= now || n > m.cfg.Expiries {
 					break
 				}
-				f(db, d.key)
-				if completions, ok := CompletionsOf(d.key); ok { // a timer may queue a completion
+				f(db, d.Key)
+				if completions, ok := CompletionsOf(d.Key); ok { // a timer may queue a completion
 					f(db, completions)
 				}
 			}
 		}
 		scan(m.ks[db].holderDeadlines, clock)
-		scan(m.ks[db].expiries.byClock, clock)
-		scan(m.ks[db].expiries.byWall, clock+m.Offset())
+		scan(m.ks[db].expiries.ByClock, clock)
+		scan(m.ks[db].expiries.ByWall, clock+m.Offset())
 	}
 }
 
@@ -158,9 +162,9 @@ func (m *machine) expireHolders(db int, key string) {
 
 // expireTimer fires the timer in record e. A key that is not a node list has one only after RENAME or MOVE, or
 // from a crafted backup; it loses its lock record.
-func (m *machine) expireTimer(key string, e *record, timer *holder) {
+func (m *machine) expireTimer(key string, e *record, timer *holder.Holder) {
 	t := &m.tx
-	if r, ok := resourceOfNodelist(key); ok && e.kind() == kindHash {
+	if r, ok := resourceOfNodelist(key); ok && e.Kind() == object.KindHash {
 		t.fireTimer(r, timer)
 	} else {
 		bare := *e
@@ -179,20 +183,20 @@ func (t *txn) reportExpired(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db
 	defer func() { t.db = back }()
-	for h := range e.lock().holders.expired(t.now()) {
+	for h := range e.lock().holders.Expired(t.now()) {
 		t.addLockEvent(lockExpired, key, h, "")
-		t.countLoss(h.session)
+		t.countLoss(h.Session)
 	}
 }
 
 // reportAllExpired is like reportExpired, for all holders of an expired key that is about to be deleted.
-func (m *machine) reportAllExpired(db int, n *item[record]) {
-	if n.val.lock() == nil {
+func (m *machine) reportAllExpired(db int, n *dict.Item[record]) {
+	if n.Val.lock() == nil {
 		return
 	}
 	t := &m.tx
 	t.reset(m, db)
-	t.reportExpired(db, []byte(n.key), &n.val)
+	t.reportExpired(db, []byte(n.Key), &n.Val)
 	t.commit()
 }
 
@@ -218,3 +222,5 @@ func (m *machine) setTime() {
 	}
 	m.wall, m.slew = m.entryWall, 0
 }
+
+func (m *machine) instant() expiry.Instant { return expiry.Instant{Clock: m.clock, Wall: m.wall} }

@@ -97,18 +97,18 @@ func (d *digest) bytes(s []byte) {
 }
 
 func (d *digest) stored(db int, key string, e *record) {
-	d.buf = append(d.buf, digestStored, byte(db), byte(e.kind()))
+	d.buf = append(d.buf, digestStored, byte(db), byte(e.Kind()))
 	d.string(key)
 	d.buf = binary.BigEndian.AppendUint64(d.buf, uint64(e.expiry()))
 	d.buf = binary.BigEndian.AppendUint64(d.buf, e.revision.version())
 	d.buf = binary.BigEndian.AppendUint64(d.buf, e.token)
 	switch {
-	case !e.isString():
-		d.buf = binary.AppendUvarint(d.buf, uint64(e.obj().len()))
-	case d.skipLongStrings && len(e.str()) > spillAt:
-		d.buf = binary.AppendUvarint(d.buf, uint64(len(e.str())))
+	case !e.IsString():
+		d.buf = binary.AppendUvarint(d.buf, uint64(e.Object().Len()))
+	case d.skipLongStrings && len(e.Str()) > spillAt:
+		d.buf = binary.AppendUvarint(d.buf, uint64(len(e.Str())))
 	default:
-		d.string(e.str())
+		d.string(e.Str())
 	}
 	if e.lock() != nil {
 		d.lock(e.lock())

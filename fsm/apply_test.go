@@ -243,7 +243,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 	for i := range maxScripts + 3 {
 		r.m.scripts.add(fmt.Sprintf("%040d", i), "x")
 	}
-	if n := r.m.scripts.len(); n != maxScripts || r.m.scripts.bySHA.has([]byte(fmt.Sprintf("%040d", 2))) {
+	if n := r.m.scripts.len(); n != maxScripts || r.m.scripts.bySHA.Has([]byte(fmt.Sprintf("%040d", 2))) {
 		t.Errorf("%d scripts are cached, want the newest maxScripts", n)
 	}
 }

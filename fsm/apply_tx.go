@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"phonond/fsm/dict"
 	"phonond/fsm/errtext"
+	"phonond/fsm/expiry"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -44,10 +47,10 @@ func (m *machine) estimatedClock() int64 {
 func (v *view) wallNow() int64 { return v.untracked.wall }
 
 // instant returns both clocks as of the last entry.
-func (v *view) instant() instant { return v.untracked.instant() }
+func (v *view) instant() expiry.Instant { return v.untracked.instant() }
 
 // deadline returns when a key expires on the cluster clock, or 0 for never.
-func (v *view) deadline(e *record) int64 { return v.instant().clockOf(e.expiry()) }
+func (v *view) deadline(e *record) int64 { return v.instant().ClockOf(e.expiry()) }
 
 // find returns the record of a key in the selected database, or nil.
 func (v *view) find(key []byte) *record { return v.findIn(v.db, key) }
@@ -62,19 +65,19 @@ func (v *view) findIn(db int, key []byte) *record {
 			return &c.record
 		}
 	}
-	if n := v.lookup(db, key); n != nil && !v.expired(&n.val) {
-		return &n.val
+	if n := v.lookup(db, key); n != nil && !v.expired(&n.Val) {
+		return &n.Val
 	}
 	return nil
 }
 
 // lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
 // result, because a command usually writes the key that it has just read.
-func (v *view) lookup(db int, key []byte) *item[record] {
+func (v *view) lookup(db int, key []byte) *dict.Item[record] {
 	t := v.tx
 	switch {
 	case t == nil:
-		n := v.untracked.ks[db].keys.get(key)
+		n := v.untracked.ks[db].keys.Get(key)
 		if v.local != nil {
 			v.local.record(v.untracked, db, key, n)
 		}
@@ -83,7 +86,7 @@ func (v *view) lookup(db int, key []byte) *item[record] {
 		return nil
 	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
 		t.seen.db, t.seen.key, t.seen.valid = db, key, true
-		t.seen.item = v.untracked.ks[db].keys.get(key)
+		t.seen.item = v.untracked.ks[db].keys.Get(key)
 		v.readsKey(db, key, t.seen.item)
 	}
 	return t.seen.item
@@ -91,18 +94,18 @@ func (v *view) lookup(db int, key []byte) *item[record] {
 
 // get returns the object of type T under a key, or T's zero value if the key does not exist. ok is
 // false if the key holds another type.
-func get[T object](v *view, key []byte) (obj T, ok bool) {
+func get[T object.Object](v *view, key []byte) (obj T, ok bool) {
 	e := v.find(key)
 	if e == nil {
 		return obj, true
 	}
-	obj, ok = e.obj().(T)
+	obj, ok = e.Object().(T)
 	return obj, ok
 }
 
 // with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
 // not exist. A key of another type yields WRONGTYPE.
-func with[T object](f func(obj T, args [][]byte) resp.Value) func(*view, [][]byte) resp.Value {
+func with[T object.Object](f func(obj T, args [][]byte) resp.Value) func(*view, [][]byte) resp.Value {
 	return func(v *view, args [][]byte) resp.Value {
 		if obj, ok := get[T](v, args[1]); ok {
 			return f(obj, args)
@@ -112,7 +115,7 @@ func with[T object](f func(obj T, args [][]byte) resp.Value) func(*view, [][]byt
 }
 
 // withTx is like the function [with], but returns a write command handler.
-func withTx[T object](f func(t *txn, obj T, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
+func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
 	return func(t *txn, args [][]byte) resp.Value {
 		if obj, ok := get[T](&t.view, args[1]); ok {
 			return f(t, obj, args)
@@ -124,15 +127,14 @@ func withTx[T object](f func(t *txn, obj T, args [][]byte) resp.Value) func(*txn
 // removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. If
 // any are removed, the handler emits the given keyspace event.
 func removeElementsCmd[T interface {
-	object
-	edit(t *txn) T
-	delete(name []byte) bool
+	editable[T]
+	Delete(name []byte) bool
 }](event string) func(*txn, [][]byte) resp.Value {
 	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
-		obj = obj.edit(t)
+		obj = edit(t, obj)
 		n := 0
 		for _, name := range args[2:] {
-			if obj.delete(name) {
+			if obj.Delete(name) {
 				n++
 			}
 		}
@@ -154,14 +156,14 @@ type txn struct {
 	flushed    [command.Databases]bool
 	swapped    [2]int // the two databases that SWAPDB exchanges; equal if there is no swap
 	events     []Event
-	edits      []collection        // the collections that the command is editing
-	editSet    map[collection]bool // the edits slice as a set, built if it is long: see [txn.edited]
+	edits      []object.Collection        // the collections that the command is editing
+	editSet    map[object.Collection]bool // the edits slice as a set, built if it is long: see [txn.edited]
 	// seen caches the result of the last key lookup.
 	seen struct {
 		valid bool
 		db    int
 		key   []byte
-		item  *item[record]
+		item  *dict.Item[record]
 	}
 
 	unversionedChanges
@@ -195,8 +197,8 @@ type loadedScript struct{ sha, text string }
 // stagedKey is a key that a command has stored or deleted.
 type stagedKey struct {
 	dbKey
-	old     *item[record] // the key's item before the command, even if expired
-	deleted bool          // the key is deleted
+	old     *dict.Item[record] // the key's item before the command, even if expired
+	deleted bool               // the key is deleted
 	record  record
 }
 
@@ -238,8 +240,8 @@ func (t *txn) staged(db int, key []byte) *stagedKey {
 }
 
 func (t *txn) stage(db int, key []byte, gone bool, e record) {
-	if e.expiry().absolute() && e.lock() != nil {
-		e.setExpiry(expiresAt(t.deadline(&e)))
+	if e.expiry().Absolute() && e.lock() != nil {
+		e.setExpiry(expiry.At(t.deadline(&e)))
 	}
 	if c := t.staged(db, key); c != nil {
 		c.deleted, c.record = gone, e
@@ -248,7 +250,7 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 	old := t.lookup(db, key)
 	name := ""
 	if old != nil {
-		name = old.key
+		name = old.Key
 	} else {
 		name = string(key)
 	}
@@ -275,13 +277,13 @@ func (t *txn) putIn(db int, key []byte, e record) {
 	has := extras{expiry: e.expiry()}
 	if old := t.findIn(db, key); old != nil {
 		e.token = old.token
-		if old.lock() != nil && old.isString() {
+		if old.lock() != nil && old.IsString() {
 			e.token = t.keyToken()
 		}
-		if e.isString() {
-			has.plain = old.plainLockAfter(e.str(), has.expiry)
+		if e.IsString() {
+			has.plain = old.plainLockAfter(e.Str(), has.expiry)
 		}
-		if old.lock() != nil && old.lock().mode == references && e.kind() == kindHash {
+		if old.lock() != nil && old.lock().mode == references && e.Kind() == object.KindHash {
 			has.lock = old.lock()
 		} else {
 			t.reportForced(db, key, old)
@@ -311,8 +313,8 @@ func (t *txn) storable(arg []byte) string {
 }
 
 // setString stores a string with the given expiry.
-func (t *txn) setString(key []byte, s string, at expiry) {
-	e := record{value: textValue(s)}
+func (t *txn) setString(key []byte, s string, at expiry.Time) {
+	e := record{Value: object.Text(s)}
 	e.setExpiry(at)
 	t.putIn(t.db, key, e)
 	t.notify(EventString, "set", key)
@@ -320,43 +322,45 @@ func (t *txn) setString(key []byte, s string, at expiry) {
 
 // setObject stores an object under a key, keeps the key's deadline, and emits a keyspace event. An empty object
 // deletes the key.
-func (t *txn) setObject(key []byte, o object, event string) {
-	class := o.kind().events()
-	if o.len() == 0 {
+func (t *txn) setObject(key []byte, o object.Object, event string) {
+	v := object.ValueOf(o)
+	class := eventClassOf(v.Kind())
+	if o.Len() == 0 {
 		t.notify(class, event, key)
 		t.delete(key)
 		return
 	}
-	t.replace(key, record{value: objectValue(o)})
+	t.replace(key, record{Value: v})
 	t.notify(class, event, key)
 }
 
 // replaceObject stores an object under a key without a deadline, and emits a keyspace event. An empty object
 // deletes the key.
-func (t *txn) replaceObject(key []byte, o object, event string) {
-	if o.len() == 0 {
+func (t *txn) replaceObject(key []byte, o object.Object, event string) {
+	if o.Len() == 0 {
 		t.delete(key)
 		return
 	}
-	t.putIn(t.db, key, record{value: objectValue(o)})
-	t.notify(o.kind().events(), event, key)
+	e := record{Value: object.ValueOf(o)}
+	t.putIn(t.db, key, e)
+	t.notify(eventClassOf(e.Kind()), event, key)
 }
 
 // setExpiry changes the expiry of an existing key. One that has passed deletes the key.
-func (t *txn) setExpiry(key []byte, x expiry) {
+func (t *txn) setExpiry(key []byte, x expiry.Time) {
 	e := t.find(key)
 	if e == nil {
 		return
 	}
-	at := t.instant().clockOf(x)
+	at := t.instant().ClockOf(x)
 	if at != 0 && at <= t.now() {
 		t.delete(key)
 		return
 	}
-	has := extras{x, e.lock(), e.plainLockAfter(e.str(), x)}
-	if has.lock != nil && e.isString() {
+	has := extras{x, e.lock(), e.plainLockAfter(e.Str(), x)}
+	if has.lock != nil && e.IsString() {
 		has.lock = has.lock.endAt(at)
-		has.expiry = expiresAt(has.lock.freeAt())
+		has.expiry = expiry.At(has.lock.freeAt())
 	}
 	changed := *e
 	changed.setExtras(has)
@@ -397,10 +401,10 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	}
 	back := t.db
 	t.db = db
-	for h := range e.lock().holders.all {
-		if h.until == 0 || h.until >= t.now() && e.lock().mode != references { // a node list's timer is not a grant
+	for h := range e.lock().holders.All {
+		if h.Until == 0 || h.Until >= t.now() && e.lock().mode != references { // a node list's timer is not a grant
 			t.addLockEvent(lockForced, key, h, "by another command")
-			t.countLoss(h.session)
+			t.countLoss(h.Session)
 		}
 	}
 	t.db = back
@@ -470,8 +474,8 @@ func (t *txn) commit() {
 			continue
 		}
 		c.record.revision = c.record.revision.at(m.version)
-		c.record.value = c.record.compact(m.cfg.PackedElements)
-		shared = shared || !c.record.isString() && t.shares(c)
+		c.record.Value = c.record.Compact(m.cfg.PackedElements)
+		shared = shared || !c.record.IsString() && t.shares(c)
 		d.put(c.key, c.old, c.record)
 		m.sum.stored(c.db, c.key, &c.record)
 		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
@@ -527,7 +531,7 @@ func (t *txn) commit() {
 
 // keyChanged reports a stored or deleted key to the hooks in [Config]. old is its previous item, or nil. by is
 // the [command.Call.Mark] of the writing client.
-func (m *machine) keyChanged(db int, key string, old *item[record], gone bool, by string) {
+func (m *machine) keyChanged(db int, key string, old *dict.Item[record], gone bool, by string) {
 	if m.cfg.Changed != nil {
 		m.cfg.Changed(db, key, by)
 	}

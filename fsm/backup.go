@@ -7,6 +7,10 @@ import (
 	"iter"
 
 	"github.com/cespare/xxhash/v2"
+
+	"phonond/fsm/codec"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 )
 
 // Backup is a point-in-time copy of a machine's keys, with their locks, permits and references, that any other
@@ -62,7 +66,7 @@ func (b *backup) LastToken() uint64 { return b.m.LastToken() }
 
 func (b *backup) Keys() (n int) {
 	for db := range b.m.ks {
-		n += b.m.ks[db].keys.len()
+		n += b.m.ks[db].keys.Len()
 	}
 	return n
 }
@@ -82,9 +86,9 @@ const BackupBlock = 1 << 20
 func (b *backup) Blocks(size int) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
 		w := blockWriter{backup: b, size: size, yield: yield}
-		w.items = newEncoder(&w.item)
+		w.items = codec.NewEncoder(&w.item)
 		for db := range b.m.ks {
-			b.m.ks[db].keys.each(func(key string, v record) bool {
+			b.m.ks[db].keys.Each(func(key string, v record) bool {
 				if !b.m.expired(&v) {
 					w.key(db, key, &v)
 				}
@@ -98,10 +102,10 @@ func (b *backup) Blocks(size int) iter.Seq[Block] {
 func (b *backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
 		w := blockWriter{backup: b, size: size, yield: yield, migrating: true}
-		w.items = newEncoder(&w.item)
+		w.items = codec.NewEncoder(&w.item)
 		for _, k := range keys {
-			if n := b.m.ks[k.DB].keys.get([]byte(k.Key)); n != nil && !b.m.expired(&n.val) {
-				w.key(k.DB, k.Key, &n.val)
+			if n := b.m.ks[k.DB].keys.Get([]byte(k.Key)); n != nil && !b.m.expired(&n.Val) {
+				w.key(k.DB, k.Key, &n.Val)
 			}
 			if w.stopped {
 				return
@@ -114,14 +118,14 @@ func (b *backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
 func (b *backup) Sessions(keys []KeyName) (ids []string) {
 	seen := map[string]bool{"": true}
 	for _, k := range keys {
-		n := b.m.ks[k.DB].keys.get([]byte(k.Key))
-		if n == nil || n.val.lock() == nil {
+		n := b.m.ks[k.DB].keys.Get([]byte(k.Key))
+		if n == nil || n.Val.lock() == nil {
 			continue
 		}
-		for h := range n.val.lock().holders.all {
-			if !seen[h.session] {
-				seen[h.session] = true
-				ids = append(ids, h.session)
+		for h := range n.Val.lock().holders.All {
+			if !seen[h.Session] {
+				seen[h.Session] = true
+				ids = append(ids, h.Session)
 			}
 		}
 	}
@@ -137,9 +141,9 @@ type blockWriter struct {
 	stopped   bool // yield has returned false
 
 	block []byte
-	begun bool         // begin was called, and the item is not finished yet
-	item  bytes.Buffer // the item being encoded
-	items *encoder     // encoder that writes to the item buffer
+	begun bool           // begin was called, and the item is not finished yet
+	item  bytes.Buffer   // the item being encoded
+	items *codec.Encoder // encoder that writes to the item buffer
 }
 
 // Flags in the kind byte of an item, in addition to lockBit and plainLockBit.
@@ -163,16 +167,16 @@ func (w *blockWriter) key(db int, key string, v *record) {
 	k, deadline := v.kindByte(), int64(0)
 	switch now, x := w.m.instant(), v.expiry(); {
 	case x == 0:
-	case v.held() && v.isString() && !x.absolute():
-		k, deadline = k|ttlBit, timeLeft(now.clockOf(x), now.clock)
-	case x.absolute() && w.migrating:
-		k, deadline = k|absoluteBit, now.unixOf(x)
+	case v.held() && v.IsString() && !x.Absolute():
+		k, deadline = k|ttlBit, timeLeft(now.ClockOf(x), now.Clock)
+	case x.Absolute() && w.migrating:
+		k, deadline = k|absoluteBit, now.UnixOf(x)
 	default:
-		deadline = now.unixOf(x)
+		deadline = now.UnixOf(x)
 	}
 	w.begin(k, db, key)
-	w.items.varint(deadline)
-	w.items.uvarint(v.token)
+	w.items.Varint(deadline)
+	w.items.Uvarint(v.token)
 	if v.lock() != nil {
 		w.lock(v.lock())
 	}
@@ -181,42 +185,17 @@ func (w *blockWriter) key(db int, key string, v *record) {
 		if w.migrating {
 			k.since = w.m.ago(k.since)
 		}
-		w.items.plainLock(&k)
+		encodePlainLock(w.items, &k)
 	}
-	more := byte(v.kind()) | moreBit
-	for part := range w.parts(v) {
+	more := byte(v.Kind()) | moreBit
+	v.Split(w.m.hasher(), w.size, func(part object.Value) bool {
 		if !w.begun {
 			w.begin(more, db, key)
 		}
-		if part.isString() {
-			w.items.string(part.str())
-		} else {
-			w.items.uvarint(uint64(part.obj().len()))
-			part.obj().encode(w.items)
-		}
+		part.Encode(w.items)
 		w.end()
-		if w.stopped {
-			return
-		}
-	}
-}
-
-// parts splits the value of a record into fragments of about one block each.
-func (w *blockWriter) parts(v *record) iter.Seq[record] {
-	return func(yield func(record) bool) {
-		if !v.isString() {
-			splitObject(v.obj(), w.m.hasher(), int64(w.size), func(part object) bool { return yield(record{value: objectValue(part)}) })
-			return
-		}
-		s := v.str()
-		for len(s) > w.size {
-			if !yield(record{value: textValue(s[:w.size])}) {
-				return
-			}
-			s = s[w.size:]
-		}
-		yield(record{value: textValue(s)})
-	}
+		return !w.stopped
+	})
 }
 
 // ago converts the cluster clock time at to a negative offset from now, and leaves 0 (unknown) as it is. Groups
@@ -239,31 +218,31 @@ func (w *blockWriter) lock(l *lock) {
 		open.delayEnd = timeLeft(open.delayEnd, w.m.clock)
 	}
 	var sessions []*sessionState
-	open.holders.editAll(func(h *holder) {
-		if h.until != 0 {
-			h.until = timeLeft(h.until, w.m.clock)
+	open.holders.EditAll(func(h *holder.Holder) {
+		if h.Until != 0 {
+			h.Until = timeLeft(h.Until, w.m.clock)
 		}
 		if w.migrating {
-			h.since = w.m.ago(h.since)
+			h.Since = w.m.ago(h.Since)
 			return
 		}
 		v := view{untracked: w.m}
-		s := v.session(h.session)
-		if v.draining(h.session) { // back up an ended session that still has grants as open, so that it expires after a restore
-			s = &sessionState{id: h.session, ttl: MinSessionTTL}
+		s := v.session(h.Session)
+		if v.draining(h.Session) { // back up an ended session that still has grants as open, so that it expires after a restore
+			s = &sessionState{id: h.Session, ttl: MinSessionTTL}
 		}
 		if s != nil {
-			h.session = restoredSession(h.session)
+			h.Session = restoredSession(h.Session)
 			sessions = append(sessions, s)
 		}
 	})
-	e.lock(&open)
-	e.uvarint(uint64(len(sessions)))
+	encodeLock(e, &open)
+	e.Uvarint(uint64(len(sessions)))
 	for _, s := range sessions {
-		e.string(restoredSession(s.id))
-		e.varint(s.ttl)
+		e.Text(restoredSession(s.id))
+		e.Varint(s.ttl)
 		for _, text := range []string{s.name, s.meta, s.client} {
-			e.string(text)
+			e.Text(text)
 		}
 	}
 }
@@ -275,15 +254,15 @@ func restoredSession(id string) string { return fmt.Sprintf("restored-%016x", xx
 // begin starts a new item.
 func (w *blockWriter) begin(kind byte, db int, key string) {
 	w.begun = true
-	w.items.byte(kind)
-	w.items.byte(byte(db))
-	w.items.string(key)
+	w.items.Byte(kind)
+	w.items.Byte(byte(db))
+	w.items.Text(key)
 }
 
 // end appends the current item to the block.
 func (w *blockWriter) end() {
 	w.begun = false
-	w.items.flush()
+	w.items.Flush()
 	if len(w.block) > 0 && len(w.block)+w.item.Len() > w.size {
 		w.flush()
 	}
@@ -302,57 +281,4 @@ func (w *blockWriter) flush() {
 		w.stopped = !w.yield(w.block)
 	}
 	w.block = w.block[:0]
-}
-
-// splitObject splits a value into fragments, and calls f for each until f returns false. Every fragment but the
-// last has at least size bytes.
-func splitObject(o object, h hasher, size int64, f func(part object) bool) {
-	if o.bytes() <= size {
-		f(o)
-		return
-	}
-	if s, ok := o.(stream); ok {
-		s.split(size, f)
-		return
-	}
-	part, stopped := emptyObject(o.kind(), h), false
-	eachElement(o, func(add func(to object)) bool {
-		if part.len() > 0 && part.bytes() >= size {
-			stopped = !f(part)
-			part = emptyObject(o.kind(), h)
-		}
-		add(part)
-		return !stopped
-	})
-	if !stopped {
-		f(part)
-	}
-}
-
-// eachElement calls f for every element of a list, set, sorted set or hash, in order, until f returns false.
-// add adds the element to another value of the same type.
-func eachElement(o object, f func(add func(to object)) bool) {
-	switch o := o.(type) {
-	case list:
-		o.each(0, func(_ int, s string) bool { return f(func(to object) { to.(list).append(s) }) })
-	case set:
-		o.each(func(s string) bool { return f(func(to object) { to.(set).add(s) }) })
-	case zset:
-		o.each(func(m zmember) bool { return f(func(to object) { to.(zset).set(m.name, m.score) }) })
-	case hash:
-		o.each(func(name, value string) bool { return f(func(to object) { to.(hash).set(name, value) }) })
-	}
-}
-
-func emptyObject(k kind, h hasher) object {
-	switch k {
-	case kindList:
-		return newList()
-	case kindSet:
-		return newSet(h)
-	case kindZSet:
-		return newZSet(h)
-	default:
-		return newHash(h)
-	}
 }

@@ -11,7 +11,13 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/dict"
 	"phonond/fsm/errtext"
+	"phonond/fsm/expiry"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
+	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -67,8 +73,8 @@ func (i *BackupItem) Level() int {
 	if _, ok := ResourceOf(string(i.Key)); !ok {
 		return 0
 	}
-	for item, err := range backupItems(i.Raw, hasher{}) {
-		if h, ok := item.record.obj().(hash); err == nil && ok && (item.record.lock().timer() != nil || !i.Nodelist() && hasJobs(h)) {
+	for item, err := range backupItems(i.Raw, dict.Hasher{}) {
+		if h, ok := item.record.Object().(object.Hash); err == nil && ok && (item.record.lock().timer() != nil || !i.Nodelist() && hasJobs(h)) {
 			return command.LevelJobs
 		}
 	}
@@ -81,11 +87,11 @@ func (b Block) Memory() (sizes []int64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for item, err := range backupItems(content, hasher{}) {
+	for item, err := range backupItems(content, dict.Hasher{}) {
 		if err != nil {
 			return nil, err
 		}
-		item.record.setExpiry(expiresAt(item.deadline)) // only its presence matters
+		item.record.setExpiry(expiry.At(item.deadline)) // only its presence matters
 		sizes = append(sizes, item.record.footprint(item.key))
 	}
 	if len(sizes) != countItems(content) {
@@ -211,7 +217,7 @@ func (b Block) Count(c *BackupCounts) error {
 	if err != nil {
 		return err
 	}
-	for item, err := range backupItems(content, hasher{}) {
+	for item, err := range backupItems(content, dict.Hasher{}) {
 		switch l := item.record.lock(); {
 		case err != nil:
 			return err
@@ -219,12 +225,12 @@ func (b Block) Count(c *BackupCounts) error {
 			continue
 		case l == nil:
 		case l.mode == references:
-			if c.References += l.holders.len(); l.timer() != nil {
+			if c.References += l.holders.Len(); l.timer() != nil {
 				c.References--
 			}
 		case l.mode == semaphore:
 			c.Semaphores++
-		case l.mode != completions && l.holders.len() > 0:
+		case l.mode != completions && l.holders.Len() > 0:
 			c.Locks++
 		}
 		c.Keys++
@@ -246,13 +252,13 @@ type backupItem struct {
 }
 
 // backupItems decodes a sequence of items.
-func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
+func backupItems(b []byte, h dict.Hasher) iter.Seq2[backupItem, error] {
 	return func(yield func(backupItem, error) bool) {
-		d := newBytesReader(b)
-		for len(d.peek(1)) > 0 {
-			item := d.backupItem(h)
-			if d.err != nil {
-				yield(item, fmt.Errorf("%w: key %q: %w", ErrBlock, item.key, d.err))
+		d := codec.NewBytesDecoder(b)
+		for d.More() {
+			item := decodeBackupItem(d, h)
+			if d.Err != nil {
+				yield(item, fmt.Errorf("%w: key %q: %w", ErrBlock, item.key, d.Err))
 				return
 			}
 			if !yield(item, nil) {
@@ -262,36 +268,31 @@ func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 	}
 }
 
-func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
-	d.uvarint() // skip the length of the item
-	b := d.byte()
+func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
+	d.Uvarint() // skip the length of the item
+	b := d.Byte()
 	i.more, i.isTTL, i.absolute = b&moreBit != 0, b&ttlBit != 0, b&absoluteBit != 0
-	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit | absoluteBit))
-	i.db = int(d.byte())
-	i.key = d.string()
+	k := object.Kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit | absoluteBit))
+	i.db = int(d.Byte())
+	i.key = d.Text()
 	if i.db >= command.Databases {
-		d.failf("database %d out of range", i.db)
+		d.Failf("database %d out of range", i.db)
 	}
 	if !i.more {
 		var has extras
-		i.deadline, i.record.token = d.varint(), d.uvarint()
+		i.deadline, i.record.token = d.Varint(), d.Uvarint()
 		if b&lockBit != 0 {
-			has.lock = d.lock()
-			for range d.count() {
-				i.sessions = append(i.sessions, sessionState{id: d.string(), ttl: d.varint(), name: d.string(), meta: d.string(), client: d.string()})
-				if d.err != nil {
-					return i
-				}
+			has.lock = decodeLock(d)
+			for range d.Repeat {
+				i.sessions = append(i.sessions, sessionState{id: d.Text(), ttl: d.Varint(), name: d.Text(), meta: d.Text(), client: d.Text()})
 			}
 		}
 		if b&plainLockBit != 0 {
-			has.plain = d.plainLock()
+			has.plain = decodePlainLock(d)
 		}
 		i.record.setExtras(has)
 	}
-	if d.err == nil {
-		i.record.value = d.dumpedValue(k, h)
-	}
+	i.record.Value = object.Decode(d, k, h, false)
 	return i
 }
 
@@ -334,14 +335,14 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 	switch {
 	case i.deadline == 0:
 	case i.isTTL:
-		has.expiry = expiresAt(t.now() + i.deadline)
+		has.expiry = expiry.At(t.now() + i.deadline)
 	default:
 		passed := false
 		if has.expiry, passed = t.expiryOf(i.deadline); passed {
 			return false
 		}
 		if migrating && !i.absolute {
-			has.expiry = expiresAt(t.instant().clockOf(has.expiry))
+			has.expiry = expiry.At(t.instant().ClockOf(has.expiry))
 		}
 	}
 	if has.plain != nil {
@@ -349,8 +350,8 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 	}
 	if has.lock != nil {
 		has.lock = t.loadLock(has.lock, i.sessions, migrating)
-		if e.isString() {
-			has.expiry = expiresAt(has.lock.freeAt())
+		if e.IsString() {
+			has.expiry = expiry.At(has.lock.freeAt())
 		}
 	}
 	e.setExtras(has)
@@ -385,15 +386,15 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	if c.delayEnd != 0 {
 		c.delayEnd += t.now()
 	}
-	c.holders.editAll(func(h *holder) {
-		if isTimer := l.mode == references && h.until != 0; !isTimer || h.since != 0 {
-			h.since = t.heldSince(h.since, migrating)
+	c.holders.EditAll(func(h *holder.Holder) {
+		if isTimer := l.mode == references && h.Until != 0; !isTimer || h.Since != 0 {
+			h.Since = t.heldSince(h.Since, migrating)
 		}
-		if h.until != 0 {
-			h.until += t.now()
+		if h.Until != 0 {
+			h.Until += t.now()
 		}
-		if h.session != "" && !migrating {
-			h.session += "@" + t.machine().cfg.Group
+		if h.Session != "" && !migrating {
+			h.Session += "@" + t.machine().cfg.Group
 		}
 	})
 	return c.seal()
@@ -406,31 +407,31 @@ func (t *txn) continueValue(key []byte, more *record) bool {
 	switch {
 	case old == nil:
 		return true
-	case old.kind() != more.kind():
+	case old.Kind() != more.Kind():
 		return false
 	}
 	e := *old
-	switch o := old.obj().(type) {
+	switch o := old.Object().(type) {
 	case nil:
-		e.value = textValue(e.str() + more.str())
-	case stream:
-		joined, ok := o.join(more.obj().(stream))
+		e.Value = object.Text(e.Str() + more.Str())
+	case *stream.Stream:
+		joined, ok := o.Join(more.Object().(*stream.Stream))
 		if !ok {
 			return false
 		}
-		e.value = objectValue(joined)
-		t.stage(t.db, key, false, e)
-		return true
-	case list:
-		e.value = objectValue(o.edit(t))
-	case set:
-		e.value = objectValue(o.edit(t))
-	case zset:
-		e.value = objectValue(o.edit(t))
-	case hash:
-		e.value = objectValue(o.edit(t))
+		e.Value = object.ValueOf(joined)
+	case object.List:
+		e.Value = object.ValueOf(edit(t, o))
+	case object.Set:
+		e.Value = object.ValueOf(edit(t, o))
+	case object.ZSet:
+		e.Value = object.ValueOf(edit(t, o))
+	case object.Hash:
+		e.Value = object.ValueOf(edit(t, o))
 	}
-	eachElement(more.obj(), func(add func(to object)) bool { add(e.obj()); return true })
+	if c, ok := e.Object().(object.Collection); ok {
+		object.AddAll(c, more.Object())
+	}
 	t.stage(t.db, key, false, e)
 	return true
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -103,14 +105,16 @@ func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 			if got, want := to.call(callOf(db, "DBSIZE")), from.call(callOf(db, "DBSIZE")); !equal(got, want) {
 				t.Errorf("blocks of %d bytes: database %d has %s keys, want %s", size, db, show(got), show(want))
 			}
-			from.m.ks[db].keys.each(func(key string, v record) bool {
+			from.m.ks[db].keys.Each(func(key string, v record) bool {
 				a, _ := from.m.Image(db, key)
 				b, ok := to.m.Image(db, key)
 				if !ok {
 					t.Errorf("key %s is missing", key)
 					return true
 				}
-				if !sameValue(a, b) || a.(*image).token != b.(*image).token {
+				copied := &to.m.ks[db].keys.Get([]byte(key)).Val
+				// Only the dump of a stream includes its consumer groups.
+				if !sameValue(a, b) || v.token != copied.token || v.Kind() == object.KindStream && !bytes.Equal(v.Dump(), copied.Dump()) {
 					t.Errorf("blocks of %d bytes: key %s differs", size, key)
 				}
 				return true
@@ -122,9 +126,6 @@ func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 func sameValue(a, b changefeed.Image) bool {
 	if a.Type() != b.Type() || a.Len() != b.Len() {
 		return false
-	}
-	if a.Type() == "stream" {
-		return string(appendDump(&a.(*image).record)) == string(appendDump(&b.(*image).record)) // dumps include the consumer groups
 	}
 	want := map[string]string{}
 	n := 0

@@ -1,12 +1,10 @@
 package fsm
 
 import (
-	"bytes"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -58,39 +56,9 @@ func hasOption(args [][]byte, option string) bool {
 	return slices.ContainsFunc(args, func(a []byte) bool { return is(a, option) })
 }
 
-// parseInt parses a 64-bit integer as Redis does: no spaces, plus sign or leading zeros.
-func parseInt[T string | []byte](s T) (int64, bool) {
-	if len(s) == 0 || len(s) > 20 {
-		return 0, false
-	}
-	if len(s) == 1 && s[0] == '0' {
-		return 0, true
-	}
-	i, limit := 0, uint64(math.MaxInt64)
-	negative := s[0] == '-'
-	if negative {
-		i, limit = 1, 1<<63
-	}
-	if i == len(s) || s[i] < '1' || s[i] > '9' {
-		return 0, false
-	}
-	n := uint64(0)
-	for ; i < len(s); i++ {
-		c := s[i] - '0'
-		if c > 9 || n > (limit-uint64(c))/10 {
-			return 0, false
-		}
-		n = n*10 + uint64(c)
-	}
-	if negative {
-		return -int64(n), true
-	}
-	return int64(n), true
-}
-
 // parseCount parses a non-negative integer. Callers reply [resp.ErrNotPositive] on failure.
 func parseCount(s []byte) (int64, bool) {
-	n, ok := parseInt(s)
+	n, ok := numeric.ParseInt(s)
 	return n, ok && n >= 0
 }
 
@@ -119,8 +87,8 @@ func countOption(args [][]byte) (count int64, errReply resp.Value) {
 
 // parseRange parses a start and a stop index, as in LRANGE.
 func parseRange(from, to []byte) (start, stop int64, ok bool) {
-	start, ok1 := parseInt(from)
-	stop, ok2 := parseInt(to)
+	start, ok1 := numeric.ParseInt(from)
+	stop, ok2 := numeric.ParseInt(to)
 	return start, stop, ok1 && ok2
 }
 
@@ -141,80 +109,8 @@ func clampRange(start, stop int64, n int) (int, int) {
 	return int(start), int(stop)
 }
 
-// parseFloat parses a number like C's strtod, but without surrounding spaces. It accepts infinity, and rejects
-// NaN and out-of-range numbers.
-func parseFloat[T string | []byte](arg T) (float64, bool) {
-	f, inRange, ok := strtod(string(arg))
-	return f, ok && inRange && !math.IsNaN(f)
-}
-
-// parseBound parses a score bound, as in ZRANGEBYSCORE. It accepts leading spaces, an empty argument (0) and
-// overflow (infinity). Like strtod, it stops at a NUL byte.
-func parseBound(arg []byte) (float64, bool) {
-	arg, _, _ = bytes.Cut(arg, []byte{0})
-	s := strings.TrimLeft(string(arg), " \t\n\v\f\r")
-	if s == "" {
-		return 0, len(arg) == 0
-	}
-	f, _, ok := strtod(s)
-	return f, ok && !math.IsNaN(f)
-}
-
-// strtod parses the syntax that C's strtod accepts.
-func strtod(s string) (f float64, inRange, ok bool) {
-	digits := strings.TrimLeft(s, "+-")
-	if len(s)-len(digits) > 1 || strings.Contains(s, "_") {
-		return 0, false, false
-	}
-	if hex := strings.ToLower(digits); strings.HasPrefix(hex, "0x") && !strings.Contains(hex, "p") {
-		s += "p0" // Go requires an exponent in hexadecimal floats, C does not
-	}
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil && err.(*strconv.NumError).Err == strconv.ErrSyntax {
-		return 0, false, false
-	}
-	return f, err == nil && !(f == 0 && hasMantissa(digits)), true
-}
-
-// hasMantissa reports whether a number has a digit other than 0 before its exponent.
-func hasMantissa(s string) bool {
-	exponent := "eE"
-	if len(s) > 1 && s[0] == '0' && s[1]|0x20 == 'x' {
-		s, exponent = s[2:], "pP"
-	}
-	if i := strings.IndexAny(s, exponent); i >= 0 {
-		s = s[:i]
-	}
-	return strings.Trim(s, "0.") != ""
-}
-
 // errAtLeast is the reply to an argument that is not a positive number.
 func errAtLeast(what string) resp.Value { return resp.Err("ERR " + what + " should be greater than 0") }
 
-// parseLuaNumber parses a number as Lua coerces a string in arithmetic: decimal or hexadecimal, with optional
-// surrounding spaces.
-func parseLuaNumber(arg []byte) (float64, bool) {
-	f, _, ok := strtod(strings.Trim(string(arg), " \t\n\v\f\r"))
-	return f, ok
-}
-
 // score returns a double reply with 17 significant digits, like Redis 7.0.
-func score(f float64) resp.Value { return resp.Value{Kind: resp.Double, Str: formatScore(f)} }
-
-func formatScore(f float64) string {
-	switch {
-	case math.IsInf(f, 1):
-		return "inf"
-	case math.IsInf(f, -1):
-		return "-inf"
-	}
-	return strconv.FormatFloat(f, 'g', 17, 64)
-}
-
-// formatNumber formats whole numbers as integers and other numbers like scores.
-func formatNumber(f float64) string {
-	if f == math.Trunc(f) && math.Abs(f) < math.MaxInt64/2 {
-		return strconv.FormatInt(int64(f), 10)
-	}
-	return formatScore(f)
-}
+func score(f float64) resp.Value { return resp.Value{Kind: resp.Double, Str: numeric.FormatScore(f)} }

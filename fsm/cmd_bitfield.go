@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -146,7 +147,7 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 		}
 		if op.kind != bitfieldGet {
 			var ok bool
-			if op.value, ok = parseInt(args[3]); !ok {
+			if op.value, ok = numeric.ParseInt(args[3]); !ok {
 				return nil, 0, resp.ErrNotInteger
 			}
 			size = max(size, op.integer.end())
@@ -179,13 +180,13 @@ func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 	}
 	n.signed = kind[0] == 'i'
 	digits, _, _ := bytes.Cut(kind[1:], []byte{0}) // Redis reads it as a C string
-	width, ok := parseInt(digits)
+	width, ok := numeric.ParseInt(digits)
 	if !ok || width < 1 || width > 64 || width == 64 && !n.signed {
 		return n, errBitfieldType
 	}
 	n.bits = uint(width)
 	hash := bytes.HasPrefix(at, []byte("#"))
-	n.offset, ok = parseInt(bytes.TrimPrefix(at, []byte("#")))
+	n.offset, ok = numeric.ParseInt(bytes.TrimPrefix(at, []byte("#")))
 	if hash {
 		n.offset *= width // may overflow as in Redis; the range check below applies to the wrapped value
 	}

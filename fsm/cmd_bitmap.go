@@ -3,6 +3,8 @@ package fsm
 import (
 	"math/bits"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -30,7 +32,7 @@ var (
 
 // parseBitOffset parses a bit offset, which must lie within [MaxString] bytes.
 func parseBitOffset(arg []byte) (offset int64, ok bool) {
-	offset, ok = parseInt(arg)
+	offset, ok = numeric.ParseInt(arg)
 	return offset, ok && offset >= 0 && offset>>3 < MaxString
 }
 
@@ -42,7 +44,7 @@ func setbitCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return errBitOffset
 	}
-	on, ok := parseInt(args[3])
+	on, ok := numeric.ParseInt(args[3])
 	if !ok || on&^1 != 0 {
 		return errBitValue
 	}
@@ -125,7 +127,7 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 			result[i] = combine(result[i], other)
 		}
 	}
-	t.putIn(t.db, args[2], record{value: textValue(string(result)), revision: editedInPlace})
+	t.putIn(t.db, args[2], record{Value: object.Text(string(result)), revision: editedInPlace})
 	t.notify(EventString, "set", args[2])
 	return resp.Int(longest)
 }
@@ -216,7 +218,7 @@ func (r bitRange) mask(i int64) byte {
 }
 
 func bitposCmd(v *view, args [][]byte) resp.Value {
-	bit, ok := parseInt(args[2])
+	bit, ok := numeric.ParseInt(args[2])
 	switch {
 	case !ok:
 		return resp.ErrNotInteger
@@ -251,7 +253,7 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 	}
 	start, end, unit, ok := int64(0), int64(-1), int64(8), true
 	if len(args) > 0 {
-		if start, ok = parseInt(args[0]); !ok {
+		if start, ok = numeric.ParseInt(args[0]); !ok {
 			return r, false, resp.ErrNotInteger
 		}
 	}
@@ -261,7 +263,7 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 		}
 	}
 	if len(args) > 1 {
-		if end, ok = parseInt(args[1]); !ok {
+		if end, ok = numeric.ParseInt(args[1]); !ok {
 			return r, false, resp.ErrNotInteger
 		}
 	}

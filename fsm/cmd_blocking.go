@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"math"
-	"math/big"
 	"slices"
 	"strconv"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -15,23 +15,23 @@ import (
 // call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
-		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[list], "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
+		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[list], "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
+		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
 		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
 		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
 			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[list]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
+		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[object.List]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
-		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[zset], "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
+		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[zset], "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
+		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[zset]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
+		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[object.ZSet]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
 			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )
@@ -47,15 +47,15 @@ func blocking(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Valu
 	return write(name, arity, firstKey, unlessNoOp, syntax, summary).flags(command.Blocking).noOp(noOp)
 }
 
-func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, left) }
-func brpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, right) }
+func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Left) }
+func brpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Right) }
 
-func (t *txn) blockingPop(args [][]byte, at end) resp.Value {
-	key, l, _ := firstExisting[list](&t.view, args[1:len(args)-1])
+func (t *txn) blockingPop(args [][]byte, at object.End) resp.Value {
+	key, l, _ := firstExisting[object.List](&t.view, args[1:len(args)-1])
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
 }
 
-func bpopNoOp[T object](v *view, args [][]byte) (resp.Value, bool) {
+func bpopNoOp[T object.Object](v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := BlockTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
@@ -64,12 +64,12 @@ func bpopNoOp[T object](v *view, args [][]byte) (resp.Value, bool) {
 
 // firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
 // has another type, key is nil and errReply is the reply for the client.
-func firstExisting[T object](v *view, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
+func firstExisting[T object.Object](v *view, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
 	for _, key := range keys {
 		switch obj, ok := get[T](v, key); {
 		case !ok:
 			return nil, obj, resp.ErrWrongType
-		case obj.len() > 0:
+		case obj.Len() > 0:
 			return key, obj, errReply
 		}
 	}
@@ -78,7 +78,7 @@ func firstExisting[T object](v *view, keys [][]byte) (key []byte, obj T, errRepl
 
 // popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
 // or if the first existing key has another type.
-func popNoOp[T object](v *view, keys [][]byte) (reply resp.Value, ok bool) {
+func popNoOp[T object.Object](v *view, keys [][]byte) (reply resp.Value, ok bool) {
 	key, _, errReply := firstExisting[T](v, keys)
 	return errReply, key == nil
 }
@@ -102,11 +102,11 @@ func listMoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := BlockTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
-	l, ok := get[list](v, args[1])
+	l, ok := get[object.List](v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true
 	}
-	return resp.Null, l.len() == 0
+	return resp.Null, l.Len() == 0
 }
 
 func blmpopCmd(t *txn, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
@@ -114,7 +114,7 @@ func bzmpopCmd(t *txn, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) 
 
 // bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP: see [parseMultiPop]. As in Redis, the timeout
 // is checked last, although it is the first argument.
-func bmpopNoOp[T object](leftWord, rightWord string) func(v *view, args [][]byte) (resp.Value, bool) {
+func bmpopNoOp[T object.Object](leftWord, rightWord string) func(v *view, args [][]byte) (resp.Value, bool) {
 	return func(v *view, args [][]byte) (resp.Value, bool) {
 		p, errReply := parseMultiPop(args[2:], leftWord, rightWord)
 		if !errReply.IsError() {
@@ -127,13 +127,13 @@ func bmpopNoOp[T object](leftWord, rightWord string) func(v *view, args [][]byte
 	}
 }
 
-func bzpopminCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, left) }
-func bzpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, right) }
+func bzpopminCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, object.Left) }
+func bzpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, object.Right) }
 
-func (t *txn) blockingZPop(args [][]byte, at end) resp.Value {
-	key, z, _ := firstExisting[zset](&t.view, args[1:len(args)-1])
+func (t *txn) blockingZPop(args [][]byte, at object.End) resp.Value {
+	key, z, _ := firstExisting[object.ZSet](&t.view, args[1:len(args)-1])
 	m := t.popMembers(key, z, at, 1)[0]
-	return resp.List(resp.Str(string(key)), resp.Str(m.name), score(m.score))
+	return resp.List(resp.Str(string(key)), resp.Str(m.Name), score(m.Score))
 }
 
 // BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
@@ -151,29 +151,15 @@ func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
 	if is(args[0], "BLMPOP") || is(args[0], "BZMPOP") {
 		at = 1
 	}
-	seconds, ok := parseLongDouble(args[at])
+	seconds, ok := numeric.ParseLongDouble(args[at])
 	if !ok {
 		return 0, resp.Err("ERR timeout is not a float or out of range")
 	}
-	ms, ok = ceilMillis(seconds)
+	ms, ok = numeric.CeilMillis(seconds)
 	if !ok {
 		return 0, resp.Err("ERR timeout is negative") // Redis also gives this reply if the number is too large
 	}
 	return ms, errReply
-}
-
-// ceilMillis converts seconds to ms, rounding up. ok is false if the result is negative or overflows int64.
-func ceilMillis(seconds *big.Float) (ms int64, ok bool) {
-	if seconds.IsInf() {
-		return 0, false
-	}
-	exact := new(big.Float).SetPrec(longDoubleBits).Mul(seconds, big.NewFloat(1000))
-	ms, rounding := exact.Int64()
-	if rounding == big.Below && ms < math.MaxInt64 {
-		ms++
-		rounding = big.Exact
-	}
-	return ms, ms >= 0 && !(ms == math.MaxInt64 && rounding == big.Below)
 }
 
 func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
@@ -194,7 +180,7 @@ func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 		return undoCommand("ZADD", key, taken[1], taken[0])
 	case "blmpop":
 		push := "LPUSH"
-		if p, _ := parseMultiPop(args[2:], "LEFT", "RIGHT"); p.at == right {
+		if p, _ := parseMultiPop(args[2:], "LEFT", "RIGHT"); p.at == object.Right {
 			push = "RPUSH"
 		}
 		elems := slices.Clone(taken[0].Elems)

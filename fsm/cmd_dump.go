@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"bytes"
-	"encoding/binary"
+	"errors"
 	"math"
 
-	"github.com/cespare/xxhash/v2"
-
+	"phonond/fsm/expiry"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -19,12 +19,6 @@ var dumpCommands = group("generic",
 		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").noOp(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
-// DumpVersion is the format version of DUMP payloads: see docs/formats.md.
-const DumpVersion = 1
-
-// dumpTrailer is the length of the checksum at the end of a dump.
-const dumpTrailer = 8
-
 var (
 	errDumpChecksum = resp.Err("ERR DUMP payload version or checksum are wrong")
 	errDumpFormat   = resp.Err("ERR Bad data format")
@@ -36,130 +30,16 @@ func dumpCmd(v *view, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Null
 	}
-	return resp.Str(string(appendDump(e)))
-}
-
-// appendDump returns the DUMP payload of a record: version, kind, the value in snapshot encoding, and checksum.
-// Streams use Redis's RDB format instead.
-func appendDump(v *record) []byte {
-	if s, ok := v.obj().(stream); ok {
-		return appendStreamDump(s)
-	}
-	var b bytes.Buffer
-	b.Grow(len(v.str()) + 2 + binary.MaxVarintLen64 + dumpTrailer) // all of a string's payload
-	e := newEncoder(&b)
-	e.byte(DumpVersion)
-	e.byte(byte(v.kind()))
-	if v.isString() {
-		e.string(v.str())
-	} else {
-		e.uvarint(uint64(v.obj().len()))
-		v.obj().encode(e)
-	}
-	e.close() // writing to a buffer never fails
-	return b.Bytes()
-}
-
-// parseDump decodes a DUMP payload from Redis or from any phonond cluster, whose element order may differ.
-// Rejecting invalid input costs time and memory linear in its length.
-func parseDump(b []byte, h hasher) (e record, errReply resp.Value) {
-	if isRedisDump(b) {
-		var err error
-		if e, err = parseRedisDump(b, h); err != nil {
-			return record{}, errDumpFormat
-		}
-		return e, errReply
-	}
-	n := len(b) - dumpTrailer
-	if n < 2 || b[0] != DumpVersion || binary.BigEndian.Uint64(b[n:]) != xxhash.Sum64(b[:n]) {
-		return e, errDumpChecksum
-	}
-	d := newBytesReader(b[1:n])
-	e.value = d.dumpedValue(kind(d.byte()), h)
-	if rest := d.peek(1); d.err != nil || len(rest) > 0 || len(e.str()) > max(MaxString, len(b)) {
-		return record{}, errDumpFormat
-	}
-	return e, errReply
-}
-
-// dumpedValue reads a value, whose elements may have any order.
-func (d *snapshotReader) dumpedValue(k kind, h hasher) (v value) {
-	if k == kindString {
-		return textValue(d.string())
-	}
-	if o := d.dumpedObject(k, h); o != nil {
-		v = objectValue(o)
-	}
-	return v
-}
-
-// dumpedObject reads the elements of a value, in any order.
-func (d *snapshotReader) dumpedObject(k kind, h hasher) object {
-	n := d.count()
-	switch k {
-	case kindStream:
-		return decodeStream(d, n)
-	case kindList:
-		if n > 0 && d.err == nil {
-			return decodeList(d, n)
-		}
-	case kindSet:
-		s := newSet(h)
-		return d.elements(n, s, func() bool { return s.add(d.string()) })
-	case kindHash:
-		m := newHash(h)
-		return d.elements(n, m, func() bool {
-			field := d.string()
-			return m.set(field, d.string())
-		})
-	case kindZSet:
-		z := newZSet(h)
-		return d.elements(n, z, func() bool {
-			name, score := d.string(), math.Float64frombits(d.uint64())
-			_, twice := z.score([]byte(name))
-			if twice || math.IsNaN(score) {
-				return false
-			}
-			z.set(name, score)
-			return true
-		})
-	}
-	d.failf("invalid value: kind %d with %d elements", k, n)
-	return nil
-}
-
-// elements calls load n times to fill o, and returns o. n must be at least 1. load returns false for an invalid
-// element.
-func (d *snapshotReader) elements(n uint64, o object, load func() bool) object {
-	for i := uint64(0); (i < n || n == 0) && d.err == nil; i++ {
-		if n == 0 || !load() {
-			d.failf("element %d of %d is invalid", i, n)
-		}
-	}
-	return o
+	return resp.Str(string(e.Dump()))
 }
 
 // restoreLevel returns the feature level that a RESTORE call requires: the first release does not support
 // streams.
 func restoreLevel(args [][]byte) int {
-	if restoresStream(args) {
+	if len(args) >= 4 && object.IsStreamDump(args[3]) {
 		return command.LevelVersionGated
 	}
 	return 0
-}
-
-// restoresStream reports whether the payload of a RESTORE call is a stream.
-func restoresStream(args [][]byte) bool {
-	if len(args) < 4 || len(args[3]) < 2 {
-		return false
-	}
-	switch dump := args[3]; dump[0] {
-	case rdb.Stream1, rdb.Stream2, rdb.Stream3:
-		return true
-	case DumpVersion:
-		return kind(dump[1]) == kindStream
-	}
-	return false
 }
 
 // restoreOptions are the options of RESTORE. IDLETIME and FREQ are accepted and ignored.
@@ -191,7 +71,7 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) 
 // checkBetween returns an error reply unless arg is an integer in [0, greatest]. text is the error message for
 // an integer outside that range.
 func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value) {
-	switch n, ok := parseInt(arg); {
+	switch n, ok := numeric.ParseInt(arg); {
 	case !ok:
 		return resp.ErrNotInteger
 	case n < 0 || n > greatest:
@@ -204,14 +84,18 @@ func restoreCmd(t *txn, args [][]byte) resp.Value {
 	if reply, ok := restoreNoOp(&t.view, args); ok {
 		return reply
 	}
-	ttl, _ := parseInt(args[2])
-	e, errReply := parseDump(args[3], t.hasher())
-	if errReply.IsError() {
-		return errReply
+	ttl, _ := numeric.ParseInt(args[2])
+	v, err := object.ParseDump(args[3], t.hasher())
+	switch {
+	case errors.Is(err, object.ErrDumpChecksum):
+		return errDumpChecksum
+	case err != nil || len(v.Str()) > max(MaxString, len(args[3])):
+		return errDumpFormat
 	}
+	e := record{Value: v}
 	o, _ := parseRestoreOptions(args[4:])
 	replaced := t.deleteIn(t.db, args[1]) // delete it first, so that the new key gets its own token
-	at, passed := expiry(0), false
+	at, passed := expiry.Time(0), false
 	switch {
 	case ttl == 0:
 	case o.absolute:
@@ -219,7 +103,7 @@ func restoreCmd(t *txn, args [][]byte) resp.Value {
 	case ttl > math.MaxInt64-max(t.now(), t.wallNow()):
 		passed = true // in Redis, now + ttl overflows to a time in the past
 	default:
-		at = expiresAt(t.now() + ttl)
+		at = expiry.At(t.now() + ttl)
 	}
 	switch {
 	case !passed:
@@ -241,11 +125,39 @@ func restoreNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	case !o.replace && v.find(args[1]) != nil:
 		return errBusyKey, true
 	}
-	switch ttl, ok := parseInt(args[2]); {
+	switch ttl, ok := numeric.ParseInt(args[2]); {
 	case !ok:
 		return resp.ErrNotInteger, true
 	case ttl < 0:
 		return resp.Err("ERR Invalid TTL value, must be >= 0"), true
 	}
 	return reply, false
+}
+
+// DumpLibraries returns the FUNCTION DUMP payload for the given library sources, in the format of Redis 7.0:
+// [rdb.Function] and the source of each library, then the trailer that DUMP uses.
+func DumpLibraries(codes []string) []byte {
+	var w rdb.Writer
+	for _, code := range codes {
+		w.B = append(w.B, rdb.Function)
+		w.Text(code)
+	}
+	return w.Seal(rdb.Version)
+}
+
+// ParseLibraries returns the code of the libraries in the payload of FUNCTION DUMP, which may come from Redis.
+func ParseLibraries(b []byte) (codes []string, errReply resp.Value) {
+	if !rdb.Sealed(b) {
+		return nil, errDumpChecksum
+	}
+	r := &rdb.Reader{B: b[:len(b)-rdb.TrailerLen]}
+	for len(r.B) > 0 {
+		if r.Uint(1) != rdb.Function {
+			return nil, resp.Err("ERR given type is not a function")
+		}
+		if codes = append(codes, r.Text()); r.Bad {
+			return nil, resp.Err("ERR Failed loading library data")
+		}
+	}
+	return codes, errReply
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/resp"
@@ -137,7 +138,7 @@ func FuzzRestoreDump(f *testing.F) {
 	for _, s := range dumpSamples {
 		r.line(s.make)
 		dump := r.do("DUMP", s.key).Str
-		f.Add([]byte(dump[:len(dump)-dumpTrailer]))
+		f.Add([]byte(dump[:len(dump)-8]))
 	}
 	filledStream(r, "long", rand.New(rand.NewPCG(1, 1)))
 	dump := r.do("DUMP", "long").Str
@@ -151,16 +152,16 @@ func FuzzRestoreDump(f *testing.F) {
 
 func tryDump(t *testing.T, b []byte) {
 	h := newMachine(testConfig()).hasher()
-	var e record
-	var errReply resp.Value
-	boundedAlloc(t, len(b), func() { e, errReply = parseDump(b, h) })
-	if errReply.IsError() {
+	var e object.Value
+	var err error
+	boundedAlloc(t, len(b), func() { e, err = object.ParseDump(b, h) })
+	if err != nil {
 		return
 	}
-	dump := appendDump(&e)
-	again, errReply := parseDump(dump, h)
-	if errReply.IsError() || !bytes.Equal(appendDump(&again), dump) {
-		t.Fatalf("dump %x re-encodes as %x, which does not round-trip: %v", b, dump, errReply)
+	dump := e.Dump()
+	again, err := object.ParseDump(dump, h)
+	if err != nil || !bytes.Equal(again.Dump(), dump) {
+		t.Fatalf("dump %x re-encodes as %x, which does not round-trip: %v", b, dump, err)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"math"
 
+	"phonond/fsm/expiry"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -50,7 +52,7 @@ func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	n, ok := parseInt(args[2])
+	n, ok := numeric.ParseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -65,14 +67,14 @@ func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Int(0)
 	}
-	at, passed := expiresAt(t.now()+max(n, 0)), n <= 0
+	at, passed := expiry.At(t.now()+max(n, 0)), n <= 0
 	if x.absolute {
 		at, passed = t.expiryOf(n)
 	}
 	if passed {
-		at = expiresAt(t.now())
+		at = expiry.At(t.now())
 	}
-	if !cond.allows(t.deadline(e), t.instant().clockOf(at)) {
+	if !cond.allows(t.deadline(e), t.instant().ClockOf(at)) {
 		return resp.Int(0)
 	}
 	if passed {
@@ -131,26 +133,26 @@ func persistCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func ttlCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(x expiry) int64 { return seconds(v.instant().clockOf(x) - v.now()) })
+	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return seconds(v.instant().ClockOf(x) - v.now()) })
 }
 
 func pttlCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(x expiry) int64 { return v.instant().clockOf(x) - v.now() })
+	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return v.instant().ClockOf(x) - v.now() })
 }
 
 func expiretimeCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], func(x expiry) int64 { return seconds(v.instant().unixOf(x)) })
+	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return seconds(v.instant().UnixOf(x)) })
 }
 
 func pexpiretimeCmd(v *view, args [][]byte) resp.Value {
-	return v.deadlineReply(args[1], v.instant().unixOf)
+	return v.deadlineReply(args[1], v.instant().UnixOf)
 }
 
 // seconds rounds ms to seconds.
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
 // deadlineReply implements TTL and similar commands: f converts the key's deadline to the reply.
-func (v *view) deadlineReply(key []byte, f func(expiry) int64) resp.Value {
+func (v *view) deadlineReply(key []byte, f func(expiry.Time) int64) resp.Value {
 	switch e := v.find(key); {
 	case e == nil:
 		return resp.Int(-2)

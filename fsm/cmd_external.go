@@ -44,8 +44,8 @@ func NewTable(external ...ExternalCommand) Table {
 }
 
 func (v *view) String(key string) (s string, ok bool) {
-	if e := v.find([]byte(key)); e != nil && e.isString() {
-		return e.str(), true
+	if e := v.find([]byte(key)); e != nil && e.IsString() {
+		return e.Str(), true
 	}
 	return "", false
 }

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/geo"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -43,8 +45,8 @@ var geoCommands = versionGated(group("geo",
 // parsePoint parses a longitude and a latitude.
 func parsePoint(lon, lat []byte) (p geo.Point, errReply resp.Value) {
 	var ok1, ok2 bool
-	p.Lon, ok1 = parseFloat(lon)
-	p.Lat, ok2 = parseFloat(lat)
+	p.Lon, ok1 = numeric.ParseFloat(lon)
+	p.Lat, ok2 = numeric.ParseFloat(lat)
 	switch {
 	case !ok1 || !ok2:
 		return p, resp.ErrNotFloat
@@ -56,7 +58,7 @@ func parsePoint(lon, lat []byte) (p geo.Point, errReply resp.Value) {
 
 func sixDecimals(f float64) string {
 	if math.IsInf(f, 0) {
-		return formatScore(f)
+		return numeric.FormatScore(f)
 	}
 	return strconv.FormatFloat(f, 'f', 6, 64)
 }
@@ -98,9 +100,9 @@ func geoaddCmd(t *txn, args [][]byte) resp.Value {
 	return t.addScores(args[1], o, scores, elems)
 }
 
-// point returns the coordinates of a sorted set member.
-func (z zset) point(name []byte) (p geo.Point, ok bool) {
-	score, ok := z.score(name)
+// geoPoint returns the coordinates of a sorted set member.
+func geoPoint(z object.ZSet, name []byte) (p geo.Point, ok bool) {
+	score, ok := z.Score(name)
 	if !ok {
 		return p, false
 	}
@@ -118,12 +120,12 @@ func geodistCmd(v *view, args [][]byte) resp.Value {
 			return errGeoUnit
 		}
 	}
-	z, ok := get[zset](v, args[1])
+	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	a, ok1 := z.point(args[2])
-	b, ok2 := z.point(args[3])
+	a, ok1 := geoPoint(z, args[2])
+	b, ok2 := geoPoint(z, args[3])
 	if !ok1 || !ok2 {
 		return resp.Null
 	}
@@ -144,13 +146,13 @@ func geoposCmd(v *view, args [][]byte) resp.Value {
 
 // pointReplies returns one reply per member in args: reply(point), or none if the member is missing.
 func (v *view) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
-	z, ok := get[zset](v, args[1])
+	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
-		if p, ok := z.point(name); ok {
+		if p, ok := geoPoint(z, name); ok {
 			elems[i] = reply(p)
 		} else {
 			elems[i] = none
@@ -162,5 +164,5 @@ func (v *view) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point
 func pointReply(p geo.Point) resp.Value { return resp.List(degreesReply(p.Lon), degreesReply(p.Lat)) }
 
 func degreesReply(degrees float64) resp.Value {
-	return resp.Value{Kind: resp.Double, Str: trimDecimals(strconv.FormatFloat(degrees, 'f', 17, 64))}
+	return resp.Value{Kind: resp.Double, Str: numeric.TrimDecimals(strconv.FormatFloat(degrees, 'f', 17, 64))}
 }

@@ -5,12 +5,14 @@ import (
 	"slices"
 
 	"phonond/fsm/geo"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
 // geoSearch holds the parsed arguments of GEOSEARCH and similar commands.
 type geoSearch struct {
-	z                             zset
+	z                             object.ZSet
 	area                          geo.Area
 	unit                          float64 // meters per unit of distance in replies
 	withDist, withHash, withCoord bool
@@ -23,7 +25,7 @@ type geoSearch struct {
 
 // geoResult is a point that matches a search.
 type geoResult struct {
-	zmember
+	object.Member
 	point    geo.Point
 	distance float64 // meters from the center of the search
 }
@@ -86,7 +88,7 @@ func (q *geoSearch) reply() resp.Value {
 	found := q.find()
 	elems := make([]resp.Value, len(found))
 	for i, r := range found {
-		elems[i] = resp.Str(r.name)
+		elems[i] = resp.Str(r.Name)
 		if !q.withMore() {
 			continue
 		}
@@ -95,7 +97,7 @@ func (q *geoSearch) reply() resp.Value {
 			parts = append(parts, distanceReply(r.distance/q.unit))
 		}
 		if q.withHash {
-			parts = append(parts, resp.Int64(int64(r.score)))
+			parts = append(parts, resp.Int64(int64(r.Score)))
 		}
 		if q.withCoord {
 			parts = append(parts, pointReply(r.point))
@@ -106,29 +108,29 @@ func (q *geoSearch) reply() resp.Value {
 }
 
 func (t *txn) storeFound(q *geoSearch, event string) resp.Value {
-	z := newZSet(t.hasher())
+	z := object.NewZSet(t.hasher())
 	for _, r := range q.find() {
 		if q.storeDist {
-			r.score = r.distance / q.unit
+			r.Score = r.distance / q.unit
 		}
-		z.set(r.name, r.score)
+		z.Set(r.Name, r.Score)
 	}
 	t.replaceObject(q.store, z, event)
-	return resp.Int(z.len())
+	return resp.Int(z.Len())
 }
 
 func (q *geoSearch) find() []geoResult {
-	if !q.z.exists() {
+	if !q.z.Exists() {
 		return nil
 	}
 	var found []geoResult
 	full := func() bool { return q.any && int64(len(found)) == q.count }
 	for _, scores := range q.area.Ranges() {
-		q.z.eachFrom(scores.Low, func(m zmember) bool {
-			if full() || m.score >= scores.High {
+		q.z.EachFrom(scores.Low, func(m object.Member) bool {
+			if full() || m.Score >= scores.High {
 				return false
 			}
-			p := geo.At(m.score)
+			p := geo.At(m.Score)
 			if distance, ok := q.area.Has(p); ok {
 				found = append(found, geoResult{m, p, distance})
 			}
@@ -154,7 +156,7 @@ var errGeoMember = resp.Err("ERR could not decode requested zset member")
 // parseRadius parses the arguments of GEORADIUS.
 func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[zset](v, args[1]); !ok {
+	if q.z, ok = get[object.ZSet](v, args[1]); !ok {
 		return q, resp.ErrWrongType
 	}
 	if q.area.Center, errReply = parsePoint(args[2], args[3]); errReply.IsError() {
@@ -170,11 +172,11 @@ func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply 
 // validated if the key does not exist.
 func (v *view) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[zset](v, args[1]); !ok {
+	if q.z, ok = get[object.ZSet](v, args[1]); !ok {
 		return q, resp.ErrWrongType
 	}
-	if q.z.exists() {
-		if q.area.Center, ok = q.z.point(args[2]); !ok {
+	if q.z.Exists() {
+		if q.area.Center, ok = geoPoint(q.z, args[2]); !ok {
 			return q, errGeoMember
 		}
 		if errReply = q.parseCircle(args[3], args[4]); errReply.IsError() {
@@ -207,7 +209,7 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 // parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
 func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[zset](v, args[key]); !ok {
+	if q.z, ok = get[object.ZSet](v, args[key]); !ok {
 		return q, resp.ErrWrongType
 	}
 	stores, name := key > 1, string(args[0])
@@ -221,7 +223,7 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 		switch a, left := args[0], len(args)-1; {
 		case used > 0:
 		case is(a, "FROMMEMBER") && left >= 1 && !point:
-			if q.area.Center, ok = q.z.point(args[1]); !ok && q.z.exists() {
+			if q.area.Center, ok = geoPoint(q.z, args[1]); !ok && q.z.Exists() {
 				return q, errGeoMember
 			}
 			member, used = true, 2
@@ -266,7 +268,7 @@ func (q *geoSearch) parseOption(args [][]byte) (used int, errReply resp.Value) {
 		q.sorted, q.desc = true, true
 	case is(a, "COUNT") && len(args) > 1:
 		var ok bool
-		if q.count, ok = parseInt(args[1]); !ok {
+		if q.count, ok = numeric.ParseInt(args[1]); !ok {
 			return 0, resp.ErrNotInteger
 		}
 		if q.count <= 0 {
@@ -308,7 +310,7 @@ func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (errReply resp.
 	negative := false
 	for _, l := range lengths {
 		var ok bool
-		if *l.meters, ok = parseFloat(l.arg); !ok {
+		if *l.meters, ok = numeric.ParseFloat(l.arg); !ok {
 			return resp.Err("ERR need numeric " + l.name)
 		}
 		negative = negative || *l.meters < 0

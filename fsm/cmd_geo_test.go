@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -100,8 +101,8 @@ func TestGeoSearchMatchesRedis(t *testing.T) {
 				continue
 			}
 			differ++
-			a, _ := parseFloat(got.Elems[i].Str)
-			if b, _ := parseFloat(want.Elems[i].Str); math.Abs(a-b) > 1e-9*b {
+			a, _ := numeric.ParseFloat(got.Elems[i].Str)
+			if b, _ := numeric.ParseFloat(want.Elems[i].Str); math.Abs(a-b) > 1e-9*b {
 				t.Fatalf("%q: stored distance = %v, want %v", area, a, b)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"strconv"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -20,7 +22,7 @@ var hashCommands = group("hash",
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "Returns the values of several fields of a hash.").
 		flags(command.Fast).since("2.0.0").complexity("O(M*log(N))"),
 	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").since("2.0.0").complexity("O(N)"),
-	write("hdel", -3, 1, removeElementsCmd[hash]("hdel"), "key field [field ...]", "Deletes fields of a hash, and returns the number deleted.").
+	write("hdel", -3, 1, removeElementsCmd[object.Hash]("hdel"), "key field [field ...]", "Deletes fields of a hash, and returns the number deleted.").
 		flags(command.Fast).since("2.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("hexists", 3, 1, with(hexistsCmd), "key field", "Reports whether a hash has a field.").
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(log(N))"),
@@ -38,20 +40,6 @@ var hashCommands = group("hash",
 	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Returns random fields of a hash.").
 		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 )
-
-// hash is the Redis hash type: a map from field to value.
-type hash struct{ elements[string] }
-
-func (hash) kind() kind { return kindHash }
-
-func newHash(h hasher) hash { return hash{newElements[string](h)} }
-
-// edit returns a writable copy of the hash: see [collection].
-func (h hash) edit(t *txn) hash {
-	return editing(t, hash{h.elements.edit(t.hasher(), t.canEditInPlace(h))})
-}
-
-func (h hash) field(name []byte) (string, bool) { return h.get(name) }
 
 func hsetCmd(t *txn, args [][]byte) resp.Value {
 	added, errReply := t.setFields("hset", args)
@@ -72,13 +60,13 @@ func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Va
 	if len(args)%2 != 0 {
 		return 0, resp.ErrArity(name)
 	}
-	h, ok := get[hash](&t.view, args[1])
+	h, ok := get[object.Hash](&t.view, args[1])
 	if !ok {
 		return 0, resp.ErrWrongType
 	}
-	h = h.edit(t)
+	h = edit(t, h)
 	for i := 2; i < len(args); i += 2 {
-		if h.set(string(args[i]), string(args[i+1])) {
+		if h.Set(string(args[i]), string(args[i+1])) {
 			added++
 		}
 	}
@@ -86,8 +74,8 @@ func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Va
 	return added, resp.Value{}
 }
 
-func hsetnxCmd(t *txn, h hash, args [][]byte) resp.Value {
-	if _, ok := h.field(args[2]); ok {
+func hsetnxCmd(t *txn, h object.Hash, args [][]byte) resp.Value {
+	if _, ok := h.Get(args[2]); ok {
 		return resp.Int(0)
 	}
 	t.setField(args[1], h, args[2], string(args[3]), "hset")
@@ -95,129 +83,97 @@ func hsetnxCmd(t *txn, h hash, args [][]byte) resp.Value {
 }
 
 // setField stores a field of the hash under key, and emits a keyspace event.
-func (t *txn) setField(key []byte, h hash, name []byte, value, event string) {
-	h = h.edit(t)
-	h.set(string(name), value)
+func (t *txn) setField(key []byte, h object.Hash, name []byte, value, event string) {
+	h = edit(t, h)
+	h.Set(string(name), value)
 	t.setObject(key, h, event)
 }
 
-func hgetCmd(h hash, args [][]byte) resp.Value { return h.reply(args[2]) }
+func hgetCmd(h object.Hash, args [][]byte) resp.Value { return fieldReply(h, args[2]) }
 
-func (h hash) reply(name []byte) resp.Value {
-	if s, ok := h.field(name); ok {
+func fieldReply(h object.Hash, name []byte) resp.Value {
+	if s, ok := h.Get(name); ok {
 		return resp.Str(s)
 	}
 	return resp.Null
 }
 
-func hmgetCmd(h hash, args [][]byte) resp.Value {
+func hmgetCmd(h object.Hash, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
-		elems[i] = h.reply(name)
+		elems[i] = fieldReply(h, name)
 	}
 	return resp.List(elems...)
 }
 
-func hgetallCmd(h hash, _ [][]byte) resp.Value {
-	return h.fields(resp.Map, func(elems []resp.Value, name, value string) []resp.Value {
+func hgetallCmd(h object.Hash, _ [][]byte) resp.Value {
+	return fieldsReply(h, resp.Map, func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	})
 }
 
-func hkeysCmd(h hash, _ [][]byte) resp.Value {
-	return h.fields(resp.Array, func(elems []resp.Value, name, _ string) []resp.Value {
+func hkeysCmd(h object.Hash, _ [][]byte) resp.Value {
+	return fieldsReply(h, resp.Array, func(elems []resp.Value, name, _ string) []resp.Value {
 		return append(elems, resp.Str(name))
 	})
 }
 
-func hvalsCmd(h hash, _ [][]byte) resp.Value {
-	return h.fields(resp.Array, func(elems []resp.Value, _, value string) []resp.Value {
+func hvalsCmd(h object.Hash, _ [][]byte) resp.Value {
+	return fieldsReply(h, resp.Array, func(elems []resp.Value, _, value string) []resp.Value {
 		return append(elems, resp.Str(value))
 	})
 }
 
-// fields builds a reply of kind k by calling emit for each field.
-func (h hash) fields(k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
-	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.len())}
+// fieldsReply builds a reply of kind k by calling emit for each field.
+func fieldsReply(h object.Hash, k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
+	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.Len())}
 	switch {
-	case int64(h.len()) > DefaultEncodingLimits.HashEntries:
-		for name, value := range h.each {
+	case int64(h.Len()) > DefaultEncodingLimits.HashEntries:
+		for name, value := range h.Each {
 			reply.Elems = emit(reply.Elems, name, value)
 		}
-	case h.len() > 0:
-		for _, n := range h.listed(byName) {
-			reply.Elems = emit(reply.Elems, n.name, n.val)
+	case h.Len() > 0:
+		for _, n := range h.Listed(object.ByName) {
+			reply.Elems = emit(reply.Elems, n.Name, n.Value)
 		}
 	}
 	return reply
 }
 
-func hexistsCmd(h hash, args [][]byte) resp.Value {
-	_, found := h.field(args[2])
+func hexistsCmd(h object.Hash, args [][]byte) resp.Value {
+	_, found := h.Get(args[2])
 	return resp.Flag(found)
 }
 
-func hlenCmd(h hash, _ [][]byte) resp.Value { return resp.Int(h.len()) }
+func hlenCmd(h object.Hash, _ [][]byte) resp.Value { return resp.Int(h.Len()) }
 
-func hstrlenCmd(h hash, args [][]byte) resp.Value {
-	s, _ := h.field(args[2])
+func hstrlenCmd(h object.Hash, args [][]byte) resp.Value {
+	s, _ := h.Get(args[2])
 	return resp.Int(len(s))
 }
 
 func hscanCmd(v *view, args [][]byte) resp.Value {
-	h, ok := get[hash](v, args[1])
+	h, ok := get[object.Hash](v, args[1])
 	if !ok {
 		return scanWrongType(args)
 	}
-	return scanElements(v, h.elements, args, h.encoding(&DefaultEncodingLimits) == "listpack", byName, func(elems []resp.Value, name, value string) []resp.Value {
+	return scanElements(v, h.Elements, args, encodingOf(h, &DefaultEncodingLimits) == "listpack", object.ByName, func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	})
 }
 
-func (h hash) encoding(p *EncodingLimits) string {
-	if int64(h.len()) > p.HashEntries {
-		return "hashtable"
-	}
-	for name, value := range h.each {
-		if int64(max(len(name), len(value))) > p.HashValue {
-			return "hashtable"
-		}
-	}
-	return "listpack"
-}
-
-func (h hash) encode(e *encoder) {
-	h.each(func(name, value string) bool {
-		e.string(name)
-		e.string(value)
-		return e.err == nil
-	})
-}
-
-func decodeHash(d *snapshotReader, n uint64, hs hasher) object {
-	h := newHash(hs)
-	for range n {
-		field, value := d.string(), d.string()
-		d.ordered(h.load(field, value), "field")
-		if d.err != nil {
-			return nil
-		}
-	}
-	return h
-}
-
 func hincrbyCmd(t *txn, args [][]byte) resp.Value {
-	by, ok := parseInt(args[3])
+	by, ok := numeric.ParseInt(args[3])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	h, ok := get[hash](&t.view, args[1])
+	h, ok := get[object.Hash](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
 	n := int64(0)
-	if s, found := h.field(args[2]); found {
-		if n, ok = parseInt(s); !ok {
+	if s, found := h.Get(args[2]); found {
+		if n, ok = numeric.ParseInt(s); !ok {
 			return resp.ErrHashNotInt
 		}
 	}
@@ -230,30 +186,30 @@ func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
-	by, ok := parseLongDouble(args[3])
+	by, ok := numeric.ParseLongDouble(args[3])
 	switch {
 	case !ok:
 		return resp.ErrNotFloat
 	case by.IsInf():
 		return resp.Err("ERR value is NaN or Infinity")
 	}
-	h, ok := get[hash](&t.view, args[1])
+	h, ok := get[object.Hash](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	s, found := h.field(args[2])
+	s, found := h.Get(args[2])
 	if !found {
 		s = "0"
 	}
-	value, ok := parseLongDouble(s)
+	value, ok := numeric.ParseLongDouble(s)
 	if !ok {
 		return resp.ErrHashNotFloat
 	}
-	sum, ok := addLongDouble(value, by)
+	sum, ok := numeric.AddLongDouble(value, by)
 	if !ok {
 		return resp.ErrNaN
 	}
-	s = formatLongDouble(sum)
+	s = numeric.FormatLongDouble(sum)
 	t.setField(args[1], h, args[2], s, "hincrbyfloat")
 	return resp.Str(s)
 }
@@ -263,11 +219,11 @@ func hrandfieldCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	h, ok := get[hash](v, args[1])
+	h, ok := get[object.Hash](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return randomElements(v, h.elements, randomOptions, func(value string) resp.Value { return resp.Str(value) })
+	return randomElements(v, h.Elements, randomOptions, func(value string) resp.Value { return resp.Str(value) })
 }
 
 // randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
@@ -283,7 +239,7 @@ func parseRandomOptions(args [][]byte, option string) (d randomOptions, errReply
 	if len(args) == 2 {
 		return randomOptions{one: true, count: 1}, resp.Value{}
 	}
-	n, ok := parseInt(args[2])
+	n, ok := numeric.ParseInt(args[2])
 	switch {
 	case len(args) > 3 && option == "":
 		return d, resp.ErrSyntax
@@ -308,8 +264,8 @@ var (
 )
 
 // randomElements replies with random elements of a collection.
-func randomElements[V any](v *view, d elements[V], want randomOptions, value func(V) resp.Value) resp.Value {
-	if !d.exists() {
+func randomElements[V any](v *view, d object.Elements[V], want randomOptions, value func(V) resp.Value) resp.Value {
+	if !d.Exists() {
 		if want.one {
 			return resp.Null
 		}
@@ -317,15 +273,15 @@ func randomElements[V any](v *view, d elements[V], want randomOptions, value fun
 	}
 	r := v.random()
 	if want.one {
-		return resp.Str(d.at(r.next()).name)
+		return resp.Str(d.At(r.Next()).Name)
 	}
 	var elems []resp.Value
 	bytes := 0
-	add := func(n element[V]) {
-		elems = append(elems, resp.Str(n.name))
-		bytes += len(n.name)
+	add := func(n object.Element[V]) {
+		elems = append(elems, resp.Str(n.Name))
+		bytes += len(n.Name)
 		if want.values {
-			val := value(n.val)
+			val := value(n.Value)
 			elems = append(elems, val)
 			bytes += len(val.Str)
 		}
@@ -335,12 +291,12 @@ func randomElements[V any](v *view, d elements[V], want randomOptions, value fun
 		return errRandomTooMany
 	case want.count < 0:
 		for range -want.count {
-			if add(d.at(r.next())); bytes > maxRandomBytes {
+			if add(d.At(r.Next())); bytes > maxRandomBytes {
 				return errRandomTooMany
 			}
 		}
 	default:
-		for _, n := range d.sample(r, int(min(want.count, int64(d.len())))) {
+		for _, n := range d.Sample(r, int(min(want.count, int64(d.Len())))) {
 			add(n)
 		}
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"strconv"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -73,7 +74,7 @@ func existsCmd(v *view, args [][]byte) resp.Value {
 
 func typeCmd(v *view, args [][]byte) resp.Value {
 	if e := v.find(args[1]); e != nil {
-		return resp.Status(e.kind().String())
+		return resp.Status(e.Kind().String())
 	}
 	return resp.Status("none")
 }
@@ -121,7 +122,7 @@ func (t *txn) overwriteIn(db int, key []byte, e record) {
 
 // ParseDB parses a database index. errReply is set if it is invalid.
 func ParseDB(arg []byte) (db int, errReply resp.Value) {
-	n, ok := parseInt(arg)
+	n, ok := numeric.ParseInt(arg)
 	switch {
 	case !ok:
 		return 0, resp.ErrNotInteger
@@ -186,7 +187,7 @@ func moveCmd(t *txn, args [][]byte) resp.Value {
 
 func dbsizeCmd(v *view, _ [][]byte) resp.Value {
 	d := v.database(v.db)
-	return resp.Int(d.keys.len() - d.expiries.countExpired(v.instant()))
+	return resp.Int(d.keys.Len() - d.expiries.CountExpired(v.instant()))
 }
 
 func flushdbCmd(t *txn, args [][]byte) resp.Value {
@@ -222,16 +223,16 @@ const randomkeyTries = 100
 
 func randomkeyCmd(v *view, _ [][]byte) resp.Value {
 	keys := v.database(v.db).keys
-	if keys.len() == 0 {
+	if keys.Len() == 0 {
 		return resp.Null
 	}
 	r := v.random()
 	for range randomkeyTries {
-		if n := keys.at(r.next()); !v.expired(&n.val) {
-			return resp.Str(n.key)
+		if n := keys.At(r.Next()); !v.expired(&n.Val) {
+			return resp.Str(n.Key)
 		}
 	}
-	for key, e := range keys.each {
+	for key, e := range keys.Each {
 		if !v.expired(&e) {
 			return resp.Str(key)
 		}
@@ -262,6 +263,6 @@ func swapdbCmd(t *txn, args [][]byte) resp.Value {
 
 // parseInt32 parses a number that fits into C's int.
 func parseInt32(arg []byte) (int, bool) {
-	n, ok := parseInt(arg)
+	n, ok := numeric.ParseInt(arg)
 	return int(n), ok && n == int64(int32(n))
 }

@@ -92,41 +92,6 @@ func TestScanVisitsStableKeysExactlyOnce(t *testing.T) {
 	}
 }
 
-func TestDictHandlesHashCollisions(t *testing.T) {
-	d := newDict(hasher{1, 2}, func(n *item[int]) int64 { return int64(len(n.key) + n.val) })
-	h := d.hash.sum([]byte("a"))
-	// 48-bit collisions are impractical to find, so build a collision chain by hand.
-	chain := insert(nil, "a", 1)
-	for i, key := range []string{"c", "b"} {
-		chain = insert(chain, key, i+2)
-	}
-	d.tree.Set(h, chain)
-	d.n, d.bytes = 3, 3+1+2+3
-	if !d.delete([]byte("a")) || d.has([]byte("a")) || d.len() != 2 {
-		t.Fatal("colliding key a was not deleted")
-	}
-	if !d.set("a", 9) || d.set("a", 10) || d.get([]byte("a")).val != 10 || d.len() != 3 {
-		t.Fatal("colliding key a was not reinserted")
-	}
-	if d.bytes != 3+10+2+3 {
-		t.Fatalf("dict size = %d bytes, want 18", d.bytes)
-	}
-	var names []string
-	d.each(func(key string, _ int) bool {
-		names = append(names, key)
-		return true
-	})
-	if got := strings.Join(names, ""); got != "abc" {
-		t.Fatalf("iteration order = %q, want abc", got)
-	}
-	large := largeData(d)
-	for count := range 4 {
-		if n := len(large.elements().sample(&random{7}, count)); n != count {
-			t.Fatalf("sample returned %d items, want %d", n, count)
-		}
-	}
-}
-
 // An offset near 2^63 must be rejected too, although the end of the field overflows int64.
 func TestBitOffsetBeyondMaxStringIsRejected(t *testing.T) {
 	r := newHarness(t)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -37,75 +38,47 @@ var listCommands = group("list",
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 
-// end selects the left or right end of a list.
-type end bool
-
-const (
-	left  end = false
-	right end = true
-)
-
 // pushed and popped return the keyspace events of a push and a pop.
 
-func (e end) pushed() string {
-	if e == left {
+func pushEvent(e object.End) string {
+	if e == object.Left {
 		return "lpush"
 	}
 	return "rpush"
 }
 
-func (e end) popped() string {
-	if e == left {
+func popEvent(e object.End) string {
+	if e == object.Left {
 		return "lpop"
 	}
 	return "rpop"
 }
 
-func (list) encoding(*EncodingLimits) string { return "quicklist" }
+func lpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, object.Left, false) }
+func rpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, object.Right, false) }
+func lpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, object.Left, true) }
+func rpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, object.Right, true) }
 
-func (l list) encode(e *encoder) {
-	l.each(0, func(_ int, element string) bool {
-		e.string(element)
-		return e.err == nil
-	})
-}
-
-func decodeList(d *snapshotReader, n uint64) object {
-	l := newList()
-	for range n {
-		l.append(d.string())
-		if d.err != nil {
-			return nil
-		}
-	}
-	return l
-}
-
-func lpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, left, false) }
-func rpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, right, false) }
-func lpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, left, true) }
-func rpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, right, true) }
-
-func (t *txn) push(args [][]byte, at end, onlyIfExists bool) resp.Value {
-	l, ok := get[list](&t.view, args[1])
+func (t *txn) push(args [][]byte, at object.End, onlyIfExists bool) resp.Value {
+	l, ok := get[object.List](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case onlyIfExists && l.len() == 0:
+	case onlyIfExists && l.Len() == 0:
 		return resp.Int(0)
 	}
-	l = l.edit(t)
+	l = edit(t, l)
 	for _, element := range args[2:] {
-		l.push(at, string(element))
+		l.Push(at, string(element))
 	}
-	t.setObject(args[1], l, at.pushed())
-	return resp.Int(l.len())
+	t.setObject(args[1], l, pushEvent(at))
+	return resp.Int(l.Len())
 }
 
-func lpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("lpop", args, left) }
-func rpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("rpop", args, right) }
+func lpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("lpop", args, object.Left) }
+func rpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("rpop", args, object.Right) }
 
-func (t *txn) pop(name string, args [][]byte, at end) resp.Value {
+func (t *txn) pop(name string, args [][]byte, at object.End) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrArity(name)
 	}
@@ -113,13 +86,13 @@ func (t *txn) pop(name string, args [][]byte, at end) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	l, ok := get[list](&t.view, args[1])
+	l, ok := get[object.List](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case l.len() == 0 && len(args) == 3:
+	case l.Len() == 0 && len(args) == 3:
 		return resp.NullArray
-	case l.len() == 0:
+	case l.Len() == 0:
 		return resp.Null
 	case count == 0:
 		return resp.EmptyArray
@@ -132,13 +105,13 @@ func (t *txn) pop(name string, args [][]byte, at end) resp.Value {
 }
 
 // popElements removes up to count elements from an end of a list that is not empty.
-func (t *txn) popElements(key []byte, l list, at end, count int64) []resp.Value {
-	l = l.edit(t)
-	elems := make([]resp.Value, min(count, int64(l.len())))
+func (t *txn) popElements(key []byte, l object.List, at object.End, count int64) []resp.Value {
+	l = edit(t, l)
+	elems := make([]resp.Value, min(count, int64(l.Len())))
 	for i := range elems {
-		elems[i] = resp.Str(l.pop(at))
+		elems[i] = resp.Str(l.Pop(at))
 	}
-	t.setObject(key, l, at.popped())
+	t.setObject(key, l, popEvent(at))
 	return elems
 }
 
@@ -147,20 +120,20 @@ func lrangeCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	l, ok := get[list](v, args[1])
+	l, ok := get[object.List](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	from, to := clampRange(start, stop, l.len())
+	from, to := clampRange(start, stop, l.Len())
 	if from > to {
 		return resp.EmptyArray
 	}
 	elems := make([]resp.Value, 0, to-from+1)
-	l.each(from, func(i int, element string) bool {
+	l.Each(from, func(i int, element string) bool {
 		elems = append(elems, resp.Str(element))
 		return i < to
 	})
 	return resp.List(elems...)
 }
 
-func llenCmd(l list, _ [][]byte) resp.Value { return resp.Int(l.len()) }
+func llenCmd(l object.List, _ [][]byte) resp.Value { return resp.Int(l.Len()) }

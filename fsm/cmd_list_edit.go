@@ -3,49 +3,51 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
-func lindexCmd(l list, args [][]byte) resp.Value {
-	if l.len() == 0 {
+func lindexCmd(l object.List, args [][]byte) resp.Value {
+	if l.Len() == 0 {
 		return resp.Null
 	}
-	i, ok := parseInt(args[2])
+	i, ok := numeric.ParseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	if element, ok := l.at(i); ok {
+	if element, ok := l.At(i); ok {
 		return resp.Str(element)
 	}
 	return resp.Null
 }
 
-func lsetCmd(t *txn, l list, args [][]byte) resp.Value {
-	if l.len() == 0 {
+func lsetCmd(t *txn, l object.List, args [][]byte) resp.Value {
+	if l.Len() == 0 {
 		return resp.ErrNoSuchKey
 	}
-	i, ok := parseInt(args[2])
+	i, ok := numeric.ParseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	if _, ok := l.at(i); !ok {
+	if _, ok := l.At(i); !ok {
 		return resp.ErrOutOfRange
 	}
 	if i < 0 {
-		i += int64(l.len())
+		i += int64(l.Len())
 	}
-	l = l.edit(t)
-	l.set(i, string(args[3]))
+	l = edit(t, l)
+	l.Set(i, string(args[3]))
 	t.setObject(args[1], l, "lset")
 	return resp.OK
 }
 
 func lremCmd(t *txn, args [][]byte) resp.Value {
-	count, ok := parseInt(args[2])
+	count, ok := numeric.ParseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	l, ok := get[list](&t.view, args[1])
+	l, ok := get[object.List](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -61,9 +63,9 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 		if limit = -count; limit < 0 {
 			limit = math.MaxInt64
 		}
-		l.eachBack(l.len()-1, visit)
+		l.EachBack(l.Len()-1, visit)
 	} else {
-		l.each(0, visit)
+		l.Each(0, visit)
 	}
 	if len(found) == 0 {
 		return resp.Int(0)
@@ -72,7 +74,7 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 	for _, i := range found {
 		gone[i] = true
 	}
-	t.setObject(args[1], l.rebuild(func(i int, e string, put func(string)) {
+	t.setObject(args[1], l.Rebuild(func(i int, e string, put func(string)) {
 		if !gone[i] {
 			put(e)
 		}
@@ -80,30 +82,20 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(len(found))
 }
 
-// rebuild returns a new list. For each element of l, in order, f calls put with the elements that replace it.
-func (l list) rebuild(f func(i int, element string, put func(string))) list {
-	r := newList()
-	l.each(0, func(i int, element string) bool {
-		f(i, element, r.append)
-		return true
-	})
-	return r
-}
-
 func linsertCmd(t *txn, args [][]byte) resp.Value {
 	after := is(args[2], "AFTER")
 	if !after && !is(args[2], "BEFORE") {
 		return resp.ErrSyntax
 	}
-	l, ok := get[list](&t.view, args[1])
+	l, ok := get[object.List](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case l.len() == 0:
+	case l.Len() == 0:
 		return resp.Int(0)
 	}
 	pivot, done := string(args[3]), false
-	r := l.rebuild(func(_ int, e string, put func(string)) {
+	r := l.Rebuild(func(_ int, e string, put func(string)) {
 		if done || e != pivot {
 			put(e)
 			return
@@ -121,7 +113,7 @@ func linsertCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(-1)
 	}
 	t.setObject(args[1], r, "linsert")
-	return resp.Int(r.len())
+	return resp.Int(r.Len())
 }
 
 func ltrimCmd(t *txn, args [][]byte) resp.Value {
@@ -129,30 +121,30 @@ func ltrimCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	l, ok := get[list](&t.view, args[1])
+	l, ok := get[object.List](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case l.len() == 0:
+	case l.Len() == 0:
 		return resp.OK
 	}
-	from, to := clampRange(start, stop, l.len())
-	if kept := to - from + 1; kept < l.len()/2 {
-		r := newList()
-		l.each(from, func(i int, element string) bool {
+	from, to := clampRange(start, stop, l.Len())
+	if kept := to - from + 1; kept < l.Len()/2 {
+		r := object.NewList()
+		l.Each(from, func(i int, element string) bool {
 			if i <= to {
-				r.push(right, element)
+				r.Push(object.Right, element)
 			}
 			return i < to
 		})
 		t.setObject(args[1], r, "ltrim")
 	} else {
-		l = l.edit(t)
-		for range l.len() - 1 - to {
-			l.pop(right)
+		l = edit(t, l)
+		for range l.Len() - 1 - to {
+			l.Pop(object.Right)
 		}
 		for range from {
-			l.pop(left)
+			l.Pop(object.Left)
 		}
 		t.setObject(args[1], l, "ltrim")
 	}
@@ -168,7 +160,7 @@ func lposCmd(v *view, args [][]byte) resp.Value {
 		var ok bool
 		switch arg := args[i+1]; {
 		case is(args[i], "RANK"):
-			if rank, ok = parseInt(arg); !ok {
+			if rank, ok = numeric.ParseInt(arg); !ok {
 				return resp.ErrNotInteger
 			}
 			if rank == 0 {
@@ -186,11 +178,11 @@ func lposCmd(v *view, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	l, ok := get[list](v, args[1])
+	l, ok := get[object.List](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	found := l.positions(string(args[2]), rank, count, maxLen)
+	found := listPositions(l, string(args[2]), rank, count, maxLen)
 	switch {
 	case count >= 0:
 		return resp.List(found...)
@@ -200,13 +192,13 @@ func lposCmd(v *view, args [][]byte) resp.Value {
 	return found[0]
 }
 
-// positions returns the positions of an element. It skips the first rank-1 occurrences, and
+// listPositions returns the positions of an element. It skips the first rank-1 occurrences, and
 // searches from the end if rank is negative. It returns count positions (0 for all, -1 for a single
 // one), and compares at most maxLen elements (0 for all).
-func (l list) positions(element string, rank, count, maxLen int64) (found []resp.Value) {
-	each, from, skip := l.each, 0, rank-1
+func listPositions(l object.List, element string, rank, count, maxLen int64) (found []resp.Value) {
+	each, from, skip := l.Each, 0, rank-1
 	if rank < 0 {
-		each, from, skip = l.eachBack, l.len()-1, -rank-1
+		each, from, skip = l.EachBack, l.Len()-1, -rank-1
 	}
 	if rank == math.MinInt64 { // -rank overflows; Redis then skips no matches
 		skip = 0
@@ -239,43 +231,43 @@ func lmoveCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func rpoplpushCmd(t *txn, args [][]byte) resp.Value {
-	return t.moveElement(args[1], args[2], right, left)
+	return t.moveElement(args[1], args[2], object.Right, object.Left)
 }
 
-func parseEnd(arg []byte) (e end, ok bool) {
+func parseEnd(arg []byte) (e object.End, ok bool) {
 	switch {
 	case is(arg, "LEFT"):
-		return left, true
+		return object.Left, true
 	case is(arg, "RIGHT"):
-		return right, true
+		return object.Right, true
 	}
-	return left, false
+	return object.Left, false
 }
 
-func (t *txn) moveElement(source, destination []byte, from, to end) resp.Value {
-	src, ok := get[list](&t.view, source)
+func (t *txn) moveElement(source, destination []byte, from, to object.End) resp.Value {
+	src, ok := get[object.List](&t.view, source)
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case src.len() == 0:
+	case src.Len() == 0:
 		return resp.Null
 	}
-	dst, ok := get[list](&t.view, destination)
+	dst, ok := get[object.List](&t.view, destination)
 	if !ok {
 		return resp.ErrWrongType
 	}
-	src = src.edit(t)
-	element := src.pop(from)
+	src = edit(t, src)
+	element := src.Pop(from)
 	if string(source) == string(destination) {
-		src.push(to, element)
-		t.setObject(source, src, to.pushed())
-		t.notify(EventList, from.popped(), source)
+		src.Push(to, element)
+		t.setObject(source, src, pushEvent(to))
+		t.notify(EventList, popEvent(from), source)
 		return resp.Str(element)
 	}
-	dst = dst.edit(t)
-	dst.push(to, element)
-	t.setObject(destination, dst, to.pushed())
-	t.setObject(source, src, from.popped())
+	dst = edit(t, dst)
+	dst.Push(to, element)
+	t.setObject(destination, dst, pushEvent(to))
+	t.setObject(source, src, popEvent(from))
 	return resp.Str(element)
 }
 
@@ -284,7 +276,7 @@ func lmpopCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	key, l, none := firstExisting[list](&t.view, p.keys)
+	key, l, none := firstExisting[object.List](&t.view, p.keys)
 	if key == nil {
 		return none
 	}
@@ -294,22 +286,22 @@ func lmpopCmd(t *txn, args [][]byte) resp.Value {
 // multiPop holds the parsed arguments of LMPOP, ZMPOP and their blocking variants.
 type multiPop struct {
 	keys  [][]byte
-	at    end
+	at    object.End
 	count int64
 }
 
 // parseMultiPop parses "numkeys key [key ...] leftWord|rightWord [COUNT count]".
 func parseMultiPop(args [][]byte, leftWord, rightWord string) (p multiPop, errReply resp.Value) {
-	n, ok := parseInt(args[0])
+	n, ok := numeric.ParseInt(args[0])
 	switch {
 	case !ok || n <= 0:
 		return p, errAtLeast("numkeys")
 	case n >= int64(len(args)-1) || !is(args[1+n], leftWord) && !is(args[1+n], rightWord):
 		return p, resp.ErrSyntax
 	}
-	p, rest := multiPop{args[1 : 1+n], end(is(args[1+n], rightWord)), 1}, args[2+n:]
+	p, rest := multiPop{args[1 : 1+n], object.End(is(args[1+n], rightWord)), 1}, args[2+n:]
 	if len(rest) >= 2 && is(rest[0], "COUNT") {
-		if p.count, ok = parseInt(rest[1]); !ok || p.count <= 0 {
+		if p.count, ok = numeric.ParseInt(rest[1]); !ok || p.count <= 0 {
 			return p, errAtLeast("count")
 		}
 		rest = rest[2:]

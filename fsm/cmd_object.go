@@ -2,6 +2,9 @@ package fsm
 
 import (
 	"phonond/fsm/hyperloglog"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
+	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -25,10 +28,10 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	if v.tx != nil && v.untracked.applyingIndex != 0 { // inside a log entry, the reply must be the same on all replicas
 		p, how = &DefaultEncodingLimits, storedWhole
 	}
-	if !e.isString() {
-		return resp.Str(e.obj().encoding(p))
+	if !e.IsString() {
+		return resp.Str(encodingOf(e.Object(), p))
 	}
-	return resp.Str(stringEncoding(e.str(), how))
+	return resp.Str(stringEncoding(e.Str(), how))
 }
 
 func objectRefcountCmd(v *view, args [][]byte) resp.Value { return v.objectNumber(args[2], 1) }
@@ -87,8 +90,8 @@ var FixedEncodingLimits = []struct {
 	Name  string
 	Value int
 }{
-	{"stream-node-max-entries", blockEntries},
-	{"stream-node-max-bytes", blockBytes},
+	{"stream-node-max-entries", stream.BlockEntries},
+	{"stream-node-max-bytes", stream.BlockBytes},
 	{"hll-sparse-max-bytes", hyperloglog.MaxSparse},
 }
 
@@ -122,11 +125,48 @@ func (m revision) at(version uint64) revision {
 	return m&revisionForm | revision(version)&^revisionForm
 }
 
+// encodingOf returns the encoding that Redis would use for a value that is not a string.
+func encodingOf(o object.Object, p *EncodingLimits) string {
+	switch o := o.(type) {
+	case object.Hash:
+		if isCompact(o.Elements, p.HashEntries, func(name, value string) bool { return int64(max(len(name), len(value))) <= p.HashValue }) {
+			return "listpack"
+		}
+	case object.Set:
+		if isCompact(o.Elements, p.SetEntries, func(name string, _ struct{}) bool { _, ok := numeric.ParseInt(name); return ok }) {
+			return "intset"
+		}
+	case object.ZSet:
+		if isCompact(o.Scores, p.ZSetEntries, func(name string, _ float64) bool { return int64(len(name)) <= p.ZSetValue }) {
+			return "listpack"
+		}
+		return "skiplist"
+	case object.List:
+		return "quicklist"
+	case *stream.Stream:
+		return "stream"
+	}
+	return "hashtable"
+}
+
+// isCompact reports whether there are at most limit elements, all of which fit.
+func isCompact[V any](e object.Elements[V], limit int64, fits func(name string, val V) bool) bool {
+	if int64(e.Len()) > limit {
+		return false
+	}
+	for name, val := range e.Each {
+		if !fits(name, val) {
+			return false
+		}
+	}
+	return true
+}
+
 // embeddedBytes is the longest string that Redis stores in one allocation with its header.
 const embeddedBytes = 44
 
 func stringEncoding(s string, how revision) string {
-	if _, ok := parseInt(s); ok && how == storedWhole {
+	if _, ok := numeric.ParseInt(s); ok && how == storedWhole {
 		return "int"
 	}
 	if len(s) <= embeddedBytes && how != editedInPlace {

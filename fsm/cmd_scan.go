@@ -4,10 +4,17 @@ import (
 	"bytes"
 	"strconv"
 
+	"phonond/fsm/dict"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
+
+// CursorBits is the number of low bits of a SCAN cursor that hold the key hash. A scan across groups stores the
+// current group in the higher bits.
+const CursorBits = dict.HashBits
 
 var scanCommands = group("generic",
 	read("keys", 2, 0, keysCmd, "pattern", "Returns the names of all keys that match a pattern.").
@@ -33,9 +40,9 @@ func keysCmd(v *view, args [][]byte) resp.Value {
 	all := glob.All(pattern)
 	var names []resp.Value
 	if all { // preallocate: regrowing a slice of millions of elements would stall the process
-		names = make([]resp.Value, 0, v.database(v.db).keys.len())
+		names = make([]resp.Value, 0, v.database(v.db).keys.Len())
 	}
-	for key, e := range v.database(v.db).keys.each {
+	for key, e := range v.database(v.db).keys.Each {
 		if !v.expired(&e) && v.isListed(key) && (all || glob.Match(pattern, key)) {
 			names = append(names, resp.Str(key))
 		}
@@ -53,8 +60,8 @@ func scanCmd(v *view, args [][]byte) resp.Value {
 		return errReply
 	}
 	var names []resp.Value
-	next := v.database(v.db).keys.scan(cursor, o.count, func(key string, e record) {
-		if !v.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.kind().String() == o.kind) {
+	next := v.database(v.db).keys.Scan(cursor, o.count, func(key string, e record) {
+		if !v.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.Kind().String() == o.kind) {
 			names = append(names, resp.Str(key))
 		}
 	})
@@ -100,7 +107,7 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Va
 		}
 		switch name, arg := args[i], args[i+1]; {
 		case is(name, "COUNT"):
-			n, ok := parseInt(arg)
+			n, ok := numeric.ParseInt(arg)
 			if !ok {
 				return o, resp.ErrNotInteger
 			}
@@ -122,14 +129,14 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Va
 
 // scanElements implements HSCAN, SSCAN and ZSCAN. If whole is true, Redis would use a compact encoding, and the
 // first call returns the whole collection regardless of COUNT. A collection returned whole is sorted by order: see
-// [elements.listed]. emit appends one element to the reply.
-func scanElements[V any](v *view, d elements[V], args [][]byte, whole bool, order func(a, b element[V]) int,
+// [object.Elements.Listed]. emit appends one element to the reply.
+func scanElements[V any](v *view, d object.Elements[V], args [][]byte, whole bool, order func(a, b object.Element[V]) int,
 	emit func(elems []resp.Value, name string, val V) []resp.Value) resp.Value {
 	cursor, ok := ParseCursor(args[2])
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
-	if !d.exists() {
+	if !d.Exists() {
 		return scanReply(0, nil)
 	}
 	o, errReply := parseScanOptions(args[3:], false)
@@ -142,13 +149,13 @@ func scanElements[V any](v *view, d elements[V], args [][]byte, whole bool, orde
 			elems = emit(elems, name, val)
 		}
 	}
-	if cursor == 0 && (whole || d.len() <= o.count) {
-		for _, n := range d.listed(order) {
-			show(n.name, n.val)
+	if cursor == 0 && (whole || d.Len() <= o.count) {
+		for _, n := range d.Listed(order) {
+			show(n.Name, n.Value)
 		}
 		return scanReply(0, elems)
 	}
-	return scanReply(d.scan(v.hasher(), cursor, o.count, show), elems)
+	return scanReply(d.Scan(v.hasher(), cursor, o.count, show), elems)
 }
 
 // scanWrongType returns the reply of HSCAN, SSCAN and ZSCAN to a key of another type.

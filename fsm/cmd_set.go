@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -10,7 +12,7 @@ import (
 var setCommands = group("set",
 	write("sadd", -3, 1, withTx(saddCmd), "key member [member ...]", "Adds members to a set, and returns the number of new members.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M*log(N))"),
-	write("srem", -3, 1, removeElementsCmd[set]("srem"), "key member [member ...]", "Removes members from a set, and returns the number removed.").
+	write("srem", -3, 1, removeElementsCmd[object.Set]("srem"), "key member [member ...]", "Removes members from a set, and returns the number removed.").
 		flags(command.Fast).since("1.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("smembers", 2, 1, with(smembersCmd), "key", "Returns all members of a set.").since("1.0.0").complexity("O(N)"),
 	read("scard", 2, 1, with(scardCmd), "key", "Returns the number of members in a set.").
@@ -22,7 +24,7 @@ var setCommands = group("set",
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes and returns random members of a set.").
 		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
 	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
-	write("setpop", -3, 1, removeElementsCmd[set]("spop"), "key member [member ...]", "Removes the members that a script's SPOP has picked.").
+	write("setpop", -3, 1, removeElementsCmd[object.Set]("spop"), "key member [member ...]", "Removes the members that a script's SPOP has picked.").
 		flags(command.Internal),
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Returns random members of a set.").
 		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
@@ -45,31 +47,12 @@ var setCommands = group("set",
 	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a set with a cursor.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
 )
 
-// set is the Redis set type.
-type set struct{ elements[struct{}] }
-
-func (set) kind() kind { return kindSet }
-
-func newSet(h hasher) set { return set{newElements[struct{}](h)} }
-
-// edit returns a writable copy of the set: see [collection].
-func (s set) edit(t *txn) set {
-	return editing(t, set{s.elements.edit(t.hasher(), t.canEditInPlace(s))})
-}
-
-func (s set) add(member string) bool { return s.set(member, struct{}{}) }
-
-// each calls f for every member in order until f returns false.
-func (s set) each(f func(member string) bool) {
-	s.elements.each(func(member string, _ struct{}) bool { return f(member) })
-}
-
-func saddCmd(t *txn, s set, args [][]byte) resp.Value {
-	s = s.edit(t)
+func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {
+	s = edit(t, s)
 	n := 0
 	for _, member := range args[2:] {
-		if !s.has(member) {
-			s.add(string(member))
+		if !s.Has(member) {
+			s.Add(string(member))
 			n++
 		}
 	}
@@ -79,43 +62,43 @@ func saddCmd(t *txn, s set, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-func smembersCmd(s set, _ [][]byte) resp.Value { return s.reply() }
+func smembersCmd(s object.Set, _ [][]byte) resp.Value { return setReply(s) }
 
-func (s set) reply() resp.Value {
-	elems := make([]resp.Value, 0, s.len())
-	if order := s.order(); order != nil {
-		for _, n := range s.listed(order) {
-			elems = append(elems, resp.Str(n.name))
+func setReply(s object.Set) resp.Value {
+	elems := make([]resp.Value, 0, s.Len())
+	if order := memberOrder(s); order != nil {
+		for _, n := range s.Listed(order) {
+			elems = append(elems, resp.Str(n.Name))
 		}
 	} else {
-		for member := range s.each {
+		for member := range s.Each {
 			elems = append(elems, resp.Str(member))
 		}
 	}
 	return resp.Value{Kind: resp.Set, Elems: elems}
 }
 
-// order returns the order in which members are listed: by value for a set of integers, nil (by
+// memberOrder returns the order in which members are listed: by value for a set of integers, nil (by
 // hash) for other sets.
-func (s set) order() func(a, b element[struct{}]) int {
-	if !s.exists() || s.encoding(&DefaultEncodingLimits) != "intset" {
+func memberOrder(s object.Set) func(a, b object.Element[struct{}]) int {
+	if !s.Exists() || encodingOf(s, &DefaultEncodingLimits) != "intset" {
 		return nil
 	}
-	return func(a, b element[struct{}]) int {
-		m, _ := parseInt(a.name)
-		n, _ := parseInt(b.name)
+	return func(a, b object.Element[struct{}]) int {
+		m, _ := numeric.ParseInt(a.Name)
+		n, _ := numeric.ParseInt(b.Name)
 		return cmp.Compare(m, n)
 	}
 }
 
-func scardCmd(s set, _ [][]byte) resp.Value { return resp.Int(s.len()) }
+func scardCmd(s object.Set, _ [][]byte) resp.Value { return resp.Int(s.Len()) }
 
-func sismemberCmd(s set, args [][]byte) resp.Value { return resp.Flag(s.has(args[2])) }
+func sismemberCmd(s object.Set, args [][]byte) resp.Value { return resp.Flag(s.Has(args[2])) }
 
-func smismemberCmd(s set, args [][]byte) resp.Value {
+func smismemberCmd(s object.Set, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, member := range args[2:] {
-		elems[i] = resp.Flag(s.has(member))
+		elems[i] = resp.Flag(s.Has(member))
 	}
 	return resp.List(elems...)
 }
@@ -144,21 +127,21 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	s, ok := get[set](&t.view, args[1])
+	s, ok := get[object.Set](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case s.len() == 0 && len(args) == 2:
+	case s.Len() == 0 && len(args) == 2:
 		return resp.Null
-	case s.len() == 0 || count == 0:
+	case s.Len() == 0 || count == 0:
 		return resp.Value{Kind: resp.Set}
 	}
-	nodes := s.sample(t.random(), int(min(count, int64(s.len()))))
-	s = s.edit(t)
+	nodes := s.Sample(t.random(), int(min(count, int64(s.Len()))))
+	s = edit(t, s)
 	elems := make([]resp.Value, len(nodes))
 	for i, n := range nodes {
-		elems[i] = resp.Str(n.name)
-		s.delete([]byte(n.name))
+		elems[i] = resp.Str(n.Name)
+		s.Delete([]byte(n.Name))
 	}
 	t.setObject(args[1], s, "spop")
 	if len(args) == 2 {
@@ -172,33 +155,33 @@ func srandmemberCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	s, ok := get[set](v, args[1])
+	s, ok := get[object.Set](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return randomElements(v, s.elements, options, func(struct{}) resp.Value { return resp.Null })
+	return randomElements(v, s.Elements, options, func(struct{}) resp.Value { return resp.Null })
 }
 
 func smoveCmd(t *txn, args [][]byte) resp.Value {
-	from, ok := get[set](&t.view, args[1])
-	if ok && !from.exists() {
+	from, ok := get[object.Set](&t.view, args[1])
+	if ok && !from.Exists() {
 		return resp.Int(0)
 	}
-	to, ok2 := get[set](&t.view, args[2])
+	to, ok2 := get[object.Set](&t.view, args[2])
 	switch member := args[3]; {
 	case !ok || !ok2:
 		return resp.ErrWrongType
 	case string(args[1]) == string(args[2]):
-		return resp.Flag(from.has(member))
-	case !from.has(member):
+		return resp.Flag(from.Has(member))
+	case !from.Has(member):
 		return resp.Int(0)
 	default:
-		from = from.edit(t)
-		from.delete(member)
+		from = edit(t, from)
+		from.Delete(member)
 		t.setObject(args[1], from, "srem")
-		if !to.has(member) {
-			to = to.edit(t)
-			to.add(string(member))
+		if !to.Has(member) {
+			to = edit(t, to)
+			to.Add(string(member))
 			t.setObject(args[2], to, "sadd")
 		}
 		return resp.Int(1)
@@ -206,43 +189,12 @@ func smoveCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func sscanCmd(v *view, args [][]byte) resp.Value {
-	s, ok := get[set](v, args[1])
+	s, ok := get[object.Set](v, args[1])
 	if !ok {
 		return scanWrongType(args)
 	}
-	order := s.order() // nil unless Redis would use the intset encoding
-	return scanElements(v, s.elements, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
+	order := memberOrder(s) // nil unless Redis would use the intset encoding
+	return scanElements(v, s.Elements, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
 		return append(elems, resp.Str(member))
 	})
-}
-
-func (s set) encoding(p *EncodingLimits) string {
-	if int64(s.len()) > p.SetEntries {
-		return "hashtable"
-	}
-	for member := range s.each {
-		if _, ok := parseInt(member); !ok {
-			return "hashtable"
-		}
-	}
-	return "intset"
-}
-
-func (s set) encode(e *encoder) {
-	s.each(func(member string) bool {
-		e.string(member)
-		return e.err == nil
-	})
-}
-
-func decodeSet(d *snapshotReader, n uint64, h hasher) object {
-	s := newSet(h)
-	for range n {
-		member := d.string()
-		d.ordered(s.load(member, struct{}{}), "member")
-		if d.err != nil {
-			return nil
-		}
-	}
-	return s
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/heapsize"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -44,13 +46,13 @@ func TestSetUnionInterDiffMatchMapModel(t *testing.T) {
 			r.do("SADD", "result", "new") // must not change the sources
 			want["new"] = true
 			wantMembers(t, r, want, "SMEMBERS", "result")
-			result := r.m.ks[0].keys.get([]byte("result")).val.obj().(set)
-			bytes := int64(0)
-			for _, n := range result.listed(nil) {
-				bytes += weighElement(n.name, n.val)
+			result := r.m.ks[0].keys.Get([]byte("result")).Val.Object().(object.Set)
+			bytes := int64(heapsize.Set)
+			for _, n := range result.Listed(nil) {
+				bytes += heapsize.Member + heapsize.Text(n.Name)
 			}
-			if result.len() != len(want) || result.weight() != bytes {
-				t.Fatalf("%s: got %d members in %d bytes, want %d in %d", op, result.len(), result.weight(), len(want), bytes)
+			if result.Len() != len(want) || result.Bytes() != bytes {
+				t.Fatalf("%s: got %d members in %d bytes, want %d in %d", op, result.Len(), result.Bytes(), len(want), bytes)
 			}
 		}
 		for i, name := range names {
@@ -68,30 +70,5 @@ func wantMembers(t *testing.T, r *harness, want map[string]bool, call ...string)
 	slices.Sort(got)
 	if w := slices.Sorted(maps.Keys(want)); !slices.Equal(got, w) {
 		t.Fatalf("%s: members differ from the model (got %d, want %d)", strings.Join(call, " "), len(got), len(w))
-	}
-}
-
-// Items with the same hash form chains, which are combined by key.
-func TestCombineChainsMergesCollidingKeys(t *testing.T) {
-	chain := func(keys string) (first *item[string]) {
-		for _, key := range slices.Backward(strings.Split(keys, "")) {
-			first = &item[string]{key, keys, first}
-		}
-		return first
-	}
-	for _, c := range []struct {
-		keep parts
-		want string
-	}{
-		{parts{first: true, both: true, second: true}, "abcde"}, {parts{both: true}, "bd"}, {parts{first: true}, "a"},
-		{parts{second: true}, "ce"}, {parts{}, ""},
-	} {
-		got, common := "", ""
-		for n := combineChains(chain("abd"), chain("bcde"), c.keep, func(n *item[string]) { common += n.key }); n != nil; n = n.next {
-			got += n.key
-		}
-		if got != c.want || common != "bd" {
-			t.Errorf("combineChains(%+v) = %q, want %q; common keys %q", c.keep, got, c.want, common)
-		}
 	}
 }

@@ -3,10 +3,11 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -130,12 +131,12 @@ func sortCmd(t *txn, args [][]byte) resp.Value {
 	if sorted.IsError() || o.store == nil {
 		return sorted
 	}
-	l := newList()
+	l := object.NewList()
 	for _, e := range sorted.Elems { // a missing value is stored as ""
-		l.push(right, strings.Clone(e.Str)) // or each element could keep the pack of another hash in memory
+		l.Push(object.Right, strings.Clone(e.Str)) // or each element could keep the pack of another hash in memory
 	}
 	t.replaceObject(o.store, l, "sortstore")
-	return resp.Int(l.len())
+	return resp.Int(l.Len())
 }
 
 func sortROCmd(v *view, args [][]byte) resp.Value {
@@ -160,17 +161,17 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	switch e := v.find(key); {
 	case e == nil:
 		return nil, errReply
-	case e.kind() == kindSet:
-		elems = e.obj().(set).members()
+	case e.Kind() == object.KindSet:
+		elems = setMembers(e.Object().(object.Set))
 		if (o.store != nil || v.inScript()) && !sorted {
 			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
 			// for STORE and in scripts.
 			sorted, o.alpha, o.by = true, true, nil
 		}
-	case e.kind() == kindList:
-		elems = e.obj().(list).elements()
-	case e.kind() == kindZSet:
-		elems = e.obj().(zset).names()
+	case e.Kind() == object.KindList:
+		elems = listElements(e.Object().(object.List))
+	case e.Kind() == object.KindZSet:
+		elems = zsetNames(e.Object().(object.ZSet))
 	default:
 		return nil, resp.ErrWrongType
 	}
@@ -179,7 +180,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 		if elems, errReply = v.sortElements(elems, o); errReply.IsError() {
 			return nil, errReply
 		}
-	case o.desc && v.find(key).kind() != kindSet:
+	case o.desc && v.find(key).Kind() != object.KindSet:
 		slices.Reverse(elems)
 	}
 	n := int64(len(elems))
@@ -209,7 +210,7 @@ func (v *view) sortElements(elems []string, o *sortOptions) ([]string, resp.Valu
 		}
 		if item.found && !o.alpha {
 			var ok bool
-			if item.score, ok = parseSortScore(item.weight); !ok {
+			if item.score, ok = numeric.ParseSortScore(item.weight); !ok {
 				return nil, resp.Err("ERR One or more scores can't be converted into double")
 			}
 		}
@@ -242,16 +243,6 @@ func (a sortItem) compare(b sortItem, alpha bool) int {
 		return -1
 	}
 	return 0
-}
-
-// parseSortScore parses a number like strtod, which allows spaces before it. An empty string is 0.
-func parseSortScore(s string) (float64, bool) {
-	s, _, _ = strings.Cut(s, "\x00")
-	if s == "" {
-		return 0, true
-	}
-	f, inRange, ok := strtod(strings.TrimLeft(s, " \t\n\v\f\r"))
-	return f, ok && inRange && !math.IsNaN(f)
 }
 
 // sortReply returns the values of the GET patterns for each element, or the elements if there are
@@ -289,36 +280,36 @@ func (v *view) lookupPattern(pattern []byte, element string) (s string, ok bool)
 	case e == nil:
 		return "", false
 	case field == nil:
-		return e.str(), e.isString()
+		return e.Str(), e.IsString()
 	}
-	h, ok := e.obj().(hash)
+	h, ok := e.Object().(object.Hash)
 	if !ok {
 		return "", false
 	}
-	return h.field(field)
+	return h.Get(field)
 }
 
-func (l list) elements() []string {
-	elems := make([]string, 0, l.len())
-	l.each(0, func(_ int, element string) bool {
+func listElements(l object.List) []string {
+	elems := make([]string, 0, l.Len())
+	l.Each(0, func(_ int, element string) bool {
 		elems = append(elems, element)
 		return true
 	})
 	return elems
 }
 
-func (s set) members() []string {
-	elems := make([]string, 0, s.len())
-	for member := range s.each {
+func setMembers(s object.Set) []string {
+	elems := make([]string, 0, s.Len())
+	for member := range s.Each {
 		elems = append(elems, member)
 	}
 	return elems
 }
 
-func (z zset) names() []string {
-	elems := make([]string, 0, z.len())
-	for m := range z.each {
-		elems = append(elems, m.name)
+func zsetNames(z object.ZSet) []string {
+	elems := make([]string, 0, z.Len())
+	for m := range z.Each {
+		elems = append(elems, m.Name)
 	}
 	return elems
 }

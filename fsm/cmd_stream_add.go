@@ -1,124 +1,87 @@
 package fsm
 
-import "phonond/redisproto/resp"
-
-// streamTrim holds the trimming options of XADD and XTRIM.
-type streamTrim struct {
-	by          trimBy
-	maxLen      int64
-	minID       streamID
-	approximate bool  // "~": remove only whole blocks
-	limit       int64 // maximum number of entries to remove, 0 for no limit
-}
-
-type trimBy byte
-
-const (
-	trimNothing trimBy = iota
-	trimByLength
-	trimByID
+import (
+	"phonond/fsm/numeric"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
+	"phonond/redisproto/resp"
 )
 
 // trimLimit is the default LIMIT of approximate ("~") trimming: one command removes at most 100 blocks.
-const trimLimit = 100 * blockEntries
+const trimLimit = 100 * stream.BlockEntries
 
-// parseOption parses the trimming option at args[i], and returns the index after it. It returns i if args[i] is
+// parseTrimOption parses the trimming option at args[i], and returns the index after it. It returns i if args[i] is
 // not a trimming option.
-func (o *streamTrim) parseOption(args [][]byte, i int) (next int, errReply resp.Value) {
+func parseTrimOption(o *stream.Trim, args [][]byte, i int) (next int, errReply resp.Value) {
 	more := len(args) - 1 - i
 	if more == 0 {
 		return i, errReply
 	}
 	switch {
 	case is(args[i], "MAXLEN"), is(args[i], "MINID"):
-		if o.by != trimNothing {
+		if o.By != stream.TrimNothing {
 			return i, resp.Err("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
 		}
 		byLength := is(args[i], "MAXLEN")
 		i++
 		if s := string(args[i]); more >= 2 && (s == "~" || s == "=") {
-			o.approximate = s == "~"
+			o.Approximate = s == "~"
 			i++
 		}
-		return i + 1, o.parseThreshold(byLength, args[i])
+		return i + 1, parseTrimThreshold(o, byLength, args[i])
 	case is(args[i], "LIMIT"):
-		n, ok := parseInt(args[i+1])
+		n, ok := numeric.ParseInt(args[i+1])
 		switch {
 		case !ok:
 			return i, resp.ErrNotInteger
 		case n < 0:
 			return i, resp.Err("ERR The LIMIT argument must be >= 0.")
 		}
-		o.limit = n
+		o.Limit = n
 		return i + 2, errReply
 	}
 	return i, errReply
 }
 
-func (o *streamTrim) parseThreshold(byLength bool, arg []byte) (errReply resp.Value) {
+func parseTrimThreshold(o *stream.Trim, byLength bool, arg []byte) (errReply resp.Value) {
 	ok := false
 	if !byLength {
-		o.by = trimByID
-		if o.minID, ok = parseStreamID(arg, 0); !ok {
+		o.By = stream.TrimByID
+		if o.MinID, ok = streamid.Parse(arg, 0); !ok {
 			return errStreamID
 		}
 		return errReply
 	}
-	o.by = trimByLength
-	if o.maxLen, ok = parseInt(arg); !ok {
+	o.By = stream.TrimByLength
+	if o.MaxLen, ok = numeric.ParseInt(arg); !ok {
 		return resp.ErrNotInteger
 	}
-	if o.maxLen < 0 {
+	if o.MaxLen < 0 {
 		return resp.Err("ERR The MAXLEN argument must be >= 0.")
 	}
 	return errReply
 }
 
-// check validates the options and sets the default limit. limited is true if LIMIT was given.
-func (o *streamTrim) check(limited bool) (errReply resp.Value) {
+// checkTrim validates the options and sets the default limit. limited is true if LIMIT was given.
+func checkTrim(o *stream.Trim, limited bool) (errReply resp.Value) {
 	switch {
-	case o.limit > 0 && o.by == trimNothing:
+	case o.Limit > 0 && o.By == stream.TrimNothing:
 		return resp.Err("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
-	case limited && !o.approximate:
+	case limited && !o.Approximate:
 		return resp.Err("ERR syntax error, LIMIT cannot be used without the special ~ option")
-	case !limited && o.approximate:
-		o.limit = trimLimit
+	case !limited && o.Approximate:
+		o.Limit = trimLimit
 	}
 	return errReply
 }
 
-// trim removes the oldest entries as o specifies, and returns their number.
-func (s stream) trim(o *streamTrim) (removed int64) {
-	for {
-		b, some := s.blocks.Min()
-		if !some || o.by == trimNothing || o.by == trimByLength && int64(s.n) <= o.maxLen || o.limit > 0 && removed+int64(b.n) > o.limit {
-			return removed
-		}
-		if o.by == trimByLength && int64(s.n-b.n) >= o.maxLen || o.by == trimByID && b.last.before(o.minID) {
-			s.replace(b, nil)
-			removed += int64(b.n)
-			continue
-		}
-		if o.approximate {
-			return removed
-		}
-		left := int64(s.n) - o.maxLen
-		rest := b.without(func(id streamID) bool {
-			left--
-			return o.by == trimByLength && left >= 0 || o.by == trimByID && id.before(o.minID)
-		})
-		s.replace(b, rest)
-		return removed + int64(b.n-rest.n)
-	}
-}
-
 // streamAdd holds the parsed arguments of XADD.
 type streamAdd struct {
-	trim     streamTrim
+	trim     stream.Trim
 	noCreate bool
 	auto     bool // "*": generate the whole id
 	autoSeq  bool // "ms-*": generate the sequence number
-	id       streamID
+	id       streamid.ID
 	elems    [][]byte
 	at       int // index of the id argument in args
 }
@@ -131,7 +94,7 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 			a.auto = true
 			break
 		}
-		next, errReply := a.trim.parseOption(args, a.at)
+		next, errReply := parseTrimOption(&a.trim, args, a.at)
 		if errReply.IsError() {
 			return a, errReply
 		}
@@ -146,12 +109,12 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 			continue
 		}
 		ok := false
-		if a.id, a.autoSeq, ok = parseNewID(arg, 0); !ok {
+		if a.id, a.autoSeq, ok = streamid.ParseNew(arg, 0); !ok {
 			return a, errStreamID
 		}
 		break
 	}
-	if errReply = a.trim.check(limited); errReply.IsError() {
+	if errReply = checkTrim(&a.trim, limited); errReply.IsError() {
 		return a, errReply
 	}
 	if a.at+1 < len(args) {
@@ -160,7 +123,7 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 	switch {
 	case len(a.elems) == 0 || len(a.elems)%2 != 0:
 		return a, resp.ErrArity("xadd")
-	case !a.auto && !a.autoSeq && a.id == streamID{}:
+	case !a.auto && !a.autoSeq && a.id == streamid.ID{}:
 		return a, resp.Err("ERR The ID specified in XADD must be greater than 0-0")
 	}
 	return a, errReply
@@ -172,18 +135,18 @@ var (
 )
 
 // choose returns the id of the new entry. now is the machine's wall time, so all replicas choose the same id.
-func (a *streamAdd) choose(last streamID, now int64) (id streamID, ok bool) {
+func (a *streamAdd) choose(last streamid.ID, now int64) (id streamid.ID, ok bool) {
 	switch {
 	case a.auto:
-		if id = (streamID{uint64(now), 0}); !last.before(id) {
-			return last.next()
+		if id = (streamid.ID{Ms: uint64(now), Seq: 0}); !last.Before(id) {
+			return last.Next()
 		}
 		return id, true
-	case a.autoSeq && a.id.ms == last.ms:
-		id, ok = last.next()
-		return id, ok && id.ms == last.ms
+	case a.autoSeq && a.id.Ms == last.Ms:
+		id, ok = last.Next()
+		return id, ok && id.Ms == last.Ms
 	}
-	return a.id, last.before(a.id)
+	return a.id, last.Before(a.id)
 }
 
 func xaddCmd(t *txn, args [][]byte) resp.Value {
@@ -191,29 +154,29 @@ func xaddCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	s, ok := get[stream](&t.view, args[1])
+	s, ok := get[*stream.Stream](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case a.noCreate && s.streamData == nil:
+	case a.noCreate && s == nil:
 		return resp.Null
 	}
-	s = s.edit()
-	if s.last == maxStreamID {
+	s = s.Edit()
+	if s.Last == streamid.Max {
 		return errStreamFull
 	}
-	id, ok := a.choose(s.last, t.wallNow())
+	id, ok := a.choose(s.Last, t.wallNow())
 	if !ok {
 		return errStreamOrder
 	}
-	addEntry(s, id, a.elems)
-	trimmed := s.trim(&a.trim)
+	stream.Add(s, id, a.elems)
+	trimmed := s.Trim(&a.trim)
 	t.setStream(args[1], s)
 	t.notify(EventStream, "xadd", args[1])
 	if trimmed > 0 {
 		t.notify(EventStream, "xtrim", args[1])
 	}
-	return id.reply()
+	return idReply(id)
 }
 
 // xaddNoOp replies to an XADD on a missing key, if the call is invalid or has NOMKSTREAM.
@@ -241,10 +204,10 @@ func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
 }
 
 func xtrimCmd(t *txn, args [][]byte) resp.Value {
-	var o streamTrim
+	var o stream.Trim
 	limited := false
 	for i := 2; i < len(args); {
-		next, errReply := o.parseOption(args, i)
+		next, errReply := parseTrimOption(&o, args, i)
 		switch {
 		case errReply.IsError():
 			return errReply
@@ -254,21 +217,21 @@ func xtrimCmd(t *txn, args [][]byte) resp.Value {
 		limited = limited || is(args[i], "LIMIT")
 		i = next
 	}
-	if errReply := o.check(limited); errReply.IsError() {
+	if errReply := checkTrim(&o, limited); errReply.IsError() {
 		return errReply
 	}
-	if o.by == trimNothing {
+	if o.By == stream.TrimNothing {
 		return resp.Err("ERR syntax error, XTRIM must be called with MAXLEN or MINID")
 	}
-	s, ok := get[stream](&t.view, args[1])
+	s, ok := get[*stream.Stream](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case s.streamData == nil:
+	case s == nil:
 		return resp.Int(0)
 	}
-	s = s.edit()
-	removed := s.trim(&o)
+	s = s.Edit()
+	removed := s.Trim(&o)
 	if removed > 0 {
 		t.setStream(args[1], s)
 		t.notify(EventStream, "xtrim", args[1])

@@ -4,31 +4,32 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/tidwall/btree"
-
+	"phonond/fsm/numeric"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )
 
 // streamClaim holds the options of XCLAIM.
 type streamClaim struct {
-	ids     []streamID
+	ids     []streamid.ID
 	minIdle int64
 	at      int64 // delivery time, Unix ms
 	retries int64 // delivery count to set; -1 to increment it
 	force   bool
 	justID  bool
-	last    streamID
+	last    streamid.ID
 }
 
 func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Value) {
 	c.at, c.retries = -1, -1
 	ok := false
-	if c.minIdle, ok = parseInt(args[4]); !ok {
+	if c.minIdle, ok = numeric.ParseInt(args[4]); !ok {
 		return c, resp.Err("ERR Invalid min-idle-time argument for XCLAIM")
 	}
 	i := 5
 	for ; i < len(args); i++ {
-		id, ok := parseStreamID(args[i], 0)
+		id, ok := streamid.Parse(args[i], 0)
 		if !ok {
 			break
 		}
@@ -38,7 +39,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 		more := i+1 < len(args)
 		number := func(option string) (n int64) {
 			i++
-			if n, ok = parseInt(args[i]); !ok {
+			if n, ok = numeric.ParseInt(args[i]); !ok {
 				errReply = resp.Err("ERR Invalid " + option + " option argument for XCLAIM")
 			}
 			return n
@@ -53,7 +54,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			c.retries = number("RETRYCOUNT")
 		case is(arg, "LASTID") && more:
 			i++
-			if c.last, ok = parseStreamID(args[i], 0); !ok {
+			if c.last, ok = streamid.Parse(args[i], 0); !ok {
 				errReply = errStreamID
 			}
 		default:
@@ -78,52 +79,52 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	g = g.edit()
-	if g.last.before(o.last) {
-		g.last = o.last
+	g = g.Edit()
+	if g.Last.Before(o.last) {
+		g.Last = o.last
 	}
-	var to *streamConsumer
+	var to *stream.Consumer
 	list := []resp.Value{}
 	for _, id := range o.ids {
-		p, pending := g.pending.Get(pendingEntry{id: id})
+		p, pending := g.Find(id)
 		switch {
-		case !s.has(id):
-			g.ack(id)
+		case !s.Has(id):
+			g.Ack(id)
 			continue
 		case !pending && !o.force, pending && !t.idleFor(p, o.minIdle):
 			continue
 		case !pending:
-			p = pendingEntry{id: id, count: 1}
+			p = stream.PendingEntry{ID: id, Count: 1}
 		}
 		if to == nil {
 			to = t.useConsumer(args[1], g, args[3])
 		}
-		p.at = o.at
+		p.At = o.at
 		if o.retries >= 0 {
-			p.count = o.retries
+			p.Count = o.retries
 		} else if !o.justID {
-			p.count++
+			p.Count++
 		}
-		g.deliver(p, to)
-		list = append(list, s.claimed(id, o.justID))
+		g.Deliver(p, to)
+		list = append(list, claimedEntryReply(s, id, o.justID))
 	}
 	t.setGroup(args[1], s, g, "")
 	return resp.List(list...)
 }
 
-// claimed returns the reply for an entry that was claimed.
-func (s stream) claimed(id streamID, justID bool) resp.Value {
+// claimedEntryReply returns the reply for an entry that was claimed.
+func claimedEntryReply(s *stream.Stream, id streamid.ID, justID bool) resp.Value {
 	if justID {
-		return id.reply()
+		return idReply(id)
 	}
-	return s.entries(id, id, 1, false)[0]
+	return entryReplies(s, id, id, 1, false)[0]
 }
 
 // autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
 const autoclaimScanFactor = 10
 
 func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
-	minIdle, ok := parseInt(args[4])
+	minIdle, ok := numeric.ParseInt(args[4])
 	if !ok {
 		return resp.Err("ERR Invalid min-idle-time argument for XAUTOCLAIM")
 	}
@@ -136,7 +137,7 @@ func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 		switch {
 		case is(args[i], "COUNT") && i+1 < len(args):
 			i++
-			if count, ok = parseInt(args[i]); !ok || count < 1 || count > math.MaxInt64/16 {
+			if count, ok = numeric.ParseInt(args[i]); !ok || count < 1 || count > math.MaxInt64/16 {
 				return resp.Err("ERR COUNT must be > 0")
 			}
 		case is(args[i], "JUSTID"):
@@ -149,24 +150,24 @@ func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	claimed, deleted, next := t.autoclaim(args, s, g.edit(), from, minIdle, count, justID)
-	return resp.List(next.reply(), resp.List(claimed...), resp.List(deleted...))
+	claimed, deleted, next := t.autoclaim(args, s, g.Edit(), from, minIdle, count, justID)
+	return resp.List(idReply(next), resp.List(claimed...), resp.List(deleted...))
 }
 
 // autoclaim transfers idle pending entries to the consumer in args. It returns their replies, the ids of
 // pending entries that were deleted from the stream, and the next cursor.
-func (t *txn) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
-	var to *streamConsumer
+func (t *txn) autoclaim(args [][]byte, s *stream.Stream, g *stream.Group, from streamid.ID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamid.ID) {
+	var to *stream.Consumer
 	more := true // false once the scan has passed the maximum stream id
 	for looks := count * autoclaimScanFactor; more && looks > 0 && count > 0; looks-- {
-		p, some := firstFrom(g.pending, pendingEntry{id: from})
+		p, some := g.FirstFrom(from)
 		if !some {
 			break
 		}
-		from, more = p.id.next()
-		if !s.has(p.id) {
-			g.ack(p.id)
-			deleted = append(deleted, p.id.reply())
+		from, more = p.ID.Next()
+		if !s.Has(p.ID) {
+			g.Ack(p.ID)
+			deleted = append(deleted, idReply(p.ID))
 			count--
 			continue
 		}
@@ -176,54 +177,42 @@ func (t *txn) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, 
 		if to == nil {
 			to = t.useConsumer(args[1], g, args[3])
 		}
-		p.at = t.wallNow()
+		p.At = t.wallNow()
 		if !justID {
-			p.count++
+			p.Count++
 		}
-		g.deliver(p, to)
-		claimed = append(claimed, s.claimed(p.id, justID))
+		g.Deliver(p, to)
+		claimed = append(claimed, claimedEntryReply(s, p.ID, justID))
 		count--
 	}
 	if to != nil || len(deleted) > 0 {
 		t.setGroup(args[1], s, g, "")
 	}
 	if more {
-		p, _ := firstFrom(g.pending, pendingEntry{id: from})
-		next = p.id
+		p, _ := g.FirstFrom(from)
+		next = p.ID
 	}
 	return claimed, deleted, next
 }
 
-// firstFrom returns the first item of tree that is >= pivot.
-func firstFrom[T any](tree *btree.BTreeG[T], pivot T) (first T, found bool) {
-	tree.Ascend(pivot, func(item T) bool {
-		first, found = item, true
-		return false
-	})
-	return first, found
-}
-
 // idleFor reports whether an entry has not been delivered for at least ms.
-func (v *view) idleFor(p pendingEntry, ms int64) bool {
+func (v *view) idleFor(p stream.PendingEntry, ms int64) bool {
 	if ms <= 0 {
 		return true
 	}
 	v.pin()
-	return p.idle(v.wallNow()) >= ms
+	return p.Idle(v.wallNow()) >= ms
 }
-
-// idle returns the ms since the entry's last delivery, or 0 if the wall time has stepped back past it.
-func (p pendingEntry) idle(now int64) int64 { return max(now-p.at, 0) }
 
 func xackCmd(t *txn, args [][]byte) resp.Value {
 	if reply, ok := xackNoOp(&t.view, args); ok {
 		return reply
 	}
-	s, _ := get[stream](&t.view, args[1])
+	s, _ := get[*stream.Stream](&t.view, args[1])
 	ids, _ := parseStreamIDs(args[3:])
-	g, n := s.group(string(args[2])).edit(), 0
+	g, n := s.Group(string(args[2])).Edit(), 0
 	for _, id := range ids {
-		if g.ack(id) {
+		if g.Ack(id) {
 			n++
 		}
 	}
@@ -233,11 +222,11 @@ func xackCmd(t *txn, args [][]byte) resp.Value {
 
 // xackNoOp replies to an XACK of entries that are not pending.
 func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
-	s, ok := get[stream](v, args[1])
+	s, ok := get[*stream.Stream](v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true
 	}
-	g := s.group(string(args[2]))
+	g := s.Group(string(args[2]))
 	if g == nil {
 		return resp.Int(0), true
 	}
@@ -246,7 +235,7 @@ func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 		return errStreamID, true
 	}
 	for _, id := range ids {
-		if _, found := g.pending.Get(pendingEntry{id: id}); found {
+		if _, found := g.Find(id); found {
 			return reply, false
 		}
 	}
@@ -254,12 +243,12 @@ func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 // pendingGroup returns the stream and consumer group named by XPENDING, XCLAIM or XAUTOCLAIM.
-func (v *view) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
-	s, ok := get[stream](v, args[1])
+func (v *view) pendingGroup(args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
+	s, ok := get[*stream.Stream](v, args[1])
 	if !ok {
 		return s, nil, resp.ErrWrongType
 	}
-	if g = s.group(string(args[2])); g == nil {
+	if g = s.Group(string(args[2])); g == nil {
 		return s, nil, errNoGroup(args[1], args[2])
 	}
 	return s, g, errReply
@@ -273,18 +262,18 @@ func xpendingCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	first, some := g.pending.Min()
+	first, some := g.Pending.Min()
 	if !some {
 		return resp.List(resp.Int(0), resp.Null, resp.Null, resp.NullArray)
 	}
-	last, _ := g.pending.Max()
+	last, _ := g.Pending.Max()
 	var consumers []resp.Value
-	for c := range g.consumers.Scan {
-		if n := c.ids.Len(); n > 0 {
-			consumers = append(consumers, resp.Strs(c.name, strconv.Itoa(n)))
+	for c := range g.Consumers.Scan {
+		if n := c.IDs.Len(); n > 0 {
+			consumers = append(consumers, resp.Strs(c.Name, strconv.Itoa(n)))
 		}
 	}
-	return resp.List(resp.Int(g.pending.Len()), first.id.reply(), last.id.reply(), resp.List(consumers...))
+	return resp.List(resp.Int(g.Pending.Len()), idReply(first.ID), idReply(last.ID), resp.List(consumers...))
 }
 
 // listPending answers XPENDING key group [IDLE min-idle-time] start end count [consumer].
@@ -294,7 +283,7 @@ func (v *view) listPending(args [][]byte) resp.Value {
 	}
 	rest, minIdle, ok := args[3:], int64(0), true
 	if is(args[3], "IDLE") {
-		if minIdle, ok = parseInt(args[4]); !ok {
+		if minIdle, ok = numeric.ParseInt(args[4]); !ok {
 			return resp.ErrNotInteger
 		}
 		if len(args) < 8 {
@@ -302,7 +291,7 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		}
 		rest = args[5:]
 	}
-	count, ok := parseInt(rest[2])
+	count, ok := numeric.ParseInt(rest[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -315,20 +304,20 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		return errReply
 	}
 	list := []resp.Value{}
-	add := func(p pendingEntry) bool {
-		if to.before(p.id) || int64(len(list)) >= count {
+	add := func(p stream.PendingEntry) bool {
+		if to.Before(p.ID) || int64(len(list)) >= count {
 			return false
 		}
 		if v.idleFor(p, minIdle) {
-			list = append(list, resp.List(p.id.reply(), resp.Str(p.consumer), resp.Int64(p.idle(v.wallNow())), resp.Int64(p.count)))
+			list = append(list, resp.List(idReply(p.ID), resp.Str(p.Consumer), resp.Int64(p.Idle(v.wallNow())), resp.Int64(p.Count)))
 		}
 		return true
 	}
 	if len(rest) == 3 {
-		g.pending.Ascend(pendingEntry{id: from}, add)
-	} else if c := g.consumer(string(rest[3])); c != nil {
-		c.ids.Ascend(from, func(id streamID) bool {
-			p, _ := g.pending.Get(pendingEntry{id: id})
+		g.Pending.Ascend(stream.PendingEntry{ID: from}, add)
+	} else if c := g.Consumer(string(rest[3])); c != nil {
+		c.IDs.Ascend(from, func(id streamid.ID) bool {
+			p, _ := g.Find(id)
 			return add(p)
 		})
 	}

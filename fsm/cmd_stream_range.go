@@ -3,31 +3,34 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )
 
-// reply formats an entry as its id and a list of field names and values.
-func (e *streamEntry) reply() resp.Value { return resp.List(e.id.reply(), resp.Strs(e.elems()...)) }
+// entryReply formats an entry as its id and a list of field names and values.
+func entryReply(e stream.Entry) resp.Value { return resp.List(idReply(e.ID), resp.Strs(e.Elems()...)) }
 
-// entries returns the replies for up to count entries between two ids.
-func (s stream) entries(from, to streamID, count int64, back bool) []resp.Value {
+// entryReplies returns the replies for up to count entries between two ids.
+func entryReplies(s *stream.Stream, from, to streamid.ID, count int64, back bool) []resp.Value {
 	list := []resp.Value{}
 	if count <= 0 {
 		return list
 	}
-	add := func(e streamEntry) bool {
-		list = append(list, e.reply())
+	add := func(e stream.Entry) bool {
+		list = append(list, entryReply(e))
 		return int64(len(list)) < count
 	}
 	if back {
-		s.eachBack(from, to, add)
+		s.EachBack(from, to, add)
 	} else {
-		s.each(from, to, add)
+		s.Each(from, to, add)
 	}
 	return list
 }
 
-func xlenCmd(s stream, _ [][]byte) resp.Value { return resp.Int(s.len()) }
+func xlenCmd(s *stream.Stream, _ [][]byte) resp.Value { return resp.Int(s.Len()) }
 
 func xrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.streamRange(args, args[2], args[3], false)
@@ -48,45 +51,45 @@ func (v *view) streamRange(args [][]byte, start, end []byte, back bool) resp.Val
 			return resp.ErrSyntax
 		}
 		ok := false
-		if count, ok = parseInt(args[i+1]); !ok {
+		if count, ok = numeric.ParseInt(args[i+1]); !ok {
 			return resp.ErrNotInteger
 		}
 		count = max(count, 0)
 	}
-	s, ok := get[stream](v, args[1])
+	s, ok := get[*stream.Stream](v, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case s.streamData == nil:
+	case s == nil:
 		return resp.EmptyArray
 	case count == 0:
 		return resp.NullArray
 	}
-	return resp.List(s.entries(from, to, count, back)...)
+	return resp.List(entryReplies(s, from, to, count, back)...)
 }
 
-func parseStreamIDs(args [][]byte) (ids []streamID, ok bool) {
-	ids = make([]streamID, len(args))
+func parseStreamIDs(args [][]byte) (ids []streamid.ID, ok bool) {
+	ids = make([]streamid.ID, len(args))
 	for i, arg := range args {
-		if ids[i], ok = parseStreamID(arg, 0); !ok {
+		if ids[i], ok = streamid.Parse(arg, 0); !ok {
 			return nil, false
 		}
 	}
 	return ids, true
 }
 
-func xdelCmd(t *txn, s stream, args [][]byte) resp.Value {
-	if s.streamData == nil {
+func xdelCmd(t *txn, s *stream.Stream, args [][]byte) resp.Value {
+	if s == nil {
 		return resp.Int(0)
 	}
 	ids, ok := parseStreamIDs(args[2:])
 	if !ok {
 		return errStreamID
 	}
-	s = s.edit()
+	s = s.Edit()
 	n := 0
 	for _, id := range ids {
-		if s.deleteEntry(id) {
+		if s.Delete(id) {
 			n++
 		}
 	}
@@ -98,25 +101,25 @@ func xdelCmd(t *txn, s stream, args [][]byte) resp.Value {
 }
 
 func xsetidCmd(t *txn, args [][]byte) resp.Value {
-	id, ok := parseStreamID(args[2], 0)
+	id, ok := streamid.Parse(args[2], 0)
 	if !ok {
 		return errStreamID
 	}
-	added, deleted := int64(-1), streamID{}
+	added, deleted := int64(-1), streamid.ID{}
 	for i := 3; i < len(args); i += 2 {
 		switch last := i+1 == len(args); {
 		case is(args[i], "ENTRIESADDED") && !last:
-			if added, ok = parseInt(args[i+1]); !ok {
+			if added, ok = numeric.ParseInt(args[i+1]); !ok {
 				return resp.ErrNotInteger
 			}
 			if added < 0 {
 				return resp.Err("ERR entries_added must be positive")
 			}
 		case is(args[i], "MAXDELETEDID") && !last:
-			if deleted, ok = parseStreamID(args[i+1], 0); !ok {
+			if deleted, ok = streamid.Parse(args[i+1], 0); !ok {
 				return errStreamID
 			}
-			if id.before(deleted) {
+			if id.Before(deleted) {
 				return resp.Err("ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
 			}
 		default:
@@ -127,21 +130,19 @@ func xsetidCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if tail, some := s.blocks.Max(); some {
-		switch {
-		case id.before(tail.last):
-			return resp.Err("ERR The ID specified in XSETID is smaller than the target stream top item")
-		case added >= 0 && added < int64(s.n):
-			return resp.Err("ERR The entries_added specified in XSETID is smaller than the target stream length")
-		}
+	switch {
+	case id.Before(s.Newest()):
+		return resp.Err("ERR The ID specified in XSETID is smaller than the target stream top item")
+	case added >= 0 && added < int64(s.Len()):
+		return resp.Err("ERR The entries_added specified in XSETID is smaller than the target stream length")
 	}
-	s = s.edit()
-	s.last = id
+	s = s.Edit()
+	s.Last = id
 	if added >= 0 {
-		s.added = uint64(added)
+		s.Added = uint64(added)
 	}
-	if (deleted != streamID{}) {
-		s.maxDeleted = deleted
+	if (deleted != streamid.ID{}) {
+		s.MaxDeleted = deleted
 	}
 	t.setStream(args[1], s)
 	t.notify(EventStream, "xsetid", args[1])

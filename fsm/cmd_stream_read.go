@@ -5,6 +5,9 @@ import (
 	"math"
 	"slices"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -48,7 +51,7 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 		switch {
 		case is(args[i], "BLOCK") && more > 0:
 			i++
-			if r.timeout, ok = parseInt(args[i]); !ok {
+			if r.timeout, ok = numeric.ParseInt(args[i]); !ok {
 				return r, resp.Err("ERR timeout is not an integer or out of range")
 			}
 			if r.timeout < 0 {
@@ -56,7 +59,7 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 			}
 		case is(args[i], "COUNT") && more > 0:
 			i++
-			if r.count, ok = parseInt(args[i]); !ok {
+			if r.count, ok = numeric.ParseInt(args[i]); !ok {
 				return r, resp.ErrNotInteger
 			}
 			if r.count <= 0 {
@@ -100,7 +103,7 @@ func (t *table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	for i, id := range r.ids {
 		if string(id) == "$" {
 			ask.Args = append(ask.Args, r.keys[i])
-		} else if _, valid := parseStreamID(id, 0); !valid {
+		} else if _, valid := streamid.Parse(id, 0); !valid {
 			return ask, false // let XREAD itself report the first invalid argument
 		}
 	}
@@ -128,12 +131,12 @@ func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 func streamLastCmd(v *view, args [][]byte) resp.Value {
 	ids := make([]resp.Value, 0, len(args)-1)
 	for _, key := range args[1:] {
-		s, ok := get[stream](v, key)
+		s, ok := get[*stream.Stream](v, key)
 		if !ok {
 			return resp.ErrWrongType
 		}
-		id, _ := s.parseGroupID([]byte("$"))
-		ids = append(ids, id.reply())
+		id, _ := parseGroupID(s, []byte("$"))
+		ids = append(ids, idReply(id))
 	}
 	return resp.List(ids...)
 }
@@ -143,24 +146,24 @@ func xreadCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	streams, from := make([]stream, len(r.keys)), make([]streamID, len(r.keys))
+	streams, from := make([]*stream.Stream, len(r.keys)), make([]streamid.ID, len(r.keys))
 	for i, key := range r.keys {
-		s, ok := get[stream](v, key)
+		s, ok := get[*stream.Stream](v, key)
 		if !ok {
 			return resp.ErrWrongType
 		}
 		if string(r.ids[i]) == ">" {
 			return resp.Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		}
-		if from[i], ok = s.parseGroupID(r.ids[i]); !ok {
+		if from[i], ok = parseGroupID(s, r.ids[i]); !ok {
 			return errStreamID
 		}
 		streams[i] = s
 	}
 	var found []resp.Value
 	for i, s := range streams {
-		if start, ok := from[i].next(); ok {
-			if list := s.entries(start, maxStreamID, r.count, false); len(list) > 0 {
+		if start, ok := from[i].Next(); ok {
+			if list := entryReplies(s, start, streamid.Max, r.count, false); len(list) > 0 {
 				found = append(found, resp.Str(string(r.keys[i])), resp.List(list...))
 			}
 		}
@@ -178,37 +181,34 @@ func streamsReply(found []resp.Value) resp.Value {
 
 // groupRead is the part of an XREADGROUP call that concerns one stream.
 type groupRead struct {
-	stream stream
-	group  *streamGroup
+	stream *stream.Stream
+	group  *stream.Group
 	fresh  bool // ">": read undelivered entries instead of the consumer's pending ones
-	from   streamID
+	from   streamid.ID
 }
 
 // ready reports whether the read can return without blocking. A read of pending entries never blocks.
-func (g *groupRead) ready() bool {
-	tail, some := g.stream.blocks.Max()
-	return !g.fresh || some && g.group.last.before(tail.last)
-}
+func (g *groupRead) ready() bool { return !g.fresh || g.group.Last.Before(g.stream.Newest()) }
 
 // groupReads looks up the stream and consumer group for each key of an XREADGROUP call.
 func (v *view) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
 	list = make([]groupRead, len(r.keys))
 	for i, key := range r.keys {
-		s, ok := get[stream](v, key)
+		s, ok := get[*stream.Stream](v, key)
 		if !ok {
 			return nil, resp.ErrWrongType
 		}
-		g := groupRead{stream: s, group: s.group(string(r.group)), fresh: string(r.ids[i]) == ">"}
+		g := groupRead{stream: s, group: s.Group(string(r.group)), fresh: string(r.ids[i]) == ">"}
 		switch {
 		case g.group == nil:
 			return nil, resp.Err(errNoGroup(key, r.group).Str + " in XREADGROUP with GROUP option")
 		case bytes.Equal(r.ids[i], []byte("$")):
 			return nil, resp.Err("ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.")
 		case !g.fresh:
-			if g.from, ok = parseStreamID(r.ids[i], 0); !ok {
+			if g.from, ok = streamid.Parse(r.ids[i], 0); !ok {
 				return nil, errStreamID
 			}
-			g.fresh = g.from == maxStreamID // Redis represents > as the maximum id
+			g.fresh = g.from == streamid.Max // Redis represents > as the maximum id
 		}
 		list[i] = g
 	}
@@ -252,17 +252,17 @@ func xreadgroupCmd(t *txn, args [][]byte) resp.Value {
 
 // readGroup reads entries for a consumer, and makes them pending for it.
 func (t *txn) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.Value) {
-	s, g := read.stream, read.group.edit()
+	s, g := read.stream, read.group.Edit()
 	c := t.useConsumer(key, g, r.consumer)
 	if !read.fresh {
 		list = t.history(s, g, c, read.from, r.count)
-	} else if from, ok := g.last.next(); ok {
-		s.each(from, maxStreamID, func(e streamEntry) bool {
-			g.advance(s, e.id)
+	} else if from, ok := g.Last.Next(); ok {
+		s.Each(from, streamid.Max, func(e stream.Entry) bool {
+			g.Advance(s, e.ID)
 			if !r.noAck {
-				g.deliver(pendingEntry{id: e.id, at: t.wallNow(), count: 1}, c)
+				g.Deliver(stream.PendingEntry{ID: e.ID, At: t.wallNow(), Count: 1}, c)
 			}
-			list = append(list, e.reply())
+			list = append(list, entryReply(e))
 			return int64(len(list)) < r.count
 		})
 	}
@@ -272,17 +272,17 @@ func (t *txn) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp
 
 // history redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
 // its fields.
-func (t *txn) history(s stream, g *streamGroup, c *streamConsumer, after streamID, count int64) (list []resp.Value) {
-	from, _ := after.next()
-	c.ids.Ascend(from, func(id streamID) bool {
-		entry := s.entries(id, id, 1, false)
+func (t *txn) history(s *stream.Stream, g *stream.Group, c *stream.Consumer, after streamid.ID, count int64) (list []resp.Value) {
+	from, _ := after.Next()
+	c.IDs.Ascend(from, func(id streamid.ID) bool {
+		entry := entryReplies(s, id, id, 1, false)
 		if len(entry) == 0 {
-			list = append(list, resp.List(id.reply(), resp.NullArray))
+			list = append(list, resp.List(idReply(id), resp.NullArray))
 		} else {
-			p, _ := g.pending.Get(pendingEntry{id: id})
-			p.at = t.wallNow()
-			p.count++
-			g.pending.Set(p)
+			p, _ := g.Find(id)
+			p.At = t.wallNow()
+			p.Count++
+			g.Pending.Set(p)
 			list = append(list, entry[0])
 		}
 		return int64(len(list)) < count

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -8,47 +9,43 @@ import (
 	"sync"
 	"testing"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
 
 // checkStream checks the invariants of a stream.
-func checkStream(t *testing.T, s stream) {
+func checkStream(t *testing.T, s *stream.Stream) {
 	t.Helper()
-	entries, size, last := 0, int64(0), streamID{}
-	s.blocks.Scan(func(b *streamBlock) bool {
-		again := readStreamBlock(b.first, b.data, uint64(b.slots-b.n))
-		if again == nil || again.n != b.n || again.last != b.last || entries > 0 && !last.before(b.first) {
-			t.Fatalf("block %s to %s is corrupt", b.first, b.last)
-		}
-		entries, size, last = entries+b.n, size+b.bytes(), b.last
-		return true
-	})
-	if entries != s.n || s.last.before(last) {
-		t.Fatalf("blocks hold %d entries up to %s, but the stream records %d up to %s", entries, last, s.n, s.last)
+	var b bytes.Buffer
+	e := codec.NewEncoder(&b)
+	s.Encode(e)
+	e.Flush()
+	d := codec.NewBytesDecoder(b.Bytes())
+	again := stream.Decode(d, uint64(s.Len())) // verifies the blocks, and counts anew
+	if d.Err != nil || again.Bytes() != s.Bytes() || again.Newest() != s.Newest() {
+		t.Fatalf("stream has %d bytes up to %s, but its copy %d up to %s: %v", s.Bytes(), s.Newest(), again.Bytes(), again.Newest(), d.Err)
 	}
-	s.groups.Scan(func(g *streamGroup) bool {
-		size += g.bytes()
+	s.Groups.Scan(func(g *stream.Group) bool {
 		pending := 0
-		g.consumers.Scan(func(c *streamConsumer) bool {
-			c.ids.Scan(func(id streamID) bool {
-				if p, _ := g.pending.Get(pendingEntry{id: id}); p.consumer != c.name {
-					t.Fatalf("entry %s is pending for %q, not for %q", id, p.consumer, c.name)
+		g.Consumers.Scan(func(c *stream.Consumer) bool {
+			c.IDs.Scan(func(id streamid.ID) bool {
+				if p, _ := g.Find(id); p.Consumer != c.Name {
+					t.Fatalf("entry %s is pending for %q, not for %q", id, p.Consumer, c.Name)
 				}
 				return true
 			})
-			pending += c.ids.Len()
+			pending += c.IDs.Len()
 			return true
 		})
-		if pending != g.pending.Len() {
-			t.Fatalf("%d entries are pending for a group, and %d for its consumers", g.pending.Len(), pending)
+		if pending != g.Pending.Len() {
+			t.Fatalf("%d entries are pending for a group, and %d for its consumers", g.Pending.Len(), pending)
 		}
 		return true
 	})
-	if size != s.size {
-		t.Fatalf("stream takes %d bytes, but its counter says %d", size, s.size)
-	}
 }
 
 // filledStream creates a large stream with consumer groups, using random commands.
@@ -175,7 +172,7 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 // A client that follows the cursor of XAUTOCLAIM must reach the end, even at the maximum id.
 func TestXAutoClaimCursorEndsAtMaxStreamID(t *testing.T) {
 	r := newHarness(t)
-	r.do("XADD", "s", maxStreamID.String(), "a", "b")
+	r.do("XADD", "s", streamid.Max.String(), "a", "b")
 	r.do("XGROUP", "CREATE", "s", "g", "0")
 	r.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
 	for _, count := range []string{"1", "100"} {

@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"strings"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )
 
@@ -38,18 +41,18 @@ type groupOptions struct {
 }
 
 func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply resp.Value) {
-	o.read = unknownRead
+	o.read = stream.UnknownRead
 	for i := 5; i < len(args); i++ {
 		switch {
 		case creates && is(args[i], "MKSTREAM"):
 			o.create = true
 		case is(args[i], "ENTRIESREAD") && i+1 < len(args):
 			i++
-			n, ok := parseInt(args[i])
+			n, ok := numeric.ParseInt(args[i])
 			switch {
 			case !ok:
 				return o, resp.ErrNotInteger
-			case n < 0 && n != unknownRead:
+			case n < 0 && n != stream.UnknownRead:
 				return o, resp.Err("ERR value for ENTRIESREAD must be positive or -1")
 			}
 			o.read = n
@@ -63,35 +66,35 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
 // existingStream returns the stream under a key. If the key does not exist, it returns missing as errReply.
-func (v *view) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
-	s, ok := get[stream](v, key)
+func (v *view) existingStream(key []byte, missing resp.Value) (s *stream.Stream, errReply resp.Value) {
+	s, ok := get[*stream.Stream](v, key)
 	switch {
 	case !ok:
 		return s, resp.ErrWrongType
-	case s.streamData == nil:
+	case s == nil:
 		return s, missing
 	}
 	return s, errReply
 }
 
 // streamGroupOf returns, read-only, the stream and the consumer group that an XGROUP call names.
-func (v *view) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
+func (v *view) streamGroupOf(args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
 	if s, errReply = v.existingStream(args[2], errXGroupNoKey); errReply.IsError() {
 		return s, nil, errReply
 	}
-	if g = s.group(string(args[3])); g == nil {
+	if g = s.Group(string(args[3])); g == nil {
 		errReply = errNoGroupIn(args[2], args[3])
 	}
 	return s, g, errReply
 }
 
 // parseGroupID parses the id after which a group starts reading. $ means the stream's last id.
-func (s stream) parseGroupID(arg []byte) (id streamID, ok bool) {
+func parseGroupID(s *stream.Stream, arg []byte) (id streamid.ID, ok bool) {
 	if string(arg) != "$" {
-		return parseStreamID(arg, 0)
+		return streamid.Parse(arg, 0)
 	}
-	if s.streamData != nil {
-		id = s.last
+	if s != nil {
+		id = s.Last
 	}
 	return id, true
 }
@@ -108,15 +111,15 @@ func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) > maxGroupArgs {
 		return errSubcommandSyntax("XGROUP", args)
 	}
-	id, ok := s.parseGroupID(args[4])
+	id, ok := parseGroupID(s, args[4])
 	switch {
 	case !ok:
 		return errStreamID
-	case s.group(string(args[3])) != nil:
+	case s.Group(string(args[3])) != nil:
 		return resp.Err("BUSYGROUP Consumer Group name already exists")
 	}
-	s = s.edit()
-	s.setGroup(newStreamGroup(string(args[3]), id, o.read))
+	s = s.Edit()
+	s.SetGroup(stream.NewGroup(string(args[3]), id, o.read))
 	t.setStream(args[2], s)
 	t.notify(EventStream, "xgroup-create", args[2])
 	return resp.OK
@@ -134,26 +137,26 @@ func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) != 5 && len(args) != 7 {
 		return errSubcommandSyntax("XGROUP", args)
 	}
-	id, ok := s.parseGroupID(args[4])
+	id, ok := parseGroupID(s, args[4])
 	switch string(args[4]) {
 	case "-":
 		ok = true
 	case "+":
-		id, ok = maxStreamID, true
+		id, ok = streamid.Max, true
 	}
 	if !ok {
 		return errStreamID
 	}
-	g = g.edit()
-	g.last, g.read = id, o.read
+	g = g.Edit()
+	g.Last, g.Read = id, o.read
 	t.setGroup(args[2], s, g, "xgroup-setid")
 	return resp.OK
 }
 
 // setGroup stores a modified consumer group, and emits a keyspace event unless event is "".
-func (t *txn) setGroup(key []byte, s stream, g *streamGroup, event string) {
-	s = s.edit()
-	s.setGroup(g)
+func (t *txn) setGroup(key []byte, s *stream.Stream, g *stream.Group, event string) {
+	s = s.Edit()
+	s.SetGroup(g)
 	t.setStream(key, s)
 	if event != "" {
 		t.notify(EventStream, event, key)
@@ -165,11 +168,11 @@ func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if s.group(string(args[3])) == nil {
+	if s.Group(string(args[3])) == nil {
 		return resp.Int(0)
 	}
-	s = s.edit()
-	s.deleteGroup(string(args[3]))
+	s = s.Edit()
+	s.DeleteGroup(string(args[3]))
 	t.setStream(args[2], s)
 	t.notify(EventStream, "xgroup-destroy", args[2])
 	return resp.Int(1)
@@ -180,11 +183,11 @@ func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if g.consumer(string(args[4])) != nil {
+	if g.Consumer(string(args[4])) != nil {
 		return resp.Int(0)
 	}
-	g = g.edit()
-	g.newConsumer(string(args[4]), t.wallNow())
+	g = g.Edit()
+	g.NewConsumer(string(args[4]), t.wallNow())
 	t.setGroup(args[2], s, g, "xgroup-createconsumer")
 	return resp.Int(1)
 }
@@ -194,21 +197,21 @@ func xgroupDelconsumerCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if g.consumer(string(args[4])) == nil {
+	if g.Consumer(string(args[4])) == nil {
 		return resp.Int(0)
 	}
-	g = g.edit()
-	pending := g.deleteConsumer(string(args[4]))
+	g = g.Edit()
+	pending := g.DeleteConsumer(string(args[4]))
 	t.setGroup(args[2], s, g, "xgroup-delconsumer")
 	return resp.Int(pending)
 }
 
 // useConsumer returns a writable consumer, creating it if necessary, and updates its seen time.
-func (t *txn) useConsumer(key []byte, g *streamGroup, name []byte) *streamConsumer {
-	if c := g.editConsumer(string(name)); c != nil {
-		c.seen = t.wallNow()
+func (t *txn) useConsumer(key []byte, g *stream.Group, name []byte) *stream.Consumer {
+	if c := g.EditConsumer(string(name)); c != nil {
+		c.Seen = t.wallNow()
 		return c
 	}
 	t.notify(EventStream, "xgroup-createconsumer", key)
-	return g.newConsumer(string(name), t.wallNow())
+	return g.NewConsumer(string(name), t.wallNow())
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -56,10 +57,10 @@ func getString(v *view, key []byte) (s string, found, ok bool) {
 	switch e := v.find(key); {
 	case e == nil:
 		return "", false, true
-	case !e.isString():
+	case !e.IsString():
 		return "", true, false
 	default:
-		return e.str(), true, true
+		return e.Str(), true, true
 	}
 }
 
@@ -71,7 +72,7 @@ func (t *txn) replaceString(key []byte, s string, how revision, event string) {
 
 // growString is like replaceString, but emits no keyspace event.
 func (t *txn) growString(key []byte, s string, how revision) {
-	t.replace(key, record{value: textValue(s), revision: how})
+	t.replace(key, record{Value: object.Text(s), revision: how})
 }
 
 func getCmd(v *view, args [][]byte) resp.Value {
@@ -113,7 +114,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		}
 	}
 	old := t.find(args[1])
-	if o.ifeq && old != nil && !old.isString() {
+	if o.ifeq && old != nil && !old.IsString() {
 		return resp.ErrWrongType
 	}
 	if !o.allows(old) {
@@ -145,7 +146,7 @@ func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 		return reply, false
 	}
 	o, ok := parseSetOptions(true, args[3:])
-	if e := v.find(args[1]); !ok || o.allows(e) || e != nil && !e.isString() && (o.get || o.ifeq) {
+	if e := v.find(args[1]); !ok || o.allows(e) || e != nil && !e.IsString() && (o.get || o.ifeq) {
 		return reply, false
 	}
 	if _, _, errReply := o.deadline(v, "set"); errReply.IsError() {

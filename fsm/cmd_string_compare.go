@@ -43,10 +43,10 @@ func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 		return resp.Int(0), true
 	case len(args) == 2:
 		return reply, false
-	case !e.isString():
+	case !e.IsString():
 		return resp.Err("ERR Key should be of string type if conditions are specified"), true
 	}
-	return resp.Int(0), (e.str() == string(args[3])) != equal
+	return resp.Int(0), (e.Str() == string(args[3])) != equal
 }
 
 func delifeqCmd(t *txn, args [][]byte) resp.Value {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"unsafe"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -12,7 +13,7 @@ func incrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], 1) 
 func decrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], -1) }
 
 func incrbyCmd(t *txn, args [][]byte) resp.Value {
-	by, ok := parseInt(args[2])
+	by, ok := numeric.ParseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -20,7 +21,7 @@ func incrbyCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func decrbyCmd(t *txn, args [][]byte) resp.Value {
-	by, ok := parseInt(args[2])
+	by, ok := numeric.ParseInt(args[2])
 	switch {
 	case !ok:
 		return resp.ErrNotInteger
@@ -37,7 +38,7 @@ func (t *txn) increment(key []byte, by int64) resp.Value {
 	}
 	n := int64(0)
 	if found {
-		if n, ok = parseInt(s); !ok {
+		if n, ok = numeric.ParseInt(s); !ok {
 			return resp.ErrNotInteger
 		}
 	}
@@ -61,16 +62,16 @@ func incrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	if !found {
 		s = "0"
 	}
-	value, ok1 := parseLongDouble(s)
-	by, ok2 := parseLongDouble(args[2])
+	value, ok1 := numeric.ParseLongDouble(s)
+	by, ok2 := numeric.ParseLongDouble(args[2])
 	if !ok1 || !ok2 {
 		return resp.ErrNotFloat
 	}
-	sum, ok := addLongDouble(value, by)
+	sum, ok := numeric.AddLongDouble(value, by)
 	if !ok {
 		return resp.ErrNaN
 	}
-	s = formatLongDouble(sum)
+	s = numeric.FormatLongDouble(sum)
 	t.replaceString(args[1], s, storedAsText, "incrbyfloat")
 	return resp.Str(s)
 }
@@ -100,7 +101,7 @@ func strlenCmd(v *view, args [][]byte) resp.Value {
 }
 
 func setrangeCmd(t *txn, args [][]byte) resp.Value {
-	offset, ok := parseInt(args[2])
+	offset, ok := numeric.ParseInt(args[2])
 	switch {
 	case !ok:
 		return resp.ErrNotInteger

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -29,7 +30,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 		case is(a, "MINMATCHLEN") && i+1 < len(args):
 			i++
 			var ok bool
-			if o.minMatchLen, ok = parseInt(args[i]); !ok {
+			if o.minMatchLen, ok = numeric.ParseInt(args[i]); !ok {
 				return o, resp.ErrNotInteger
 			}
 		default:

@@ -3,6 +3,8 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/expiry"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -58,7 +60,7 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 func (o *setOptions) allows(old *record) bool {
 	return !(o.nx && old != nil ||
 		o.xx && old == nil ||
-		o.ifeq && (old == nil || !old.isString() || old.str() != string(o.comparison)))
+		o.ifeq && (old == nil || !old.IsString() || old.Str() != string(o.comparison)))
 }
 
 func findExpiryOption(arg []byte) *expiryOption {
@@ -71,7 +73,7 @@ func findExpiryOption(arg []byte) *expiryOption {
 }
 
 // deadline returns the expiry that the options set, and whether it has already passed.
-func (o *setOptions) deadline(v *view, name string) (at expiry, passed bool, errReply resp.Value) {
+func (o *setOptions) deadline(v *view, name string) (at expiry.Time, passed bool, errReply resp.Value) {
 	switch {
 	case o.expiry == nil:
 		return 0, false, resp.Value{}
@@ -83,21 +85,21 @@ func (o *setOptions) deadline(v *view, name string) (at expiry, passed bool, err
 }
 
 // parseTTL parses a positive TTL in units of unit ms, and returns the deadline.
-func (v *view) parseTTL(name string, arg []byte, unit int64) (at expiry, errReply resp.Value) {
-	n, ok := parseInt(arg)
+func (v *view) parseTTL(name string, arg []byte, unit int64) (at expiry.Time, errReply resp.Value) {
+	n, ok := numeric.ParseInt(arg)
 	switch {
 	case !ok:
 		return 0, resp.ErrNotInteger
 	case n <= 0 || n > math.MaxInt64/unit || n*unit > math.MaxInt64-max(v.now(), v.wallNow()):
 		return 0, resp.ErrInvalidExpire(name)
 	}
-	return expiresAt(v.now() + n*unit), resp.Value{}
+	return expiry.At(v.now() + n*unit), resp.Value{}
 }
 
 // parseUnixTime parses a positive Unix time in units of unit ms. It returns the deadline, and whether it has
 // already passed.
-func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at expiry, passed bool, errReply resp.Value) {
-	n, ok := parseInt(arg)
+func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at expiry.Time, passed bool, errReply resp.Value) {
+	n, ok := numeric.ParseInt(arg)
 	switch {
 	case !ok:
 		return 0, false, resp.ErrNotInteger
@@ -113,16 +115,16 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at expiry, pa
 const pinnedDeadline = 10 * 60 * 1000
 
 // expiryOf returns the expiry for a Unix time in ms, which is not never, and whether it has already passed.
-func (v *view) expiryOf(unix int64) (at expiry, passed bool) {
+func (v *view) expiryOf(unix int64) (at expiry.Time, passed bool) {
 	left := unix - v.wallNow()
 	switch {
 	case unix <= v.wallNow():
-		return expiresAt(v.now()), true
+		return expiry.At(v.now()), true
 	case left < pinnedDeadline:
 		v.pin()
 	}
 	if v.keepsAbsoluteDeadlines() {
-		return expiry(-unix), false
+		return expiry.Time(-unix), false
 	}
-	return expiresAt(addCapped(v.now(), left)), false
+	return expiry.At(expiry.AddCapped(v.now(), left)), false
 }

@@ -60,7 +60,7 @@ type deletions struct {
 // lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was
 // last deleted.
 func (m *machine) lastDeletion(db int, key []byte) *uint64 {
-	return &m.deletions.byHash[(m.hasher().sum(key)+uint64(db))%deletionSlots]
+	return &m.deletions.byHash[(m.hasher().Sum(key)+uint64(db))%deletionSlots]
 }
 
 // noteDeletion records that a key is deleted at the current version.

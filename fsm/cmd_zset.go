@@ -1,8 +1,7 @@
 package fsm
 
 import (
-	"math"
-
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -17,7 +16,7 @@ var zsetCommands = group("sorted-set",
 		flags(command.DenyOOM|command.Fast).since("1.2.0").access("RW update").complexity("O(M*log(N))"),
 	write("zincrby", 4, 1, zincrbyCmd, "key increment member", "Increments the score of a member.").
 		flags(command.DenyOOM|command.Fast).since("1.2.0").complexity("O(log(N))"),
-	write("zrem", -3, 1, removeElementsCmd[zset]("zrem"), "key member [member ...]", "Removes members from a sorted set, and returns the number removed.").
+	write("zrem", -3, 1, removeElementsCmd[object.ZSet]("zrem"), "key member [member ...]", "Removes members from a sorted set, and returns the number removed.").
 		flags(command.Fast).since("1.2.0").access("RW delete").complexity("O(M*log(N))"),
 	read("zscore", 3, 1, with(zscoreCmd), "key member", "Returns the score of a member, or nil.").
 		flags(command.Fast).since("1.2.0").complexity("O(log(N))"),
@@ -77,91 +76,12 @@ var zsetCommands = group("sorted-set",
 		numKeys(1).since("7.0.0").complexity("O(N*log(N))"),
 )
 
-// ranks is an inclusive range of ranks. It is empty if from > to.
-type ranks struct{ from, to int }
-
-func (r ranks) len() int { return max(r.to-r.from+1, 0) }
-
-// page skips offset members of the interval, and keeps at most count of the rest, or all if count
-// is negative. With reverse it starts at the interval's end.
-func (r ranks) page(offset, count int64, reverse bool) ranks {
-	n := int64(r.len())
-	if offset < 0 || offset >= n {
-		return ranks{1, 0}
-	}
-	n -= offset
-	if count >= 0 {
-		n = min(n, count)
-	}
-	if reverse {
-		return ranks{r.to - int(offset) - int(n) + 1, r.to - int(offset)}
-	}
-	return ranks{r.from + int(offset), r.from + int(offset) + int(n) - 1}
-}
-
-// members returns the members in a range of ranks.
-func (z zset) members(r ranks, reverse bool) []zmember {
-	n := r.len()
-	if n == 0 {
-		return nil
-	}
-	list := make([]zmember, 0, n)
-	add := func(m zmember) bool {
-		list = append(list, m)
-		return len(list) < n
-	}
-	if reverse {
-		z.walk(r.to, true, add)
-	} else {
-		z.walk(r.from, false, add)
-	}
-	return list
-}
-
-func (z zset) encoding(p *EncodingLimits) string {
-	if int64(z.len()) > p.ZSetEntries {
-		return "skiplist"
-	}
-	for m := range z.each {
-		if int64(len(m.name)) > p.ZSetValue {
-			return "skiplist"
-		}
-	}
-	return "listpack"
-}
-
-func (z zset) encode(e *encoder) {
-	z.scores.each(func(name string, score float64) bool {
-		e.string(name)
-		e.uint64(math.Float64bits(score))
-		return e.err == nil
-	})
-}
-
-func decodeZSet(d *snapshotReader, n uint64, h hasher) object {
-	z := newZSet(h)
-	for range n {
-		name, score := d.string(), math.Float64frombits(d.uint64())
-		if math.IsNaN(score) {
-			d.failf("score of member %q is NaN", name)
-		}
-		if d.err != nil {
-			return nil
-		}
-		if d.ordered(z.scores.load(name, score), "member"); d.err != nil {
-			return nil
-		}
-	}
-	z.index()
-	return z
-}
-
 // zmembersReply returns a reply that lists the members, with their scores if withScores is true.
-func zmembersReply(list []zmember, withScores bool) resp.Value {
+func zmembersReply(list []object.Member, withScores bool) resp.Value {
 	if !withScores {
 		elems := make([]resp.Value, len(list))
 		for i, m := range list {
-			elems[i] = resp.Str(m.name)
+			elems[i] = resp.Str(m.Name)
 		}
 		return resp.List(elems...)
 	}
@@ -169,10 +89,10 @@ func zmembersReply(list []zmember, withScores bool) resp.Value {
 }
 
 // zflat lists members, each followed by its score.
-func zflat(list []zmember) []resp.Value {
+func zflat(list []object.Member) []resp.Value {
 	elems := make([]resp.Value, 0, 2*len(list))
 	for _, m := range list {
-		elems = append(elems, resp.Str(m.name), score(m.score))
+		elems = append(elems, resp.Str(m.Name), score(m.Score))
 	}
 	return elems
 }

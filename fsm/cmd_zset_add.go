@@ -3,6 +3,8 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -48,7 +50,7 @@ func (t *txn) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 	scores := make([]float64, len(elems)/2)
 	for i := range scores {
 		var ok bool
-		if scores[i], ok = parseFloat(elems[2*i]); !ok {
+		if scores[i], ok = numeric.ParseFloat(elems[2*i]); !ok {
 			return resp.ErrNotFloat
 		}
 	}
@@ -59,15 +61,15 @@ func (t *txn) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 // each group ends with the member.
 func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]byte) resp.Value {
 	each := len(elems) / len(scores)
-	z, ok := get[zset](&t.view, key)
+	z, ok := get[object.ZSet](&t.view, key)
 	if !ok {
 		return resp.ErrWrongType
 	}
-	z = z.edit(t)
+	z = edit(t, z)
 	added, updated := 0, 0
 	for i, by := range scores {
 		name := elems[each*i+each-1]
-		old, found := z.score(name)
+		old, found := z.Score(name)
 		to := by
 		if found && o.incr {
 			to += old
@@ -86,7 +88,7 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 			updated++
 		}
 		if !found || to != old {
-			z.replace(string(name), old, found, to)
+			z.Replace(string(name), old, found, to)
 		}
 		if o.incr {
 			t.storeScores(key, z, added+updated, "zincr")
@@ -101,58 +103,58 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 }
 
 // storeScores stores a sorted set if any of its members have changed.
-func (t *txn) storeScores(key []byte, z zset, changed int, event string) {
+func (t *txn) storeScores(key []byte, z object.ZSet, changed int, event string) {
 	if changed > 0 {
 		t.setObject(key, z, event)
 	}
 }
 
-func zscoreCmd(z zset, args [][]byte) resp.Value { return z.scoreReply(args[2]) }
+func zscoreCmd(z object.ZSet, args [][]byte) resp.Value { return scoreReply(z, args[2]) }
 
-func (z zset) scoreReply(name []byte) resp.Value {
-	if f, ok := z.score(name); ok {
+func scoreReply(z object.ZSet, name []byte) resp.Value {
+	if f, ok := z.Score(name); ok {
 		return score(f)
 	}
 	return resp.Null
 }
 
-func zmscoreCmd(z zset, args [][]byte) resp.Value {
+func zmscoreCmd(z object.ZSet, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
-		elems[i] = z.scoreReply(name)
+		elems[i] = scoreReply(z, name)
 	}
 	return resp.List(elems...)
 }
 
-func zcardCmd(z zset, _ [][]byte) resp.Value { return resp.Int(z.len()) }
+func zcardCmd(z object.ZSet, _ [][]byte) resp.Value { return resp.Int(z.Len()) }
 
-func zrankCmd(z zset, args [][]byte) resp.Value {
-	if s, ok := z.score(args[2]); ok {
-		return resp.Int(z.rank(zmember{s, string(args[2])}))
+func zrankCmd(z object.ZSet, args [][]byte) resp.Value {
+	if s, ok := z.Score(args[2]); ok {
+		return resp.Int(z.Rank(object.Member{Score: s, Name: string(args[2])}))
 	}
 	return resp.Null
 }
 
-func zrevrankCmd(z zset, args [][]byte) resp.Value {
+func zrevrankCmd(z object.ZSet, args [][]byte) resp.Value {
 	reply := zrankCmd(z, args)
 	if reply.Kind == resp.Integer {
-		reply.Int = int64(z.len()) - 1 - reply.Int
+		reply.Int = int64(z.Len()) - 1 - reply.Int
 	}
 	return reply
 }
 
 func zscanCmd(v *view, args [][]byte) resp.Value {
-	z, ok := get[zset](v, args[1])
+	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
 		return scanWrongType(args)
 	}
 	// In the listpack encoding, Redis prints whole numbers as integers.
-	listpack := z.encoding(&DefaultEncodingLimits) == "listpack"
-	return scanElements(v, z.scores, args, listpack, scoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
+	listpack := encodingOf(z, &DefaultEncodingLimits) == "listpack"
+	return scanElements(v, z.Scores, args, listpack, object.ScoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
 		if listpack {
-			return append(elems, resp.Str(name), resp.Str(formatNumber(f)))
+			return append(elems, resp.Str(name), resp.Str(numeric.FormatNumber(f)))
 		}
-		return append(elems, resp.Str(name), resp.Str(formatScore(f)))
+		return append(elems, resp.Str(name), resp.Str(numeric.FormatScore(f)))
 	})
 }
 
@@ -161,9 +163,9 @@ func zrandmemberCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	z, ok := get[zset](v, args[1])
+	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return randomElements(v, z.scores, options, score)
+	return randomElements(v, z.Scores, options, score)
 }

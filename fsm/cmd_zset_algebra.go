@@ -5,29 +5,32 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/dict"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
 // zsource is an input of ZUNION and similar commands: a sorted set, or a set, whose members have
 // the score 1.
 type zsource struct {
-	z      zset
-	s      set
+	z      object.ZSet
+	s      object.Set
 	weight float64
 }
 
-func (src *zsource) len() int { return src.z.len() + src.s.len() }
+func (src *zsource) len() int { return src.z.Len() + src.s.Len() }
 
-func (src *zsource) each(f func(m zmember) bool) {
-	src.z.each(f)
-	src.s.each(func(name string) bool { return f(zmember{1, name}) })
+func (src *zsource) each(f func(m object.Member) bool) {
+	src.z.Each(f)
+	src.s.Each(func(name string) bool { return f(object.Member{Score: 1, Name: name}) })
 }
 
 func (src *zsource) score(name string) (float64, bool) {
-	if src.s.exists() {
-		return 1, src.s.has([]byte(name))
+	if src.s.Exists() {
+		return 1, src.s.Has([]byte(name))
 	}
-	return src.z.score([]byte(name))
+	return src.z.Score([]byte(name))
 }
 
 // weigh returns a score multiplied by the weight of its source, or 0 if the product is NaN.
@@ -61,7 +64,7 @@ type zoptions struct{ weights, scores, limit bool }
 
 // zcombination parses the arguments of the named command, starting at numkeys.
 func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
-	n, ok := parseInt(args[0])
+	n, ok := numeric.ParseInt(args[0])
 	switch {
 	case !ok:
 		return c, resp.ErrNotInteger
@@ -76,8 +79,8 @@ func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombin
 		src := &c.sources[i]
 		src.weight = 1
 		var isSet, isZSet bool
-		src.s, isSet = get[set](v, args[1+i])
-		src.z, isZSet = get[zset](v, args[1+i])
+		src.s, isSet = get[object.Set](v, args[1+i])
+		src.z, isZSet = get[object.ZSet](v, args[1+i])
 		if !isSet && !isZSet {
 			return c, resp.ErrWrongType
 		}
@@ -92,7 +95,7 @@ func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
 		case has.weights && is(a, "WEIGHTS") && len(args) > len(c.sources):
 			for i := range c.sources {
 				var ok bool
-				if c.sources[i].weight, ok = parseFloat(args[1+i]); !ok {
+				if c.sources[i].weight, ok = numeric.ParseFloat(args[1+i]); !ok {
 					return resp.Err("ERR weight value is not a float")
 				}
 			}
@@ -130,30 +133,30 @@ func (c *zcombination) bySize() []zsource {
 }
 
 // zop is a sorted set operation: union, intersection or difference.
-type zop func(c *zcombination, h hasher) zset
+type zop func(c *zcombination, h dict.Hasher) object.ZSet
 
-func zunite(c *zcombination, h hasher) zset {
-	sums := newElementsDict[float64](h)
+func zunite(c *zcombination, h dict.Hasher) object.ZSet {
+	sums := object.NewScores(h)
 	for _, src := range c.bySize() {
-		small := !src.z.scores.large() && !src.s.large()
+		small := !src.z.Scores.Large() && !src.s.Large()
 		for m := range src.each {
 			if small {
-				m.name = strings.Clone(m.name) // or each member of the union could keep another pack in memory
+				m.Name = strings.Clone(m.Name) // or each member of the union could keep another pack in memory
 			}
-			f := src.weigh(m.score)
-			if old := sums.get([]byte(m.name)); old != nil {
-				f = c.aggregate(old.val, f)
+			f := src.weigh(m.Score)
+			if old := sums.Get([]byte(m.Name)); old != nil {
+				f = c.aggregate(old.Val, f)
 			}
-			sums.set(m.name, f+0) // f+0 turns a score of -0 into 0
+			sums.Set(m.Name, f+0) // f+0 turns a score of -0 into 0
 		}
 	}
-	return zsetOf(largeData(sums))
+	return object.ZSetOf(sums)
 }
 
-func zintersect(c *zcombination, h hasher) zset {
-	z := newZSet(h)
+func zintersect(c *zcombination, h dict.Hasher) object.ZSet {
+	z := object.NewZSet(h)
 	for name, score := range c.eachCommon {
-		z.set(name, score)
+		z.Set(name, score)
 	}
 	return z
 }
@@ -161,25 +164,25 @@ func zintersect(c *zcombination, h hasher) zset {
 // eachCommon calls f for every member that all sources have, until f returns false.
 func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 	sources := c.bySize()
-	sources[0].each(func(m zmember) bool {
-		sum := sources[0].weigh(m.score)
+	sources[0].each(func(m object.Member) bool {
+		sum := sources[0].weigh(m.Score)
 		for i := range sources[1:] {
 			src := &sources[1+i]
-			score, ok := src.score(m.name)
+			score, ok := src.score(m.Name)
 			if !ok {
 				return true
 			}
 			sum = c.aggregate(sum, src.weight*score) // a NaN makes the sum NaN, as in Redis
 		}
-		return f(m.name, sum)
+		return f(m.Name, sum)
 	})
 }
 
-func zsubtract(c *zcombination, h hasher) zset {
-	z := newZSet(h)
+func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
+	z := object.NewZSet(h)
 	for m := range c.sources[0].each {
-		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool { _, ok := src.score(m.name); return ok }) {
-			z.set(m.name, m.score)
+		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool { _, ok := src.score(m.Name); return ok }) {
+			z.Set(m.Name, m.Score)
 		}
 	}
 	return z
@@ -203,7 +206,7 @@ func (v *view) zcombine(name string, op zop, args [][]byte, has zoptions) resp.V
 		return errReply
 	}
 	z := op(&c, v.hasher())
-	return zmembersReply(z.members(ranks{0, z.len() - 1}, false), c.withScores)
+	return zmembersReply(z.Members(object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
 }
 
 func zunionstoreCmd(t *txn, args [][]byte) resp.Value {
@@ -225,7 +228,7 @@ func (t *txn) zcombineStore(name string, op zop, args [][]byte, has zoptions) re
 	}
 	z := op(&c, t.hasher())
 	t.replaceObject(args[1], z, name)
-	return resp.Int(z.len())
+	return resp.Int(z.Len())
 }
 
 func zintercardCmd(v *view, args [][]byte) resp.Value {

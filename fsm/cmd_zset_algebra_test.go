@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"testing"
 
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -22,16 +24,16 @@ func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 	wantReply(t, r.do("ZUNIONSTORE", "u", "2", "z", "s", "WEIGHTS", "-1", "0"), resp.Int(n+1+n/2))
 	r.do("ZADD", "u", "0.5", "new")
 	r.do("ZREM", "u", "m1")
-	var last zmember
-	count, u := 0, r.m.ks[0].keys.get([]byte("u")).val.obj().(zset)
-	for m := range u.each {
-		if f, ok := u.score([]byte(m.name)); count > 0 && !last.before(m) || !ok || f != m.score || f == 0 && math.Signbit(f) {
+	var last object.Member
+	count, u := 0, r.m.ks[0].keys.Get([]byte("u")).Val.Object().(object.ZSet)
+	for m := range u.Each {
+		if f, ok := u.Score([]byte(m.Name)); count > 0 && cmp.Or(cmp.Compare(last.Score, m.Score), cmp.Compare(last.Name, m.Name)) >= 0 || !ok || f != m.Score || f == 0 && math.Signbit(f) {
 			t.Fatalf("member %v after %v is out of order or has a wrong score", m, last)
 		}
 		last = m
 		count++
 	}
-	if count != u.len() || count != n+1+n/2 {
-		t.Errorf("wrong size: %d members in the score index, %d in the name index", count, u.len())
+	if count != u.Len() || count != n+1+n/2 {
+		t.Errorf("wrong size: %d members in the score index, %d in the name index", count, u.Len())
 	}
 }

@@ -1,11 +1,14 @@
 package fsm
 
-import "phonond/redisproto/resp"
+import (
+	"phonond/fsm/object"
+	"phonond/redisproto/resp"
+)
 
-func zpopminCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, left) }
-func zpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, right) }
+func zpopminCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, object.Left) }
+func zpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, object.Right) }
 
-func (t *txn) zpop(args [][]byte, at end) resp.Value {
+func (t *txn) zpop(args [][]byte, at object.End) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
@@ -13,7 +16,7 @@ func (t *txn) zpop(args [][]byte, at end) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	z, ok := get[zset](&t.view, args[1])
+	z, ok := get[object.ZSet](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -25,13 +28,13 @@ func (t *txn) zpop(args [][]byte, at end) resp.Value {
 }
 
 // popMembers removes up to count members from an end of a sorted set.
-func (t *txn) popMembers(key []byte, z zset, at end, count int64) []zmember {
-	n := int(min(count, int64(z.len())))
-	within, event := ranks{0, n - 1}, "zpopmin"
-	if at == right {
-		within, event = ranks{z.len() - n, z.len() - 1}, "zpopmax"
+func (t *txn) popMembers(key []byte, z object.ZSet, at object.End, count int64) []object.Member {
+	n := int(min(count, int64(z.Len())))
+	within, event := object.Ranks{From: 0, To: n - 1}, "zpopmin"
+	if at == object.Right {
+		within, event = object.Ranks{From: z.Len() - n, To: z.Len() - 1}, "zpopmax"
 	}
-	list := z.members(within, at == right)
+	list := z.Members(within, at == object.Right)
 	t.removeMembers(key, z, list, event)
 	return list
 }
@@ -41,13 +44,13 @@ func zmpopCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	key, z, none := firstExisting[zset](&t.view, p.keys)
+	key, z, none := firstExisting[object.ZSet](&t.view, p.keys)
 	if key == nil {
 		return none
 	}
 	var elems []resp.Value
 	for _, m := range t.popMembers(key, z, p.at, p.count) {
-		elems = append(elems, resp.List(resp.Str(m.name), score(m.score)))
+		elems = append(elems, resp.List(resp.Str(m.Name), score(m.Score)))
 	}
 	return resp.List(resp.Str(string(key)), resp.List(elems...))
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "phonond/redisproto/resp"
+import (
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
+	"phonond/redisproto/resp"
+)
 
 // rangeBy is the unit of a range's bounds: rank, score or member name.
 type rangeBy byte
@@ -52,17 +56,17 @@ func zrangestoreCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	z := newZSet(t.hasher())
+	z := object.NewZSet(t.hasher())
 	for _, m := range list {
-		z.set(m.name, m.score)
+		z.Set(m.Name, m.Score)
 	}
 	t.replaceObject(args[1], z, "zrangestore")
-	return resp.Int(z.len())
+	return resp.Int(z.Len())
 }
 
 // zrangeMembers returns the members selected by args, which start at the key. name is "zrange" or "zrangestore"
 // for the two commands that accept BYSCORE, BYLEX and REV, and otherwise "".
-func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, resp.Value) {
+func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]object.Member, resp.Value) {
 	if errReply := r.parse(args, name); errReply.IsError() {
 		return nil, errReply
 	}
@@ -70,15 +74,15 @@ func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, 
 	if errReply.IsError() {
 		return nil, errReply
 	}
-	z, ok := get[zset](v, args[0])
+	z, ok := get[object.ZSet](v, args[0])
 	if !ok {
 		return nil, resp.ErrWrongType
 	}
 	within := find(z)
 	if r.limited {
-		within = within.page(r.offset, r.count, r.reverse)
+		within = within.Page(r.offset, r.count, r.reverse)
 	}
-	return z.members(within, r.reverse), resp.Value{}
+	return z.Members(within, r.reverse), resp.Value{}
 }
 
 func (r *zrange) parse(args [][]byte, name string) resp.Value {
@@ -116,7 +120,7 @@ func (r *zrange) parse(args [][]byte, name string) resp.Value {
 }
 
 // bounds parses start and stop, and returns a function that finds their ranks in a sorted set.
-func (r *zrange) bounds() (find func(z zset) ranks, errReply resp.Value) {
+func (r *zrange) bounds() (find func(z object.ZSet) object.Ranks, errReply resp.Value) {
 	low, high := r.start, r.stop
 	if r.reverse {
 		low, high = high, low
@@ -139,12 +143,12 @@ func (r *zrange) bounds() (find func(z zset) ranks, errReply resp.Value) {
 	if !ok {
 		return nil, resp.ErrNotInteger
 	}
-	return func(z zset) ranks {
-		from, to := clampRange(start, stop, z.len())
+	return func(z object.ZSet) object.Ranks {
+		from, to := clampRange(start, stop, z.Len())
 		if from <= to && r.reverse {
-			from, to = z.len()-1-to, z.len()-1-from
+			from, to = z.Len()-1-to, z.Len()-1-from
 		}
-		return ranks{from, to}
+		return object.Ranks{From: from, To: to}
 	}, errReply
 }
 
@@ -164,12 +168,12 @@ func zlexcountCmd(v *view, args [][]byte) resp.Value {
 	return v.countRange(args[1], b.ranks)
 }
 
-func (v *view) countRange(key []byte, find func(z zset) ranks) resp.Value {
-	z, ok := get[zset](v, key)
+func (v *view) countRange(key []byte, find func(z object.ZSet) object.Ranks) resp.Value {
+	z, ok := get[object.ZSet](v, key)
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return resp.Int(find(z).len())
+	return resp.Int(find(z).Len())
 }
 
 func zremrangebyrankCmd(t *txn, args [][]byte) resp.Value {
@@ -188,23 +192,23 @@ func (t *txn) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	z, ok := get[zset](&t.view, args[1])
+	z, ok := get[object.ZSet](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	list := z.members(find(z), false)
+	list := z.Members(find(z), false)
 	t.removeMembers(args[1], z, list, event)
 	return resp.Int(len(list))
 }
 
 // removeMembers removes existing members from the sorted set under key, and emits a keyspace event.
-func (t *txn) removeMembers(key []byte, z zset, list []zmember, event string) {
+func (t *txn) removeMembers(key []byte, z object.ZSet, list []object.Member, event string) {
 	if len(list) == 0 {
 		return
 	}
-	z = z.edit(t)
+	z = edit(t, z)
 	for _, m := range list {
-		z.delete([]byte(m.name))
+		z.Delete([]byte(m.Name))
 	}
 	t.setObject(key, z, event)
 }
@@ -229,15 +233,15 @@ func parseScoreBound(arg []byte) (f float64, open, ok bool) {
 	if len(arg) > 0 && arg[0] == '(' {
 		open, arg = true, arg[1:]
 	}
-	f, ok = parseBound(arg)
+	f, ok = numeric.ParseBound(arg)
 	return f, open, ok
 }
 
 // ranks returns the ranks of the members whose scores are in the range.
-func (r scoreRange) ranks(z zset) ranks {
-	from := z.first(func(m zmember) bool { return m.score > r.low || m.score == r.low && !r.lowOpen })
-	after := z.first(func(m zmember) bool { return m.score > r.high || m.score == r.high && r.highOpen })
-	return ranks{from, after - 1}
+func (r scoreRange) ranks(z object.ZSet) object.Ranks {
+	from := z.First(func(m object.Member) bool { return m.Score > r.low || m.Score == r.low && !r.lowOpen })
+	after := z.First(func(m object.Member) bool { return m.Score > r.high || m.Score == r.high && r.highOpen })
+	return object.Ranks{From: from, To: after - 1}
 }
 
 // lexRange is a range of names, for members with equal scores.
@@ -279,8 +283,8 @@ func (b lexBound) below(name string, orEqual bool) bool {
 }
 
 // ranks returns the ranks of the members whose names are in the range.
-func (r lexRange) ranks(z zset) ranks {
-	from := z.first(func(m zmember) bool { return r.low.below(m.name, !r.low.open) })
-	after := z.first(func(m zmember) bool { return r.high.below(m.name, r.high.open) })
-	return ranks{from, after - 1}
+func (r lexRange) ranks(z object.ZSet) object.Ranks {
+	from := z.First(func(m object.Member) bool { return r.low.below(m.Name, !r.low.open) })
+	after := z.First(func(m object.Member) bool { return r.high.below(m.Name, r.high.open) })
+	return object.Ranks{From: from, To: after - 1}
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -85,14 +87,14 @@ func (j *journal) at(index uint64) *LockEvent { return &j.kept[(index-j.base-1)%
 func (e *LockEvent) bytes() int { return len(e.Key) + len(e.Owner) + len(e.Session) + len(e.Reason) }
 
 // addLockEvent stages an event about a holder of a key. It is added to the journal on commit.
-func (t *txn) addLockEvent(event string, key []byte, h *holder, reason string) {
+func (t *txn) addLockEvent(event string, key []byte, h *holder.Holder, reason string) {
 	held := int64(-1)
-	if h.since != 0 {
-		held = t.now() - h.since
+	if h.Since != 0 {
+		held = t.now() - h.Since
 	}
 	t.lockEvents = append(t.lockEvents, LockEvent{
-		Wall: t.wallNow(), Event: event, DB: t.db, Key: string(key), Owner: h.owner, Token: h.token,
-		Session: h.session, Reason: reason, Held: held,
+		Wall: t.wallNow(), Event: event, DB: t.db, Key: string(key), Owner: h.Owner, Token: h.Token,
+		Session: h.Session, Reason: reason, Held: held,
 	})
 }
 
@@ -136,8 +138,8 @@ func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	if is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))
 	}
-	since, ok := parseInt(args[2])
-	count, ok2 := parseInt(args[3])
+	since, ok := numeric.ParseInt(args[2])
+	count, ok2 := numeric.ParseInt(args[3])
 	switch {
 	case !ok || !ok2 || since < 0 || count < 1:
 		return resp.ErrSyntax
@@ -183,7 +185,7 @@ func (e *LockEvent) reply() resp.Value {
 }
 
 func (m *machine) HasLockEvents(c command.Call) bool {
-	since, ok := parseInt(c.Args[2])
+	since, ok := numeric.ParseInt(c.Args[2])
 	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
 		// These calls return immediately: index 0 or "$" asks where to continue from, and any other
 		// out-of-range index is an error.

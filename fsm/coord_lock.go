@@ -3,6 +3,11 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/expiry"
+	"phonond/fsm/heapsize"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -22,7 +27,7 @@ type lock struct {
 	limit     int64 // semaphore: the number of permits
 	delay     int64 // lock delay: ms for which the lock stays unavailable after it expires or is revoked
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
-	holders   holders
+	holders   holder.Set
 
 	// The fields below are derived from the holders by [lock.seal].
 	firstExpiry int64 // cluster clock at which the first grant expires, 0 for never
@@ -46,23 +51,6 @@ func (m mode) String() string {
 	return [...]string{"exclusive", "shared", "semaphore", "references", "completions"}[m]
 }
 
-// holder is an owner and its grant: a lock, permits, a reference, or the right to process a resource's final
-// payload. A stored holder is immutable.
-type holder struct {
-	owner    string
-	token    uint64 // fencing token of the grant
-	holds    int64  // lock: reentrancy count; semaphore: number of permits
-	since    int64  // cluster clock in ms at the time of the grant, 0 if unknown
-	until    int64  // cluster clock in ms at which the grant expires, 0 for never
-	renewals int64
-	meta     string
-	session  string // the grant ends when this session ends; "" for none
-	client   string // address and name of the client that asked for the grant
-	// repeats counts how often the owner acquired this same grant again. When a client disconnects before its
-	// reply, LOCK.UNDO or REF.UNDO decrements repeats, or releases the grant if it is already 0.
-	repeats int64
-}
-
 // maxHolders limits the holders of a key, because DEL, EXPIRE and migration process all of them in one entry.
 // Replies depend on it, so it must be the same on all replicas.
 const maxHolders = 10_000
@@ -84,12 +72,12 @@ func (v *view) lockAt(key []byte) (l lock, found, ok bool) {
 // lockIn is like lockAt for a record that was already looked up.
 func (v *view) lockIn(e *record) (l lock, ok bool) {
 	switch {
-	case !e.isString():
+	case !e.IsString():
 		return l, false
 	case e.lock() == nil:
 		h := e.plainHolder()
-		h.until = v.deadline(e)
-		l.holders = holdersOf(&h)
+		h.Until = v.deadline(e)
+		l.holders = holder.SetOf(&h)
 		return l, true
 	}
 	return e.lock().withoutExpired(v), true
@@ -100,16 +88,16 @@ func (l lock) withoutExpired(v *view) lock {
 	if l.firstExpiry == 0 || l.firstExpiry >= v.now() || l.mode == references {
 		return l
 	}
-	for h := range l.holders.expired(v.now()) {
-		l.holders.remove(h)
-		l.startDelay(h.until)
+	for h := range l.holders.Expired(v.now()) {
+		l.holders.Remove(h)
+		l.startDelay(h.Until)
 	}
 	return l
 }
 
 // seal returns a copy of the lock for storing, with firstExpiry and size computed from the holders.
 func (l lock) seal() *lock {
-	l.firstExpiry, l.size = l.holders.expiries().first, lockBytes+l.holders.totals().bytes
+	l.firstExpiry, l.size = l.holders.Expiries().First, heapsize.Lock+l.holders.Totals().Bytes
 	return &l
 }
 
@@ -124,14 +112,14 @@ func (l *lock) startDelay(at int64) {
 // freeAt returns the cluster clock time at which all grants and the lock delay are over and the key expires, or
 // 0 for never.
 func (l *lock) freeAt() int64 {
-	x := l.holders.expiries()
+	x := l.holders.Expiries()
 	switch {
-	case l.permanent, x.never:
+	case l.permanent, x.Never:
 		return 0
-	case x.last == 0:
+	case x.Last == 0:
 		return l.delayEnd
 	}
-	return max(l.delayEnd, x.last+min(l.delay, math.MaxInt64-x.last))
+	return max(l.delayEnd, x.Last+min(l.delay, math.MaxInt64-x.Last))
 }
 
 // endAt returns the lock after EXPIRE or PERSIST. at is the new expiry of all grants on the cluster clock, or 0
@@ -144,11 +132,11 @@ func (l *lock) freeAt() int64 {
 // It does not affect a lock without holders, whose key is kept until the delay is over.
 func (l *lock) endAt(at int64) *lock {
 	c := *l
-	c.holders.editAll(func(h *holder) { h.until = at })
+	c.holders.EditAll(func(h *holder.Holder) { h.Until = at })
 	switch {
 	case c.isSemaphore():
 		c.permanent, c.delayEnd = at == 0 && (c.permanent || c.delayEnd != 0), at
-	case c.holders.len() == 0 && at != 0:
+	case c.holders.Len() == 0 && at != 0:
 		c.delayEnd = at
 	}
 	return c.seal()
@@ -158,30 +146,30 @@ func (l *lock) endAt(at int64) *lock {
 func (t *txn) putLock(key []byte, l lock) {
 	old := t.find(key)
 	e := record{}
-	e.setExtras(extras{lock: l.seal(), expiry: expiresAt(l.freeAt())})
+	e.setExtras(extras{lock: l.seal(), expiry: expiry.At(l.freeAt())})
 	switch {
 	case old == nil:
 		t.notifyNew(t.db, key)
 		t.notify(EventString, "set", key)
 	default:
-		e.value, e.token = textValue(old.str()), old.token
+		e.Value, e.token = object.Text(old.Str()), old.token
 	}
-	if l.holders.len() > 0 {
-		e.token = max(e.token, l.holders.last().token)
+	if l.holders.Len() > 0 {
+		e.token = max(e.token, l.holders.Last().Token)
 		if !l.isSemaphore() {
-			e.value = textValue(l.holders.first().owner)
+			e.Value = object.Text(l.holders.First().Owner)
 		}
 	}
 	t.stage(t.db, key, false, e)
 }
 
 // endGrant removes a holder. If its grant expired or was revoked (clean is false), the lock delay starts.
-func (t *txn) endGrant(key []byte, l lock, h *holder, clean bool) {
-	l.holders.remove(h)
+func (t *txn) endGrant(key []byte, l lock, h *holder.Holder, clean bool) {
+	l.holders.Remove(h)
 	if !clean {
 		l.startDelay(t.now())
 	}
-	if l.holders.len() == 0 && l.delayEnd <= t.now() && !l.permanent {
+	if l.holders.Len() == 0 && l.delayEnd <= t.now() && !l.permanent {
 		t.stage(t.db, key, true, record{})
 		t.notify(EventGeneric, "del", key)
 		return
@@ -189,46 +177,46 @@ func (t *txn) endGrant(key []byte, l lock, h *holder, clean bool) {
 	t.putLock(key, l)
 }
 
-func (e *encoder) lock(l *lock) {
-	e.byte(byte(l.mode))
-	e.byte(byte(resp.Flag(l.permanent).Int))
-	e.varint(l.limit)
-	e.varint(l.delay)
-	e.varint(l.delayEnd)
-	e.uvarint(uint64(l.holders.len()))
-	for h := range l.holders.all {
-		e.string(h.owner)
-		e.uvarint(h.token)
-		e.varint(h.holds)
-		e.varint(h.since)
-		e.varint(h.until)
-		e.varint(h.renewals)
-		e.string(h.meta)
-		e.string(h.session)
-		e.string(h.client)
-		e.varint(h.repeats)
+func encodeLock(e *codec.Encoder, l *lock) {
+	e.Byte(byte(l.mode))
+	e.Byte(byte(resp.Flag(l.permanent).Int))
+	e.Varint(l.limit)
+	e.Varint(l.delay)
+	e.Varint(l.delayEnd)
+	e.Uvarint(uint64(l.holders.Len()))
+	for h := range l.holders.All {
+		e.Text(h.Owner)
+		e.Uvarint(h.Token)
+		e.Varint(h.Holds)
+		e.Varint(h.Since)
+		e.Varint(h.Until)
+		e.Varint(h.Renewals)
+		e.Text(h.Meta)
+		e.Text(h.Session)
+		e.Text(h.Client)
+		e.Varint(h.Repeats)
 	}
 }
 
-func (d *snapshotReader) lock() *lock {
-	l := &lock{mode: mode(d.byte()), permanent: d.byte() == 1, limit: d.varint(), delay: d.varint(), delayEnd: d.varint()}
-	var list []*holder
+func decodeLock(d *codec.Decoder) *lock {
+	l := &lock{mode: mode(d.Byte()), permanent: d.Byte() == 1, limit: d.Varint(), delay: d.Varint(), delayEnd: d.Varint()}
+	var list []*holder.Holder
 	last := uint64(0)
-	for range d.count() {
-		h := &holder{
-			owner: d.string(), token: d.uvarint(), holds: d.varint(), since: d.varint(), until: d.varint(), renewals: d.varint(),
-			meta: d.string(), session: d.string(), client: d.string(), repeats: d.varint(),
+	for range d.Count() {
+		h := &holder.Holder{
+			Owner: d.Text(), Token: d.Uvarint(), Holds: d.Varint(), Since: d.Varint(), Until: d.Varint(), Renewals: d.Varint(),
+			Meta: d.Text(), Session: d.Text(), Client: d.Text(), Repeats: d.Varint(),
 		}
-		d.ordered(h.token > last, "holder")
-		if d.err != nil {
+		d.Ordered(h.Token > last, "holder")
+		if d.Err != nil {
 			return nil
 		}
-		last = h.token
+		last = h.Token
 		list = append(list, h)
 	}
-	l.holders = holdersOf(list...)
-	if d.err == nil && (l.mode >= modes || l.delay < 0 || l.holders.len() > maxHolders || l.holders.len() > 1 && l.mode == exclusive) {
-		d.failf("invalid lock record")
+	l.holders = holder.SetOf(list...)
+	if d.Err == nil && (l.mode >= modes || l.delay < 0 || l.holders.Len() > maxHolders || l.holders.Len() > 1 && l.mode == exclusive) {
+		d.Failf("invalid lock record")
 	}
 	return l.seal()
 }
@@ -243,25 +231,25 @@ func (d *digest) lock(l *lock) {
 	d.number(uint64(l.limit))
 	d.number(uint64(l.delay))
 	d.number(uint64(l.delayEnd))
-	d.number(uint64(l.holders.len()))
+	d.number(uint64(l.holders.Len()))
 	d.number(uint64(l.firstExpiry))
 	d.number(uint64(l.size))
-	if l.holders.len() > digestHolders {
-		d.holder(l.holders.last())
+	if l.holders.Len() > digestHolders {
+		d.holder(l.holders.Last())
 	} else {
-		for h := range l.holders.all {
+		for h := range l.holders.All {
 			d.holder(h)
 		}
 	}
 	d.spill()
 }
 
-func (d *digest) holder(h *holder) {
-	d.string(h.owner)
-	for _, n := range []uint64{h.token, uint64(h.holds), uint64(h.since), uint64(h.until), uint64(h.renewals), uint64(h.repeats)} {
+func (d *digest) holder(h *holder.Holder) {
+	d.string(h.Owner)
+	for _, n := range []uint64{h.Token, uint64(h.Holds), uint64(h.Since), uint64(h.Until), uint64(h.Renewals), uint64(h.Repeats)} {
 		d.number(n)
 	}
-	d.string(h.meta)
-	d.string(h.session)
-	d.string(h.client)
+	d.string(h.Meta)
+	d.string(h.Session)
+	d.string(h.Client)
 }

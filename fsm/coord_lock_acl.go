@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
 	"phonond/redisproto/resp"
 )
 
@@ -151,24 +152,24 @@ func strictRelease(mayRead bool) string {
 // isOrdinaryString reports whether a key holds an ordinary string that is not used as a lock.
 func (v *view) isOrdinaryString(key []byte) bool {
 	e := v.plainString(key)
-	return e != nil && !usedAsLock(string(key), e.str(), e.plain() != nil)
+	return e != nil && !usedAsLock(string(key), e.Str(), e.plain() != nil)
 }
 
 // plainString returns the record of a key if it is a string without a lock record, else nil.
 func (v *view) plainString(key []byte) *record {
-	if e := v.find(key); e != nil && e.isString() && e.lock() == nil {
+	if e := v.find(key); e != nil && e.IsString() && e.lock() == nil {
 		return e
 	}
 	return nil
 }
 
 // withoutValue returns a holder for EVENTS, with the owner blanked if it would reveal a plain string's value.
-func (v *view) withoutValue(key []byte, h *holder) *holder {
+func (v *view) withoutValue(key []byte, h *holder.Holder) *holder.Holder {
 	if v.plainString(key) == nil {
 		return h
 	}
 	hidden := *h
-	hidden.owner = ""
+	hidden.Owner = ""
 	return &hidden
 }
 

@@ -4,6 +4,8 @@ import (
 	"math"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -65,7 +67,7 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 // option parses an option that has an argument.
 func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 	number := func(low, high int64) (n int64, ok bool) {
-		n, ok = parseInt(arg)
+		n, ok = numeric.ParseInt(arg)
 		return n, ok && n >= low && n <= high
 	}
 	ok := true
@@ -109,7 +111,7 @@ func longestTTL(v *view) int64 { return maxTTL - max(v.now(), v.wallNow()) }
 
 // parseLockTTL parses a lock's TTL in ms. 0 means no expiry, and is valid only if unlimited is true.
 func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply resp.Value) {
-	ms, ok := parseInt(arg)
+	ms, ok := numeric.ParseInt(arg)
 	switch {
 	case !ok:
 		return 0, resp.ErrNotInteger
@@ -123,7 +125,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply
 
 func (q *claim) holds(v *view) bool {
 	for _, key := range q.keys {
-		if l, _, _ := v.lockAt(key); l.holders.byOwner(q.owner, q.session) == nil {
+		if l, _, _ := v.lockAt(key); l.holders.ByOwner(q.owner, q.session) == nil {
 			return false
 		}
 	}
@@ -155,9 +157,9 @@ func (q *claim) rejected(v *view) (rejection resp.Value, rejected bool) {
 }
 
 // check tests whether the request can be granted on one key. own is the owner's existing grant there, or nil.
-func (q *claim) check(v *view, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
+func (q *claim) check(v *view, key []byte) (l lock, own *holder.Holder, rejection resp.Value, rejected bool) {
 	l, found, ok := v.lockAt(key)
-	own = l.holders.byOwner(q.owner, q.session)
+	own = l.holders.ByOwner(q.owner, q.session)
 	switch {
 	case !ok:
 		return l, own, resp.ErrWrongType, true
@@ -176,12 +178,12 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder, rejection resp.
 	case own != nil && l.mode == shared && !q.shared:
 		return l, own, errtext.Upgrade, true
 	case own != nil:
-		if q.reentrant && own.holds == math.MaxInt64 {
+		if q.reentrant && own.Holds == math.MaxInt64 {
 			return l, own, errtext.HoldCount, true
 		}
-	case l.mode != shared || !q.shared || l.holders.len() == 0: // another owner holds the lock, or the lock's delay is not over
+	case l.mode != shared || !q.shared || l.holders.Len() == 0: // another owner holds the lock, or the lock's delay is not over
 		return l, own, resp.NullArray, true
-	case l.holders.len() >= maxHolders:
+	case l.holders.Len() >= maxHolders:
 		return l, own, errtext.TooManyHolders(maxHolders), true
 	}
 	return l, own, rejection, false
@@ -196,7 +198,7 @@ func (q *claim) grant(t *txn) resp.Value {
 	if !q.holds(&t.view) && t.isReserved(q.keys) {
 		return resp.NullArray // older waiters have priority
 	}
-	var h *holder
+	var h *holder.Holder
 	token := uint64(0) // all keys of the call get the same fencing token
 	for _, key := range q.keys {
 		l, own, _, _ := q.check(&t.view, key)
@@ -208,43 +210,43 @@ func (q *claim) grant(t *txn) resp.Value {
 		if token == 0 {
 			token = t.newToken()
 		}
-		h = &holder{owner: q.owner, token: token, holds: q.permits, since: t.now(), session: q.session, client: t.client}
+		h = &holder.Holder{Owner: q.owner, Token: token, Holds: q.permits, Since: t.now(), Session: q.session, Client: t.client}
 		if q.ttl > 0 {
-			h.until = t.now() + q.ttl
+			h.Until = t.now() + q.ttl
 		}
 		if q.meta != nil {
-			h.meta = *q.meta
+			h.Meta = *q.meta
 		}
-		l.holders.add(h)
+		l.holders.Add(h)
 		t.putLock(key, l)
 		t.addLockEvent(lockGranted, key, h, "")
 	}
-	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.view, h.until)), resp.Int64(h.holds))
+	return resp.List(resp.Int64(int64(h.Token)), resp.Int64(remaining(&t.view, h.Until)), resp.Int64(h.Holds))
 }
 
 // regrant refreshes the owner's existing grant on a key (own). Its fencing token is unchanged.
-func (q *claim) regrant(t *txn, key []byte, l lock, own *holder) *holder {
+func (q *claim) regrant(t *txn, key []byte, l lock, own *holder.Holder) *holder.Holder {
 	// SHARED downgrades the owner's exclusive lock. SHARED REENTRANT does not, because the earlier exclusive
 	// hold remains in effect.
 	if q.shared && !q.reentrant {
 		l.mode = shared
 	}
-	h := l.holders.edit(own, func(h *holder) {
-		h.repeats++
+	h := l.holders.Edit(own, func(h *holder.Holder) {
+		h.Repeats++
 		if q.reentrant {
-			h.holds++
+			h.Holds++
 		}
 		switch {
 		case q.ttl == 0:
-			h.until = 0
-		case h.until != 0:
-			h.until = max(h.until, t.now()+q.ttl)
+			h.Until = 0
+		case h.Until != 0:
+			h.Until = max(h.Until, t.now()+q.ttl)
 		}
 		if q.meta != nil {
-			h.meta = *q.meta
+			h.Meta = *q.meta
 		}
 		if t.client != "" {
-			h.client = t.client
+			h.Client = t.client
 		}
 	})
 	t.putLock(key, l)
@@ -277,7 +279,7 @@ func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 // checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free.
-func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, rejection resp.Value, rejected bool) {
+func (q *claim) checkSemaphore(l lock, own *holder.Holder, found bool) (_ lock, _ *holder.Holder, rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {
 			return l, own, errtext.NoSemaphore, true
@@ -287,7 +289,7 @@ func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 	switch {
 	case q.limit != 0 && q.limit != l.limit:
 		return l, own, errtext.OtherLimit(l.limit, q.limit), true
-	case own != nil && own.holds != q.permits:
+	case own != nil && own.Holds != q.permits:
 		return l, own, errtext.OtherPermits, true
 	case own != nil:
 		return l, own, rejection, false
@@ -295,18 +297,18 @@ func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 		return l, own, errtext.OverLimit(l.limit), true
 	case q.permits > l.limit-l.inUse():
 		return l, own, resp.NullArray, true
-	case l.holders.len() >= maxHolders:
+	case l.holders.Len() >= maxHolders:
 		return l, own, errtext.TooManyHolders(maxHolders), true
 	}
 	return l, own, rejection, false
 }
 
 // inUse returns the number of permits that are held.
-func (l *lock) inUse() int64 { return l.holders.totals().holds }
+func (l *lock) inUse() int64 { return l.holders.Totals().Holds }
 
 // semLimitCmd implements SEM.LIMIT key limit.
 func semLimitCmd(t *txn, args [][]byte) resp.Value {
-	limit, ok := parseInt(args[2])
+	limit, ok := numeric.ParseInt(args[2])
 	if !ok || limit < 0 || limit > math.MaxInt32 {
 		return errtext.Limit(maxLimit)
 	}
@@ -319,7 +321,7 @@ func semLimitCmd(t *txn, args [][]byte) resp.Value {
 	case limit == 0 && !found:
 		return resp.Int(1)
 	case limit == 0:
-		if l.permanent = false; l.holders.len() == 0 {
+		if l.permanent = false; l.holders.Len() == 0 {
 			t.delete(args[1])
 			return resp.Int(1)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/codec"
 	"phonond/redisproto/resp"
 )
 
@@ -45,29 +46,26 @@ func lockAuditCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func (e *encoder) audits(m *machine) {
-	e.uvarint(m.journal.last)
-	e.uvarint(uint64(len(m.audits)))
+func encodeAudits(e *codec.Encoder, m *machine) {
+	e.Uvarint(m.journal.last)
+	e.Uvarint(uint64(len(m.audits)))
 	for i := range m.audits {
 		a := &m.audits[i]
-		e.varint(a.wall)
-		e.uvarint(uint64(a.db))
-		e.uvarint(a.token)
+		e.Varint(a.wall)
+		e.Uvarint(uint64(a.db))
+		e.Uvarint(a.token)
 		for _, s := range a.texts() {
-			e.string(*s)
+			e.Text(*s)
 		}
 	}
 }
 
-func (d *snapshotReader) audits(m *machine) {
-	m.journal = newJournal(d.uvarint())
-	for range d.count() {
-		a := audit{wall: d.varint(), db: int(d.uvarint()), token: d.uvarint()}
+func decodeAudits(d *codec.Decoder, m *machine) {
+	m.journal = newJournal(d.Uvarint())
+	for range d.Repeat {
+		a := audit{wall: d.Varint(), db: int(d.Uvarint()), token: d.Uvarint()}
 		for _, s := range a.texts() {
-			*s = d.string()
-		}
-		if d.err != nil {
-			return
+			*s = d.Text()
 		}
 		m.audits = append(m.audits, a)
 	}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -72,7 +73,7 @@ func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 
 // findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
 // nil and the result none is the reply to send: an error for a bad token or key type, else the argument lost.
-func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
+func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder.Holder, none resp.Value) {
 	n, errReply := parseToken(token)
 	if errReply.IsError() {
 		return l, nil, errReply
@@ -81,7 +82,7 @@ func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder,
 	if !ok {
 		return l, nil, resp.ErrWrongType
 	}
-	return l, l.holders.byToken(n), lost
+	return l, l.holders.ByToken(n), lost
 }
 
 func renewCmd(t *txn, args [][]byte) resp.Value {
@@ -91,7 +92,7 @@ func renewCmd(t *txn, args [][]byte) resp.Value {
 	key := args[1]
 	l, h, _ := findHolder(&t.view, key, args[2], resp.Null)
 	ttl, _ := parseLockTTL(args[3], longestTTL(&t.view), false)
-	l.holders.edit(h, func(h *holder) { h.until, h.renewals = t.now()+ttl, h.renewals+1 })
+	l.holders.Edit(h, func(h *holder.Holder) { h.Until, h.Renewals = t.now()+ttl, h.Renewals+1 })
 	t.putLock(key, l)
 	t.notify(EventGeneric, "expire", key)
 	return resp.Int(1)
@@ -129,10 +130,10 @@ func undoCmd(t *txn, args [][]byte) resp.Value {
 			return none
 		}
 		switch {
-		case h.holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
-			l.holders.edit(h, func(h *holder) { h.holds, h.repeats = h.holds-1, max(h.repeats-1, 0) })
-		case h.repeats > 0:
-			l.holders.edit(h, func(h *holder) { h.repeats-- })
+		case h.Holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
+			l.holders.Edit(h, func(h *holder.Holder) { h.Holds, h.Repeats = h.Holds-1, max(h.Repeats-1, 0) })
+		case h.Repeats > 0:
+			l.holders.Edit(h, func(h *holder.Holder) { h.Repeats-- })
 		default:
 			t.release(key, args[2])
 			continue
@@ -149,10 +150,10 @@ func (t *txn) release(key, token []byte) resp.Value {
 	if h == nil {
 		return none
 	}
-	if h.holds > 1 && !l.isSemaphore() {
-		h = l.holders.edit(h, func(h *holder) { h.holds-- })
+	if h.Holds > 1 && !l.isSemaphore() {
+		h = l.holders.Edit(h, func(h *holder.Holder) { h.Holds-- })
 		t.putLock(key, l)
-		return resp.Int64(h.holds)
+		return resp.Int64(h.Holds)
 	}
 	shown := t.withoutValue(key, h)
 	t.endGrant(key, l, h, true)
@@ -205,15 +206,15 @@ func forceCmd(t *txn, args [][]byte) resp.Value {
 func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
 	l, h, _ := findHolder(&t.view, args[1], args[2], resp.Int(0))
-	a := audit{wall: t.wallNow(), db: t.db, key: string(args[1]), holder: h.client, token: h.token, reason: reason, client: t.client}
+	a := audit{wall: t.wallNow(), db: t.db, key: string(args[1]), holder: h.Client, token: h.Token, reason: reason, client: t.client}
 	if withOwner {
-		a.owner = h.owner[:min(len(h.owner), maxMeta)]
+		a.owner = h.Owner[:min(len(h.Owner), maxMeta)]
 	}
 	t.audits = append(t.audits, a)
 	shown := t.withoutValue(args[1], h)
 	t.endGrant(args[1], l, h, false)
 	t.addLockEvent(lockForced, args[1], shown, reason)
-	t.countLoss(h.session)
+	t.countLoss(h.Session)
 	return resp.Int(1)
 }
 

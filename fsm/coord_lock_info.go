@@ -4,6 +4,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -34,8 +36,8 @@ func (w QueuedCall) wants() (owner, session, what string) {
 
 // lockPairs returns the reply fields common to LOCK.INFO and LOCK.LIST. e is the record of the lock's key.
 func (v *view) lockPairs(e *record, l lock) []resp.Value {
-	holders := make([]resp.Value, 0, l.holders.len())
-	for h := range l.holders.all {
+	holders := make([]resp.Value, 0, l.holders.Len())
+	for h := range l.holders.All {
 		holders = append(holders, v.holderPairs(h))
 	}
 	return v.lockPairsWith(e, l, holders)
@@ -48,20 +50,20 @@ func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Val
 	}
 }
 
-func (v *view) holderPairs(h *holder) resp.Value {
+func (v *view) holderPairs(h *holder.Holder) resp.Value {
 	return resp.Pairs(
-		resp.Str("owner"), resp.Str(h.owner), resp.Str("token"), resp.Int64(int64(h.token)), resp.Str("holds"), resp.Int64(h.holds),
-		resp.Str("session"), resp.Str(h.session), resp.Str("client"), resp.Str(h.client), resp.Str("meta"), resp.Str(h.meta),
-		resp.Str("held-ms"), resp.Int64(v.heldFor(h)), resp.Str("expires-in-ms"), resp.Int64(remaining(v, h.until)), resp.Str("renewals"), resp.Int64(h.renewals),
+		resp.Str("owner"), resp.Str(h.Owner), resp.Str("token"), resp.Int64(int64(h.Token)), resp.Str("holds"), resp.Int64(h.Holds),
+		resp.Str("session"), resp.Str(h.Session), resp.Str("client"), resp.Str(h.Client), resp.Str("meta"), resp.Str(h.Meta),
+		resp.Str("held-ms"), resp.Int64(v.heldFor(h)), resp.Str("expires-in-ms"), resp.Int64(remaining(v, h.Until)), resp.Str("renewals"), resp.Int64(h.Renewals),
 	)
 }
 
 // heldFor returns the age of a grant in ms, or -1 if unknown.
-func (v *view) heldFor(h *holder) int64 {
-	if h.since == 0 {
+func (v *view) heldFor(h *holder.Holder) int64 {
+	if h.Since == 0 {
 		return -1
 	}
-	return v.now() - h.since
+	return v.now() - h.Since
 }
 
 // infoCmd implements LOCK.INFO and SEM.INFO.
@@ -119,7 +121,7 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 			rest = append(rest, a, args[i])
 		case is(a, "OLDER") && i+1 < len(args):
 			i++
-			n, ok := parseInt(args[i])
+			n, ok := numeric.ParseInt(args[i])
 			if !ok || n < 0 {
 				return f, errtext.Older
 			}
@@ -135,14 +137,14 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 // listed reports whether LOCK.LIST shows a key that was found by [view.eachLock].
 func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 	switch {
-	case !e.isString(),
-		e.lock() == nil && len(e.str()) > maxMeta, // a string this long is data, not a lock owner's name
+	case !e.IsString(),
+		e.lock() == nil && len(e.Str()) > maxMeta, // a string this long is data, not a lock owner's name
 		f.noTTL && e.expiry() != 0:
 		return false
 	case f.older < 0:
 		return true
 	}
-	for h := range l.holders.all {
+	for h := range l.holders.All {
 		if v.heldFor(h) >= f.older {
 			return true
 		}
@@ -160,9 +162,9 @@ func (v *view) eachLock(cursor uint64, count int, any bool, f func(name string, 
 		}
 	}
 	if any {
-		return d.keys.scan(cursor, count, visit)
+		return d.keys.Scan(cursor, count, visit)
 	}
-	return d.locks.scan(cursor, count, func(name string, _ struct{}) { visit(name, d.keys.get([]byte(name)).val) })
+	return d.locks.Scan(cursor, count, func(name string, _ struct{}) { visit(name, d.keys.Get([]byte(name)).Val) })
 }
 
 // lockListCmd implements LOCK.LIST. The cursor works like that of SCAN.

@@ -1,6 +1,12 @@
 package fsm
 
-import "unique"
+import (
+	"unique"
+
+	"phonond/fsm/codec"
+	"phonond/fsm/expiry"
+	"phonond/fsm/holder"
+)
 
 // plainLock records which client stored a string with SET NX, SETNX or a lock script, and when. Clients use
 // these commands for locking, but also for millions of keys that are not locks, so the struct is small and
@@ -29,7 +35,7 @@ func alwaysLogsClient([][]byte) bool { return true }
 
 // setPlainLock stores a string under a key that does not exist, and records which client has sent
 // the call.
-func (t *txn) setPlainLock(key []byte, s string, at expiry) {
+func (t *txn) setPlainLock(key []byte, s string, at expiry.Time) {
 	t.setString(key, s, at)
 	e := *t.find(key)
 	e.setPlain(&plainLock{client: unique.Make(t.client), since: t.now()})
@@ -39,8 +45,8 @@ func (t *txn) setPlainLock(key []byte, s string, at expiry) {
 // plainLockAfter returns the key's plainLock after a command stores the string s with the given deadline; e is
 // the previous record. The string names the lock's owner, so changing it drops the plainLock. Replacing one
 // deadline with another counts as a renewal.
-func (e *record) plainLockAfter(s string, at expiry) *plainLock {
-	if e.plain() == nil || e.str() != s {
+func (e *record) plainLockAfter(s string, at expiry.Time) *plainLock {
+	if e.plain() == nil || e.Str() != s {
 		return nil
 	}
 	if e.expiry() == 0 || at == 0 {
@@ -52,22 +58,22 @@ func (e *record) plainLockAfter(s string, at expiry) *plainLock {
 }
 
 // plainHolder returns the implicit holder of a string without a lock record. It does not set the holder's expiry.
-func (e *record) plainHolder() holder {
-	h := holder{owner: e.str(), token: e.token, holds: 1}
+func (e *record) plainHolder() holder.Holder {
+	h := holder.Holder{Owner: e.Str(), Token: e.token, Holds: 1}
 	if e.plain() != nil {
-		h.client, h.since, h.renewals = e.plain().client.Value(), e.plain().since, e.plain().renewals
+		h.Client, h.Since, h.Renewals = e.plain().client.Value(), e.plain().since, e.plain().renewals
 	}
 	return h
 }
 
-func (e *encoder) plainLock(k *plainLock) {
-	e.string(k.client.Value())
-	e.varint(k.since)
-	e.varint(k.renewals)
+func encodePlainLock(e *codec.Encoder, k *plainLock) {
+	e.Text(k.client.Value())
+	e.Varint(k.since)
+	e.Varint(k.renewals)
 }
 
-func (d *snapshotReader) plainLock() *plainLock {
-	return &plainLock{client: unique.Make(d.string()), since: d.varint(), renewals: d.varint()}
+func decodePlainLock(d *codec.Decoder) *plainLock {
+	return &plainLock{client: unique.Make(d.Text()), since: d.Varint(), renewals: d.Varint()}
 }
 
 func (d *digest) plainLock(k *plainLock) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -146,9 +148,9 @@ func TestLockCommandsRejectInvalidArguments(t *testing.T) {
 	}
 	crowd := lock{mode: shared}
 	for i := range maxHolders {
-		crowd.holders.add(&holder{owner: fmt.Sprint("reader-", i), token: uint64(i + 1), holds: 1})
+		crowd.holders.Add(&holder.Holder{Owner: fmt.Sprint("reader-", i), Token: uint64(i + 1), Holds: 1})
 	}
-	r.m.ks[0].put("k", nil, record{value: textValue("reader-0"), token: 1, more: &extras{lock: crowd.seal()}})
+	r.m.ks[0].put("k", nil, record{Value: object.Text("reader-0"), token: 1, more: &extras{lock: crowd.seal()}})
 	wantReply(t, r.do("LOCK.ACQUIRE", "k", "another", "1000", "SHARED"), errtext.TooManyHolders(maxHolders))
 }
 

@@ -125,10 +125,10 @@ func (v *view) heldBy(e *record, f ClientFilter) bool {
 	}
 	if e.lock() == nil {
 		h := e.plainHolder()
-		return f.Matches(h.owner, h.session, h.client)
+		return f.Matches(h.Owner, h.Session, h.Client)
 	}
-	for h := range e.lock().withoutExpired(v).holders.all {
-		if f.Matches(h.owner, h.session, h.client) {
+	for h := range e.lock().withoutExpired(v).holders.All {
+		if f.Matches(h.Owner, h.Session, h.Client) {
 			return true
 		}
 	}
@@ -161,11 +161,11 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 	key := []byte(r.name)
 	l, _, _ := v.lockAt(key)
 	var holders []resp.Value
-	for h := range l.holders.all {
+	for h := range l.holders.All {
 		if len(holders) == q.clients {
 			break
 		}
-		if !q.client.Exact || q.client.Matches(h.owner, h.session, h.client) {
+		if !q.client.Exact || q.client.Matches(h.Owner, h.Session, h.Client) {
 			holders = append(holders, v.holderPairs(h))
 		}
 	}
@@ -182,8 +182,8 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 		v.lockPairsWith(cmp.Or(v.find(key), &record{}), l, holders),
 		[]resp.Value{
 			resp.Str("queue"), describeQueue(queue[:min(len(queue), q.clients)]),
-			resp.Str("holder-count"), resp.Int(l.holders.len()), resp.Str("waiter-count"), resp.Int(waiters),
-			resp.Str("total-holds"), resp.Int64(l.holders.totals().holds),
+			resp.Str("holder-count"), resp.Int(l.holders.Len()), resp.Str("waiter-count"), resp.Int(waiters),
+			resp.Str("total-holds"), resp.Int64(l.holders.Totals().Holds),
 		},
 	)...)
 }

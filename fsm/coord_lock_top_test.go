@@ -67,7 +67,7 @@ func TestLockStatsCountsHeldLocks(t *testing.T) {
 // The name filters of the rankings must find a client under each of its names, however many others share its keys.
 func TestRankingsFindEveryClientByEachName(t *testing.T) {
 	r := newHarness(t)
-	const clients = 3 * fewHolders
+	const clients = 3 * maxNames
 	sender := func(i int) string { return fmt.Sprintf("10.0.0.%d:1 connection-%[1]d", i) }
 	as := func(i int, args ...string) {
 		c := callOf(0, args...)

@@ -31,9 +31,9 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		if e != nil {
 			l = e.lock().withoutExpired(v)
 		}
-		for h := range l.holders.all {
+		for h := range l.holders.All {
 			if v.heldFor(h) >= age {
-				holders = append(holders, resp.Fields("owner", h.owner, "session", h.session, "holds", h.holds))
+				holders = append(holders, resp.Fields("owner", h.Owner, "session", h.Session, "holds", h.Holds))
 			}
 		}
 		list = append(list, resp.Fields("db", k.DB, "key", k.Key, "shared", l.mode == shared, "limit", l.limit,

@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -79,10 +82,10 @@ func (v *view) lockOfMode(key []byte, m mode) lock {
 }
 
 // putLockedHash stores a hash and its lock record.
-func (t *txn) putLockedHash(key []byte, h hash, l lock, event string) {
+func (t *txn) putLockedHash(key []byte, h object.Hash, l lock, event string) {
 	// Remove the lock record first. Otherwise setObject, which deletes an empty hash as DEL does, would report
 	// every holder's grant as forcibly lost.
-	if e := t.find(key); h.len() == 0 && e != nil {
+	if e := t.find(key); h.Len() == 0 && e != nil {
 		bare := *e
 		bare.setLock(nil)
 		t.stage(t.db, key, false, bare)
@@ -94,7 +97,7 @@ func (t *txn) putLockedHash(key []byte, h hash, l lock, event string) {
 	}
 	changed := *e
 	changed.setLock(nil)
-	if l.holders.len() > 0 || l.mode == completions {
+	if l.holders.Len() > 0 || l.mode == completions {
 		changed.setLock(l.seal())
 	}
 	t.stage(t.db, key, false, changed)
@@ -107,7 +110,7 @@ func (t *txn) addToCounter(key []byte, n int64) {
 		t.setString(key, strconv.FormatInt(n, 10), 0)
 		return
 	}
-	if old, ok := parseInt([]byte(e.str())); ok && e.isString() && !(n > 0 && old > math.MaxInt64-n) {
+	if old, ok := numeric.ParseInt([]byte(e.Str())); ok && e.IsString() && !(n > 0 && old > math.MaxInt64-n) {
 		t.setString(key, strconv.FormatInt(old+n, 10), e.expiry())
 	}
 }
@@ -115,10 +118,10 @@ func (t *txn) addToCounter(key []byte, n int64) {
 // counter returns the value of a counter key such as phonon_R.refcount, or 0 if the key does not exist.
 func (v *view) counter(key []byte) int64 {
 	e := v.find(key)
-	if e == nil || !e.isString() {
+	if e == nil || !e.IsString() {
 		return 0
 	}
-	n, _ := parseInt([]byte(e.str()))
+	n, _ := numeric.ParseInt([]byte(e.Str()))
 	return n
 }
 
@@ -128,30 +131,30 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 		t.resume(r)
 	}
 	key := r.nodelist()
-	h, ok := get[hash](&t.view, key)
+	h, ok := get[object.Hash](&t.view, key)
 	if !ok {
 		return 0, 0, resp.ErrWrongType
 	}
 	l := t.lockOfMode(key, references)
 	old := l.reference(process)
-	kept := old != nil && old.session == session
-	if session != "" && !kept && l.holders.len() >= maxHolders {
+	kept := old != nil && old.Session == session
+	if session != "" && !kept && l.holders.Len() >= maxHolders {
 		return 0, 0, errtext.TooManyHolders(maxHolders)
 	}
-	h = h.edit(t)
-	fresh := h.set(process, strconv.FormatInt(t.wallNow(), 10))
+	h = edit(t, h)
+	fresh := h.Set(process, strconv.FormatInt(t.wallNow(), 10))
 	if old != nil && !kept {
-		l.holders.remove(old)
+		l.holders.Remove(old)
 	}
 	if session != "" && !kept {
-		l.holders.add(&holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client})
+		l.holders.Add(&holder.Holder{Owner: process, Token: t.newToken(), Holds: 1, Since: t.now(), Session: session, Client: t.client})
 	}
 	t.putLockedHash(key, h, l, "hset")
 	if fresh {
 		t.addToCounter(r.refcount(), 1)
-		t.addLockEvent(lockGranted, key, &holder{owner: process, session: session}, "")
+		t.addLockEvent(lockGranted, key, &holder.Holder{Owner: process, Session: session}, "")
 	}
-	return h.len(), t.find(key).token, errReply
+	return h.Len(), t.find(key).token, errReply
 }
 
 // releaseResult is the result of releasing a reference.
@@ -183,28 +186,28 @@ const (
 // If the reference that ends the generation belongs to a session, a completion is created.
 func (t *txn) dereference(r resource, process, reason string, how releaseMode) (d releaseResult, held bool) {
 	key := r.nodelist()
-	h, ok := get[hash](&t.view, key)
+	h, ok := get[object.Hash](&t.view, key)
 	if !ok {
 		return d, false
 	}
-	if _, held = h.field([]byte(process)); !held {
+	if _, held = h.Get([]byte(process)); !held {
 		return d, false
 	}
 	d.generation, d.modifications = t.find(key).token, t.counter(r.timesModified())
 	l := t.lockOfMode(key, references)
 	timer := l.timer()
 	d.merged = t.firstMerge(timer)
-	gone := &holder{owner: process}
+	gone := &holder.Holder{Owner: process}
 	if known := l.reference(process); known != nil {
 		gone = known
-		l.holders.remove(gone)
+		l.holders.Remove(gone)
 	}
-	d.session = gone.session
-	h = h.edit(t)
-	h.delete([]byte(process))
+	d.session = gone.Session
+	h = edit(t, h)
+	h.Delete([]byte(process))
 	t.putLockedHash(key, h, l, "hdel")
 	t.addLockEvent(lockReleased, key, gone, reason)
-	d.count = h.len()
+	d.count = h.Len()
 	if d.last = d.count == 0 || how == releaseComplete && d.session != ""; !d.last {
 		t.addToCounter(r.refcount(), -1)
 		return d, true

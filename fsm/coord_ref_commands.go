@@ -5,6 +5,9 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -95,22 +98,22 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return resp.Value{}, false
 	}
 	r := resource(args[1])
-	waiting, _ := get[hash](v, r.completions())
+	waiting, _ := get[object.Hash](v, r.completions())
 	_, _, has, _ := v.references(r, args[2])
 	return errtext.QueueFull, !has && queueFull(waiting)
 }
 
 // references returns the hash of a resource's reference holders, its generation id, and whether the given
 // process is among the holders.
-func (v *view) references(r resource, process []byte) (h hash, generation uint64, has bool, errReply resp.Value) {
-	h, ok := get[hash](v, r.nodelist())
+func (v *view) references(r resource, process []byte) (h object.Hash, generation uint64, has bool, errReply resp.Value) {
+	h, ok := get[object.Hash](v, r.nodelist())
 	if !ok {
 		return h, 0, false, resp.ErrWrongType
 	}
 	if e := v.find(r.nodelist()); e != nil {
 		generation = e.token
 	}
-	_, has = h.field(process)
+	_, has = h.Get(process)
 	return h, generation, has, errReply
 }
 
@@ -120,13 +123,13 @@ func refTouchCmd(t *txn, args [][]byte) resp.Value {
 	}
 	r := resource(args[1])
 	h, generation, _, _ := t.references(r, args[2])
-	h = h.edit(t)
-	h.set(string(args[2]), strconv.FormatInt(t.wallNow(), 10))
+	h = edit(t, h)
+	h.Set(string(args[2]), strconv.FormatInt(t.wallNow(), 10))
 	t.setObject(r.nodelist(), h, "hset")
 	if len(args) > 3 {
 		t.addToCounter(r.timesModified(), 1)
 	}
-	return resp.List(resp.Int(h.len()), resp.Int64(t.counter(r.timesModified())), resp.Int64(int64(generation)))
+	return resp.List(resp.Int(h.Len()), resp.Int64(t.counter(r.timesModified())), resp.Int64(int64(generation)))
 }
 
 func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
@@ -185,7 +188,7 @@ func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
 // payload, no older one is pending, and claim is set, the process also gets the right to store it.
 func (t *txn) releaseReference(r resource, process string, how releaseMode, claim bool) (releaseResult, resp.Value) {
-	if waiting, _ := get[hash](&t.view, r.completions()); how == releaseComplete && queueFull(waiting) {
+	if waiting, _ := get[object.Hash](&t.view, r.completions()); how == releaseComplete && queueFull(waiting) {
 		how = releasePlain
 	}
 	d, _ := t.dereference(r, process, "", how)
@@ -228,10 +231,10 @@ func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 			continue
 		}
 		token := uint64(0)
-		if x := executing.executor(); i == 0 && x != nil && x.owner == process {
-			token = x.token
+		if x := executing.executor(); i == 0 && x != nil && x.Owner == process {
+			token = x.Token
 		}
-		return releaseReply(h.len(), true, c, token), true
+		return releaseReply(h.Len(), true, c, token), true
 	}
 	return resp.NullArray, true
 }
@@ -255,7 +258,7 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 		case is(args[i], "SESSION"):
 			q.session = string(args[i+1])
 		case is(args[i], "WAIT"):
-			n, ok := parseInt(args[i+1])
+			n, ok := numeric.ParseInt(args[i+1])
 			if !ok || n < 0 || n > math.MaxInt64/2 {
 				return q, errtext.Wait
 			}
@@ -272,18 +275,18 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 
 func (q *completionClaim) holds(v *view) bool {
 	l := v.lockOfMode(q.resource.completions(), completions)
-	return l.holders.byOwner(q.process, q.session) != nil
+	return l.holders.ByOwner(q.process, q.session) != nil
 }
 
 func (q *completionClaim) rejected(v *view) (resp.Value, bool) {
 	if v.session(q.session) == nil {
 		return errtext.NoSession, true
 	}
-	if _, ok := get[hash](v, q.resource.completions()); !ok {
+	if _, ok := get[object.Hash](v, q.resource.completions()); !ok {
 		return resp.ErrWrongType, true
 	}
 	l := v.lockOfMode(q.resource.completions(), completions)
-	free := l.holders.len() == 0 && v.hasCompletion(q.resource)
+	free := l.holders.Len() == 0 && v.hasCompletion(q.resource)
 	return resp.NullArray, !free && !q.holds(v)
 }
 
@@ -324,7 +327,7 @@ func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	r := resource(args[1])
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	t.addLockEvent(lockReleased, key, l.holders.first(), "done")
+	t.addLockEvent(lockReleased, key, l.holders.First(), "done")
 	done, _ := t.oldestCompletion(r)
 	t.dropCompletion(r, strconv.FormatUint(done.generation, 10), lock{mode: completions})
 	return resp.Int(1)
@@ -351,10 +354,10 @@ func refYieldCmd(t *txn, args [][]byte) resp.Value {
 func (t *txn) addRepeats(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	h, _ := get[hash](&t.view, key)
-	l.holders.edit(l.holders.first(), func(h *holder) { h.repeats += n })
+	h, _ := get[object.Hash](&t.view, key)
+	l.holders.Edit(l.holders.First(), func(h *holder.Holder) { h.Repeats += n })
 	t.putLockedHash(key, h, l, "hset")
-	return l.holders.first().token
+	return l.holders.First().Token
 }
 
 func refUndoCmd(t *txn, args [][]byte) resp.Value {
@@ -367,7 +370,7 @@ func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	switch {
 	case l.claimedWith(token) == nil:
 		return resp.Int(0)
-	case l.holders.first().repeats > 0:
+	case l.holders.First().Repeats > 0:
 		t.addRepeats(r, -1)
 		return resp.Int(1)
 	}
@@ -379,7 +382,7 @@ func refCountCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	return resp.Int(h.len())
+	return resp.Int(h.Len())
 }
 
 func refInfoCmd(v *view, args [][]byte) resp.Value {
@@ -390,30 +393,30 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 	}
 	known := v.lockOfMode(r.nodelist(), references)
 	var processes, waiting []resp.Value
-	for process := range h.each {
-		x := &holder{owner: process}
+	for process := range h.Each {
+		x := &holder.Holder{Owner: process}
 		if found := known.reference(process); found != nil {
 			x = found
 		}
 		processes = append(processes, resp.Pairs(
-			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.session), resp.Str("token"), resp.Int64(int64(x.token)),
-			resp.Str("client"), resp.Str(x.client), resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
+			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.Session), resp.Str("token"), resp.Int64(int64(x.Token)),
+			resp.Str("client"), resp.Str(x.Client), resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
 		))
 	}
 	executing := v.lockOfMode(r.completions(), completions)
 	for i, c := range v.completions(r) {
-		x := &holder{}
-		if i == 0 && executing.holders.len() > 0 {
-			x = executing.holders.first()
+		x := &holder.Holder{}
+		if i == 0 && executing.holders.Len() > 0 {
+			x = executing.holders.First()
 		}
 		waiting = append(waiting, resp.Pairs(
 			resp.Str("generation"), resp.Int64(int64(c.generation)), resp.Str("times-modified"), resp.Int64(c.modifications), resp.Str("last"), resp.Str(c.last),
-			resp.Str("executor"), resp.Str(x.owner), resp.Str("session"), resp.Str(x.session), resp.Str("token"), resp.Int64(int64(x.token)),
+			resp.Str("executor"), resp.Str(x.Owner), resp.Str("session"), resp.Str(x.Session), resp.Str("token"), resp.Int64(int64(x.Token)),
 			resp.Str("type"), resp.Str(c.recordType),
 		))
 	}
 	return resp.Pairs(
-		resp.Str("count"), resp.Int(h.len()), resp.Str("generation"), resp.Int64(int64(generation)), resp.Str("times-modified"), resp.Int64(v.counter(r.timesModified())),
+		resp.Str("count"), resp.Int(h.Len()), resp.Str("generation"), resp.Int64(int64(generation)), resp.Str("times-modified"), resp.Int64(v.counter(r.timesModified())),
 		resp.Str("processes"), resp.List(processes...), resp.Str("completions"), resp.List(waiting...), resp.Str("queue"), v.queue(r.completions()),
 	)
 }
@@ -460,8 +463,8 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	}
 	v = v.current()
 	var list []resp.Value
-	add := func(name string, h *holder) {
-		list = append(list, resp.Fields("resource", name, "process", h.owner, "session", h.session, "held-ms", v.heldFor(h)))
+	add := func(name string, h *holder.Holder) {
+		list = append(list, resp.Fields("resource", name, "process", h.Owner, "session", h.Session, "held-ms", v.heldFor(h)))
 	}
 	mayMatch := client.mayMatch()
 	for r := range v.machine().ks[v.db].rankings.resources.Scan {
@@ -476,13 +479,13 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 			continue
 		}
 		inSessions := v.lockOfMode(key, references)
-		for h := range inSessions.holders.all {
-			if h.until == 0 && client.Matches(h.owner, h.session, h.client) { // a holder that expires is the timer
+		for h := range inSessions.holders.All {
+			if h.Until == 0 && client.Matches(h.Owner, h.Session, h.Client) { // a holder that expires is the timer
 				add(r.name, h)
 			}
 		}
 		if _, _, has, _ := v.references(resource(r.name), args[1]); has && inSessions.reference(client.Text) == nil {
-			add(r.name, &holder{owner: client.Text})
+			add(r.name, &holder.Holder{Owner: client.Text})
 		}
 	}
 	return resp.List(list[:min(int64(len(list)), count)]...)

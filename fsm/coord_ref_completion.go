@@ -5,6 +5,10 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/expiry"
+	"phonond/fsm/holder"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -32,21 +36,21 @@ const deferredTTL = 10 * 60 * 1000
 func (t *txn) complete(r resource, process string, d releaseResult) {
 	t.undefer(r) // an earlier REF.RELEASE DEFER no longer applies, and its TTL on the hash must go
 	key := r.completions()
-	h, ok := get[hash](&t.view, key)
+	h, ok := get[object.Hash](&t.view, key)
 	if !ok {
 		return // the key phonon_R.completions is not a hash, so nothing can be queued
 	}
-	h = h.edit(t)
+	h = edit(t, h)
 	c := completion{generation: d.generation, modifications: d.modifications, last: process, payload: resp.Null}
 	if c.tracked = d.merged != 0; c.tracked {
 		c.job = job{merged: d.merged, ended: t.wallNow()}
 	}
-	recordType, typed := h.field([]byte(typeField))
+	recordType, typed := h.Get([]byte(typeField))
 	if typed {
-		h.delete([]byte(typeField))
+		h.Delete([]byte(typeField))
 	}
 	if e := t.plainString([]byte(r)); e != nil {
-		c.payload, c.recordType, c.typed = resp.Str(e.str()), recordType, typed
+		c.payload, c.recordType, c.typed = resp.Str(e.Str()), recordType, typed
 		t.delete([]byte(r))
 	}
 	addCompletion(h, c)
@@ -54,26 +58,26 @@ func (t *txn) complete(r resource, process string, d releaseResult) {
 }
 
 // addCompletion adds a pending completion to h, a phonon_R.completions hash that is being edited.
-func addCompletion(h hash, c completion) {
+func addCompletion(h object.Hash, c completion) {
 	g := strconv.FormatUint(c.generation, 10)
-	h.set(g+pendingSuffix, strconv.FormatInt(c.modifications, 10))
-	h.set(g+".last", c.last)
+	h.Set(g+pendingSuffix, strconv.FormatInt(c.modifications, 10))
+	h.Set(g+".last", c.last)
 	if c.hasPayload() {
-		h.set(g+".payload", c.payload.Str)
+		h.Set(g+".payload", c.payload.Str)
 	}
 	if c.typed {
-		h.set(g+".type", c.recordType)
+		h.Set(g+".type", c.recordType)
 	}
 	if c.tracked {
-		h.set(g+jobSuffix, c.job.encode())
+		h.Set(g+jobSuffix, c.job.encode())
 	}
 	setQueued(h, g, true)
 }
 
 // deleteGeneration deletes the fields of a completion from h, which is being edited.
-func deleteGeneration(h hash, prefix string) {
+func deleteGeneration(h object.Hash, prefix string) {
 	for _, suffix := range [...]string{pendingSuffix, ".last", ".payload", ".type", jobSuffix} {
-		h.delete([]byte(prefix + suffix))
+		h.Delete([]byte(prefix + suffix))
 	}
 	setQueued(h, prefix, false)
 }
@@ -101,8 +105,8 @@ func (c *completion) hasPayload() bool { return c.payload.Kind != resp.Null.Kind
 
 // eachGeneration calls f for each pending payload in h, a phonon_R.completions hash, until f returns false.
 // prefix is the common prefix of that payload's field names.
-func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
-	queue, indexed := h.field([]byte(queueField))
+func eachGeneration(h object.Hash, f func(generation uint64, prefix string) bool) {
+	queue, indexed := h.Get([]byte(queueField))
 	if !indexed {
 		eachWithSuffix(h, pendingSuffix, f)
 		return
@@ -115,8 +119,8 @@ func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
 }
 
 // eachWithSuffix calls f for each generation that has a field with this suffix, until f returns false.
-func eachWithSuffix(h hash, suffix string, f func(generation uint64, prefix string) bool) {
-	for name := range h.each {
+func eachWithSuffix(h object.Hash, suffix string, f func(generation uint64, prefix string) bool) {
+	for name := range h.Each {
 		if prefix, is := strings.CutSuffix(name, suffix); is {
 			if n, err := strconv.ParseUint(prefix, 10, 64); err == nil && !f(n, prefix) {
 				return
@@ -125,21 +129,21 @@ func eachWithSuffix(h hash, suffix string, f func(generation uint64, prefix stri
 	}
 }
 
-func readCompletion(h hash, generation uint64, prefix string) completion {
-	c := completion{generation: generation, prefix: prefix, payload: h.reply([]byte(prefix + ".payload"))}
-	modified, pending := h.field([]byte(prefix + pendingSuffix))
+func readCompletion(h object.Hash, generation uint64, prefix string) completion {
+	c := completion{generation: generation, prefix: prefix, payload: fieldReply(h, []byte(prefix+".payload"))}
+	modified, pending := h.Get([]byte(prefix + pendingSuffix))
 	if !pending {
-		modified, _ = h.field([]byte(prefix + deadSuffix))
+		modified, _ = h.Get([]byte(prefix + deadSuffix))
 	}
-	c.modifications, _ = parseInt([]byte(modified))
-	c.last, _ = h.field([]byte(prefix + ".last"))
-	c.recordType, c.typed = h.field([]byte(prefix + ".type"))
+	c.modifications, _ = numeric.ParseInt([]byte(modified))
+	c.last, _ = h.Get([]byte(prefix + ".last"))
+	c.recordType, c.typed = h.Get([]byte(prefix + ".type"))
 	c.job, c.tracked = jobOf(h, prefix)
 	return c
 }
 
 func (v *view) hasCompletion(r resource) (found bool) {
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	eachGeneration(h, func(uint64, string) bool {
 		found = true
 		return false
@@ -149,7 +153,7 @@ func (v *view) hasCompletion(r resource) (found bool) {
 
 // oldestCompletion returns the oldest pending payload of a resource, without decoding the others.
 func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	oldest, prefix, tie := uint64(0), "", false
 	eachGeneration(h, func(n uint64, p string) bool {
 		if tie = tie || prefix != "" && n == oldest; prefix == "" || n < oldest {
@@ -168,7 +172,7 @@ func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 
 // completions returns the final payloads of a resource that wait to be stored, oldest first.
 func (v *view) completions(r resource) (list []completion) {
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	eachGeneration(h, func(generation uint64, prefix string) bool {
 		list = append(list, readCompletion(h, generation, prefix))
 		return true
@@ -187,15 +191,15 @@ func (v *view) completions(r resource) (list []completion) {
 func (t *txn) elect(r resource, process, session string) (completion, uint64) {
 	key := r.completions()
 	first, _ := t.oldestCompletion(r)
-	h, _ := get[hash](&t.view, key)
-	if deferred, _ := h.field([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
+	h, _ := get[object.Hash](&t.view, key)
+	if deferred, _ := h.Get([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
 		t.undefer(r)
-		h, _ = get[hash](&t.view, key)
+		h, _ = get[object.Hash](&t.view, key)
 	}
-	x := &holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client}
-	t.putLockedHash(key, h, lock{mode: completions, holders: holdersOf(x)}, "hset")
+	x := &holder.Holder{Owner: process, Token: t.newToken(), Holds: 1, Since: t.now(), Session: session, Client: t.client}
+	t.putLockedHash(key, h, lock{mode: completions, holders: holder.SetOf(x)}, "hset")
 	t.addLockEvent(lockGranted, key, x, "")
-	return first, x.token
+	return first, x.Token
 }
 
 // yieldCompletion implements REF.YIELD: the holder of token gives up the right to store the oldest pending
@@ -205,15 +209,15 @@ func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 	if l.claimedWith(token) == nil {
 		return false
 	}
-	h, _ := get[hash](&t.view, key)
-	t.addLockEvent(lockReleased, key, l.holders.first(), "not done")
+	h, _ := get[object.Hash](&t.view, key)
+	t.addLockEvent(lockReleased, key, l.holders.First(), "not done")
 	t.putLockedHash(key, h, lock{mode: completions}, "hset")
 	return true
 }
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
-func (t *txn) putCompletions(r resource, h hash, l lock, event string) {
-	if queue, indexed := h.field([]byte(queueField)); indexed && queue == "" || h.len() == 1 && h.has([]byte(typeField)) {
+func (t *txn) putCompletions(r resource, h object.Hash, l lock, event string) {
+	if queue, indexed := h.Get([]byte(queueField)); indexed && queue == "" || h.Len() == 1 && h.Has([]byte(typeField)) {
 		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
 	}
 	t.putLockedHash(r.completions(), h, l, event)
@@ -221,23 +225,23 @@ func (t *txn) putCompletions(r resource, h hash, l lock, event string) {
 
 // setRecordType records the TYPE that REF.MERGE gave to a resource's payload; "" clears it.
 func (t *txn) setRecordType(r resource, recordType string) {
-	h, ok := get[hash](&t.view, r.completions())
-	if old, _ := h.field([]byte(typeField)); !ok || old == recordType {
+	h, ok := get[object.Hash](&t.view, r.completions())
+	if old, _ := h.Get([]byte(typeField)); !ok || old == recordType {
 		return
 	}
 	l := t.lockOfMode(r.completions(), completions)
-	if h = h.edit(t); recordType == "" {
-		h.delete([]byte(typeField))
+	if h = edit(t, h); recordType == "" {
+		h.Delete([]byte(typeField))
 	} else {
-		h.set(typeField, recordType)
+		h.Set(typeField, recordType)
 	}
 	t.putCompletions(r, h, l, "hset")
 }
 
 // dropCompletion deletes the pending payload of one generation. l becomes the lock record of the hash.
 func (t *txn) dropCompletion(r resource, generation string, l lock) {
-	h, _ := get[hash](&t.view, r.completions())
-	h = h.edit(t)
+	h, _ := get[object.Hash](&t.view, r.completions())
+	h = edit(t, h)
 	deleteGeneration(h, generation)
 	t.putCompletions(r, h, l, "hdel")
 }
@@ -245,17 +249,17 @@ func (t *txn) dropCompletion(r resource, generation string, l lock) {
 // deferCompletion marks the newest pending payload as left by REF.RELEASE DEFER: see [deferredField].
 func (t *txn) deferCompletion(r resource, generation uint64) {
 	key, g := r.completions(), strconv.FormatUint(generation, 10)
-	h, ok := get[hash](&t.view, key)
+	h, ok := get[object.Hash](&t.view, key)
 	if !ok {
 		return
 	}
-	onlyEmpty := h.len() == 2 // no payload: the only fields are .times_modified and .last
+	onlyEmpty := h.Len() == 2 // no payload: the only fields are .times_modified and .last
 	l := t.lockOfMode(key, completions)
-	h = h.edit(t)
-	h.set(deferredField, g)
+	h = edit(t, h)
+	h.Set(deferredField, g)
 	t.putCompletions(r, h, l, "hset")
 	if onlyEmpty {
-		t.setExpiry(key, expiresAt(t.now()+deferredTTL))
+		t.setExpiry(key, expiry.At(t.now()+deferredTTL))
 	}
 }
 
@@ -263,13 +267,13 @@ func (t *txn) deferCompletion(r resource, generation uint64) {
 // that payload's generation, or "" if there was no mark.
 func (t *txn) undefer(r resource) (generation string) {
 	key := r.completions()
-	h, _ := get[hash](&t.view, key)
-	if generation, _ = h.field([]byte(deferredField)); generation == "" {
+	h, _ := get[object.Hash](&t.view, key)
+	if generation, _ = h.Get([]byte(deferredField)); generation == "" {
 		return ""
 	}
 	l := t.lockOfMode(key, completions)
-	h = h.edit(t)
-	h.delete([]byte(deferredField))
+	h = edit(t, h)
+	h.Delete([]byte(deferredField))
 	t.putCompletions(r, h, l, "hdel")
 	t.setExpiry(key, 0)
 	return generation
@@ -282,15 +286,15 @@ func (t *txn) resume(r resource) {
 	if g == "" {
 		return
 	}
-	h, _ := get[hash](&t.view, r.completions())
-	payload, hasPayload := h.field([]byte(g + ".payload"))
+	h, _ := get[object.Hash](&t.view, r.completions())
+	payload, hasPayload := h.Get([]byte(g + ".payload"))
 	if hasPayload && t.find([]byte(r)) != nil {
 		return
 	}
-	recordType, _ := h.field([]byte(g + ".type"))
-	modified, _ := h.field([]byte(g + pendingSuffix))
+	recordType, _ := h.Get([]byte(g + ".type"))
+	modified, _ := h.Get([]byte(g + pendingSuffix))
 	t.dropCompletion(r, g, t.lockOfMode(r.completions(), completions))
-	if n, _ := parseInt([]byte(modified)); n != 0 {
+	if n, _ := numeric.ParseInt([]byte(modified)); n != 0 {
 		t.addToCounter(r.timesModified(), n)
 	}
 	if hasPayload {
@@ -307,25 +311,25 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
 		return e
 	}
-	h, ok := e.obj().(hash)
+	h, ok := e.Object().(object.Hash)
 	if !ok {
 		return e
 	}
 	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
-	kept := newHash(m.hasher())
-	for name, value := range h.each {
+	kept := object.NewHash(m.hasher())
+	for name, value := range h.Each {
 		if isType := name == typeField || strings.HasSuffix(name, ".type"); name != deferredField && (keepTypes || !isType) {
-			kept.set(name, value)
+			kept.Set(name, value)
 		}
 	}
 	switch {
-	case kept.len() == h.len():
+	case kept.Len() == h.Len():
 		return e
-	case kept.len() == 0:
+	case kept.Len() == 0:
 		return nil
 	}
 	plain := *e
-	if plain.value = objectValue(kept); h.has([]byte(deferredField)) {
+	if plain.Value = object.ValueOf(kept); h.Has([]byte(deferredField)) {
 		plain.setExpiry(0)
 	}
 	return &plain
@@ -335,11 +339,11 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 // right to store that payload. Otherwise token is 0.
 func (v *view) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
-	if x := l.executor(); x == nil || x.owner != process {
+	if x := l.executor(); x == nil || x.Owner != process {
 		return c, 0
 	}
 	if c, _ = v.oldestCompletion(r); c.generation != generation {
 		return c, 0
 	}
-	return c, l.holders.first().token
+	return c, l.holders.First().Token
 }

@@ -5,6 +5,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 )
 
 // From feature level 6, a completion is a job: it has an age and a history of attempts, backs off after a failure,
@@ -53,8 +56,8 @@ func (j job) encode() string {
 }
 
 // jobOf returns the job of the generation whose fields start with prefix. ok is false if it has none.
-func jobOf(h hash, prefix string) (j job, ok bool) {
-	text, ok := h.field([]byte(prefix + jobSuffix))
+func jobOf(h object.Hash, prefix string) (j job, ok bool) {
+	text, ok := h.Get([]byte(prefix + jobSuffix))
 	for _, n := range [...]*int64{&j.merged, &j.ended, &j.attempts, &j.crashes} {
 		var number string
 		number, text, _ = strings.Cut(text, " ")
@@ -65,7 +68,7 @@ func jobOf(h hash, prefix string) (j job, ok bool) {
 }
 
 // trackedJob is like jobOf, but starts a job for a completion that has none.
-func (t *txn) trackedJob(h hash, prefix string) job {
+func (t *txn) trackedJob(h object.Hash, prefix string) job {
 	if j, ok := jobOf(h, prefix); ok {
 		return j
 	}
@@ -73,8 +76,8 @@ func (t *txn) trackedJob(h hash, prefix string) job {
 }
 
 // hasJobs reports whether a phonon_R.completions hash has state of feature level 6.
-func hasJobs(h hash) bool {
-	for name := range h.each {
+func hasJobs(h object.Hash) bool {
+	for name := range h.Each {
 		if strings.HasSuffix(name, jobSuffix) {
 			return true
 		}
@@ -83,16 +86,16 @@ func hasJobs(h hash) bool {
 }
 
 // queueFull reports whether a phonon_R.completions hash may take no more generations.
-func queueFull(h hash) bool {
-	if queue, ok := h.field([]byte(queueField)); ok {
+func queueFull(h object.Hash) bool {
+	if queue, ok := h.Get([]byte(queueField)); ok {
 		return strings.Count(queue, " ")+1 >= maxQueued
 	}
-	return h.len() >= maxCompletions
+	return h.Len() >= maxCompletions
 }
 
 // setQueued adds a generation to queueField, or removes it, if h has that field.
-func setQueued(h hash, generation string, queued bool) {
-	queue, ok := h.field([]byte(queueField))
+func setQueued(h object.Hash, generation string, queued bool) {
+	queue, ok := h.Get([]byte(queueField))
 	if !ok {
 		return
 	}
@@ -100,46 +103,46 @@ func setQueued(h hash, generation string, queued bool) {
 	if queued {
 		list = append(list, generation)
 	}
-	h.set(queueField, strings.Join(list, " "))
+	h.Set(queueField, strings.Join(list, " "))
 }
 
-func deadLetters(h hash) int {
-	text, _ := h.field([]byte(deadField))
+func deadLetters(h object.Hash) int {
+	text, _ := h.Get([]byte(deadField))
 	n, _ := parseCount([]byte(text))
 	return int(n)
 }
 
 // countDeadLetters adds n to deadField, and creates or deletes it together with queueField.
-func countDeadLetters(h hash, n int) {
+func countDeadLetters(h object.Hash, n int) {
 	total := deadLetters(h) + n
 	if total <= 0 {
-		h.delete([]byte(deadField))
-		h.delete([]byte(queueField))
+		h.Delete([]byte(deadField))
+		h.Delete([]byte(queueField))
 		return
 	}
-	if !h.has([]byte(queueField)) {
+	if !h.Has([]byte(queueField)) {
 		var queue []string
 		eachGeneration(h, func(_ uint64, prefix string) bool {
 			queue = append(queue, prefix)
 			return true
 		})
 		slices.Sort(queue)
-		h.set(queueField, strings.Join(queue, " "))
+		h.Set(queueField, strings.Join(queue, " "))
 	}
-	h.set(deadField, strconv.Itoa(total))
+	h.Set(deadField, strconv.Itoa(total))
 }
 
 // executor returns the holder that executes the oldest completion, or nil. l is the lock record of the hash.
-func (l *lock) executor() *holder {
-	if h := l.holders.first(); h != nil && h.until == 0 {
+func (l *lock) executor() *holder.Holder {
+	if h := l.holders.First(); h != nil && h.Until == 0 {
 		return h
 	}
 	return nil
 }
 
 // claimedWith returns the executor if it has this token, or nil.
-func (l *lock) claimedWith(token uint64) *holder {
-	if h := l.executor(); h != nil && h.token == token {
+func (l *lock) claimedWith(token uint64) *holder.Holder {
+	if h := l.executor(); h != nil && h.Token == token {
 		return h
 	}
 	return nil
@@ -157,7 +160,7 @@ func (j job) backoff(token uint64) int64 {
 
 // attempt describes a failed execution.
 type attempt struct {
-	executor    *holder
+	executor    *holder.Holder
 	err         string
 	maxAttempts int64 // the job becomes a dead letter after this many attempts
 	crashed     bool  // the executor's session has ended
@@ -170,24 +173,24 @@ type attempt struct {
 func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	key := r.completions()
 	c, _ := t.oldestCompletion(r)
-	h, _ := get[hash](&t.view, key)
+	h, _ := get[object.Hash](&t.view, key)
 	j = t.trackedJob(h, c.prefix)
 	j.attempts, j.err = j.attempts+1, truncate(a.err, maxJobError)
 	if a.crashed {
 		j.crashes++
 	}
-	h = h.edit(t)
-	h.set(c.prefix+jobSuffix, j.encode())
+	h = edit(t, h)
+	h.Set(c.prefix+jobSuffix, j.encode())
 	l := lock{mode: completions}
 	switch dead = j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes; {
 	case dead:
-		h.delete([]byte(c.prefix + pendingSuffix))
-		h.set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))
+		h.Delete([]byte(c.prefix + pendingSuffix))
+		h.Set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))
 		setQueued(h, c.prefix, false)
 		countDeadLetters(h, 1)
 	case !a.crashed:
-		delay = j.backoff(a.executor.token)
-		l.holders = holdersOf(&holder{owner: backoffOwner, token: t.newToken(), holds: 1, since: t.now(), until: t.now() + delay})
+		delay = j.backoff(a.executor.Token)
+		l.holders = holder.SetOf(&holder.Holder{Owner: backoffOwner, Token: t.newToken(), Holds: 1, Since: t.now(), Until: t.now() + delay})
 	}
 	t.addLockEvent(lockReleased, key, a.executor, "failed")
 	t.putCompletions(r, h, l, "hset")
@@ -209,19 +212,19 @@ func truncate(s string, n int) string {
 
 // abandonClaim ends the claim of an ended session on a resource's oldest completion. A non-empty reason marks an
 // unclean end. It counts against a job, so that a record that kills its executors does not do so forever.
-func (t *txn) abandonClaim(key []byte, executor *holder, reason string) {
+func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 	r := resourceOf(string(key), completionsSuffix)
 	if c, _ := t.oldestCompletion(r); reason == "" || !c.tracked {
-		t.yieldCompletion(key, executor.token)
+		t.yieldCompletion(key, executor.Token)
 		return
 	}
-	t.fail(r, attempt{executor, "the session of executor " + executor.owner + " ended: " + reason, unlimitedAttempts, true})
+	t.fail(r, attempt{executor, "the session of executor " + executor.Owner + " ended: " + reason, unlimitedAttempts, true})
 }
 
 // removeDeadLetter deletes a dead letter from h, which is being edited.
-func removeDeadLetter(h hash, prefix string) {
+func removeDeadLetter(h object.Hash, prefix string) {
 	deleteGeneration(h, prefix)
-	h.delete([]byte(prefix + deadSuffix))
+	h.Delete([]byte(prefix + deadSuffix))
 	countDeadLetters(h, -1)
 }
 
@@ -232,9 +235,9 @@ func removeDeadLetter(h hash, prefix string) {
 func (t *txn) requeue(r resource, letter completion) (generation uint64) {
 	key := r.completions()
 	t.undefer(r)
-	h, _ := get[hash](&t.view, key)
+	h, _ := get[object.Hash](&t.view, key)
 	l := t.lockOfMode(key, completions)
-	h = h.edit(t)
+	h = edit(t, h)
 	removeDeadLetter(h, letter.prefix)
 	letter.generation = t.newToken()
 	letter.job, letter.tracked = job{merged: letter.job.merged, ended: t.wallNow()}, true

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -80,7 +81,7 @@ func claimedReply(c completion, token uint64) resp.Value {
 // noOp returns the reply to a REF.CLAIM, and whether that is final. If not, it is the reply for a claim that must
 // give way to a waiting REF.WAITLAST.
 func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
-	h, ok := get[hash](v, q.resource.completions())
+	h, ok := get[object.Hash](v, q.resource.completions())
 	switch {
 	case v.session(q.session) == nil:
 		return errtext.NoSession, true
@@ -95,8 +96,8 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		return resp.List(resp.Str("none")), true
 	}
 	row := v.headRow(q.resource, c)
-	if x := row.holder; row.state == stateExecuting && x.owner == q.process && x.session == q.session {
-		return claimedReply(row.completion, x.token), true
+	if x := row.holder; row.state == stateExecuting && x.Owner == q.process && x.Session == q.session {
+		return claimedReply(row.completion, x.Token), true
 	}
 	busy := resp.List(resp.Str("busy"), resp.Int64(int64(c.generation)), resp.Str(row.state), resp.Str(row.recordType), resp.Int64(v.retryIn(&row)), resp.Str(c.job.err))
 	return busy, row.state != stateReady || q.types != nil && !slices.Contains(q.types, row.recordType) && !slices.Contains(q.types, c.recordType)
@@ -118,10 +119,10 @@ func refClaimCmd(t *txn, args [][]byte) resp.Value {
 	}
 	c, token := t.elect(r, q.process, q.session)
 	if !c.tracked { // start a job, so that crashes are counted
-		h, _ := get[hash](&t.view, r.completions())
+		h, _ := get[object.Hash](&t.view, r.completions())
 		l := t.lockOfMode(r.completions(), completions)
-		h = h.edit(t)
-		h.set(c.prefix+jobSuffix, t.trackedJob(h, c.prefix).encode())
+		h = edit(t, h)
+		h.Set(c.prefix+jobSuffix, t.trackedJob(h, c.prefix).encode())
 		t.putCompletions(r, h, l, "hset")
 	}
 	return claimedReply(t.headRow(r, c).completion, token)
@@ -175,7 +176,7 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 	if errReply.IsError() {
 		return row, errReply
 	}
-	if _, ok := get[hash](v, resource(args[1]).completions()); !ok {
+	if _, ok := get[object.Hash](v, resource(args[1]).completions()); !ok {
 		return row, resp.ErrWrongType
 	}
 	if row = v.findRecord(resource(args[1]), generation); row.state == stateOpen && v.lockedByPhonon(row.resource) {
@@ -187,7 +188,7 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 func refRetryCmd(t *txn, args [][]byte) resp.Value {
 	row, errReply := t.recordArg(args)
 	r := resource(args[1])
-	h, _ := get[hash](&t.view, r.completions())
+	h, _ := get[object.Hash](&t.view, r.completions())
 	switch {
 	case errReply.IsError():
 		return errReply
@@ -224,11 +225,11 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(1)
 	}
 	t.undefer(r)
-	h, _ := get[hash](&t.view, r.completions())
+	h, _ := get[object.Hash](&t.view, r.completions())
 	l := t.lockOfMode(r.completions(), completions)
 	switch row.state {
 	case stateDead:
-		h = h.edit(t)
+		h = edit(t, h)
 		removeDeadLetter(h, row.prefix)
 		t.putCompletions(r, h, l, "hdel")
 	case stateQueued:
@@ -240,9 +241,9 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // deadLetter returns the dead letter of a generation in h, a phonon_R.completions hash.
-func deadLetter(h hash, generation uint64) (c completion, ok bool) {
+func deadLetter(h object.Hash, generation uint64) (c completion, ok bool) {
 	prefix := strconv.FormatUint(generation, 10)
-	if _, ok := h.field([]byte(prefix + deadSuffix)); !ok {
+	if _, ok := h.Get([]byte(prefix + deadSuffix)); !ok {
 		return c, false
 	}
 	return readCompletion(h, generation, prefix), true

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -106,7 +107,7 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		return mergedReply(releaseReply(r.count, r.last, c, token)), true
 	}
 	_, _, has, errReply := v.references(q.resource, []byte(q.owner))
-	waiting, ok := get[hash](v, q.resource.completions())
+	waiting, ok := get[object.Hash](v, q.resource.completions())
 	stored := v.find([]byte(q.resource))
 	switch {
 	case errReply.IsError():
@@ -117,12 +118,12 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		return resp.ErrWrongType, true
 	case stored == nil:
 		return changedReply(resp.Null, ""), len(q.digest) > 0
-	case !stored.isString() || stored.lock() != nil:
+	case !stored.IsString() || stored.lock() != nil:
 		return errtext.PayloadKey, true
 	}
-	if sum := sha256.Sum256([]byte(stored.str())); string(sum[:]) != string(q.digest) {
-		recordType, _ := waiting.field([]byte(typeField))
-		return changedReply(resp.Str(stored.str()), recordType), true
+	if sum := sha256.Sum256([]byte(stored.Str())); string(sum[:]) != string(q.digest) {
+		recordType, _ := waiting.Get([]byte(typeField))
+		return changedReply(resp.Str(stored.Str()), recordType), true
 	}
 	return errtext.QueueFull, q.split && queueFull(waiting)
 }

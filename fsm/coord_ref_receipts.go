@@ -8,7 +8,9 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
+	"phonond/fsm/heapsize"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -45,7 +47,7 @@ func (a *receipt) compareName(b *receipt) int {
 }
 
 func (a *receipt) bytes() int64 {
-	return receiptBytes + textBytes(string(a.resource)) + textBytes(a.owner)
+	return receiptBytes + heapsize.Text(string(a.resource)) + heapsize.Text(a.owner)
 }
 
 // receipts holds a group's records of applied REF.MERGE calls. They are replicated state, but not keys:
@@ -167,44 +169,44 @@ func (d *digest) receipts(s *receipts) {
 	d.spill()
 }
 
-// receipt encodes a receipt with its age instead of its time, because groups have independent clocks.
-func (e *encoder) receipt(r *receipt, now int64) {
-	e.byte(byte(r.db))
-	e.string(string(r.resource))
-	e.string(r.owner)
-	e.varint(now - r.at)
-	e.uvarint(uint64(r.count))
-	e.byte(byte(resp.Flag(r.last).Int))
-	e.varint(r.modifications)
-	e.uvarint(r.generation)
-	e.spill()
+// encodeReceipt encodes a receipt with its age instead of its time, because groups have independent clocks.
+func encodeReceipt(e *codec.Encoder, r *receipt, now int64) {
+	e.Byte(byte(r.db))
+	e.Text(string(r.resource))
+	e.Text(r.owner)
+	e.Varint(now - r.at)
+	e.Uvarint(uint64(r.count))
+	e.Byte(byte(resp.Flag(r.last).Int))
+	e.Varint(r.modifications)
+	e.Uvarint(r.generation)
+	e.Spill()
 }
 
-func (d *snapshotReader) receipt(now int64) *receipt {
+func decodeReceipt(d *codec.Decoder, now int64) *receipt {
 	r := &receipt{
-		db: int(d.byte()), resource: resource(d.string()), owner: d.string(), at: now - d.varint(),
-		count: int(d.uvarint()), last: d.byte() == 1, modifications: d.varint(), generation: d.uvarint(),
+		db: int(d.Byte()), resource: resource(d.Text()), owner: d.Text(), at: now - d.Varint(),
+		count: int(d.Uvarint()), last: d.Byte() == 1, modifications: d.Varint(), generation: d.Uvarint(),
 	}
 	if r.db >= command.Databases {
-		d.failf("database %d out of range", r.db)
+		d.Failf("database %d out of range", r.db)
 	}
 	return r
 }
 
-func (e *encoder) receipts(m *machine) {
-	e.varint(m.receipts.evicted)
-	e.uvarint(uint64(m.receipts.len()))
+func encodeReceipts(e *codec.Encoder, m *machine) {
+	e.Varint(m.receipts.evicted)
+	e.Uvarint(uint64(m.receipts.len()))
 	for r := range m.receipts.all() {
-		e.receipt(r, m.clock)
+		encodeReceipt(e, r, m.clock)
 	}
 }
 
-func (d *snapshotReader) receipts(m *machine) {
-	m.receipts.evicted = d.varint()
+func decodeReceipts(d *codec.Decoder, m *machine) {
+	m.receipts.evicted = d.Varint()
 	var last *receipt
-	for range d.count() {
-		r := d.receipt(m.clock)
-		if d.ordered(last == nil || last.compareName(r) < 0, "receipt"); d.err != nil {
+	for range d.Count() {
+		r := decodeReceipt(d, m.clock)
+		if d.Ordered(last == nil || last.compareName(r) < 0, "receipt"); d.Err != nil {
 			return
 		}
 		m.receipts.add(r)
@@ -219,8 +221,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		s, now := &b.m.receipts, b.m.clock
 		var chunk bytes.Buffer
-		e, pending := newEncoder(&chunk), s.window(now) < receiptTTL
-		e.varint(s.window(now))
+		e, pending := codec.NewEncoder(&chunk), s.window(now) < receiptTTL
+		e.Varint(s.window(now))
 		for _, k := range keys {
 			name, ok := resourceOfNodelist(k.Key)
 			if !ok {
@@ -230,8 +232,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 				if r.db != k.DB || r.resource != name {
 					break
 				}
-				e.receipt(r, now)
-				if e.flush(); chunk.Len() < size {
+				encodeReceipt(e, r, now)
+				if e.Flush(); chunk.Len() < size {
 					pending = true
 					continue
 				}
@@ -239,11 +241,11 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 					return
 				}
 				chunk.Reset()
-				e.varint(s.window(now))
+				e.Varint(s.window(now))
 				pending = false
 			}
 		}
-		if e.flush(); pending {
+		if e.Flush(); pending {
 			yield(chunk.String())
 		}
 	}
@@ -254,14 +256,14 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errtext.Migration
 	}
-	d := newBytesReader(args[2])
-	if window := d.varint(); window < receiptTTL {
+	d := codec.NewBytesDecoder(args[2])
+	if window := d.Varint(); window < receiptTTL {
 		t.evicted = max(t.now()-window-1, 1)
 	}
-	for d.err == nil && len(d.peek(1)) > 0 {
-		t.receipts = append(t.receipts, d.receipt(t.now()))
+	for d.Err == nil && d.More() {
+		t.receipts = append(t.receipts, decodeReceipt(d, t.now()))
 	}
-	if d.err != nil {
+	if d.Err != nil {
 		return errtext.Migration
 	}
 	return resp.OK
@@ -277,7 +279,7 @@ func (m *machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 				continue
 			}
 			last = r
-			if key := r.resource.nodelist(); !m.ks[r.db].keys.has(key) && !yield(KeyName{r.db, string(key)}, r.bytes()) {
+			if key := r.resource.nodelist(); !m.ks[r.db].keys.Has(key) && !yield(KeyName{r.db, string(key)}, r.bytes()) {
 				return
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"github.com/tidwall/btree"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -30,7 +32,7 @@ type recordRow struct {
 	completion
 	resource resource
 	state    string
-	holder   *holder // the executor or the backoff, in those states
+	holder   *holder.Holder // the executor or the backoff, in those states
 }
 
 // headRow describes c, the oldest completion of a resource.
@@ -39,7 +41,7 @@ type recordRow struct {
 // record that it blocks, so that the workers of that type remove it.
 func (v *view) headRow(r resource, c completion) recordRow {
 	l := v.lockOfMode(r.completions(), completions)
-	row := recordRow{c, r, stateReady, l.holders.first()}
+	row := recordRow{c, r, stateReady, l.holders.First()}
 	if l.executor() != nil {
 		row.state = stateExecuting
 	} else if row.holder != nil {
@@ -63,16 +65,16 @@ func (v *view) openRow(r resource) (row recordRow, ok bool) {
 	if payload == nil {
 		return row, false
 	}
-	h, _ := get[hash](v, r.completions())
-	c := completion{generation: v.find(r.nodelist()).token, modifications: v.counter(r.timesModified()), payload: resp.Str(payload.str())}
-	c.recordType, _ = h.field([]byte(typeField))
+	h, _ := get[object.Hash](v, r.completions())
+	c := completion{generation: v.find(r.nodelist()).token, modifications: v.counter(r.timesModified()), payload: resp.Str(payload.Str())}
+	c.recordType, _ = h.Get([]byte(typeField))
 	c.job.merged = v.firstMerge(v.timerOf(r))
 	return recordRow{completion: c, resource: r, state: stateOpen}, true
 }
 
 // findRecord returns the record of a generation. Its state is "" if there is none.
 func (v *view) findRecord(r resource, generation uint64) recordRow {
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	if c, ok := deadLetter(h, generation); ok {
 		return recordRow{completion: c, resource: r, state: stateDead}
 	}
@@ -106,7 +108,7 @@ func (v *view) eachRecord(r resource, wanted func(state string) bool, f func(rec
 			return false
 		}
 	}
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	if !wanted(stateDead) || deadLetters(h) == 0 {
 		return true
 	}
@@ -129,7 +131,7 @@ func (v *view) retryIn(row *recordRow) int64 {
 	if row.state != stateBackoff {
 		return 0
 	}
-	return max(row.holder.until-v.now(), 1)
+	return max(row.holder.Until-v.now(), 1)
 }
 
 // describeRecord returns a row of REF.RECORDS. Its times are those of the call, not of the last entry.
@@ -140,7 +142,7 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 		age = max(v.wallNow()+v.elapsed-row.job.merged, 0)
 	}
 	if row.state == stateExecuting {
-		executor = row.holder.owner
+		executor = row.holder.Owner
 	}
 	return resp.Fields("resource", string(row.resource), "generation", int64(row.generation), "state", row.state, "type", row.recordType,
 		"age-ms", age, "attempts", row.job.attempts, "crashes", row.job.crashes, "error", row.job.err, "retry-ms", v.retryIn(row),

@@ -1,6 +1,10 @@
 package fsm
 
-import "strings"
+import (
+	"strings"
+
+	"phonond/fsm/object"
+)
 
 // endOpenGenerations ends every open generation of a database after a recovery.
 //
@@ -9,24 +13,24 @@ import "strings"
 // have seen, and later updates get a new id. For the same reason, a deferred completion is no longer folded back.
 func (m *machine) endOpenGenerations(db int) {
 	var resources []resource
-	for key := range m.ks[db].keys.each {
+	for key := range m.ks[db].keys.Each {
 		name, ok := ResourceOf(key)
-		if ok && (strings.HasSuffix(key, nodelistSuffix) || strings.HasSuffix(key, completionsSuffix) && !m.ks[db].keys.has(resource(name).nodelist())) {
+		if ok && (strings.HasSuffix(key, nodelistSuffix) || strings.HasSuffix(key, completionsSuffix) && !m.ks[db].keys.Has(resource(name).nodelist())) {
 			resources = append(resources, resource(name))
 		}
 	}
 	t := &m.tx
 	for _, r := range resources {
 		t.reset(m, db)
-		waiting, isHash := get[hash](&t.view, r.completions())
+		waiting, isHash := get[object.Hash](&t.view, r.completions())
 		if !isHash || !t.owns(r.nodelist()) {
 			continue
 		}
-		if deferred, _ := waiting.field([]byte(deferredField)); waiting.has([]byte(deferred + ".payload")) {
+		if deferred, _ := waiting.Get([]byte(deferredField)); waiting.Has([]byte(deferred + ".payload")) {
 			t.undefer(r)
 		}
 		// A payload that only phonon's programs have written stays where they expect it: they use no guard.
-		if t.openPayload(r) != nil && (t.find(r.nodelist()).lock() != nil || waiting.has([]byte(typeField))) {
+		if t.openPayload(r) != nil && (t.find(r.nodelist()).lock() != nil || waiting.Has([]byte(typeField))) {
 			t.endGeneration(r)
 		} else {
 			t.renumber(r)

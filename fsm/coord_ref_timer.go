@@ -3,6 +3,9 @@ package fsm
 import (
 	"cmp"
 	"math"
+
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 )
 
 // A node list may have a timer, which bounds how long the resource's payload stays unstored: see REF.MERGE MAXAGE.
@@ -23,11 +26,11 @@ const (
 )
 
 // timer returns the timer in a node list's lock record, or nil.
-func (l *lock) timer() *holder {
+func (l *lock) timer() *holder.Holder {
 	if l == nil || l.mode != references || l.firstExpiry == 0 {
 		return nil
 	}
-	for h := range l.holders.expired(math.MaxInt64) {
+	for h := range l.holders.Expired(math.MaxInt64) {
 		return h
 	}
 	return nil
@@ -35,15 +38,15 @@ func (l *lock) timer() *holder {
 
 // reference returns the holder of a process's reference in a node list's lock record, or nil if the reference has no
 // session. The result is never the timer, whatever the process is called.
-func (l lock) reference(process string) *holder {
+func (l lock) reference(process string) *holder.Holder {
 	if process == timerOwner && l.timer() != nil {
-		l.holders.remove(l.timer())
+		l.holders.Remove(l.timer())
 	}
-	return l.holders.byName(process)
+	return l.holders.ByName(process)
 }
 
 // timerOf returns the timer of a resource, or nil.
-func (v *view) timerOf(r resource) *holder {
+func (v *view) timerOf(r resource) *holder.Holder {
 	if e := v.find(r.nodelist()); e != nil {
 		return e.lock().timer()
 	}
@@ -51,34 +54,34 @@ func (v *view) timerOf(r resource) *holder {
 }
 
 // firstMerge returns when the first update of a timer's generation was merged, in Unix ms, or 0 if unknown.
-func (v *view) firstMerge(timer *holder) int64 {
-	if timer == nil || timer.since == 0 {
+func (v *view) firstMerge(timer *holder.Holder) int64 {
+	if timer == nil || timer.Since == 0 {
 		return 0
 	}
-	return v.wallNow() - (v.machine().clock - timer.since)
+	return v.wallNow() - (v.machine().clock - timer.Since)
 }
 
 // setTimer replaces the timer of a resource, if its node list exists. If until is 0, it only removes the timer.
 func (t *txn) setTimer(r resource, since, until int64) {
 	key := r.nodelist()
 	e := t.find(key)
-	if e == nil || e.kind() != kindHash {
+	if e == nil || e.Kind() != object.KindHash {
 		return
 	}
 	l := t.lockOfMode(key, references)
 	switch old := l.timer(); {
 	case old != nil && until == 0:
-		l.holders.remove(old)
+		l.holders.Remove(old)
 	case old != nil:
 		// The token stays: a timer is also postponed in a closed slot, whose tokens the destination has already passed.
-		l.holders.edit(old, func(h *holder) { h.since, h.until = since, until })
-	case until == 0 || l.holders.len() >= maxHolders:
+		l.holders.Edit(old, func(h *holder.Holder) { h.Since, h.Until = since, until })
+	case until == 0 || l.holders.Len() >= maxHolders:
 		return
 	default:
-		l.holders.add(&holder{owner: timerOwner, token: t.newToken(), holds: 1, since: since, until: until})
+		l.holders.Add(&holder.Holder{Owner: timerOwner, Token: t.newToken(), Holds: 1, Since: since, Until: until})
 	}
 	changed := *e
-	if changed.setLock(nil); l.holders.len() > 0 {
+	if changed.setLock(nil); l.holders.Len() > 0 {
 		changed.setLock(l.seal())
 	}
 	t.stage(t.db, key, false, changed)
@@ -87,10 +90,10 @@ func (t *txn) setTimer(r resource, since, until int64) {
 // limitAge makes the open generation of a resource end within maxAge ms.
 func (t *txn) limitAge(r resource, maxAge int64) {
 	switch old, until := t.timerOf(r), t.now()+maxAge; {
-	case old == nil || old.since == 0:
+	case old == nil || old.Since == 0:
 		t.setTimer(r, cmp.Or(t.now(), -1), until)
-	case until < old.until:
-		t.setTimer(r, old.since, until)
+	case until < old.Until:
+		t.setTimer(r, old.Since, until)
 	}
 }
 
@@ -107,16 +110,16 @@ func (t *txn) resetTimer(r resource) {
 // staleReferences returns the processes whose references have no session and are stale. next is the time in ms until
 // the next such reference must be checked, or 0 if there is none.
 func (v *view) staleReferences(r resource) (stale []string, next int64) {
-	h, _ := get[hash](v, r.nodelist())
+	h, _ := get[object.Hash](v, r.nodelist())
 	l := v.lockOfMode(r.nodelist(), references)
-	inSessions := l.holders.len()
+	inSessions := l.holders.Len()
 	if l.timer() != nil {
 		inSessions--
 	}
-	if h.len() <= inSessions {
+	if h.Len() <= inSessions {
 		return nil, 0
 	}
-	for process, text := range h.each {
+	for process, text := range h.Each {
 		refreshed, ok := parseCount([]byte(text))
 		if !ok || l.reference(process) != nil {
 			continue
@@ -140,7 +143,7 @@ func (v *view) lockedByPhonon(r resource) bool {
 
 // openPayload returns the payload of a resource's open generation, or nil.
 func (v *view) openPayload(r resource) *record {
-	if e := v.find(r.nodelist()); e == nil || e.kind() != kindHash {
+	if e := v.find(r.nodelist()); e == nil || e.Kind() != object.KindHash {
 		return nil
 	}
 	return v.plainString([]byte(r))
@@ -148,16 +151,16 @@ func (v *view) openPayload(r resource) *record {
 
 // fireTimer handles the expiry of a resource's timer. It postpones the timer while the resource's keys may be
 // incomplete, because they are being migrated or restored.
-func (t *txn) fireTimer(r resource, timer *holder) {
+func (t *txn) fireTimer(r resource, timer *holder.Holder) {
 	m := t.machine()
-	waiting, ok := get[hash](&t.view, r.completions())
+	waiting, ok := get[object.Hash](&t.view, r.completions())
 	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || queueFull(waiting) {
-		t.setTimer(r, timer.since, t.now()+timerRetry)
+		t.setTimer(r, timer.Since, t.now()+timerRetry)
 		return
 	}
-	nodes, _ := get[hash](&t.view, r.nodelist())
+	nodes, _ := get[object.Hash](&t.view, r.nodelist())
 	stale, _ := t.staleReferences(r)
-	if t.openPayload(r) != nil && (timer.since != 0 || len(stale) == nodes.len()) {
+	if t.openPayload(r) != nil && (timer.Since != 0 || len(stale) == nodes.Len()) {
 		t.endGeneration(r)
 	}
 	for _, process := range stale {

@@ -3,6 +3,9 @@ package fsm
 import (
 	"strings"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/dict"
+	"phonond/fsm/heapsize"
 	"phonond/redisproto/resp"
 )
 
@@ -62,7 +65,7 @@ func ValidSessionName(s string) bool {
 	})
 }
 
-func newSessions(h hasher) *dict[sessionState] { return newDict(h, sessionWeight) }
+func newSessions(h dict.Hasher) *dict.Dict[sessionState] { return dict.New(h, sessionWeight) }
 
 // Session holds what the leader needs to expire a session whose keep-alives stop.
 type Session struct {
@@ -71,10 +74,10 @@ type Session struct {
 }
 
 func (m *machine) Sessions(f func(Session) bool) {
-	m.sessions.each(func(id string, s sessionState) bool { return f(Session{id, s.ttl}) })
+	m.sessions.Each(func(id string, s sessionState) bool { return f(Session{id, s.ttl}) })
 }
 
-func (m *machine) SessionCount() int { return m.sessions.len() }
+func (m *machine) SessionCount() int { return m.sessions.Len() }
 
 // session returns the open session with the given id, or nil.
 func (v *view) session(id string) *sessionState {
@@ -89,8 +92,8 @@ func (v *view) session(id string) *sessionState {
 	if v.machine().sessions == nil {
 		return nil
 	}
-	if n := v.machine().sessions.get([]byte(id)); n != nil {
-		return &n.val
+	if n := v.machine().sessions.Get([]byte(id)); n != nil {
+		return &n.Val
 	}
 	return nil
 }
@@ -153,13 +156,13 @@ func (t *txn) commitSessions() {
 	for i := range t.sessions.list {
 		c := &t.sessions.list[i]
 		m.sum.session(&c.sessionState, c.ended)
-		if old := m.sessions.get([]byte(c.id)); old != nil {
-			m.rankSession(&old.val, false)
+		if old := m.sessions.Get([]byte(c.id)); old != nil {
+			m.rankSession(&old.Val, false)
 		}
 		if c.ended {
-			m.sessions.delete([]byte(c.id))
+			m.sessions.Delete([]byte(c.id))
 		} else {
-			m.sessions.set(c.id, c.sessionState)
+			m.sessions.Set(c.id, c.sessionState)
 			m.rankSession(&c.sessionState, true)
 		}
 		if m.cfg.SessionChanged != nil {
@@ -171,42 +174,39 @@ func (t *txn) commitSessions() {
 // sessionBytes is the memory of a session without its strings.
 const sessionBytes = 240
 
-func sessionWeight(n *item[sessionState]) int64 {
-	s := &n.val
-	total := sessionBytes + 2*textBytes(s.id) + textBytes(s.name) + textBytes(s.meta) + textBytes(s.client) + textBytes(s.bound)
+func sessionWeight(n *dict.Item[sessionState]) int64 {
+	s := &n.Val
+	total := sessionBytes + 2*heapsize.Text(s.id) + heapsize.Text(s.name) + heapsize.Text(s.meta) + heapsize.Text(s.client) + heapsize.Text(s.bound)
 	for _, p := range s.subSessions {
-		total += 40 + textBytes(p.group)
+		total += 40 + heapsize.Text(p.group)
 	}
 	return total
 }
 
-func (e *encoder) session(s *sessionState) {
-	e.string(s.id)
-	e.varint(s.ttl)
+func encodeSession(e *codec.Encoder, s *sessionState) {
+	e.Text(s.id)
+	e.Varint(s.ttl)
 	for _, text := range []string{s.name, s.meta, s.client, s.bound} {
-		e.string(text)
+		e.Text(text)
 	}
 	for _, n := range []int64{s.opened, s.grace, s.losses, s.incarnation} {
-		e.varint(n)
+		e.Varint(n)
 	}
-	e.uvarint(uint64(len(s.subSessions)))
+	e.Uvarint(uint64(len(s.subSessions)))
 	for _, p := range s.subSessions {
-		e.string(p.group)
-		e.varint(p.since)
-		e.byte(byte(resp.Flag(p.opened).Int))
+		e.Text(p.group)
+		e.Varint(p.since)
+		e.Byte(byte(resp.Flag(p.opened).Int))
 	}
 }
 
-func (d *snapshotReader) session() sessionState {
+func decodeSession(d *codec.Decoder) sessionState {
 	s := sessionState{
-		id: d.string(), ttl: d.varint(), name: d.string(), meta: d.string(), client: d.string(), bound: d.string(),
-		opened: d.varint(), grace: d.varint(), losses: d.varint(), incarnation: d.varint(),
+		id: d.Text(), ttl: d.Varint(), name: d.Text(), meta: d.Text(), client: d.Text(), bound: d.Text(),
+		opened: d.Varint(), grace: d.Varint(), losses: d.Varint(), incarnation: d.Varint(),
 	}
-	for range d.count() {
-		s.subSessions = append(s.subSessions, subSession{d.string(), d.varint(), d.byte() == 1})
-		if d.err != nil {
-			break
-		}
+	for range d.Repeat {
+		s.subSessions = append(s.subSessions, subSession{d.Text(), d.Varint(), d.Byte() == 1})
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -39,8 +40,8 @@ var sessionCommands = group("session",
 )
 
 func sessionPutCmd(t *txn, args [][]byte) resp.Value {
-	ttl, _ := parseInt(args[2])
-	grace, ok := parseInt(args[7])
+	ttl, _ := numeric.ParseInt(args[2])
+	grace, ok := numeric.ParseInt(args[7])
 	id := string(args[1])
 	if ttl < MinSessionTTL || ttl > MaxSessionTTL || !ok || SessionGroup(id) == "" {
 		return resp.ErrSyntax
@@ -51,7 +52,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	}
 	old, isSubSession := t.session(id), len(args) > 8
 	if isSubSession {
-		if s.incarnation, ok = parseInt(args[8]); !ok {
+		if s.incarnation, ok = numeric.ParseInt(args[8]); !ok {
 			return resp.ErrSyntax
 		}
 	}
@@ -205,13 +206,13 @@ func sessionDrainCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	n := t.machine().draining.get(args[1])
+	n := t.machine().draining.Get(args[1])
 	if n == nil {
 		return resp.Int(0)
 	}
-	left := t.drain(n.key, n.val, limit)
+	left := t.drain(n.Key, n.Val, limit)
 	if !left {
-		t.drained = &drainChange{id: n.key, done: true}
+		t.drained = &drainChange{id: n.Key, done: true}
 	}
 	return resp.Flag(left)
 }
@@ -257,10 +258,10 @@ func sessionOwnsCmd(v *view, args [][]byte) resp.Value {
 		if e == nil || e.lock() == nil {
 			continue
 		}
-		h := e.lock().holders.byToken(g.token)
+		h := e.lock().holders.ByToken(g.token)
 		list = append(list, resp.Pairs(
 			resp.Str("db"), resp.Int(g.db), resp.Str("key"), resp.Str(g.key), resp.Str("mode"), resp.Str(e.lock().mode.String()),
-			resp.Str("owner"), resp.Str(h.owner), resp.Str("token"), resp.Int64(int64(h.token)),
+			resp.Str("owner"), resp.Str(h.Owner), resp.Str("token"), resp.Int64(int64(h.Token)),
 		))
 	}
 	return resp.List(list...)
@@ -277,7 +278,7 @@ func sessionAllCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrInvalidCursor
 	}
 	list := []resp.Value{resp.Null}
-	next := v.machine().sessions.scan(cursor, sessionPageSize, func(id string, s sessionState) {
+	next := v.machine().sessions.Scan(cursor, sessionPageSize, func(id string, s sessionState) {
 		if SessionGroup(id) == v.machine().cfg.Group || s.losses > 0 {
 			list = append(list, v.sessionPairs(&s))
 		}

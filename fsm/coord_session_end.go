@@ -3,6 +3,11 @@ package fsm
 import (
 	"iter"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/dict"
+	"phonond/fsm/heapsize"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -101,7 +106,7 @@ func (t *txn) endSession(s sessionState, reason string) {
 func (t *txn) removeSession(s sessionState, reason string) {
 	t.sessions.add(stagedSession{sessionState: s, ended: true})
 	t.notify(EventSession, "ended", []byte(s.id))
-	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
+	t.addLockEvent(sessionEnded, nil, &holder.Holder{Owner: s.name, Session: s.id, Client: s.client}, reason)
 }
 
 // endOrphans releases the grants whose session no longer exists in this group. Such grants arrive when a
@@ -132,7 +137,7 @@ func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 		t.db = g.db
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
-		} else if nodelist.holders.byToken(g.token) != nil && t.find(key) == nil {
+		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil {
 			// A client deleted this reference's hash field, and the previous release then deleted the hash.
 			// Released versions panic here, and replaying their logs must have the same effect.
 			panic("fsm: session holds a reference whose node list was deleted")
@@ -148,7 +153,7 @@ func (t *txn) releaseGrant(key []byte, token uint64, reason string, how releaseM
 		return
 	}
 	l := e.lock().withoutExpired(&t.view)
-	switch h := l.holders.byToken(token); {
+	switch h := l.holders.ByToken(token); {
 	case h == nil:
 	case l.mode == references:
 		t.dropReference(key, l, h, reason, how)
@@ -161,34 +166,36 @@ func (t *txn) releaseGrant(key []byte, token uint64, reason string, how releaseM
 }
 
 // dropReference releases the reference of holder h. key is the hash phonon_R.nodelist, and l its lock record.
-func (t *txn) dropReference(key []byte, l lock, h *holder, reason string, how releaseMode) {
-	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, how); held {
+func (t *txn) dropReference(key []byte, l lock, h *holder.Holder, reason string, how releaseMode) {
+	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.Owner, reason, how); held {
 		return
 	}
 	// A client has deleted the process's field. Remove the holder too, or the next process with this name would
 	// appear to belong to the ended session.
-	nodes, _ := get[hash](&t.view, key)
-	l.holders.remove(h)
+	nodes, _ := get[object.Hash](&t.view, key)
+	l.holders.Remove(h)
 	t.putLockedHash(key, nodes, l, "hset")
 }
 
 // draining reports whether a session has ended and has grants left. It does not see staged changes.
 func (v *view) draining(id string) bool {
-	return v.machine().draining.len() > 0 && v.machine().draining.has([]byte(id))
+	return v.machine().draining.Len() > 0 && v.machine().draining.Has([]byte(id))
 }
 
 func (m *machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
 	add := func(id, _ string) { ids = append(ids, id) }
-	m.draining.scan(cursor, limit, add)
+	m.draining.Scan(cursor, limit, add)
 	if len(ids) == 0 {
 		cursor = 0
-		m.draining.scan(cursor, limit, add)
+		m.draining.Scan(cursor, limit, add)
 	}
-	return ids, m.draining.scan(cursor, 1, func(_, _ string) {})
+	return ids, m.draining.Scan(cursor, 1, func(_, _ string) {})
 }
 
 // newDraining returns an empty map from the id of an ended session that still has grants to why it ended.
-func newDraining(h hasher) *dict[string] { return newDict(h, itemWeight[string]) }
+func newDraining(h dict.Hasher) *dict.Dict[string] {
+	return dict.New(h, func(n *dict.Item[string]) int64 { return heapsize.Field + heapsize.Text(n.Key) + heapsize.Text(n.Val) })
+}
 
 // drainChange records that an ended session has started or finished releasing its grants.
 type drainChange struct {
@@ -199,33 +206,30 @@ type drainChange struct {
 func (t *txn) commitDrained() {
 	m, c := t.machine(), t.drained
 	if c.done {
-		m.draining.delete([]byte(c.id))
+		m.draining.Delete([]byte(c.id))
 	} else {
-		m.draining.set(c.id, c.reason)
+		m.draining.Set(c.id, c.reason)
 	}
 	m.sum.buf = append(m.sum.buf, digestDraining, byte(resp.Flag(c.done).Int))
 	m.sum.string(c.id)
 	m.sum.string(c.reason)
 }
 
-func (e *encoder) draining(m *machine) {
-	e.uvarint(uint64(m.draining.len()))
-	for id, reason := range m.draining.each {
-		e.string(id)
-		e.string(reason)
-		e.spill()
+func encodeDraining(e *codec.Encoder, m *machine) {
+	e.Uvarint(uint64(m.draining.Len()))
+	for id, reason := range m.draining.Each {
+		e.Text(id)
+		e.Text(reason)
+		e.Spill()
 	}
 }
 
-func (d *snapshotReader) draining(m *machine) {
-	for range d.count() {
-		id, reason := d.string(), d.string()
-		d.ordered(d.err != nil || m.draining.load(id, reason), "draining session")
-		if d.err == nil && m.sessions.has([]byte(id)) {
-			d.failf("session %s is both open and draining", id)
-		}
-		if d.err != nil {
-			return
+func decodeDraining(d *codec.Decoder, m *machine) {
+	for range d.Repeat {
+		id, reason := d.Text(), d.Text()
+		d.Ordered(d.Err != nil || m.draining.Load(id, reason), "draining session")
+		if d.Err == nil && m.sessions.Has([]byte(id)) {
+			d.Failf("session %s is both open and draining", id)
 		}
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"strings"
 
 	"github.com/tidwall/btree"
+
+	"phonond/fsm/expiry"
+	"phonond/fsm/holder"
 )
 
 // sessionKeys indexes the grants in one database by session. Under the empty session id it lists the resources
@@ -52,7 +55,7 @@ func (o sessionKeys) sessions(f func(session string)) {
 // replace updates the index after a key's record has changed from old to e. A nil record means that
 // there is no such key.
 func (o sessionKeys) replace(key string, old, e *record) {
-	var before, after holders
+	var before, after holder.Set
 	if old != nil && old.lock() != nil {
 		before = old.lock().holders
 		if old.lock().abandoned() {
@@ -65,21 +68,21 @@ func (o sessionKeys) replace(key string, old, e *record) {
 			o.tree.Set(sessionKey{key: key})
 		}
 	}
-	before.diff(after, func(was, is *holder) {
-		if was != nil && is != nil && was.session == is.session {
+	before.Diff(after, func(was, is *holder.Holder) {
+		if was != nil && is != nil && was.Session == is.Session {
 			return
 		}
-		if was != nil && was.session != "" {
-			o.tree.Delete(sessionKey{was.session, key, was.token})
+		if was != nil && was.Session != "" {
+			o.tree.Delete(sessionKey{was.Session, key, was.Token})
 		}
-		if is != nil && is.session != "" {
-			o.tree.Set(sessionKey{is.session, key, is.token})
+		if is != nil && is.Session != "" {
+			o.tree.Set(sessionKey{is.Session, key, is.Token})
 		}
 	})
 }
 
 // abandoned reports whether the key holds pending payloads (completions) that no process is storing.
-func (l *lock) abandoned() bool { return l.mode == completions && l.holders.len() == 0 }
+func (l *lock) abandoned() bool { return l.mode == completions && l.holders.Len() == 0 }
 
 // firstExpiry returns the time of the cluster clock at which the first grant expires. It returns 0
 // if no grant expires, or if the key itself expires at that time or earlier.
@@ -88,7 +91,7 @@ func (e *record) firstExpiry() int64 {
 		return 0
 	}
 	first := e.lock().firstExpiry
-	if first != 0 && e.expiry() != 0 && expiresAt(first) >= e.expiry() {
+	if first != 0 && e.expiry() != 0 && expiry.At(first) >= e.expiry() {
 		return 0
 	}
 	return first

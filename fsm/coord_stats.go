@@ -40,7 +40,7 @@ func (m *machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 func (m *machine) databaseStats() (all [command.Databases]Stats) {
 	for db := range all {
 		r := &m.ks[db].rankings
-		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references}
+		all[db] = Stats{Keys: m.ks[db].keys.Len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references}
 		r.records.count(&all[db], m.estimatedClock(), m.Offset())
 		if oldest, ok := r.locks.Min(); ok && oldest.rank < rankAgeUnknown {
 			all[db].Longest = max(m.estimatedClock()-oldest.rank, 0)

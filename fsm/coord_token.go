@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -178,8 +179,8 @@ func (m *machine) invalidateGrants(r Recovery) {
 	}
 	for db := range m.ks {
 		var locks []string
-		for key, e := range m.ks[db].keys.each {
-			if e.plain() != nil || e.lock() != nil && e.isString() {
+		for key, e := range m.ks[db].keys.Each {
+			if e.plain() != nil || e.lock() != nil && e.IsString() {
 				locks = append(locks, key)
 			}
 		}
@@ -190,12 +191,12 @@ func (m *machine) invalidateGrants(r Recovery) {
 		}
 	}
 	var all []sessionState
-	for _, s := range m.sessions.each {
+	for _, s := range m.sessions.Each {
 		all = append(all, s)
 	}
 	for _, s := range all {
 		s.losses++
-		m.sessions.set(s.id, s)
+		m.sessions.Set(s.id, s)
 		m.rankSession(&s, true)
 	}
 }
@@ -218,15 +219,15 @@ func (t *txn) reissueTokens(key []byte) {
 		return
 	}
 	l := e.lock().withoutExpired(&t.view)
-	l.holders.editAll(func(h *holder) {
-		h.token = t.newToken()
-		if h.session != "" {
+	l.holders.EditAll(func(h *holder.Holder) {
+		h.Token = t.newToken()
+		if h.Session != "" {
 			noticed := t.now()
-			if s := t.session(h.session); s != nil {
+			if s := t.session(h.Session); s != nil {
 				noticed += s.ttl
 			}
-			if h.session = ""; h.until == 0 || h.until > noticed {
-				h.until = noticed
+			if h.Session = ""; h.Until == 0 || h.Until > noticed {
+				h.Until = noticed
 			}
 		}
 	})

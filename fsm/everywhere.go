@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/dict"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -71,7 +73,7 @@ func everywhereSetCmd(t *txn, args [][]byte) resp.Value {
 type EverywhereKeys struct {
 	everywhere
 	tag  func(key []byte) []byte
-	hash hasher
+	hash dict.Hasher
 }
 
 func (m *machine) EverywhereKeys() EverywhereKeys {
@@ -109,36 +111,33 @@ func (c *EverywhereKeys) bucket(key []byte) (b Bucket, covered bool) {
 	}
 	for _, p := range c.prefixes {
 		if len(key) >= len(p.prefix) && string(key[:len(p.prefix)]) == p.prefix {
-			return Bucket(c.hash.sum(key) % uint64(AllKeys)), true
+			return Bucket(c.hash.Sum(key) % uint64(AllKeys)), true
 		}
 	}
 	return 0, false
 }
 
-func (e *encoder) everywhere(list []everywherePrefix) {
-	e.uvarint(uint64(len(list)))
+func encodeEverywhere(e *codec.Encoder, list []everywherePrefix) {
+	e.Uvarint(uint64(len(list)))
 	for _, p := range list {
-		e.string(p.prefix)
-		e.uvarint(p.ended)
+		e.Text(p.prefix)
+		e.Uvarint(p.ended)
 	}
 }
 
-func (d *snapshotReader) everywhere() (list []everywherePrefix) {
-	for range d.count() {
-		list = append(list, everywherePrefix{d.string(), d.uvarint()})
-		if d.err != nil {
-			return nil
-		}
+func decodeEverywhere(d *codec.Decoder) (list []everywherePrefix) {
+	for range d.Repeat {
+		list = append(list, everywherePrefix{d.Text(), d.Uvarint()})
 	}
 	return list
 }
 
-func (e *encoder) guarded(m *machine) { e.byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
+func encodeGuarded(e *codec.Encoder, m *machine) { e.Byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
 
-func (d *snapshotReader) guarded(m *machine) {
-	flag := d.byte()
-	if d.err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
-		d.failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))
+func decodeGuarded(d *codec.Decoder, m *machine) {
+	flag := d.Byte()
+	if d.Err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
+		d.Failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))
 	}
 	m.everywhere.guarded = flag == 1
 }

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"phonond/fsm/dict"
+	"phonond/fsm/expiry"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -38,7 +40,7 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 }
 
 // record adds a key lookup to the footprint. n is nil if the key does not exist.
-func (r *localRead) record(m *machine, db int, key []byte, n *item[record]) {
+func (r *localRead) record(m *machine, db int, key []byte, n *dict.Item[record]) {
 	b, covered := r.keys.bucket(key)
 	if !covered || !m.migration.has(m.cfg.Group, key) || m.hasTimer(db, key) {
 		r.ineligible = true
@@ -48,15 +50,14 @@ func (r *localRead) record(m *machine, db int, key []byte, n *item[record]) {
 	if n == nil {
 		return
 	}
-	if n.val.expiry().absolute() { // a step of the wall time expires the key without a write intent
+	if n.Val.expiry().Absolute() { // a step of the wall time expires the key without a write intent
 		r.ineligible = true
 		return
 	}
-	x := expiries{first: r.Deadline}.merge(expiries{first: m.instant().clockOf(n.val.expiry())})
-	if l := n.val.lock(); l != nil {
-		x = x.merge(l.holders.expiries())
+	r.Deadline = expiry.Earliest(r.Deadline, m.instant().ClockOf(n.Val.expiry()))
+	if l := n.Val.lock(); l != nil {
+		r.Deadline = expiry.Earliest(r.Deadline, l.holders.Expiries().First)
 	}
-	r.Deadline = x.first
 }
 
 // hasTimer reports whether a key belongs to a resource with a timer. A timer changes the resource's keys without a

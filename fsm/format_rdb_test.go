@@ -90,7 +90,7 @@ func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 			t.Fatal(err)
 		}
 		dump[0] = rdbType
-		w := rdb.Writer{B: rdb.OlderStream(dump)}
+		w := rdb.Writer{B: rdb.RestorableStream(dump)}
 		wantReply(t, r.do("RESTORE", key, "0", string(w.Seal(rdb.Version))), resp.OK)
 	}
 	restore("s", nacked, 27)
@@ -112,7 +112,7 @@ func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 	}
 	dump, _ := hex.DecodeString(nacked)
 	for n := range dump { // no truncated dump may cause a panic
-		rdb.OlderStream(dump[:n])
+		rdb.RestorableStream(dump[:n])
 	}
 }
 

@@ -1,14 +1,16 @@
 package fsm
 
 import (
-	"bytes"
 	"encoding/binary"
-	"errors"
 	"io"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/dict"
+	"phonond/fsm/expiry"
+	"phonond/fsm/object"
 	"phonond/redisproto/resp"
 )
 
@@ -17,10 +19,6 @@ import (
 const SnapshotVersion = 5
 
 const snapshotMagic = "PHSN"
-
-// ErrSnapshot is returned when a snapshot is corrupt or truncated, belongs to another group, or has an
-// unsupported version.
-var ErrSnapshot = errors.New("fsm: bad snapshot")
 
 // Snapshot is the state of a machine after an entry. Taking it costs O(1). It can be written while
 // the machine applies further entries.
@@ -55,47 +53,47 @@ func (m *machine) capture() *machine {
 func (s *snapshot) Index() uint64 { return s.m.index }
 
 func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
-	e := newEncoder(w)
-	e.header(s.m)
-	e.deletions(s.m.deletions)
-	e.proposers(s.m)
-	e.uvarint(uint64(s.m.scripts.len()))
+	e := codec.NewEncoder(w)
+	encodeHeader(e, s.m)
+	encodeDeletions(e, s.m.deletions)
+	encodeProposers(e, s.m)
+	e.Uvarint(uint64(s.m.scripts.len()))
 	s.m.scripts.each(func(sha, text string) bool {
-		e.string(sha)
-		e.string(text)
-		return e.err == nil
+		e.Text(sha)
+		e.Text(text)
+		return e.Err == nil
 	})
-	e.uvarint(uint64(s.m.sessions.len()))
-	s.m.sessions.each(func(_ string, v sessionState) bool {
-		e.session(&v)
-		e.spill()
-		return e.err == nil
+	e.Uvarint(uint64(s.m.sessions.Len()))
+	s.m.sessions.Each(func(_ string, v sessionState) bool {
+		encodeSession(e, &v)
+		e.Spill()
+		return e.Err == nil
 	})
-	e.audits(s.m)
+	encodeAudits(e, s.m)
 	for _, d := range s.m.ks {
-		e.uvarint(uint64(d.keys.len()))
-		d.keys.each(func(key string, v record) bool {
-			e.record(key, &v)
-			return e.err == nil
+		e.Uvarint(uint64(d.keys.Len()))
+		d.keys.Each(func(key string, v record) bool {
+			encodeRecord(e, key, &v)
+			return e.Err == nil
 		})
 	}
 	if s.m.snapshotVersion() > 1 {
-		e.migration(s.m.migration)
+		encodeMigration(e, s.m.migration)
 	}
 	if s.m.snapshotVersion() > 2 {
-		e.partialRequests(s.m.partialRequests)
-		e.everywhere(s.m.everywhere.prefixes)
+		encodePartialRequests(e, s.m.partialRequests)
+		encodeEverywhere(e, s.m.everywhere.prefixes)
 	}
 	if s.m.snapshotVersion() > 3 {
-		e.receipts(s.m)
-		e.draining(s.m)
-		e.guarded(s.m)
-		e.restoring(s.m.restoring)
+		encodeReceipts(e, s.m)
+		encodeDraining(e, s.m)
+		encodeGuarded(e, s.m)
+		encodeRestoring(e, s.m.restoring)
 	}
 	if s.m.snapshotVersion() > 4 {
-		e.uvarint(uint64(s.m.level))
+		e.Uvarint(uint64(s.m.level))
 	}
-	return e.close()
+	return e.Close()
 }
 
 func (s *snapshot) Sum() uint64 {
@@ -105,7 +103,7 @@ func (s *snapshot) Sum() uint64 {
 }
 
 // Restore builds a machine from a snapshot. It returns one only if the whole snapshot was read and its checksum
-// matches. The error wraps [ErrSnapshot], or comes from r.
+// matches. The error wraps [codec.ErrCorrupt], or comes from r.
 //
 //go:noinline
 func Restore(cfg Config, r io.Reader) (Machine, error) { return orError(restore(cfg, r, nil)) }
@@ -121,61 +119,57 @@ func orError(m *machine, err error) (Machine, error) {
 }
 
 func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
-	d := newSnapshotReader(r)
+	d := codec.NewDecoder(r)
 	m := newMachine(cfg)
-	version := d.header(m)
-	if earlier != nil {
-		d.earlier, d.was = earlier.ks, newEncoder(io.Discard)
-	}
-	d.deletions(m.deletions)
-	d.proposers(m)
-	for range d.count() {
-		sha, text := d.string(), d.string()
+	version := decodeHeader(d, m)
+	decodeDeletions(d, m.deletions)
+	decodeProposers(d, m)
+	for range d.Repeat {
+		sha, text := d.Text(), d.Text()
 		if !m.scripts.add(sha, text) {
-			d.failf("duplicate script %s", sha)
-		}
-		if d.err != nil {
-			return nil, d.err
+			d.Failf("duplicate script %s", sha)
 		}
 	}
-	for range d.count() {
-		v := d.session()
-		d.ordered(d.err != nil || m.sessions.load(v.id, v), "session")
+	for range d.Repeat {
+		v := decodeSession(d)
+		d.Ordered(d.Err != nil || m.sessions.Load(v.id, v), "session")
 		m.rankSession(&v, true)
-		if d.err != nil {
-			return nil, d.err
-		}
 	}
-	d.audits(m)
+	decodeAudits(d, m)
+	scratch := codec.NewEncoder(io.Discard)
 	for db := range m.ks {
-		for range d.count() {
-			d.record(m, db)
-			if d.err != nil {
-				return nil, d.err
+		for range d.Repeat {
+			var n *dict.Item[record]
+			if earlier != nil {
+				n = unchangedKey(d, earlier.ks[db].keys, scratch)
 			}
+			if n == nil {
+				n = decodeRecord(d, m)
+			}
+			d.Ordered(d.Err != nil || m.ks[db].load(n), "key")
 		}
 	}
 	if version > 1 {
-		m.migration = d.migration(m)
+		m.migration = decodeMigration(d, m)
 	}
 	if version > 2 {
-		m.partialRequests, m.everywhere.prefixes = d.partialRequests(), d.everywhere()
+		m.partialRequests, m.everywhere.prefixes = decodePartialRequests(d), decodeEverywhere(d)
 	}
 	if version > 3 {
-		d.receipts(m)
-		d.draining(m)
-		d.guarded(m)
-		m.restoring = d.restoring()
+		decodeReceipts(d, m)
+		decodeDraining(d, m)
+		decodeGuarded(d, m)
+		m.restoring = decodeRestoring(d)
 	}
 	if version > 4 {
-		m.level = int(d.uvarint())
+		m.level = int(d.Uvarint())
 	}
-	if d.err == nil && version != m.snapshotVersion() {
-		d.failf("format version %d does not match the contents", version)
+	if d.Err == nil && version != m.snapshotVersion() {
+		d.Failf("format version %d does not match the contents", version)
 	}
-	d.trailer()
-	if d.err != nil {
-		return nil, d.err
+	d.Trailer()
+	if d.Err != nil {
+		return nil, d.Err
 	}
 	m.recent[m.index%recentDigests] = checkpoint{m.index, m.sum.sum}
 	m.sharedVersion = m.version // forbid in-place edits: collections may be shared with the earlier machine
@@ -187,7 +181,7 @@ func (m *machine) snapshotVersion() byte {
 	if m.level != 0 {
 		return 5
 	}
-	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
+	if !m.receipts.empty() || m.draining.Len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
 	}
 	if len(m.partialRequests)+len(m.everywhere.prefixes) > 0 {
@@ -199,49 +193,51 @@ func (m *machine) snapshotVersion() byte {
 	return 1
 }
 
-func (e *encoder) header(m *machine) {
-	e.raw(snapshotMagic)
-	e.byte(m.snapshotVersion())
-	e.string(m.cfg.Group)
+func encodeHeader(e *codec.Encoder, m *machine) {
+	e.Raw(snapshotMagic)
+	e.Byte(m.snapshotVersion())
+	e.Text(m.cfg.Group)
 	// The seed is secret, so write only its hash, which lets the reader verify that it has the same seed.
-	e.uint64(seedHash(m.cfg.Seed))
+	e.Uint64(seedHash(m.cfg.Seed))
 	for _, n := range []uint64{m.index, m.term, m.epoch, m.counter, m.version, m.sum.sum} {
-		e.uint64(n)
+		e.Uint64(n)
 	}
 	for _, n := range []int64{m.clock, m.wall, m.slew, m.sweepAt} {
-		e.varint(n)
+		e.Varint(n)
 	}
 }
 
 // seedHash returns a fingerprint of the secret hash seed.
-func seedHash(seed [2]uint64) uint64 { return hasher{seed[0], seed[1]}.sum([]byte(snapshotMagic)) }
+func seedHash(seed [2]uint64) uint64 {
+	return dict.Hasher{K0: seed[0], K1: seed[1]}.Sum([]byte(snapshotMagic))
+}
 
-func (e *encoder) deletions(g *deletions) {
+func encodeDeletions(e *codec.Encoder, g *deletions) {
 	for _, numbers := range [][]uint64{g.byDatabase[:], g.byHash[:]} {
 		for _, n := range numbers {
-			e.uvarint(n)
+			e.Uvarint(n)
 		}
 	}
 }
 
-func (e *encoder) proposers(m *machine) {
+func encodeProposers(e *codec.Encoder, m *machine) {
 	list := m.sortedProposers()
-	e.uvarint(uint64(len(list)))
+	e.Uvarint(uint64(len(list)))
 	for _, o := range list {
-		e.uint64(o.id)
-		e.string(o.node)
-		e.varint(o.seen)
-		e.uvarint(o.maxSeq)
-		e.uvarint(o.acked)
-		e.uvarint(uint64(o.done.Len()))
+		e.Uint64(o.id)
+		e.Text(o.node)
+		e.Varint(o.seen)
+		e.Uvarint(o.maxSeq)
+		e.Uvarint(o.acked)
+		e.Uvarint(uint64(o.done.Len()))
 		o.done.Scan(func(seq uint64, replies []resp.Value) bool {
-			e.uvarint(seq)
-			e.uvarint(uint64(len(replies)))
+			e.Uvarint(seq)
+			e.Uvarint(uint64(len(replies)))
 			for _, v := range replies {
-				e.value(v)
+				e.Text(string(v.AppendBinary(nil)))
 			}
-			e.spill()
-			return e.err == nil
+			e.Spill()
+			return e.Err == nil
 		})
 	}
 }
@@ -254,7 +250,7 @@ const (
 
 // kindByte returns the record's kind, with lockBit and plainLockBit set as needed.
 func (e *record) kindByte() byte {
-	k := byte(e.kind())
+	k := byte(e.Kind())
 	if e.lock() != nil {
 		k |= lockBit
 	}
@@ -264,228 +260,156 @@ func (e *record) kindByte() byte {
 	return k
 }
 
-func (e *encoder) record(key string, v *record) {
-	e.byte(v.kindByte())
-	e.string(key)
-	e.varint(int64(v.expiry()))
-	e.uvarint(v.revision.version())
-	e.uvarint(v.token)
+func encodeRecord(e *codec.Encoder, key string, v *record) {
+	e.Byte(v.kindByte())
+	e.Text(key)
+	e.Varint(int64(v.expiry()))
+	e.Uvarint(v.revision.version())
+	e.Uvarint(v.token)
 	if v.lock() != nil {
-		e.lock(v.lock())
+		encodeLock(e, v.lock())
 	}
 	if v.plain() != nil {
-		e.plainLock(v.plain())
+		encodePlainLock(e, v.plain())
 	}
-	if v.isString() {
-		e.string(v.str())
-		return
-	}
-	e.uvarint(uint64(v.obj().len()))
-	v.obj().encode(e)
+	v.Encode(e)
 }
 
-func (d *snapshotReader) header(m *machine) (version byte) {
-	if magic := d.raw(len(snapshotMagic)); d.err == nil && magic != snapshotMagic {
-		d.failf("missing magic bytes %q", snapshotMagic)
+func decodeHeader(d *codec.Decoder, m *machine) (version byte) {
+	if magic := d.Raw(len(snapshotMagic)); d.Err == nil && magic != snapshotMagic {
+		d.Failf("missing magic bytes %q", snapshotMagic)
 	}
-	if version = d.byte(); d.err == nil && (version < 1 || version > SnapshotVersion) {
-		d.failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
+	if version = d.Byte(); d.Err == nil && (version < 1 || version > SnapshotVersion) {
+		d.Failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
 	}
-	if name := d.string(); d.err == nil && name != m.cfg.Group {
-		d.failf("belongs to group %q, want %q", name, m.cfg.Group)
+	if name := d.Text(); d.Err == nil && name != m.cfg.Group {
+		d.Failf("belongs to group %q, want %q", name, m.cfg.Group)
 	}
-	if mark := d.uint64(); d.err == nil && mark != seedHash(m.cfg.Seed) {
-		d.failf("belongs to another cluster")
+	if mark := d.Uint64(); d.Err == nil && mark != seedHash(m.cfg.Seed) {
+		d.Failf("belongs to another cluster")
 	}
 	for _, p := range []*uint64{&m.index, &m.term, &m.epoch, &m.counter, &m.version, &m.sum.sum} {
-		*p = d.uint64()
+		*p = d.Uint64()
 	}
 	for _, p := range []*int64{&m.clock, &m.wall, &m.slew, &m.sweepAt} {
-		*p = d.varint()
+		*p = d.Varint()
 	}
 	return version
 }
 
-// migration encodes the migration state. A nil state is encoded as migration 0 with an empty plan.
-func (e *encoder) migration(s *migration) {
+// encodeMigration encodes the migration state. A nil state is encoded as migration 0 with an empty plan.
+func encodeMigration(e *codec.Encoder, s *migration) {
 	if s == nil {
 		s = &migration{}
 	}
-	e.uvarint(s.number)
-	e.string(s.text)
-	e.uvarint(uint64(s.closed))
-	e.uvarint(uint64(s.cleared))
-	e.uvarint(uint64(len(s.opened)))
+	e.Uvarint(s.number)
+	e.Text(s.text)
+	e.Uvarint(uint64(s.closed))
+	e.Uvarint(uint64(s.cleared))
+	e.Uvarint(uint64(len(s.opened)))
 	for _, o := range s.opened {
-		e.string(o.from)
-		e.uvarint(uint64(o.slot))
+		e.Text(o.from)
+		e.Uvarint(uint64(o.slot))
 	}
 }
 
-func (d *snapshotReader) migration(m *machine) *migration {
-	s := &migration{number: d.uvarint(), text: d.string(), closed: int(d.uvarint()), cleared: int(d.uvarint())}
-	for range d.count() {
-		s.opened = append(s.opened, opened{d.string(), int(d.uvarint())})
-		if d.err != nil {
-			return nil
-		}
+func decodeMigration(d *codec.Decoder, m *machine) *migration {
+	s := &migration{number: d.Uvarint(), text: d.Text(), closed: int(d.Uvarint()), cleared: int(d.Uvarint())}
+	for range d.Repeat {
+		s.opened = append(s.opened, opened{d.Text(), int(d.Uvarint())})
 	}
-	if d.err != nil || s.number == 0 && s.text == "" && s.closed == 0 && s.cleared == 0 && s.opened == nil {
+	if d.Err != nil || s.number == 0 && s.text == "" && s.closed == 0 && s.cleared == 0 && s.opened == nil {
 		return nil
 	}
 	var err error
 	if s.plan, err = m.parsePlan(s.text); err != nil {
-		d.failf("parse migration plan: %v", err)
+		d.Failf("parse migration plan: %v", err)
 	}
 	return s
 }
 
-func (d *snapshotReader) deletions(g *deletions) {
+func decodeDeletions(d *codec.Decoder, g *deletions) {
 	for _, numbers := range [][]uint64{g.byDatabase[:], g.byHash[:]} {
 		for i := range numbers {
-			numbers[i] = d.uvarint()
+			numbers[i] = d.Uvarint()
 		}
 	}
 }
 
-func (d *snapshotReader) proposers(m *machine) {
+func decodeProposers(d *codec.Decoder, m *machine) {
 	last := uint64(0)
-	for i := range d.count() {
-		o := &proposer{id: d.uint64(), node: d.string(), seen: d.varint(), maxSeq: d.uvarint(), acked: d.uvarint()}
-		d.ordered(i == 0 || o.id > last, "proposer")
+	for i := range d.Count() {
+		o := &proposer{id: d.Uint64(), node: d.Text(), seen: d.Varint(), maxSeq: d.Uvarint(), acked: d.Uvarint()}
+		d.Ordered(i == 0 || o.id > last, "proposer")
 		last = o.id
-		for range d.count() {
-			seq := d.uvarint()
+		for range d.Repeat {
+			seq := d.Uvarint()
 			end, _, some := o.done.Max()
-			d.ordered(!some || seq > end, "request")
+			d.Ordered(!some || seq > end, "request")
 			var replies []resp.Value
-			for range d.count() {
-				v, rest, err := resp.DecodeBinary([]byte(d.string()))
-				if d.err == nil && (err != nil || len(rest) > 0) {
-					d.failf("malformed cached reply of proposer %x", o.id)
-				}
-				if d.err != nil {
-					return
+			for range d.Repeat {
+				v, rest, err := resp.DecodeBinary([]byte(d.Text()))
+				if d.Err == nil && (err != nil || len(rest) > 0) {
+					d.Failf("malformed cached reply of proposer %x", o.id)
 				}
 				replies = append(replies, v)
 			}
-			if d.err != nil {
-				return
-			}
 			o.done.Set(seq, slices.Clip(replies))
 		}
-		if d.err != nil {
+		if d.Err != nil {
 			return
 		}
 		m.proposers[o.id] = o
 	}
 }
 
-// record reads a key of a database.
-func (d *snapshotReader) record(m *machine, number int) {
-	db := &m.ks[number]
-	if old := d.unchanged(number); old != nil {
-		d.add(db, old)
-		return
-	}
-	b := d.byte()
-	k := kind(b &^ (lockBit | plainLockBit))
-	key := d.string()
-	has := extras{expiry: expiry(d.varint())}
-	e := record{revision: revision(0).at(d.uvarint()), token: d.uvarint()}
+// decodeRecord reads a key. It returns nil if d fails.
+func decodeRecord(d *codec.Decoder, m *machine) *dict.Item[record] {
+	b := d.Byte()
+	k := object.Kind(b &^ (lockBit | plainLockBit))
+	key := d.Text()
+	has := extras{expiry: expiry.Time(d.Varint())}
+	e := record{revision: revision(0).at(d.Uvarint()), token: d.Uvarint()}
 	if b&lockBit != 0 {
-		has.lock = d.lock()
+		has.lock = decodeLock(d)
 	}
 	if b&plainLockBit != 0 {
-		has.plain = d.plainLock()
+		has.plain = decodePlainLock(d)
 	}
-	if has.lock != nil && has.expiry.absolute() {
-		d.failf("lock %q has an absolute deadline", key)
+	if has.lock != nil && has.expiry.Absolute() {
+		d.Failf("lock %q has an absolute deadline", key)
 	}
 	e.setExtras(has)
-	switch {
-	case d.err != nil:
-		return
-	case k == kindString:
-		e.value = textValue(d.string())
-	default:
-		o := d.object(k, db.keys.hash)
-		if o == nil || d.err != nil {
-			d.failf("key %q has a value of unknown kind %d", key, k)
-			return
-		}
-		e.value = objectValue(o)
-		e.value = e.compact(m.cfg.PackedElements)
-	}
-	d.add(db, &item[record]{key: key, val: e})
-}
-
-// unchanged checks whether the snapshot's next key is identical in the earlier state, by encoding the earlier
-// item and comparing bytes. If so, it consumes the key and returns that item. It returns nil otherwise, and for
-// items too large to compare.
-func (d *snapshotReader) unchanged(db int) *item[record] {
-	if d.earlier == nil {
+	if e.Value = object.Decode(d, k, m.hasher(), true); d.Err != nil {
 		return nil
 	}
-	head := d.peek(1 + binary.MaxVarintLen64) // the kind byte and the key length
+	e.Value = e.Compact(m.cfg.PackedElements)
+	return &dict.Item[record]{Key: key, Val: e}
+}
+
+// unchangedKey checks whether the snapshot's next key is identical in the earlier state, by encoding the earlier
+// item and comparing bytes. If so, it consumes the key and returns that item. It returns nil otherwise, and for
+// items too large to compare.
+func unchangedKey(d *codec.Decoder, earlier *dict.Dict[record], scratch *codec.Encoder) *dict.Item[record] {
+	head := d.Peek(1 + binary.MaxVarintLen64) // the kind byte and the key length
 	if len(head) == 0 {
 		return nil
 	}
 	length, used := binary.Uvarint(head[1:])
-	if used <= 0 || length > snapshotBuffer/2 {
+	if used <= 0 || length > codec.BufferSize/2 {
 		return nil
 	}
 	name, end := 1+used, 1+used+int(length)
-	b := d.peek(end)
+	b := d.Peek(end)
 	if len(b) < end {
 		return nil
 	}
-	old := d.earlier[db].keys.get(b[name:])
-	if old == nil || old.val.bytes(old.key) > snapshotBuffer {
+	old := earlier.Get(b[name:])
+	if old == nil || old.Val.bytes(old.Key) > codec.BufferSize {
 		return nil
 	}
-	d.was.buf = d.was.buf[:0]
-	d.was.record(old.key, &old.val)
-	if n := len(d.was.buf); n > snapshotBuffer || !bytes.Equal(d.peek(n), d.was.buf) {
+	if encodeRecord(scratch, old.Key, &old.Val); !d.Match(scratch) {
 		return nil
 	}
-	d.pos += len(d.was.buf)
 	return old
-}
-
-// add adds an item to a database.
-func (d *snapshotReader) add(db *database, n *item[record]) {
-	if d.err != nil {
-		return
-	}
-	db.makeWritable()
-	if d.ordered(db.keys.loadItem(n), "key"); d.err != nil {
-		return
-	}
-	db.index(n.key, nil, &n.val)
-}
-
-// object reads the elements of a value that is not a string. It returns nil if the kind is unknown.
-func (d *snapshotReader) object(k kind, h hasher) object {
-	n := d.count()
-	switch {
-	case d.err != nil:
-		return nil
-	case k == kindStream:
-		return decodeStream(d, n)
-	case n == 0:
-		d.failf("empty collection of kind %d", k)
-		return nil
-	}
-	switch k {
-	case kindList:
-		return decodeList(d, n)
-	case kindSet:
-		return decodeSet(d, n, h)
-	case kindZSet:
-		return decodeZSet(d, n, h)
-	case kindHash:
-		return decodeHash(d, n, h)
-	}
-	return nil
 }

@@ -12,6 +12,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/expiry"
+	"phonond/fsm/object"
+	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -36,7 +40,7 @@ func tryRestore(t *testing.T, b []byte) {
 	var err error
 	boundedAlloc(t, len(b), func() { m, err = restore(testConfig(), bytes.NewReader(b), nil) })
 	if err != nil {
-		if !errors.Is(err, ErrSnapshot) || m != nil {
+		if !errors.Is(err, codec.ErrCorrupt) || m != nil {
 			t.Fatalf("Restore = %p, %v, want nil and ErrSnapshot", m, err)
 		}
 		return
@@ -61,51 +65,51 @@ func checkInvariants(t *testing.T, m *machine) {
 	t.Helper()
 	for db, d := range m.ks {
 		keys, due, streams, locks, bytes := 0, 0, 0, 0, int64(0)
-		d.keys.each(func(key string, e record) bool {
+		d.keys.Each(func(key string, e record) bool {
 			keys++
 			if bytes += e.footprint(key); e.bytes(key) != recount(key, &e) {
 				t.Fatalf("database %d: %q takes %d bytes, but its counters say %d", db, key, recount(key, &e), e.bytes(key))
 			}
-			if e.lock() != nil || e.isString() && strings.HasSuffix(key, ".lock") {
+			if e.lock() != nil || e.IsString() && strings.HasSuffix(key, ".lock") {
 				locks++
-				if d.locks.get([]byte(key)) == nil {
+				if d.locks.Get([]byte(key)) == nil {
 					t.Fatalf("database %d: %q is missing from the lock index", db, key)
 				}
 			}
 			if e.expiry() != 0 {
 				due++
 			}
-			if s, ok := e.obj().(stream); ok {
+			if s, ok := e.Object().(*stream.Stream); ok {
 				streams++
 				checkStream(t, s)
 			}
-			if n := d.keys.get([]byte(key)); n == nil || n.key != key {
+			if n := d.keys.Get([]byte(key)); n == nil || n.Key != key {
 				t.Fatalf("database %d: lookup of stored key %q fails", db, key)
 			}
 			return true
 		})
-		if keys != d.keys.len() || due != d.expiries.len() {
-			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.len(), due, d.expiries.len())
+		if keys != d.keys.Len() || due != d.expiries.Len() {
+			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.Len(), due, d.expiries.Len())
 		}
-		if locks != d.locks.len() {
-			t.Fatalf("database %d has %d locks, but %d in its index", db, locks, d.locks.len())
+		if locks != d.locks.Len() {
+			t.Fatalf("database %d has %d locks, but %d in its index", db, locks, d.locks.Len())
 		}
 		if streams != d.streams {
 			t.Fatalf("database %d has %d streams, but its counter says %d", db, streams, d.streams)
 		}
-		if bytes != d.keys.bytes {
-			t.Fatalf("database %d takes %d bytes, but its counter says %d", db, bytes, d.keys.bytes)
+		if bytes != d.keys.Bytes() {
+			t.Fatalf("database %d takes %d bytes, but its counter says %d", db, bytes, d.keys.Bytes())
 		}
-		held := database{holderDeadlines: newDeadlines(), sessionKeys: newSessionKeys()}
-		ranks := newRankings(d.keys.hash)
-		d.keys.each(func(key string, e record) bool {
+		held := database{holderDeadlines: expiry.NewDeadlines(), sessionKeys: newSessionKeys()}
+		ranks := newRankings(d.keys.Hasher)
+		d.keys.Each(func(key string, e record) bool {
 			held.indexHolders(key, nil, &e)
 			ranks.replace(key, nil, &e)
 			return true
 		})
 		describe := func(r rankings) string {
 			x := r.records
-			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.heldLocks, r.references, x.backlogs.len(), x.timers.Items(),
+			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.heldLocks, r.references, x.backlogs.Len(), x.timers.Items(),
 				x.pending.Items(), x.queued.Items(), x.ready.Items(), x.dead.Items(), x.completions, x.deadLetters, x.failing)
 		}
 		if got, want := describe(d.rankings), describe(ranks); got != want {
@@ -115,10 +119,10 @@ func checkInvariants(t *testing.T, m *machine) {
 			t.Fatalf("database %d: session index %v and holder deadlines %v, want %v and %v",
 				db, d.sessionKeys.tree.Items(), d.holderDeadlines.Items(), held.sessionKeys.tree.Items(), held.holderDeadlines.Items())
 		}
-		for sign, index := range map[int64][]deadline{1: d.expiries.byClock.Items(), -1: d.expiries.byWall.Items()} {
+		for sign, index := range map[int64][]expiry.Deadline{1: d.expiries.ByClock.Items(), -1: d.expiries.ByWall.Items()} {
 			for _, next := range index {
-				if n := d.keys.get([]byte(next.key)); n == nil || n.val.expiry() != expiry(sign*next.at) {
-					t.Fatalf("database %d: expiry index lists key %q with wrong deadline %d", db, next.key, next.at)
+				if n := d.keys.Get([]byte(next.Key)); n == nil || n.Val.expiry() != expiry.Time(sign*next.At) {
+					t.Fatalf("database %d: expiry index lists key %q with wrong deadline %d", db, next.Key, next.At)
 				}
 			}
 		}
@@ -128,14 +132,16 @@ func checkInvariants(t *testing.T, m *machine) {
 // These snapshots have valid checksums, but no machine would write them. A replica that accepted one could, for
 // example, count a key twice and diverge.
 func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
-	piece := func(write func(e *encoder)) []byte {
-		e := newEncoder(nil)
+	piece := func(write func(e *codec.Encoder)) []byte {
+		var b bytes.Buffer
+		e := codec.NewEncoder(&b)
 		write(e)
-		return e.buf
+		e.Flush()
+		return b.Bytes()
 	}
-	several := func(n int, element func(e *encoder, i int)) []byte {
-		return piece(func(e *encoder) {
-			e.uvarint(uint64(n))
+	several := func(n int, element func(e *codec.Encoder, i int)) []byte {
+		return piece(func(e *codec.Encoder) {
+			e.Uvarint(uint64(n))
 			for i := range n {
 				element(e, i)
 			}
@@ -143,25 +149,25 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	}
 	proposers := func(ids, seqs []uint64) []byte {
 		m := newMachine(testConfig())
-		return several(len(ids), func(e *encoder, i int) {
+		return several(len(ids), func(e *codec.Encoder, i int) {
 			m.proposers = map[uint64]*proposer{ids[i]: {id: ids[i]}}
-			one := piece(func(e *encoder) { e.proposers(m) })
-			e.buf = append(e.buf, one[1:len(one)-1]...) // strip the counts of proposers and replies
-			e.buf = append(e.buf, several(len(seqs), func(e *encoder, i int) { e.uvarint(seqs[i]); e.uvarint(0) })...)
+			one := piece(func(e *codec.Encoder) { encodeProposers(e, m) })
+			e.Raw(string(one[1 : len(one)-1])) // strip the counts of proposers and replies
+			e.Raw(string(several(len(seqs), func(e *codec.Encoder, i int) { e.Uvarint(seqs[i]); e.Uvarint(0) })))
 		})
 	}
 	names := []string{"a", "b", "c"} // keys, sorted below into hash order like those of a valid snapshot
 	h := newMachine(testConfig()).hasher()
-	slices.SortFunc(names, func(x, y string) int { return int(int64(h.sum([]byte(x))) - int64(h.sum([]byte(y)))) })
-	key := func(name string, kind kind) []byte {
+	slices.SortFunc(names, func(x, y string) int { return int(int64(h.Sum([]byte(x))) - int64(h.Sum([]byte(y)))) })
+	key := func(name string, kind object.Kind) []byte {
 		return append(append([]byte{byte(kind), 1}, name...), 0, 0, 0)
 	}
 	in, out, twice := []string{names[0], names[1]}, []string{names[1], names[0]}, []string{names[0], names[0]}
 	keys := func(list []string) []byte {
-		return several(len(list), func(e *encoder, i int) { e.buf = append(e.buf, key(list[i], kindString)...); e.string("v") })
+		return several(len(list), func(e *codec.Encoder, i int) { e.Raw(string(key(list[i], object.KindString))); e.Text("v") })
 	}
-	value := func(kind kind, list []string, rest ...byte) []byte {
-		elements := several(len(list), func(e *encoder, i int) { e.string(list[i]); e.buf = append(e.buf, rest...) })
+	value := func(kind object.Kind, list []string, rest ...byte) []byte {
+		elements := several(len(list), func(e *codec.Encoder, i int) { e.Text(list[i]); e.Raw(string(rest)) })
 		return slices.Concat([]byte{1}, key("k", kind), elements)
 	}
 	score := make([]byte, 8)
@@ -179,33 +185,33 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		{"an origin twice", proposers([]uint64{2, 2}, nil), none, none, false},
 		{"requests out of order", proposers([]uint64{1}, []uint64{2, 1}), none, none, false},
 		{"a request twice", proposers([]uint64{1}, []uint64{2, 2}), none, none, false},
-		{"scripts", none, several(2, func(e *encoder, i int) { e.string(in[i]); e.string("") }), none, true},
-		{"scripts in another order", none, several(2, func(e *encoder, i int) { e.string(out[i]); e.string("") }), none, true},
-		{"a script twice", none, several(2, func(e *encoder, i int) { e.string(twice[i]); e.string("") }), none, false},
+		{"scripts", none, several(2, func(e *codec.Encoder, i int) { e.Text(in[i]); e.Text("") }), none, true},
+		{"scripts in another order", none, several(2, func(e *codec.Encoder, i int) { e.Text(out[i]); e.Text("") }), none, true},
+		{"a script twice", none, several(2, func(e *codec.Encoder, i int) { e.Text(twice[i]); e.Text("") }), none, false},
 		{"keys", none, none, keys(in), true},
 		{"keys out of order", none, none, keys(out), false},
 		{"a key twice", none, none, keys(twice), false},
-		{"members", none, none, value(kindSet, in), true},
-		{"members out of order", none, none, value(kindSet, out), false},
-		{"a member twice", none, none, value(kindSet, twice), false},
-		{"scores", none, none, value(kindZSet, in, score...), true},
-		{"scores out of order", none, none, value(kindZSet, out, score...), false},
-		{"a member with two scores", none, none, value(kindZSet, twice, score...), false},
-		{"fields", none, none, value(kindHash, in, 0), true},
-		{"fields out of order", none, none, value(kindHash, out, 0), false},
-		{"a field twice", none, none, value(kindHash, twice, 0), false},
-		{"no fields", none, none, value(kindHash, nil), false},
+		{"members", none, none, value(object.KindSet, in), true},
+		{"members out of order", none, none, value(object.KindSet, out), false},
+		{"a member twice", none, none, value(object.KindSet, twice), false},
+		{"scores", none, none, value(object.KindZSet, in, score...), true},
+		{"scores out of order", none, none, value(object.KindZSet, out, score...), false},
+		{"a member with two scores", none, none, value(object.KindZSet, twice, score...), false},
+		{"fields", none, none, value(object.KindHash, in, 0), true},
+		{"fields out of order", none, none, value(object.KindHash, out, 0), false},
+		{"a field twice", none, none, value(object.KindHash, twice, 0), false},
+		{"no fields", none, none, value(object.KindHash, nil), false},
 		{"a longer number", none, []byte{0x80, 0}, none, false},
-		{"a longer number in a reply", append(piece(func(e *encoder) {
-			e.uvarint(1)
-			e.uint64(1)
-			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // the remaining bytes of an encoded proposer with one cached reply
+		{"a longer number in a reply", append(piece(func(e *codec.Encoder) {
+			e.Uvarint(1)
+			e.Uint64(1)
+			e.Raw("\x00\x00\x00\x00\x01\x01\x01") // the remaining bytes of an encoded proposer with one cached reply
 		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
 	} {
 		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, command.Databases-1))
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
 		m, err := restore(testConfig(), bytes.NewReader(b), nil)
-		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {
+		if (err == nil) != tt.ok || err != nil && !errors.Is(err, codec.ErrCorrupt) {
 			t.Errorf("%s: unexpected result of Restore: error %v", tt.what, err)
 		} else if tt.ok && !bytes.Equal(snapshotBytes(t, m), b) {
 			t.Errorf("%s: %x re-encodes as %x", tt.what, b, snapshotBytes(t, m))

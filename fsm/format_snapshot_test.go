@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"phonond/fsm/codec"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -45,7 +47,7 @@ func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 	r.do("PEXPIRE", "expires", "100000")
 	kept := func(m *machine) (list []string) {
 		for _, key := range []string{"kept", "kept-hash", "changed", "expires"} {
-			if m.ks[0].keys.get([]byte(key)) == slow.ks[0].keys.get([]byte(key)) {
+			if m.ks[0].keys.Get([]byte(key)) == slow.ks[0].keys.Get([]byte(key)) {
 				list = append(list, key)
 			}
 		}
@@ -65,9 +67,9 @@ func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 	if got := kept(catchUp()); !slices.Equal(got, []string{"kept", "kept-hash"}) {
 		t.Errorf("shared keys = %q, want kept and kept-hash", got)
 	}
-	wrong := *slow.ks[0].keys.get([]byte("kept"))
-	wrong.val.value = textValue("w") // simulate memory corruption
-	slow.ks[0].keys.tree.Set(slow.ks[0].keys.hash.sum([]byte("kept")), &wrong)
+	wrong := *slow.ks[0].keys.Get([]byte("kept"))
+	wrong.Val.Value = object.Text("w") // simulate memory corruption
+	slow.ks[0].keys.Set("kept", wrong.Val)
 	if got := kept(catchUp()); !slices.Equal(got, []string{"kept-hash"}) {
 		t.Errorf("keys shared with a corrupt replica = %q, want only kept-hash", got)
 	}
@@ -241,17 +243,17 @@ func TestRestoreRejectsCorruptOrForeignSnapshot(t *testing.T) {
 		"nothing":        restore(nil, same),
 		"another format": restore(append([]byte("PHSN\x63"), good[5:]...), same),
 	} {
-		if !errors.Is(err, ErrSnapshot) {
-			t.Errorf("%s: error %v, want %v", what, err, ErrSnapshot)
+		if !errors.Is(err, codec.ErrCorrupt) {
+			t.Errorf("%s: error %v, want %v", what, err, codec.ErrCorrupt)
 		}
 	}
 	for n := range good {
-		if err := restore(good[:n], same); !errors.Is(err, ErrSnapshot) {
+		if err := restore(good[:n], same); !errors.Is(err, codec.ErrCorrupt) {
 			t.Fatalf("truncated to %d bytes: error %v, want ErrSnapshot", n, err)
 		}
 		bad := bytes.Clone(good)
 		bad[n] ^= 0x10
-		if err := restore(bad, same); !errors.Is(err, ErrSnapshot) {
+		if err := restore(bad, same); !errors.Is(err, codec.ErrCorrupt) {
 			t.Fatalf("byte %d corrupted: error %v, want ErrSnapshot", n, err)
 		}
 	}
@@ -271,7 +273,7 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 
 func TestSnapshotWriteToReturnsWriterError(t *testing.T) {
 	s := filled(t, 10_000).m.Snapshot()
-	for _, capacity := range []int{0, snapshotBuffer, 3 * snapshotBuffer} {
+	for _, capacity := range []int{0, codec.BufferSize, 3 * codec.BufferSize} {
 		if _, err := s.WriteTo(&failingWriter{capacity}); !errors.Is(err, errDisk) {
 			t.Errorf("writer that fails after %d bytes: error %v, want %v", capacity, err, errDisk)
 		}
@@ -280,7 +282,7 @@ func TestSnapshotWriteToReturnsWriterError(t *testing.T) {
 
 func TestLongStringsSurviveASnapshot(t *testing.T) {
 	r := newHarness(t)
-	r.do("SETRANGE", "long", fmt.Sprint(3*snapshotBuffer+17), "x")
+	r.do("SETRANGE", "long", fmt.Sprint(3*codec.BufferSize+17), "x")
 	want := r.do("GET", "long")
 	r.m = restored(t, r.m)
 	wantReply(t, r.do("GET", "long"), want)
@@ -296,14 +298,14 @@ func TestRestoredMachineExpiresKeysInSameOrder(t *testing.T) {
 	r.clock += 1000
 	r.apply()
 	c := restored(t, r.m)
-	for r.m.ks[0].keys.len() > 0 {
+	for r.m.ks[0].keys.Len() > 0 {
 		e := r.entry()
 		r.apply()
 		if _, err := c.Apply(r.m.Index(), 1, e); err != nil {
 			t.Fatal(err)
 		}
 		if r.m.Digest() != c.Digest() {
-			t.Fatalf("digests differ, with %d keys left in the original and %d in the restored machine", r.m.ks[0].keys.len(), c.ks[0].keys.len())
+			t.Fatalf("digests differ, with %d keys left in the original and %d in the restored machine", r.m.ks[0].keys.Len(), c.ks[0].keys.Len())
 		}
 	}
 }

@@ -1,13 +1,13 @@
 // Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
-// references, and the formats of log entries, snapshots and backups. Package cluster/group runs one [Machine]
-// per Raft group.
+// references, and the formats of snapshots and backups. Package cluster/group runs one [Machine] per Raft group.
+// The data structures and codecs are in the packages below this one, which know nothing of the machine.
 //
 // Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
 // The package never uses a clock, the network, files or Raft.
 //
 // No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
-// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [changefeed.Image]
-// are interfaces.
+// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup] and [Snapshot] are
+// interfaces.
 //
 // Files are grouped by prefix:
 //
@@ -17,10 +17,10 @@
 //	coord_*       locks, semaphores, sessions, references and fencing tokens
 //	script_*      the script cache and the built-in lock scripts
 //	wait*         blocked calls
-//	store_*       the keyspace and its copy-on-write data structures
-//	format_*      encodings: log entries, snapshots and Redis's RDB
+//	store_*       the keyspace, its indexes and its memory
+//	format_*      snapshots
 //	everywhere*   local reads and write intents
-//	mirror_*      the change feed, and the commands that copy a value to Redis
+//	mirror*       what the machine tells the change feed
 //	backup*, restore*, migration*
 package fsm
 
@@ -31,6 +31,7 @@ import (
 	"sync"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/dict"
 	"phonond/fsm/oplog"
 	"phonond/fsm/packed"
 	"phonond/redisproto/command"
@@ -102,10 +103,10 @@ type machine struct {
 
 	ks              *keyspace
 	scripts         *scripts // the script cache of EVALSHA
-	sessions        *dict[sessionState]
+	sessions        *dict.Dict[sessionState]
 	sessionRankings sessionRankings
-	draining        *dict[string] // end reason by id of each ended session that still has grants: see [txn.stopSession]
-	receipts        receipts      // records of applied REF.MERGE calls, which make retries idempotent
+	draining        *dict.Dict[string] // end reason by id of each ended session that still has grants: see [txn.stopSession]
+	receipts        receipts           // records of applied REF.MERGE calls, which make retries idempotent
 	journal         *journal
 	audits          []audit        // records of LOCK.FORCE, oldest first
 	migration       *migration     // state of the latest key migration; nil before the first
@@ -148,7 +149,7 @@ type machine struct {
 	reserved      reservedKeys // keys that older blocked lock requests in this entry are waiting for
 	tx            txn
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
-	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [collection]
+	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [edit]
 
 	expiredKeys int64 // number of expired keys, for INFO
 }
@@ -165,7 +166,7 @@ type checkpoint struct{ index, digest uint64 }
 func New(cfg Config) Machine { return newMachine(cfg) }
 
 func newMachine(cfg Config) *machine {
-	h := hasher{cfg.Seed[0], cfg.Seed[1]}
+	h := dict.Hasher{K0: cfg.Seed[0], K1: cfg.Seed[1]}
 	cfg.Expiries, cfg.ReadReplyBytes = cmp.Or(cfg.Expiries, maxExpiries), cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
 	cfg.PackedElements = cmp.Or(cfg.PackedElements, packed.MaxEntries)
 	return &machine{
@@ -280,11 +281,11 @@ func (m *machine) onPanic(name string, p any) {
 }
 
 // hasher returns the hash function that orders keys and fields.
-func (m *machine) hasher() hasher { return hasher{m.cfg.Seed[0], m.cfg.Seed[1]} }
+func (m *machine) hasher() dict.Hasher { return dict.Hasher{K0: m.cfg.Seed[0], K1: m.cfg.Seed[1]} }
 
 func (m *machine) flushDB(db int) {
 	m.version++
-	if m.ks[db].keys.len() > 0 {
+	if m.ks[db].keys.Len() > 0 {
 		m.noteDeletions(db)
 		m.databasesChanged(db)
 	}
@@ -301,7 +302,7 @@ func (m *machine) swapDBs(a, b int) {
 	// again. So SWAPDB records a deletion in each database that receives keys, but not in one that only loses
 	// keys.
 	for _, db := range [][2]int{{a, b}, {b, a}} {
-		if m.ks[db[1]].keys.len() > 0 {
+		if m.ks[db[1]].keys.Len() > 0 {
 			m.noteDeletions(db[0])
 			m.databasesChanged(a, b)
 		}

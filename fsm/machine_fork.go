@@ -80,21 +80,21 @@ func (m *machine) isLongRead(c *command.Call) bool {
 	case c.Spec.Name == sessionOwns:
 		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), longReadElements+1, nil) > longReadElements
 	case c.Spec.Name == sessionOldest:
-		return m.sessions.len() > longReadElements
+		return m.sessions.Len() > longReadElements
 	case c.Spec.Name == refRecords:
 		r := &m.ks[c.DB].rankings.records
 		return r.completions+r.deadLetters+r.timers.Len() > longReadElements
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
-		return m.ks[c.DB].keys.len() > longReadElements
+		return m.ks[c.DB].keys.Len() > longReadElements
 	}
 	n, v := 0, view{untracked: m, db: c.DB}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
 	for _, key := range keys {
-		if e := v.find(key); e != nil && !e.isString() {
-			n += e.obj().len()
+		if e := v.find(key); e != nil && !e.IsString() {
+			n += e.Object().Len()
 		} else if e != nil && e.lock() != nil {
-			n += e.lock().holders.len()
+			n += e.lock().holders.Len()
 		}
 	}
 	return n > longReadElements
@@ -107,9 +107,9 @@ func (m *machine) clone() *machine {
 	deletions := *m.deletions
 	m.sharedVersion = m.version
 	return &machine{
-		cfg: m.cfg, table: m.table, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
+		cfg: m.cfg, table: m.table, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.Clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew, level: m.level,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, speculative: true,
+		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.Clone(), sharedVersion: m.sharedVersion, speculative: true,
 	}
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 
+	"phonond/fsm/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
@@ -74,7 +75,7 @@ func (r *ReadSet) noteCommand(spec *command.Spec, args [][]byte) {
 }
 
 // readsKey records that a command has looked up a key, and found n. A write looks its key up too.
-func (v *view) readsKey(db int, key []byte, n *item[record]) {
+func (v *view) readsKey(db int, key []byte, n *dict.Item[record]) {
 	r := v.untracked.reads
 	if r == nil || r.everyKey {
 		return
@@ -86,8 +87,8 @@ func (v *view) readsKey(db int, key []byte, n *item[record]) {
 		r.seen = map[dbKey]struct{}{}
 	}
 	read := command.KeyVersion{DB: db, Key: bytes.Clone(key)}
-	if n != nil && !v.expired(&n.val) {
-		read.Version = n.val.revision.version()
+	if n != nil && !v.expired(&n.Val) {
+		read.Version = n.Val.revision.version()
 	}
 	r.seen[dbKey{db, string(key)}] = struct{}{}
 	r.keys, r.unlogged = append(r.keys, read), r.unlogged || read.Version > r.loggedVersion
@@ -124,7 +125,7 @@ func (v *view) database(db int) *database {
 // The following methods reach the machine without a record. Each states why that is safe.
 
 // hasher is constant.
-func (v *view) hasher() hasher { return v.untracked.hasher() }
+func (v *view) hasher() dict.Hasher { return v.untracked.hasher() }
 
 // expired depends on the clock. A key that expires before the request's entry changes its version.
 func (v *view) expired(e *record) bool { return v.untracked.expired(e) }

@@ -164,7 +164,7 @@ func TestKeyExpiryDependsOnlyOnEntryTimestamps(t *testing.T) {
 	r.clock++
 	r.apply()
 	wantReply(t, r.do("GET", "k"), resp.Null)
-	if r.m.NextDeadline() != 0 || r.m.ks[0].keys.len() != 0 {
+	if r.m.NextDeadline() != 0 || r.m.ks[0].keys.Len() != 0 {
 		t.Fatal("the key was not removed")
 	}
 }
@@ -191,7 +191,7 @@ func TestExpiredKeysAreHiddenBeforeTheyAreRemoved(t *testing.T) {
 	r.do("SET", "stays", "v")
 	r.clock += 11
 	r.apply()
-	if n := r.m.ks[0].keys.len(); n != keys+1-maxExpiries {
+	if n := r.m.ks[0].keys.Len(); n != keys+1-maxExpiries {
 		t.Fatalf("%d keys are left, want %d", n, keys+1-maxExpiries)
 	}
 	wantReply(t, r.do("DBSIZE"), resp.Int(1))
@@ -201,7 +201,7 @@ func TestExpiredKeysAreHiddenBeforeTheyAreRemoved(t *testing.T) {
 	wantReply(t, r.do("SETNX", benchKey(keys-1), "new"), resp.Int(1))
 	r.apply()
 	r.apply()
-	if n := r.m.ks[0].keys.len(); n != 2 {
+	if n := r.m.ks[0].keys.Len(); n != 2 {
 		t.Fatalf("%d keys are left, want 2", n)
 	}
 }

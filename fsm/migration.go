@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -188,7 +189,7 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 		return on
 	}
 	for db := range b.m.ks {
-		b.m.ks[db].keys.each(func(key string, v record) bool { return visit(KeyName{db, key}, v.size()+int64(len(key))) })
+		b.m.ks[db].keys.Each(func(key string, v record) bool { return visit(KeyName{db, key}, v.Bytes()+int64(len(key))) })
 		if !on {
 			return
 		}
@@ -197,8 +198,8 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 }
 
 func (b *backup) Size(k KeyName) int64 {
-	if n := b.m.ks[k.DB].keys.get([]byte(k.Key)); n != nil {
-		return n.val.size() + int64(len(k.Key))
+	if n := b.m.ks[k.DB].keys.Get([]byte(k.Key)); n != nil {
+		return n.Val.Bytes() + int64(len(k.Key))
 	}
 	return 0
 }
@@ -208,7 +209,7 @@ func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 	var buf []byte
 	for db := range b.m.ks {
 		keys, seen, sizes := b.m.ks[db].keys, 0, map[string]int64{}
-		keys.each(func(key string, v record) bool {
+		keys.Each(func(key string, v record) bool {
 			buf = append(buf[:0], key...)
 			if from, to, _ := places.Of(buf); from == b.m.cfg.Group && to != from {
 				sizes[to] += v.footprint(key)
@@ -217,7 +218,7 @@ func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 			return seen < sample
 		})
 		for to, size := range sizes {
-			total[to] += int64(float64(size) * float64(keys.len()) / float64(seen))
+			total[to] += int64(float64(size) * float64(keys.Len()) / float64(seen))
 		}
 	}
 	return total
@@ -229,7 +230,7 @@ func (b *backup) OrphanedKeys(limit int) (list []KeyName) {
 	}
 	var buf []byte
 	for db := range b.m.ks {
-		b.m.ks[db].keys.each(func(key string, _ record) bool {
+		b.m.ks[db].keys.Each(func(key string, _ record) bool {
 			buf = append(buf[:0], key...)
 			if !b.m.migration.has(b.m.cfg.Group, buf) {
 				list = append(list, KeyName{db, key})
@@ -288,12 +289,12 @@ func (m *machine) parsePlan(text string) (MigrationPlan, error) {
 }
 
 func parseSlot(arg []byte) (slot int, ok bool) {
-	n, ok := parseInt(arg)
+	n, ok := numeric.ParseInt(arg)
 	return int(n), ok && n >= 0 && n <= AllSlots
 }
 
 func parseDatabase(arg []byte) (db int, ok bool) {
-	n, ok := parseInt(arg)
+	n, ok := numeric.ParseInt(arg)
 	return int(n), ok && n >= 0 && n < command.Databases
 }
 

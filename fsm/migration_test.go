@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -167,7 +168,7 @@ func TestWrongGroupRedirectIsParsedFromErrorReply(t *testing.T) {
 	if replies, err := CompletedReplies([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
 		t.Error("ordinary error was parsed as a redirect")
 	}
-	if _, err := restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)), nil); !errors.Is(err, ErrSnapshot) {
+	if _, err := restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)), nil); !errors.Is(err, codec.ErrCorrupt) {
 		t.Errorf("Restore without ParsePlan: error %v, want ErrSnapshot", err)
 	}
 }

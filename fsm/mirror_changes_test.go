@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
@@ -33,7 +34,10 @@ type copier struct {
 }
 
 // held formats the metadata of a key that is compared along with its value.
-func held(i changefeed.Image) string { return fmt.Sprint(i.(*image).expiry(), i.Held()) }
+func held(m *machine, db int, key string) string {
+	i, _ := m.Image(db, key)
+	return fmt.Sprint(m.ks[db].keys.Get([]byte(key)).Val.expiry(), i.Held())
+}
 
 // take takes up to n changes and reads their values. If the change feed has a gap, it reads all databases.
 func (c *copier) take(n int) {
@@ -77,7 +81,9 @@ func (c *copier) readAll(db int) {
 func (c *copier) read(ch *changefeed.Change) {
 	var commands [][]any
 	now, there := c.m.Image(ch.DB, ch.Key)
+	metadata := ""
 	if there {
+		metadata = held(c.m, ch.DB, ch.Key)
 		var ok bool
 		if commands, ok = now.Patch(ch, ch.Key); ok {
 			c.patched++
@@ -93,7 +99,7 @@ func (c *copier) read(ch *changefeed.Change) {
 		}
 		delete(c.at, dbKey{ch.DB, ch.Key})
 		if there {
-			c.at[dbKey{ch.DB, ch.Key}] = held(now)
+			c.at[dbKey{ch.DB, ch.Key}] = metadata
 		}
 	})
 }
@@ -137,12 +143,12 @@ func (c *copier) compare() {
 		c.m.Images(db, 0, 1<<30, func(key string, i changefeed.Image) {
 			keys++
 			got, ok := c.target.m.Image(db, key)
-			if !ok || formatValue(got) != formatValue(i) || c.at[dbKey{db, key}] != held(i) {
+			if !ok || formatValue(got) != formatValue(i) || c.at[dbKey{db, key}] != held(c.m, db, key) {
 				c.t.Fatalf("database %d, key %q: the copy has %s %s, the machine %s %s", db, key,
-					formatValue(got), c.at[dbKey{db, key}], formatValue(i), held(i))
+					formatValue(got), c.at[dbKey{db, key}], formatValue(i), held(c.m, db, key))
 			}
 		})
-		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.len()-c.m.ks[db].expiries.countExpired(c.m.instant()) {
+		if n, _ := c.target.m.DBSize(db); n != c.m.ks[db].keys.Len()-c.m.ks[db].expiries.CountExpired(c.m.instant()) {
 			c.t.Fatalf("database %d: copy has the wrong number of keys: %d", db, n)
 		}
 	}
@@ -299,7 +305,7 @@ func TestMirrorDiffIsValidOnlyUntilOldValueExpires(t *testing.T) {
 
 // Recording a change must not allocate if the key is untracked or already listed.
 func TestUntrackedKeyChangeDoesNotAllocate(t *testing.T) {
-	m, old := newMachine(testConfig()), &item[record]{}
+	m, old := newMachine(testConfig()), &dict.Item[record]{}
 	c := changefeed.New(func(_ int, key string) bool { return key == "wanted" }, 10)
 	m.feedChange(c, 0, "wanted", old)
 	if n := testing.AllocsPerRun(100, func() { m.feedChange(c, 0, "unwanted", old); m.feedChange(c, 0, "wanted", old) }); n != 0 {

@@ -28,11 +28,11 @@ var (
 	someScores = []string{"inf", "-inf", "1e300", "0.1", "3", "-0", "5e-324", "0.30000000000000004", "-17", "12345678901234567890"}
 )
 
-func edit(rnd *rand.Rand, key, form string) []string {
+func randomEdit(rnd *rand.Rand, key, form string) []string {
 	args := strings.Fields(form)
 	for i, a := range args {
 		if a == "{v}" && rnd.IntN(100) == 0 {
-			a = strings.Repeat("\x01", buildBytes+1)
+			a = strings.Repeat("\x01", changefeed.MaxCommandBytes+1)
 		}
 		a = strings.ReplaceAll(a, "{n}", fmt.Sprint(rnd.IntN(1200)))
 		a = strings.ReplaceAll(a, "{v}", someTexts[rnd.IntN(len(someTexts))])
@@ -84,7 +84,7 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 					t.Fatalf("step %d, patched %v: %.300q\ngot  %.300q\nwant %.300q", step, ok, commands, got, want)
 				}
 				for changes.Len() == 0 || rnd.IntN(3) > 0 {
-					r.do(edit(rnd, key, forms[rnd.IntN(len(forms))])...)
+					r.do(randomEdit(rnd, key, forms[rnd.IntN(len(forms))])...)
 				}
 			}
 			if patched < 150 {
@@ -117,7 +117,7 @@ func texts(t *testing.T, command []any) (args []string) {
 		size += len(a.(string))
 		longest = max(longest, len(a.(string)))
 	}
-	if len(args) > 2+2*buildElements || size > buildBytes+longest+100 {
+	if len(args) > 2+2*changefeed.MaxCommandElements || size > changefeed.MaxCommandBytes+longest+100 {
 		t.Fatalf("%s is too large: %d arguments, %d bytes", args[0], len(args), size)
 	}
 	return args
@@ -125,13 +125,13 @@ func texts(t *testing.T, command []any) (args []string) {
 
 func TestMirrorSplitsLongStringIntoAppends(t *testing.T) {
 	r := newHarness(t)
-	r.do("SET", "k", strings.Repeat("x", 2*buildString+1))
+	r.do("SET", "k", strings.Repeat("x", 2*changefeed.MaxCommandString+1))
 	i, _ := r.m.Image(0, "k")
 	var got []string
 	for c := range i.Build("other") {
 		got = append(got, fmt.Sprint(c[0], c[1], len(c[2].(string))))
 	}
-	if want := []string{fmt.Sprint("SETother", buildString), fmt.Sprint("APPENDother", buildString), "APPENDother1"}; !slices.Equal(got, want) {
+	if want := []string{fmt.Sprint("SETother", changefeed.MaxCommandString), fmt.Sprint("APPENDother", changefeed.MaxCommandString), "APPENDother1"}; !slices.Equal(got, want) {
 		t.Errorf("Build = %q, want one SET and two APPENDs", got)
 	}
 }

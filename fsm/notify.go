@@ -1,6 +1,10 @@
 package fsm
 
-import "strings"
+import (
+	"strings"
+
+	"phonond/fsm/object"
+)
 
 // EventClass is a set of classes of keyspace events, like the value of the setting
 // notify-keyspace-events.
@@ -90,8 +94,8 @@ func (m *machine) TakeEvents() []Event {
 	return events
 }
 
-// events returns the event class of commands on values of this type.
-func (k kind) events() EventClass {
+// eventClassOf returns the event class of commands on values of this type.
+func eventClassOf(k object.Kind) EventClass {
 	return [...]EventClass{EventString, EventList, EventSet, EventZSet, EventHash, EventStream}[k]
 }
 
@@ -116,10 +120,10 @@ func (t *txn) notifyIn(db int, class EventClass, name string, key []byte) {
 // notifyNew emits the "new" event for a key. If an expired key of that name has not been deleted yet, its
 // expiry events come first, as with Redis's lazy expiry.
 func (t *txn) notifyNew(db int, key []byte) {
-	if old := t.lookup(db, key); old != nil && t.expired(&old.val) && t.staged(db, key) == nil {
+	if old := t.lookup(db, key); old != nil && t.expired(&old.Val) && t.staged(db, key) == nil {
 		t.notifyIn(db, EventExpired, "expired", key)
-		if old.val.lock() != nil {
-			t.reportExpired(db, key, &old.val)
+		if old.Val.lock() != nil {
+			t.reportExpired(db, key, &old.Val)
 		}
 	}
 	t.notifyIn(db, EventNew, "new", key)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -199,50 +200,48 @@ func (s *stagedRestore) bytes() (n int64) {
 	return n
 }
 
-func (e *encoder) restoring(s *stagedRestore) {
+func encodeRestoring(e *codec.Encoder, s *stagedRestore) {
 	if s == nil {
-		e.byte(byte(RestoreNone))
+		e.Byte(byte(RestoreNone))
 		return
 	}
-	e.byte(byte(s.Phase))
-	e.string(s.ID)
-	e.string(s.Prefix)
+	e.Byte(byte(s.Phase))
+	e.Text(s.ID)
+	e.Text(s.Prefix)
 	for _, n := range []uint64{s.number, s.block, uint64(s.deleted.db), s.deleted.hash} {
-		e.uvarint(n)
+		e.Uvarint(n)
 	}
 	if s.stored == nil {
-		e.byte(command.Databases)
+		e.Byte(command.Databases)
 	} else {
-		e.byte(byte(s.stored.db))
-		e.string(s.stored.key)
+		e.Byte(byte(s.stored.db))
+		e.Text(s.stored.key)
 	}
 	for _, chunks := range [][]string{s.keys, s.nodelists} {
-		e.uvarint(uint64(len(chunks)))
+		e.Uvarint(uint64(len(chunks)))
 		for _, chunk := range chunks {
-			e.string(chunk)
-			e.spill()
+			e.Text(chunk)
+			e.Spill()
 		}
 	}
 }
 
-func (d *snapshotReader) restoring() *stagedRestore {
+func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	s := &stagedRestore{}
-	if s.Phase = RestorePhase(d.byte()); s.Phase == RestoreNone {
+	if s.Phase = RestorePhase(d.Byte()); s.Phase == RestoreNone {
 		return nil
 	}
-	s.ID, s.Prefix, s.number, s.block = d.string(), d.string(), d.uvarint(), d.uvarint()
-	deleted, hash, stored := d.uvarint(), d.uvarint(), d.byte()
-	if d.err == nil && (s.Phase > RestoreApplying || deleted > command.Databases || stored > command.Databases) {
-		d.failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
+	s.ID, s.Prefix, s.number, s.block = d.Text(), d.Text(), d.Uvarint(), d.Uvarint()
+	deleted, hash, stored := d.Uvarint(), d.Uvarint(), d.Byte()
+	if d.Err == nil && (s.Phase > RestoreApplying || deleted > command.Databases || stored > command.Databases) {
+		d.Failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
 	}
 	if s.deleted = (keyCursor{int(deleted), hash}); stored < command.Databases {
-		s.stored = &dbKey{int(stored), d.string()}
+		s.stored = &dbKey{int(stored), d.Text()}
 	}
 	for _, chunks := range []*[]string{&s.keys, &s.nodelists} {
-		for range d.count() {
-			if *chunks = append(*chunks, d.string()); d.err != nil {
-				return nil
-			}
+		for range d.Repeat {
+			*chunks = append(*chunks, d.Text())
 		}
 	}
 	return s
@@ -300,5 +299,5 @@ func (m *machine) fencedKey(db int, key []byte) bool {
 		return false
 	}
 	e := (&view{untracked: m}).findIn(db, key)
-	return e == nil || !e.isString() || !e.held() || s.stores(db, string(key))
+	return e == nil || !e.IsString() || !e.held() || s.stores(db, string(key))
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -21,13 +22,13 @@ type keyCursor struct {
 
 // scanKeys calls f for some keys of one database, and returns the position after them.
 func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) keyCursor {
-	for at.db < command.Databases && m.ks[at.db].keys.len() == 0 {
+	for at.db < command.Databases && m.ks[at.db].keys.Len() == 0 {
 		at = keyCursor{db: at.db + 1}
 	}
 	if at.db == command.Databases {
 		return at
 	}
-	next := m.ks[at.db].keys.scan(at.hash, scanStep, func(key string, e record) {
+	next := m.ks[at.db].keys.Scan(at.hash, scanStep, func(key string, e record) {
 		if !m.expired(&e) {
 			f(at.db, key, &e)
 		}
@@ -44,7 +45,7 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && e.outlivesRestore(key) {
 		return true
 	}
-	if v.machine().ks[db].locks.len() == 0 {
+	if v.machine().ks[db].locks.Len() == 0 {
 		return false
 	}
 	if name, ok := ResourceOf(key); ok {
@@ -57,7 +58,7 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 // outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
 // backup's copy of its generation, which a guard skips once it has stored a later one.
 func (e *record) outlivesRestore(key string) bool {
-	h, isHash := e.obj().(hash)
+	h, isHash := e.Object().(object.Hash)
 	return e.held() || isHash && strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) && deadLetters(h) > 0
 }
 
@@ -191,14 +192,14 @@ func (t *txn) restoreReferences(s *stagedRestore, r resource, nodelist *record) 
 	// backed-up generation has ended, and must not be queued again.
 	if !t.hasRecordFrom(r, nodelist.token) {
 		t.completeRestored(r, nodelist, modifications)
-	} else if e := t.find([]byte(r)); e != nil && e.isString() && !e.held() {
+	} else if e := t.find([]byte(r)); e != nil && e.IsString() && !e.held() {
 		t.deleteIn(t.db, []byte(r))
 	}
 }
 
 // hasRecordFrom reports whether a resource has a completion or dead letter of this generation or a later one.
 func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
-	h, _ := get[hash](v, r.completions())
+	h, _ := get[object.Hash](v, r.completions())
 	check := func(n uint64, _ string) bool {
 		found = found || n >= generation
 		return !found
@@ -211,8 +212,8 @@ func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
 
 func (t *txn) completeRestored(r resource, nodelist *record, modifications int64) {
 	last := ""
-	if h := nodelist.lock().holders.first(); h != nil {
-		last = h.owner
+	if h := nodelist.lock().holders.First(); h != nil {
+		last = h.Owner
 	}
 	d := releaseResult{generation: nodelist.token, modifications: modifications}
 	if nodelist.lock().timer() != nil {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 )
 
@@ -64,7 +66,7 @@ func TestInPlaceRestoreReplacesKeysMatchingPrefix(t *testing.T) {
 	blocks := blocksOf(t, r.m, BackupBlock)
 	r.must("FLUSHALL", "SET other new", "SET p:list text", "SET p:held mine NX PX 60000")
 	for i := range 2 * scanStep {
-		r.m.ks[3].put(fmt.Sprint("p:", i), nil, record{value: textValue("x")})
+		r.m.ks[3].put(fmt.Sprint("p:", i), nil, record{Value: object.Text("x")})
 	}
 	r.stage("p:", blocks)
 	r.applyRestore()
@@ -183,7 +185,7 @@ func (d *viewsDatabase) drain(r *harness) {
 		if len(v.Elems) == 0 {
 			return
 		}
-		if n, _ := parseInt([]byte(v.Elems[3].Str)); v.Elems[1].Int > d.generation {
+		if n, _ := numeric.ParseInt([]byte(v.Elems[3].Str)); v.Elems[1].Int > d.generation {
 			d.views, d.generation = d.views+n, v.Elems[1].Int
 		}
 		r.must(fmt.Sprint("REF.DONE page ", v.Elems[2].Int))

@@ -4,6 +4,8 @@ import (
 	"math"
 	"strconv"
 
+	"phonond/fsm/expiry"
+	"phonond/fsm/numeric"
 	"phonond/redisproto/resp"
 )
 
@@ -108,7 +110,7 @@ func (s *scriptRun) pexpire(ttl []byte, line int) resp.Value {
 	if ttl == nil {
 		return s.fail(errScriptArgs, line)
 	}
-	ms, ok := parseInt(ttl)
+	ms, ok := numeric.ParseInt(ttl)
 	switch {
 	case !ok:
 		return s.fail(resp.ErrNotInteger, line)
@@ -120,7 +122,7 @@ func (s *scriptRun) pexpire(ttl []byte, line int) resp.Value {
 		if ms <= 0 {
 			s.tx.delete(s.keys[0])
 		} else {
-			s.tx.setExpiry(s.keys[0], expiresAt(s.now()+ms))
+			s.tx.setExpiry(s.keys[0], expiry.At(s.now()+ms))
 		}
 	}
 	return resp.Int(1)
@@ -203,8 +205,8 @@ func (s *scriptRun) plus(n int64, line int) (sum []byte, errReply resp.Value) {
 	what := "string"
 	if add == nil {
 		what = "nil"
-	} else if f, ok := parseLuaNumber(add); ok {
-		return []byte(formatNumber(float64(n) + f)), errReply
+	} else if f, ok := numeric.ParseLuaNumber(add); ok {
+		return []byte(numeric.FormatNumber(float64(n) + f)), errReply
 	}
 	return nil, s.fail(resp.Err("ERR user_script:"+strconv.Itoa(line)+
 		": attempt to perform arithmetic on field '?' (a "+what+" value)"), line)

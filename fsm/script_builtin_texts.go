@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -22,7 +23,7 @@ func LockScriptAccepts(args [][]byte) bool {
 	if len(keys) == 0 || len(argv) == 0 {
 		return false
 	}
-	ttl, ok := parseInt(arg(argv, 2))
+	ttl, ok := numeric.ParseInt(arg(argv, 2))
 	return ok && 0 < ttl && ttl < maxLockScriptTTL || !strings.Contains(lockScriptOf(args).calls, "pexpire")
 }
 

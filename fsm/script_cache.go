@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/tidwall/btree"
+import (
+	"github.com/tidwall/btree"
+
+	"phonond/fsm/dict"
+)
 
 // Limits of the script cache. Beyond them, the oldest scripts are evicted.
 const (
@@ -10,7 +14,7 @@ const (
 
 // scripts is the script cache of EVALSHA.
 type scripts struct {
-	bySHA *dict[savedScript]
+	bySHA *dict.Dict[savedScript]
 	order btree.Map[uint64, string] // SHA1s, in the order in which the scripts were added
 	next  uint64
 }
@@ -20,33 +24,33 @@ type savedScript struct {
 	seq  uint64
 }
 
-func newScripts(h hasher) *scripts { return &scripts{bySHA: newDict(h, scriptWeight)} }
+func newScripts(h dict.Hasher) *scripts { return &scripts{bySHA: dict.New(h, scriptWeight)} }
 
 // clone returns a copy in O(1). The copy can be read while s is changed.
 func (s *scripts) clone() *scripts {
-	return &scripts{bySHA: s.bySHA.clone(), order: *s.order.Copy(), next: s.next}
+	return &scripts{bySHA: s.bySHA.Clone(), order: *s.order.Copy(), next: s.next}
 }
 
 func (s *scripts) len() int { return s.order.Len() }
 
 func (s *scripts) get(sha []byte) (text string, ok bool) {
-	if n := s.bySHA.get(sha); n != nil {
-		return n.val.text, true
+	if n := s.bySHA.Get(sha); n != nil {
+		return n.Val.text, true
 	}
 	return "", false
 }
 
 // add caches a script, evicting the oldest if necessary, and reports whether it is new.
 func (s *scripts) add(sha, text string) bool {
-	if s.bySHA.has([]byte(sha)) {
+	if s.bySHA.Has([]byte(sha)) {
 		return false
 	}
-	s.bySHA.set(sha, savedScript{text, s.next})
+	s.bySHA.Set(sha, savedScript{text, s.next})
 	s.order.Set(s.next, sha)
 	s.next++
-	for s.len() > 1 && (s.len() > maxScripts || s.bySHA.bytes > maxScriptBytes) {
+	for s.len() > 1 && (s.len() > maxScripts || s.bySHA.Bytes() > maxScriptBytes) {
 		_, oldest, _ := s.order.PopMin()
-		s.bySHA.delete([]byte(oldest))
+		s.bySHA.Delete([]byte(oldest))
 	}
 	return true
 }

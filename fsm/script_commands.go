@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -131,7 +132,7 @@ func (v *view) hasScript(sha string) bool {
 			return false
 		}
 	}
-	return v.cachedScripts().bySHA.has([]byte(sha))
+	return v.cachedScripts().bySHA.Has([]byte(sha))
 }
 
 func evalCmd(t *txn, args [][]byte) resp.Value {
@@ -199,7 +200,7 @@ func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 	if namesBuiltin(args) {
 		args = args[:len(args)-1]
 	}
-	n, ok := parseInt(args[2])
+	n, ok := numeric.ParseInt(args[2])
 	switch rest := args[3:]; {
 	case !ok:
 		return nil, nil, resp.ErrNotInteger

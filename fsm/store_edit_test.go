@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/expiry"
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -19,40 +21,40 @@ func editWithoutStoring(t *txn, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Null
 	}
-	var o object
-	switch c := e.obj().(type) {
-	case list:
-		l := c.edit(t)
-		l.set(int64(l.len()-1), "spoiled")
-		for range l.len() / 2 {
-			l.pop(left)
-			l.push(right, "spoiled")
-			l.push(left, "spoiled")
-			l.pop(right)
+	var o object.Object
+	switch c := e.Object().(type) {
+	case object.List:
+		l := edit(t, c)
+		l.Set(int64(l.Len()-1), "spoiled")
+		for range l.Len() / 2 {
+			l.Pop(object.Left)
+			l.Push(object.Right, "spoiled")
+			l.Push(object.Left, "spoiled")
+			l.Pop(object.Right)
 		}
-		l.pop(left)
+		l.Pop(object.Left)
 		o = l
-	case set:
-		o = c.edit(t)
-	case zset:
-		o = c.edit(t)
-	case hash:
-		o = c.edit(t)
+	case object.Set:
+		o = edit(t, c)
+	case object.ZSet:
+		o = edit(t, c)
+	case object.Hash:
+		o = edit(t, c)
 	}
 	for i := range testElements {
 		name := testElement(i)
 		switch c := o.(type) {
-		case set:
-			if !c.delete([]byte(name)) {
-				c.add(name)
+		case object.Set:
+			if !c.Delete([]byte(name)) {
+				c.Add(name)
 			}
-		case zset:
-			if i%3 > 0 || !c.delete([]byte(name)) {
-				c.set(name, float64(i))
+		case object.ZSet:
+			if i%3 > 0 || !c.Delete([]byte(name)) {
+				c.Set(name, float64(i))
 			}
-		case hash:
-			if i%3 > 0 || !c.delete([]byte(name)) {
-				c.set(name, "spoiled")
+		case object.Hash:
+			if i%3 > 0 || !c.Delete([]byte(name)) {
+				c.Set(name, "spoiled")
 			}
 		}
 	}
@@ -112,7 +114,7 @@ func imagesOf(m *machine) func() string {
 	var lines []func() string
 	for db := range 2 {
 		m.Images(db, 0, math.MaxInt, func(key string, i changefeed.Image) {
-			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), elementsOf(&i.(*image).record)) })
+			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), formatValue(i)) })
 		})
 	}
 	return func() string {
@@ -125,7 +127,7 @@ func imagesOf(m *machine) func() string {
 }
 
 func elementsOf(e *record) (list []string) {
-	for element, value := range (&image{record: *e}).Elements() {
+	for element, value := range changefeed.NewImage(changefeed.Key{Value: e.Value}, expiry.Instant{}).Elements() {
 		list = append(list, element, value)
 	}
 	return list
@@ -185,8 +187,8 @@ func (r *editHarness) applyBoth(reqs ...oplog.Request) {
 	}
 	old := r.copies.cfg.Changes.Take(math.MaxInt)
 	for i, c := range r.m.cfg.Changes.Take(math.MaxInt) {
-		if c.Old != nil && fmt.Sprint(elementsOf(&c.Old.(*image).record)) != fmt.Sprint(elementsOf(&old[i].Old.(*image).record)) {
-			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(&c.Old.(*image).record))
+		if c.Old != nil && formatValue(c.Old) != formatValue(old[i].Old) {
+			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, formatValue(c.Old))
 		}
 	}
 }

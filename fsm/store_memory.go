@@ -1,81 +1,37 @@
 package fsm
 
 import (
+	"phonond/fsm/dict"
+	"phonond/fsm/heapsize"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// Heap overhead in bytes on 64-bit platforms, excluding string contents. The figures include the items, their
-// share of partly filled tree nodes, and the trees themselves. All replicas and releases must agree on them, because
-// they decide where a logged command stops.
-const (
-	stringBytes         = 80 // overhead of a key with a string value
-	extrasBytes         = 24
-	deadlineBytes       = 40
-	lockBytes           = 48
-	holderBytes         = 80
-	hashBytes           = 128
-	fieldBytes          = 80
-	setBytes            = 128
-	memberBytes         = 56
-	listBytes           = 88
-	elementBytes        = 64
-	zsetBytes           = 272
-	scoredBytes         = 104 // overhead of a sorted set member
-	scriptBytes         = 160
-	streamBytes         = 400 // size of an empty stream
-	streamBlockBytes    = 104
-	streamGroupBytes    = 400
-	streamConsumerBytes = 200
-	pendingBytes        = 96 // a pending stream entry, in the lists of both its group and its consumer
-)
-
-// Heap overhead in bytes of a packed collection.
-const (
-	packBytes        = 32 // the header, and what a key takes beyond stringBytes
-	packedEntryBytes = 4  // the lengths, or a length and a short score
-	packedScoreBytes = 8  // a long score
-)
-
 // fitsInPack reports whether a collection of length elements, whose strings have content bytes in total, is small
 // enough to be packed.
 func fitsInPack(length, content int64) bool {
-	return length <= packed.MaxEntries && content+length*packedEntryBytes <= packed.MaxBytes
+	return length <= packed.MaxEntries && content+length*heapsize.PackedEntry <= packed.MaxBytes
 }
-
-// textBytes returns the memory of a string's bytes, rounded up to a multiple of 8.
-func textBytes(s string) int64 { return int64(len(s)+7) &^ 7 }
 
 // The weight functions estimate the memory of one item of a dict or list.
 
-func keyWeight(n *item[record]) int64    { return n.val.footprint(n.key) }
-func itemWeight[V any](n *item[V]) int64 { return weighElement(n.key, n.val) }
-func scriptWeight(n *item[savedScript]) int64 {
-	return scriptBytes + textBytes(n.key) + textBytes(n.val.text)
-}
-func elementWeight(element string) int64 { return elementBytes + textBytes(element) }
-
-// weighElement estimates the memory of a field of a hash, or a member of a set or sorted set: see [elements].
-func weighElement[V any](name string, val V) int64 {
-	switch val := any(&val).(type) {
-	case *string:
-		return fieldBytes + textBytes(name) + textBytes(*val)
-	case *float64:
-		return scoredBytes + textBytes(name)
-	}
-	return memberBytes + textBytes(name)
+func keyWeight(n *dict.Item[record]) int64 { return n.Val.footprint(n.Key) }
+func scriptWeight(n *dict.Item[savedScript]) int64 {
+	return heapsize.Script + heapsize.Text(n.Key) + heapsize.Text(n.Val.text)
 }
 
 // bytes estimates the memory of the record, with its key, as MEMORY USAGE replies. It charges every collection as a
 // B-tree, like the releases that do not pack.
 func (e *record) bytes(key string) int64 {
-	n := stringBytes + textBytes(key)
+	n := heapsize.Key + heapsize.Text(key)
 	if e.more != nil {
-		n += extrasBytes
+		n += heapsize.Extras
 	}
 	if e.expiry() != 0 {
-		n += deadlineBytes
+		n += heapsize.Deadline
 	}
 	if e.lock() != nil {
 		n += e.lock().size
@@ -84,77 +40,72 @@ func (e *record) bytes(key string) int64 {
 		n += plainLockBytes
 	}
 	if e.isLock(key) {
-		n += memberBytes // the key's entry in the lock index
+		n += heapsize.Member // the key's entry in the lock index
 	}
-	if e.isString() {
-		return n + textBytes(e.str())
+	if e.IsString() {
+		return n + heapsize.Text(e.Str())
 	}
-	return n + e.obj().bytes()
+	return n + e.Object().Bytes()
 }
 
 // footprint is like bytes, but charges a small collection as a pack, which takes several times less. Capacity checks
 // use it. It ignores the current form, so it is the same on all replicas, and holds for a new copy of the key.
 func (e *record) footprint(key string) int64 {
 	var fixed, each int64
-	switch e.kind() {
-	case kindHash:
-		fixed, each = hashBytes, fieldBytes
-	case kindSet:
-		fixed, each = setBytes, memberBytes
-	case kindList:
-		fixed, each = listBytes, elementBytes
-	case kindZSet:
-		fixed, each = zsetBytes, scoredBytes-packedScoreBytes
+	switch e.Kind() {
+	case object.KindHash:
+		fixed, each = heapsize.Hash, heapsize.Field
+	case object.KindSet:
+		fixed, each = heapsize.Set, heapsize.Member
+	case object.KindList:
+		fixed, each = heapsize.List, heapsize.Element
+	case object.KindZSet:
+		fixed, each = heapsize.ZSet, heapsize.ScoredMember-heapsize.PackedScore
 	default:
 		return e.bytes(key)
 	}
-	o := e.obj()
-	length, tree := int64(o.len()), o.bytes()
+	o := e.Object()
+	length, tree := int64(o.Len()), o.Bytes()
 	if text := tree - fixed - length*each; fitsInPack(length, text) {
-		return e.bytes(key) - tree + packBytes + text // the padding of the strings pays for their lengths
+		return e.bytes(key) - tree + heapsize.Pack + text // the padding of the strings pays for their lengths
 	}
 	return e.bytes(key)
 }
-
-func (h hash) bytes() int64 { return hashBytes + h.weight() }
-func (s set) bytes() int64  { return setBytes + s.weight() }
-func (z zset) bytes() int64 { return zsetBytes + z.scores.weight() }
-func (l list) bytes() int64 { return listBytes + l.weight() }
 
 // EstimateMemory approximates the heap that a key will take. kind is as TYPE replies. The value has length members,
 // whose strings have content bytes in total. Consumer groups are not counted. The result is about the key's MEMORY
 // USAGE, unless the value will be packed.
 func EstimateMemory(key, kind string, length, content int64, expires bool) int64 {
 	const (
-		padding          = 4 // what textBytes adds on average
+		padding          = 4 // what heapsize.Text adds on average
 		streamEntryBytes = 4 // the id, the field count and a share of the block
 	)
-	n := stringBytes + textBytes(key) + content
+	n := heapsize.Key + heapsize.Text(key) + content
 	if expires {
-		n += extrasBytes + deadlineBytes
+		n += heapsize.Extras + heapsize.Deadline
 	}
 	if kind != "string" && kind != "stream" && fitsInPack(length, content) {
-		return n + packBytes + length*packedEntryBytes
+		return n + heapsize.Pack + length*heapsize.PackedEntry
 	}
 	switch kind {
 	case "hash":
-		return n + hashBytes + length*(fieldBytes+2*padding)
+		return n + heapsize.Hash + length*(heapsize.Field+2*padding)
 	case "set":
-		return n + setBytes + length*(memberBytes+padding)
+		return n + heapsize.Set + length*(heapsize.Member+padding)
 	case "list":
-		return n + listBytes + length*(elementBytes+padding)
+		return n + heapsize.List + length*(heapsize.Element+padding)
 	case "zset":
-		return n + zsetBytes + length*(scoredBytes+padding)
+		return n + heapsize.ZSet + length*(heapsize.ScoredMember+padding)
 	case "stream":
-		return n + streamBytes + length*streamEntryBytes
+		return n + heapsize.Stream + length*streamEntryBytes
 	}
 	return n + padding
 }
 
 func (m *machine) Bytes() int64 {
-	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes + m.restoring.bytes()
+	n := m.scripts.bySHA.Bytes() + m.sessions.Bytes() + m.draining.Bytes() + m.restoring.bytes()
 	for i := range m.ks {
-		n += m.ks[i].keys.bytes
+		n += m.ks[i].keys.Bytes()
 	}
 	return n
 }
@@ -163,8 +114,8 @@ func (m *machine) Scripts() int { return m.scripts.len() }
 
 func (m *machine) DBSize(db int) (keys, expires int) {
 	d := &m.ks[db]
-	expired := d.expiries.countExpired(m.instant())
-	return d.keys.len() - expired, d.expiries.len() - expired
+	expired := d.expiries.CountExpired(m.instant())
+	return d.keys.Len() - expired, d.expiries.Len() - expired
 }
 
 var memoryCommands = group("server",
@@ -182,7 +133,7 @@ func memoryUsageCmd(v *view, args [][]byte) resp.Value {
 		if !is(args[i], "SAMPLES") || i+1 == len(args) {
 			return resp.ErrSyntax
 		}
-		n, ok := parseInt(args[i+1])
+		n, ok := numeric.ParseInt(args[i+1])
 		switch {
 		case !ok:
 			return resp.ErrNotInteger
@@ -202,7 +153,7 @@ func keyspaceCmd(v *view, _ [][]byte) resp.Value {
 	for i := range v.machine().ks {
 		if keys, expires := v.machine().DBSize(i); keys > 0 {
 			dbs.Elems = append(dbs.Elems, resp.List(
-				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].expiries.meanTTL(v.instant()))))
+				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].expiries.MeanTTL(v.instant()))))
 		}
 	}
 	return dbs

@@ -6,18 +6,21 @@ import (
 	"runtime"
 	"testing"
 
+	"phonond/fsm/heapsize"
+	"phonond/fsm/object"
+	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // recount recomputes the memory of a record from its elements, ignoring the cached counters.
 func recount(key string, e *record) int64 {
-	n := stringBytes + textBytes(key)
+	n := heapsize.Key + heapsize.Text(key)
 	if e.more != nil {
-		n += extrasBytes
+		n += heapsize.Extras
 	}
 	if e.expiry() != 0 {
-		n += deadlineBytes
+		n += heapsize.Deadline
 	}
 	if e.lock() != nil {
 		n += e.lock().seal().size
@@ -26,30 +29,36 @@ func recount(key string, e *record) int64 {
 		n += plainLockBytes
 	}
 	if e.isLock(key) {
-		n += memberBytes
+		n += heapsize.Member
 	}
-	switch o := e.obj().(type) {
+	switch o := e.Object().(type) {
 	case nil:
-		n += textBytes(e.str())
-	case hash:
-		n += hashBytes
-		o.each(func(name, value string) bool { n += fieldBytes + textBytes(name) + textBytes(value); return true })
-	case set:
-		n += setBytes
-		o.each(func(member string) bool { n += memberBytes + textBytes(member); return true })
-	case list:
-		n += listBytes
-		o.each(0, func(_ int, element string) bool { n += elementBytes + textBytes(element); return true })
-	case zset:
-		n += zsetBytes
-		o.each(func(m zmember) bool { n += scoredBytes + textBytes(m.name); return true })
-	case stream:
-		n += streamBytes
-		o.blocks.Scan(func(b *streamBlock) bool { n += b.bytes(); return true })
-		o.groups.Scan(func(g *streamGroup) bool {
-			n += streamGroupBytes + textBytes(g.name)
-			g.consumers.Scan(func(c *streamConsumer) bool {
-				n += streamConsumerBytes + textBytes(c.name) + int64(c.ids.Len())*pendingBytes
+		n += heapsize.Text(e.Str())
+	case object.Hash:
+		n += heapsize.Hash
+		o.Each(func(name, value string) bool {
+			n += heapsize.Field + heapsize.Text(name) + heapsize.Text(value)
+			return true
+		})
+	case object.Set:
+		n += heapsize.Set
+		o.Each(func(member string) bool { n += heapsize.Member + heapsize.Text(member); return true })
+	case object.List:
+		n += heapsize.List
+		o.Each(0, func(_ int, element string) bool { n += heapsize.Element + heapsize.Text(element); return true })
+	case object.ZSet:
+		n += heapsize.ZSet
+		o.Each(func(m object.Member) bool { n += heapsize.ScoredMember + heapsize.Text(m.Name); return true })
+	case *stream.Stream:
+		entries := o.Edit() // checkStream recounts the blocks
+		for g := range o.Groups.Scan {
+			entries.DeleteGroup(g.Name)
+		}
+		n += entries.Bytes()
+		o.Groups.Scan(func(g *stream.Group) bool {
+			n += heapsize.StreamGroup + heapsize.Text(g.Name)
+			g.Consumers.Scan(func(c *stream.Consumer) bool {
+				n += heapsize.StreamConsumer + heapsize.Text(c.Name) + int64(c.IDs.Len())*heapsize.PendingEntry
 				return true
 			})
 			return true
@@ -62,8 +71,8 @@ func recount(key string, e *record) int64 {
 func bytesUnpacked(m *machine) int64 {
 	n := m.Bytes()
 	for _, d := range m.ks {
-		n -= d.keys.bytes
-		for key, e := range d.keys.each {
+		n -= d.keys.Bytes()
+		for key, e := range d.keys.Each {
 			n += e.bytes(key)
 		}
 	}
@@ -85,7 +94,7 @@ func TestMemoryAccountingMatchesRecount(t *testing.T) {
 			t.Fatalf("round %d: Bytes = %d, but %d after a restore and %d in a fork", n, r.m.Bytes(), c.Bytes(), f.Bytes())
 		}
 		f.Try(callOf(0, "SET", "another", "key"))
-		if want := r.m.Bytes() + stringBytes + 8 + 8; f.Bytes() != want {
+		if want := r.m.Bytes() + heapsize.Key + 8 + 8; f.Bytes() != want {
 			t.Fatalf("round %d: the fork has %d bytes, want %d", n, f.Bytes(), want)
 		}
 	}
@@ -179,7 +188,7 @@ func TestMeanTTLSamplesAllExpiringKeys(t *testing.T) {
 	for i := range 1000 {
 		r.do("SET", benchKey(i), "v", "PX", fmt.Sprint(1000+i))
 	}
-	if mean := r.m.ks[0].expiries.meanTTL(r.m.instant()); mean < 1400 || mean > 1600 {
+	if mean := r.m.ks[0].expiries.MeanTTL(r.m.instant()); mean < 1400 || mean > 1600 {
 		t.Fatalf("meanTTL = %d ms, want about 1500", mean)
 	}
 	if keys, expires := r.m.DBSize(0); keys != 1000 || expires != 1000 {

@@ -23,8 +23,8 @@ func harnessPacking(t testing.TB, limit int) *harness {
 }
 
 func isPacked(m *machine, key string) bool {
-	n := m.ks[0].keys.get([]byte(key))
-	return n != nil && n.val.packed()
+	n := m.ks[0].keys.Get([]byte(key))
+	return n != nil && n.Val.Packed()
 }
 
 // conversions counts how often the keys of a [collections.Workload] have changed their form.
@@ -39,7 +39,7 @@ func (c conversions) observe(m *machine) {
 	for _, kind := range collections.Kinds {
 		for _, key := range []string{kind + "0", kind + "1"} {
 			was, existed := c.was[key]
-			if c.was[key] = isPacked(m, key); !m.ks[0].keys.has([]byte(key)) {
+			if c.was[key] = isPacked(m, key); !m.ks[0].keys.Has([]byte(key)) {
 				delete(c.was, key)
 			} else if existed && was != c.was[key] {
 				c.counts[fmt.Sprint(kind, was)]++
@@ -173,7 +173,7 @@ func TestNamesWithEqualHashesAreNeverPacked(t *testing.T) {
 	const a, b = "m13254477", "m36235194"
 	for _, pair := range [][]string{{a, b}, {b, a}} {
 		r := newHarness(t)
-		if h := r.m.hasher(); h.sumString(a) != h.sumString(b) {
+		if h := r.m.hasher(); h.SumString(a) != h.SumString(b) {
 			t.Fatal("the names do not collide")
 		}
 		r.do("SADD", "one", "x", pair[0])

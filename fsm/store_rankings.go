@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/tidwall/btree"
+
+	"phonond/fsm/dict"
 )
 
 // rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It
@@ -41,7 +43,7 @@ const (
 	rankNotHeld    = math.MaxInt64 // kept for its lock delay, or a permanent semaphore
 )
 
-func newRankings(h hasher) rankings {
+func newRankings(h dict.Hasher) rankings {
 	return rankings{locks: newRanking(), resources: newRanking(), records: newRecordRankings(h)}
 }
 
@@ -75,13 +77,13 @@ func (r *rankings) replace(key string, old, e *record) {
 func lockRank(key string, e *record) int64 {
 	var since int64
 	switch {
-	case e == nil || !e.isString() || !e.isLock(key):
+	case e == nil || !e.IsString() || !e.isLock(key):
 		return 0
-	case e.lock() != nil && e.lock().holders.len() == 0:
+	case e.lock() != nil && e.lock().holders.Len() == 0:
 		return rankNotHeld
 	case e.lock() != nil:
-		since = e.lock().holders.first().since
-	case len(e.str()) > maxMeta:
+		since = e.lock().holders.First().Since
+	case len(e.Str()) > maxMeta:
 		return 0
 	case e.plain() != nil:
 		since = e.plain().since
@@ -101,10 +103,10 @@ func countHeld(rank int64) int {
 
 // objectLen returns the number of elements of a record, or -1 if it is missing or a string.
 func objectLen(e *record) int {
-	if e == nil || e.isString() {
+	if e == nil || e.IsString() {
 		return -1
 	}
-	return e.obj().len()
+	return e.Object().Len()
 }
 
 func (r *rankings) replaceResource(name string, was int, e *record) {

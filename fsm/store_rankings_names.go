@@ -4,20 +4,27 @@ import (
 	"hash/maphash"
 	"math"
 	"strings"
+
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
 )
 
 // nameSet is a 64-bit Bloom filter of client names. In a ranking, it lets a search for one client skip 99 % of the
 // entries without visiting their records. It differs between replicas, so no result may depend on it.
 type nameSet uint64
 
-// allNames stands for the names of a key with more than fewHolders clients.
+// allNames stands for the names of a key with more than maxNames clients.
 const allNames nameSet = math.MaxUint64
+
+const maxNames = 16
+
+var nameSeed = maphash.MakeSeed()
 
 func nameSetOf(name string) nameSet {
 	if name == "" {
 		return 0
 	}
-	h := maphash.String(ownerSeed, name)
+	h := maphash.String(nameSeed, name)
 	return 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63)
 }
 
@@ -36,32 +43,32 @@ func (f ClientFilter) mayMatch() func(nameSet) bool {
 	return func(s nameSet) bool { return s&whole == whole || s&parts == parts }
 }
 
-func (h *holder) names() nameSet {
-	return nameSetOf(h.owner) | nameSetOf(h.session) | senderNames(h.client)
+func namesOfHolder(h *holder.Holder) nameSet {
+	return nameSetOf(h.Owner) | nameSetOf(h.Session) | senderNames(h.Client)
 }
 
 // holderNames returns the names of a lock's holders, or of the processes in a node list.
 func (e *record) holderNames() (names nameSet) {
-	if e.lock() == nil && e.isString() {
+	if e.lock() == nil && e.IsString() {
 		h := e.plainHolder()
-		return h.names()
+		return namesOfHolder(&h)
 	}
-	if processes, ok := e.obj().(hash); ok {
-		if processes.len() > fewHolders {
+	if processes, ok := e.Object().(object.Hash); ok {
+		if processes.Len() > maxNames {
 			return allNames
 		}
-		for process := range processes.each {
+		for process := range processes.Each {
 			names |= nameSetOf(process)
 		}
 	}
 	if e.lock() == nil {
 		return names
 	}
-	if e.lock().holders.len() > fewHolders {
+	if e.lock().holders.Len() > maxNames {
 		return allNames
 	}
-	for h := range e.lock().holders.all {
-		names |= h.names()
+	for h := range e.lock().holders.All {
+		names |= namesOfHolder(h)
 	}
 	return names
 }

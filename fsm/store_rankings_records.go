@@ -4,11 +4,14 @@ import (
 	"math"
 
 	"github.com/tidwall/btree"
+
+	"phonond/fsm/dict"
+	"phonond/fsm/object"
 )
 
 // recordRankings orders and counts the resources that have unstored records. Entries are named after the resource.
 type recordRankings struct {
-	backlogs *dict[backlog]
+	backlogs *dict.Dict[backlog]
 	timers   *btree.BTreeG[ranked] // resources with a timer, by the cluster clock time of the first merge
 	// The others rank a resource by a wall time in its oldest pending job.
 	pending *btree.BTreeG[ranked] // by job.merged
@@ -29,15 +32,15 @@ type backlog struct {
 	ready, failing bool
 }
 
-func newRecordRankings(h hasher) recordRankings {
+func newRecordRankings(h dict.Hasher) recordRankings {
 	return recordRankings{
-		backlogs: newDict(h, func(*item[backlog]) int64 { return 0 }),
+		backlogs: dict.New(h, func(*dict.Item[backlog]) int64 { return 0 }),
 		timers:   newRanking(), pending: newRanking(), queued: newRanking(), ready: newRanking(), dead: newRanking(),
 	}
 }
 
 func (r recordRankings) clone() recordRankings {
-	r.backlogs = r.backlogs.clone()
+	r.backlogs = r.backlogs.Clone()
 	r.timers, r.pending, r.queued, r.ready, r.dead = r.timers.Copy(), r.pending.Copy(), r.queued.Copy(), r.ready.Copy(), r.dead.Copy()
 	return r
 }
@@ -48,7 +51,7 @@ func (r *recordRankings) replaceTimer(name string, old, e *record) {
 		if e == nil || e.lock().timer() == nil {
 			return 0
 		}
-		if since := e.lock().timer().since; since != 0 {
+		if since := e.lock().timer().Since; since != 0 {
 			return since
 		}
 		return rankUntracked
@@ -71,10 +74,10 @@ func rerank(ranking *btree.BTreeG[ranked], name string, was int64, had bool, is 
 }
 
 func backlogOf(e *record) (b backlog) {
-	if e == nil || e.kind() != kindHash {
+	if e == nil || e.Kind() != object.KindHash {
 		return b
 	}
-	h := e.obj().(hash)
+	h := e.Object().(object.Hash)
 	if b.dead = deadLetters(h); e.lock() == nil || e.lock().mode != completions {
 		return b
 	}
@@ -97,10 +100,10 @@ func backlogOf(e *record) (b backlog) {
 }
 
 // oldestJob returns the job of the oldest pending completion that has one.
-func oldestJob(h hash) (j job, ok bool) {
+func oldestJob(h object.Hash) (j job, ok bool) {
 	oldest, prefix := uint64(math.MaxUint64), ""
 	eachGeneration(h, func(n uint64, p string) bool {
-		if n <= oldest && h.has([]byte(p+jobSuffix)) {
+		if n <= oldest && h.Has([]byte(p+jobSuffix)) {
 			oldest, prefix = n, p
 		}
 		return true
@@ -111,16 +114,16 @@ func oldestJob(h hash) (j job, ok bool) {
 // replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was deleted.
 func (r *recordRankings) replaceBacklog(name string, e *record) {
 	was, is := backlog{}, backlogOf(e)
-	if old := r.backlogs.get([]byte(name)); old != nil {
-		was = old.val
+	if old := r.backlogs.Get([]byte(name)); old != nil {
+		was = old.Val
 	}
 	switch {
 	case is == was:
 		return
 	case is == backlog{}:
-		r.backlogs.drop(name)
+		r.backlogs.Drop(name)
 	default:
-		r.backlogs.set(name, is)
+		r.backlogs.Set(name, is)
 	}
 	rerank(r.pending, name, was.merged, was.pending > 0, is.merged, is.pending > 0)
 	rerank(r.queued, name, was.ended, was.pending > 0, is.ended, is.pending > 0)

@@ -3,7 +3,9 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/object"
 	"phonond/fsm/oplog"
+	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -80,7 +82,7 @@ func (m *machine) Poppable(db int, key string) bool {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
 	e := (&view{untracked: m}).findIn(db, []byte(key))
-	return e != nil && (e.kind() == kindList || e.kind() == kindZSet)
+	return e != nil && (e.Kind() == object.KindList || e.Kind() == object.KindZSet)
 }
 
 // hasNewEntries reports whether XREAD with these arguments would return entries.
@@ -115,10 +117,10 @@ func (m *machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 func (m *machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
 	v := &view{untracked: m, db: c.DB}
 	for _, key := range c.Keys {
-		switch s, ok := get[stream](v, key); {
-		case !ok, s.streamData == nil:
+		switch s, ok := get[*stream.Stream](v, key); {
+		case !ok, s == nil:
 			return resp.Err("UNBLOCKED the stream key no longer exists"), true
-		case s.group(c.Group) == nil:
+		case s.Group(c.Group) == nil:
 			return resp.Err("NOGROUP the consumer group this client was blocked on no longer exists"), true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -34,8 +35,8 @@ type BlockingCall struct {
 	timeout int64 // WAIT option in ms; 0 blocks forever, -1 does not block
 	ttl     int64 // requested TTL of the lock or permits, in ms
 
-	kind  kind // for BLPOP and similar commands: the type of value to pop from
-	first int  // index of a pop call's first key in Args
+	kind  object.Kind // for BLPOP and similar commands: the type of value to pop from
+	first int         // index of a pop call's first key in Args
 }
 
 // claimArgs holds the parsed arguments of a lock, semaphore or REF.WAITLAST call.
@@ -79,14 +80,14 @@ func ParseBlocking(call command.Call) *BlockingCall {
 			c.Session, c.Identity = q.session, identity(q.session, q.process)
 		}
 	case xread, xreadgroup:
-		c.kind = kindStream
+		c.kind = object.KindStream
 		if r, errReply := parseStreamRead(call.Args); !errReply.IsError() {
 			c.Reads, c.Grouped, c.Group = name == xread, name == xreadgroup, string(r.group)
 			c.Keys, c.first = r.keys, len(call.Args)-2*len(r.keys)
 		}
 	default:
-		if c.kind = kindList; strings.HasPrefix(name, "bz") {
-			c.kind = kindZSet
+		if c.kind = object.KindList; strings.HasPrefix(name, "bz") {
+			c.kind = object.KindZSet
 		}
 		first, n := popKeys(name, call.Args)
 		c.first, c.Keys = first, call.Args[first:first+n]
@@ -187,7 +188,7 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, !rejected
 	}
 	for i, key := range c.Keys {
-		if e := v.find(key); e != nil && e.kind() == c.kind && (!c.Reads || v.hasNewEntries(c.withKey(i))) {
+		if e := v.find(key); e != nil && e.Kind() == c.kind && (!c.Reads || v.hasNewEntries(c.withKey(i))) {
 			return command.Call{Spec: c.Spec, DB: c.DB, Args: c.withKey(i), Client: c.Client}, true
 		}
 	}

@@ -1,6 +1,15 @@
 package changefeed
 
-import "iter"
+import (
+	"iter"
+	"math"
+
+	"phonond/fsm/expiry"
+	"phonond/fsm/numeric"
+	"phonond/fsm/object"
+	"phonond/fsm/stream"
+	"phonond/fsm/streamid"
+)
 
 // Image is the value of a key at one moment. It is immutable, and can be read while the machine
 // applies further entries.
@@ -37,4 +46,161 @@ type Image interface {
 	// PatchDeadline returns the Unix time in ms at which the old value expires in the target, and by which the
 	// commands of [Image.Patch] must therefore have run. 0 means no limit.
 	PatchDeadline(c *Change) int64
+}
+
+// Key is what an image knows of a key.
+type Key struct {
+	Value   object.Value
+	Expiry  expiry.Time
+	Version uint64
+	Held    bool
+}
+
+type image struct {
+	key   Key
+	taken expiry.Instant
+}
+
+// NewImage returns the image of a key at the time now.
+//
+//go:noinline
+func NewImage(k Key, now expiry.Instant) Image { return &image{k, now} }
+
+func (i *image) Type() string { return i.key.Value.Kind().String() }
+
+func (i *image) Len() int {
+	if i.key.Value.IsString() {
+		return len(i.key.Value.Str())
+	}
+	return i.key.Value.Object().Len()
+}
+
+func (i *image) Bytes() int64 { return i.key.Value.Bytes() }
+
+func (i *image) Version() uint64 { return i.key.Version }
+
+func (i *image) ExpireAt() int64 {
+	if i.key.Expiry == 0 {
+		return 0
+	}
+	return i.taken.UnixOf(i.key.Expiry)
+}
+
+func (i *image) Held() bool { return i.key.Held }
+
+func (i *image) Elements() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		switch o := i.key.Value.Object().(type) {
+		case nil:
+			yield(i.key.Value.Str(), "")
+		case object.List:
+			o.Each(0, func(_ int, element string) bool { return yield(element, "") })
+		case object.Set:
+			o.Each(func(member string) bool { return yield(member, "") })
+		case object.Hash:
+			o.Each(yield)
+		case object.ZSet:
+			o.Each(func(m object.Member) bool { return yield(m.Name, numeric.FormatScore(m.Score)) })
+		case *stream.Stream:
+			o.Each(streamid.ID{}, streamid.Max, func(e stream.Entry) bool {
+				for _, text := range append([]string{e.ID.String()}, e.Elems()...) {
+					if !yield(text, "") {
+						return false
+					}
+				}
+				return true
+			})
+		}
+	}
+}
+
+func (i *image) Build(key string) iter.Seq[[]any] {
+	return func(yield func([]any) bool) {
+		if i.key.Value.IsString() {
+			i.buildString(key, yield)
+			return
+		}
+		b := builder{key: key, yield: yield}
+		if s, ok := i.key.Value.Object().(*stream.Stream); ok {
+			p := patch{builder: b, left: math.MaxInt}
+			p.stream(nil, s)
+			p.flush()
+			return
+		}
+		for element, value := range i.Elements() {
+			switch i.key.Value.Kind() {
+			case object.KindList:
+				b.add("RPUSH", element)
+			case object.KindSet:
+				b.add("SADD", element)
+			case object.KindHash:
+				b.add("HSET", element, value)
+			case object.KindZSet:
+				b.add("ZADD", value, element)
+			}
+			if b.stopped {
+				return
+			}
+		}
+		b.flush()
+	}
+}
+
+// Size limits for the commands that Build generates, because each one blocks the target Redis while it runs.
+const (
+	MaxCommandBytes    = 64 << 10
+	MaxCommandElements = 512
+	MaxCommandString   = 128 << 10 // bytes per string command; cheap for Redis, but the network may be slow
+)
+
+func (i *image) buildString(key string, yield func([]any) bool) {
+	name, rest := "SET", i.key.Value.Str()
+	for {
+		n := min(len(rest), MaxCommandString)
+		if !yield([]any{name, key, rest[:n]}) {
+			return
+		}
+		if name, rest = "APPEND", rest[n:]; rest == "" {
+			return
+		}
+	}
+}
+
+// builder batches elements into commands.
+type builder struct {
+	key     string
+	yield   func([]any) bool
+	stopped bool // yield has returned false
+
+	command  []any
+	elements int
+	bytes    int
+}
+
+// add appends the arguments for one element to the current command, or starts a new command with the given
+// name.
+func (b *builder) add(name string, args ...string) {
+	size := 0
+	for _, a := range args {
+		size += len(a)
+	}
+	if b.elements == MaxCommandElements || b.elements > 0 && (b.bytes+size > MaxCommandBytes || b.command[0] != name) {
+		b.flush()
+	}
+	if b.elements == 0 {
+		b.command = append(b.command, name, b.key)
+	}
+	for _, a := range args {
+		b.command = append(b.command, a)
+	}
+	b.elements++
+	b.bytes += size
+}
+
+// flush yields the current command.
+func (b *builder) flush() {
+	if b.elements > 0 && !b.stopped {
+		b.stopped = !b.yield(b.command)
+	}
+	b.command, b.elements, b.bytes = nil, 0, 0
 }

@@ -31,7 +31,7 @@ const (
 	Quicklist    = 18
 	Stream2      = 19 // stream format of Redis 7.0
 	Stream3      = 21 // stream format of Redis 7.2 to 8.4
-	Stream4      = 26 // stream format of Redis 8.6: see [OlderStream]
+	Stream4      = 26 // stream format of Redis 8.6: see [RestorableStream]
 	Stream5      = 27 // stream format of Redis 8.8
 	Function     = 0xf5
 )

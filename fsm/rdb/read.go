@@ -53,6 +53,15 @@ func (r *Reader) Length() (n uint64, encoded bool) {
 	return binary.BigEndian.Uint64(b[:]), false
 }
 
+// Number is like Length where no string encoding can occur.
+func (r *Reader) Number() uint64 {
+	n, _ := r.Length()
+	return n
+}
+
+// Failed returns r.Bad.
+func (r *Reader) Failed() bool { return r.Bad }
+
 // Count reads an element count, and checks it against the remaining bytes.
 func (r *Reader) Count() uint64 {
 	n, encoded := r.Length()
@@ -76,8 +85,7 @@ func (r *Reader) Text() string {
 	case n == 2:
 		return strconv.Itoa(int(int32(r.Uint(4))))
 	case n == 3:
-		packed, _ := r.Length()
-		whole, _ := r.Length()
+		packed, whole := r.Number(), r.Number()
 		return string(r.LZF(r.Bytes(packed), whole))
 	}
 	r.Bad = true
@@ -151,8 +159,7 @@ func (r *Reader) WalkIntset(b []byte, visit func(string)) {
 // Quicklist reads the nodes of a list. A node is a single element or a listpack.
 func (r *Reader) Quicklist() (list []string) {
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
-		container, _ := r.Length()
-		switch s := r.Text(); container {
+		switch container, s := r.Number(), r.Text(); container {
 		case Plain:
 			list = append(list, s)
 		case Packed:

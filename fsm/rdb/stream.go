@@ -2,121 +2,276 @@ package rdb
 
 import (
 	"encoding/binary"
+	"fmt"
+	"maps"
+	"math/bits"
 	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/streamid"
 )
 
-// OlderStream returns a dump without its trailer, converting a stream of Redis 8.6, Valkey 9.1 or later to the 7.2
-// format that phonond reads. Other values and unparsable streams are unchanged.
+// Source is what [ReadStream] reads from: a [Reader], or a file. Once it has failed, it returns zero values.
+type Source interface {
+	// Number reads a number in the encoding of lengths.
+	Number() uint64
+	// Count reads the number of elements that follow.
+	Count() uint64
+	// Uint reads a little-endian number of n bytes.
+	Uint(n int) uint64
+	// Text reads a string.
+	Text() string
+	// Failed reports whether a read has failed.
+	Failed() bool
+}
+
+// Stream is the part of a stream that follows the nodes with its entries.
+type Stream struct {
+	Length                  uint64
+	Last, First, MaxDeleted streamid.ID
+	Added                   uint64 // number of entries ever added
+	Groups                  []Group
+}
+
+// Group is a consumer group.
+type Group struct {
+	Name      string
+	Last      streamid.ID
+	Read      int64 // the entries-read counter, which [Stream1] lacks
+	Pending   []PendingEntry
+	Consumers []Consumer
+	released  []streamid.ID // pending entries that XNACK has taken from their consumers
+}
+
+// PendingEntry is an entry that was delivered and not acknowledged.
+type PendingEntry struct {
+	ID        streamid.ID
+	At, Count int64 // time of the last delivery in Unix ms, and number of deliveries
+}
+
+// Consumer is a member of a [Group], with the ids of its pending entries.
+type Consumer struct {
+	Name         string
+	Seen, Active int64 // Unix ms; Active exists from [Stream3]
+	IDs          []streamid.ID
+}
+
+// ReadStream parses a stream of any RDB type. For each node it reads the master id and calls node, which must read the
+// string that holds the listpack: see [ParseNode]. It does not check that the parts are consistent.
+func ReadStream(r Source, rdbType byte, node func(master string)) (s Stream) {
+	repeat := func(read func()) {
+		for n := r.Count(); n > 0 && !r.Failed(); n-- {
+			read()
+		}
+	}
+	id := func() streamid.ID { return streamid.ID{Ms: r.Number(), Seq: r.Number()} }
+	rawID := func() streamid.ID {
+		return streamid.ID{Ms: bits.ReverseBytes64(r.Uint(8)), Seq: bits.ReverseBytes64(r.Uint(8))}
+	}
+	repeat(func() { node(r.Text()) })
+	s.Length, s.Last = r.Number(), id()
+	if s.Added = s.Length; rdbType >= Stream2 {
+		s.First, s.MaxDeleted, s.Added = id(), id(), r.Number()
+	}
+	repeat(func() {
+		g := Group{Name: r.Text(), Last: id()}
+		if rdbType >= Stream2 {
+			g.Read = int64(r.Number())
+		}
+		repeat(func() { g.Pending = append(g.Pending, PendingEntry{rawID(), int64(r.Uint(8)), int64(r.Number())}) })
+		repeat(func() {
+			c := Consumer{Name: r.Text(), Seen: int64(r.Uint(8))}
+			if rdbType >= Stream3 {
+				c.Active = int64(r.Uint(8))
+			}
+			repeat(func() { c.IDs = append(c.IDs, rawID()) })
+			g.Consumers = append(g.Consumers, c)
+		})
+		if rdbType >= Stream5 {
+			repeat(func() { g.released = append(g.released, rawID()) })
+		}
+		s.Groups = append(s.Groups, g)
+	})
+	if rdbType >= Stream4 { // skip the state of XADD ... IDMP: two settings, the ids by producer, and two counters
+		r.Number()
+		r.Number()
+		repeat(func() {
+			r.Text()
+			repeat(func() { r.Text(); id() })
+		})
+		r.Number()
+		r.Number()
+	}
+	return s
+}
+
+// Unowned returns the ids of the pending entries that no consumer has. It fails if a consumer has an entry that is not
+// pending, or that another has too.
+func (g *Group) Unowned() (ids []streamid.ID, err error) {
+	free := make(map[streamid.ID]bool, len(g.Pending))
+	for _, p := range g.Pending {
+		free[p.ID] = true
+	}
+	for _, c := range append(slices.Clip(g.Consumers), Consumer{IDs: g.released}) {
+		for _, id := range c.IDs {
+			if !free[id] {
+				return nil, fmt.Errorf("a consumer has the entry %v, which is not pending", id)
+			}
+			delete(free, id)
+		}
+	}
+	return slices.AppendSeq(slices.Clone(g.released), maps.Keys(free)), nil
+}
+
+// RawID returns an id as 16 big-endian bytes, the form of a node's master id.
+func RawID(id streamid.ID) string {
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, id.Ms), id.Seq))
+}
+
+// Stream writes what follows the nodes of a stream whose type is at most [Stream3].
+func (w *Writer) Stream(s *Stream, rdbType byte) {
+	numbers := func(list ...uint64) {
+		for _, n := range list {
+			w.Length(n)
+		}
+	}
+	numbers(s.Length, s.Last.Ms, s.Last.Seq)
+	if rdbType >= Stream2 {
+		numbers(s.First.Ms, s.First.Seq, s.MaxDeleted.Ms, s.MaxDeleted.Seq, s.Added)
+	}
+	w.Length(uint64(len(s.Groups)))
+	for _, g := range s.Groups {
+		w.Text(g.Name)
+		if numbers(g.Last.Ms, g.Last.Seq); rdbType >= Stream2 {
+			w.Length(uint64(g.Read))
+		}
+		w.Length(uint64(len(g.Pending)))
+		for _, p := range g.Pending {
+			w.B = binary.LittleEndian.AppendUint64(append(w.B, RawID(p.ID)...), uint64(p.At))
+			w.Length(uint64(p.Count))
+		}
+		w.Length(uint64(len(g.Consumers)))
+		for _, c := range g.Consumers {
+			w.Text(c.Name)
+			if w.B = binary.LittleEndian.AppendUint64(w.B, uint64(c.Seen)); rdbType >= Stream3 {
+				w.B = binary.LittleEndian.AppendUint64(w.B, uint64(c.Active))
+			}
+			w.Length(uint64(len(c.IDs)))
+			for _, id := range c.IDs {
+				w.B = append(w.B, RawID(id)...)
+			}
+		}
+	}
+}
+
+// Flags of an entry in a node's listpack.
+const (
+	entryDeleted    = 1
+	EntrySameFields = 2 // the entry has the node's field names
+)
+
+// Node is a run of a stream's entries.
+type Node struct {
+	Names   []string // the field names that entries may share
+	Deleted int64    // number of deleted entries, which Entries omits
+	Entries []Entry
+}
+
+// Entry is an entry of a [Node].
+type Entry struct {
+	ID         streamid.ID
+	SameFields bool     // the entry has the node's field names
+	Texts      []string // its values if SameFields is set, and otherwise alternating names and values
+}
+
+// ParseNode decodes the elements of a node's listpack, whose ids are relative to master. It does not check their order.
+func ParseNode(master string, elems []string) (node Node, ok bool) {
+	if len(master) != 16 {
+		return node, false
+	}
+	ms, seq, ok := binary.BigEndian.Uint64([]byte(master)), binary.BigEndian.Uint64([]byte(master[8:])), true
+	take := func(n int64) (taken []string) {
+		if ok = ok && n >= 0 && n <= int64(len(elems)); ok {
+			taken, elems = elems[:n], elems[n:]
+		}
+		return taken
+	}
+	integer := func() int64 {
+		n, err := strconv.ParseInt(strings.Join(take(1), ""), 10, 64)
+		ok = ok && err == nil
+		return n
+	}
+	integer() // the number of entries
+	node.Deleted, node.Names = integer(), take(integer())
+	integer() // a terminator
+	for ok && len(elems) > 0 {
+		flags, n := integer(), int64(len(node.Names))
+		e := Entry{ID: streamid.ID{Ms: ms + uint64(integer()), Seq: seq + uint64(integer())}, SameFields: flags&EntrySameFields != 0}
+		if !e.SameFields {
+			fields := integer()
+			n, ok = 2*fields, ok && fields > 0
+		}
+		e.Texts = take(n)
+		integer() // the entry's number of elements, with which Redis iterates backwards
+		if flags&entryDeleted == 0 {
+			node.Entries = append(node.Entries, e)
+		}
+	}
+	return node, ok
+}
+
+// RestorableStream returns the dump of a stream without its trailer, in a form that RESTORE in phonond accepts. Other
+// values, and streams that it cannot parse, are unchanged.
 //
-// The conversion drops the ids for idempotent producers. Entries released by XNACK have no consumer, and are
-// assigned to the group's first one so that XAUTOCLAIM finds them.
-func OlderStream(dump []byte) []byte {
+// It converts the formats of Redis 8.6, Valkey 9.1 and later to that of Redis 7.2, which drops the ids for idempotent
+// producers. It also corrects the inconsistencies that Redis tolerates: a wrong length, a last id before the last entry,
+// nodes without entries, and pending entries without a consumer. Those go to the group's first consumer, so that
+// XAUTOCLAIM finds them.
+func RestorableStream(dump []byte) []byte {
 	value := dump[:max(len(dump)-TrailerLen, 0)]
 	if len(value) == 0 || !slices.Contains([]byte{Stream1, Stream2, Stream3, Stream4, Stream5}, value[0]) {
 		return value
 	}
-	s := streamCopier{Reader: Reader{B: value[1:]}, Writer: Writer{B: []byte{min(value[0], Stream3)}}}
-	s.repeat(s.node)
-	if value[0] <= Stream3 {
-		s.Writer.B = append(s.Writer.B, s.Reader.B...)
-	} else {
-		s.lengths(8) // copy the entry count, three ids, and the count of entries ever added
-		s.repeat(func() { s.group(value[0] == Stream5) })
+	var nodes Writer
+	var kept, length uint64
+	var newest streamid.ID
+	r := &Reader{B: value[1:]}
+	s := ReadStream(r, value[0], func(master string) {
+		stored := r.B
+		listpack := []byte(r.Text())
+		older := OlderListpack(listpack)
+		node, ok := ParseNode(master, r.Listpack(string(older)))
+		if r.Bad = r.Bad || !ok; len(node.Entries) == 0 {
+			return
+		}
+		kept, length, newest = kept+1, length+uint64(len(node.Entries)), node.Entries[len(node.Entries)-1].ID
+		if nodes.Text(master); len(older) == len(listpack) {
+			nodes.B = append(nodes.B, stored[:len(stored)-len(r.B)]...) // it stays compressed
+		} else {
+			nodes.Text(string(older))
+		}
+	})
+	if s.Length, s.Added = length, max(s.Added, length); s.Last.Before(newest) {
+		s.Last = newest
 	}
-	if s.Bad {
+	for i := range s.Groups {
+		g := &s.Groups[i]
+		unowned, err := g.Unowned()
+		if r.Bad = r.Bad || err != nil; len(unowned) == 0 {
+			continue
+		}
+		if len(g.Consumers) == 0 {
+			g.Consumers = []Consumer{{Name: "nobody"}}
+		}
+		g.Consumers[0].IDs = append(unowned, g.Consumers[0].IDs...)
+	}
+	if r.Bad || len(r.B) > 0 {
 		return value
 	}
-	return s.Writer.B
+	w := Writer{B: []byte{min(value[0], Stream3)}}
+	w.Length(kept)
+	w.B = append(w.B, nodes.B...)
+	w.Stream(&s, w.B[0])
+	return w.B
 }
-
-// streamCopier copies parts of an RDB-encoded stream from its input to its output.
-type streamCopier struct {
-	Reader
-	Writer
-}
-
-// copy copies the bytes that read consumes.
-func (s *streamCopier) copy(read func()) {
-	from := s.Reader.B
-	read()
-	s.Writer.B = append(s.Writer.B, from[:len(from)-len(s.Reader.B)]...)
-}
-
-// repeat copies a count n, and calls f n times.
-func (s *streamCopier) repeat(f func()) {
-	n := uint64(0)
-	s.copy(func() { n = s.Count() })
-	for ; n > 0 && !s.Bad; n-- {
-		f()
-	}
-}
-
-// node copies an id and a listpack, which stays compressed unless it needs conversion.
-func (s *streamCopier) node() {
-	s.texts(1)
-	start := len(s.Writer.B)
-	var listpack []byte
-	s.copy(func() { listpack = []byte(s.Reader.Text()) })
-	if older := OlderListpack(listpack); len(older) != len(listpack) {
-		s.Writer.B = s.Writer.B[:start]
-		s.Writer.Text(string(older))
-	}
-}
-
-func (s *streamCopier) texts(n int) {
-	s.copy(func() {
-		for range n {
-			s.Reader.Text()
-		}
-	})
-}
-
-func (s *streamCopier) lengths(n int) {
-	s.copy(func() {
-		for range n {
-			s.Reader.Length()
-		}
-	})
-}
-
-const rawID = 16 // size of a binary stream id, in bytes
-
-// streamConsumer is a consumer of a group with the ids of its entries.
-type streamConsumer struct {
-	name         string
-	seen, active uint64 // seen time and active time, Unix ms
-	ids          []byte
-}
-
-// group copies a consumer group. If nacks is true, the input also lists pending entries without a consumer.
-func (s *streamCopier) group(nacks bool) {
-	s.texts(1)
-	s.lengths(3) // copy the last delivered id and the entries-read counter
-	s.repeat(func() {
-		s.copy(func() { s.Bytes(rawID + 8) })
-		s.lengths(1)
-	})
-	var consumers []streamConsumer
-	for n := s.Count(); n > 0 && !s.Bad; n-- {
-		consumers = append(consumers, streamConsumer{s.Reader.Text(), s.Uint(8), s.Uint(8), s.ids()})
-	}
-	if nacks {
-		if free := s.ids(); len(free) > 0 {
-			if len(consumers) == 0 {
-				consumers = []streamConsumer{{name: "nobody"}}
-			}
-			consumers[0].ids = append(free[:len(free):len(free)], consumers[0].ids...)
-		}
-	}
-	s.Writer.Length(uint64(len(consumers)))
-	for _, c := range consumers {
-		s.Writer.Text(c.name)
-		s.Writer.B = binary.LittleEndian.AppendUint64(s.Writer.B, c.seen)
-		s.Writer.B = binary.LittleEndian.AppendUint64(s.Writer.B, c.active)
-		s.Writer.Length(uint64(len(c.ids) / rawID))
-		s.Writer.B = append(s.Writer.B, c.ids...)
-	}
-}
-
-// ids reads a count and that many raw ids.
-func (s *streamCopier) ids() []byte { return s.Bytes(s.Count() * rawID) }

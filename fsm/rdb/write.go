@@ -99,6 +99,7 @@ func backBytes(size int) int {
 	return 5
 }
 
+// Finish returns the listpack.
 func (w *ListpackWriter) Finish() []byte {
 	w.b = append(w.b, 0xff)
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)))

@@ -308,7 +308,7 @@ var rdbTypes = map[string]struct{ redis, phonond byte }{
 // dump returns the value in the format of DUMP and RESTORE.
 func (v value) dump(phonond bool) []byte {
 	if v.kind == "stream" {
-		w := rdb.Writer{B: rdbfile.RepairStream(rdb.OlderStream([]byte(v.dumped)))}
+		w := rdb.Writer{B: rdb.RestorableStream([]byte(v.dumped))}
 		return w.Seal(rdb.OldVersion)
 	}
 	rdbType := rdbTypes[v.kind].redis

@@ -30,9 +30,6 @@ type decoder struct {
 
 	progress func() error // if not nil, it is called after every progressBytes
 	reported int64        // the offset at its last call
-
-	repairing bool // patches are collected, for RepairStream
-	patches   []patch
 }
 
 const cutShort = "the file is cut short"
@@ -47,6 +44,9 @@ func (f *File) decoder(from, end int64) *decoder {
 	in := bufio.NewReaderSize(io.NewSectionReader(f.r, from, end-from), int(min(end-from, 64<<10)))
 	return &decoder{f: f, in: in, offset: from, end: end, selected: from}
 }
+
+// Failed reports whether reading has stopped.
+func (d *decoder) Failed() bool { return d.err != nil }
 
 // fail records a defect of the current field, unless there was an error before.
 func (d *decoder) fail(format string, args ...any) {
@@ -94,7 +94,7 @@ func (d *decoder) fits(n uint64) bool {
 	return d.err == nil
 }
 
-func (d *decoder) byte() byte { return byte(d.uint(1)) }
+func (d *decoder) byte() byte { return byte(d.Uint(1)) }
 
 // fixed returns the next n bytes, at most 8, padded with zeros.
 func (d *decoder) fixed(n int) (b [8]byte) {
@@ -107,8 +107,8 @@ func (d *decoder) fixed(n int) (b [8]byte) {
 	return b
 }
 
-// uint reads a little-endian number of n bytes, at most 8.
-func (d *decoder) uint(n int) uint64 {
+// Uint reads a little-endian number of n bytes, at most 8.
+func (d *decoder) Uint(n int) uint64 {
 	b := d.fixed(n)
 	return binary.LittleEndian.Uint64(b[:])
 }
@@ -161,8 +161,8 @@ func (d *decoder) lengthOrEncoding() (n uint64, encoded bool) {
 	return 0, false
 }
 
-// length reads a number in the encoding of lengths.
-func (d *decoder) length() uint64 {
+// Number reads a number in the encoding of lengths.
+func (d *decoder) Number() uint64 {
 	n, encoded := d.lengthOrEncoding()
 	if encoded {
 		d.fail("invalid length")
@@ -172,13 +172,13 @@ func (d *decoder) length() uint64 {
 
 func (d *decoder) skipLengths(n int) {
 	for range n {
-		d.length()
+		d.Number()
 	}
 }
 
-// count reads a number of elements, each of which takes at least a byte.
-func (d *decoder) count() uint64 {
-	if n := d.length(); d.fits(n) {
+// Count reads a number of elements, each of which takes at least a byte.
+func (d *decoder) Count() uint64 {
+	if n := d.Number(); d.fits(n) {
 		return n
 	}
 	return 0
@@ -192,7 +192,7 @@ type text struct {
 
 func textOf(s string) text { return text{s, int64(len(s))} }
 
-func (d *decoder) text() string { return d.textUpTo(math.MaxInt64).s }
+func (d *decoder) Text() string { return d.textUpTo(math.MaxInt64).s }
 
 func (d *decoder) textUpTo(limit int64) text {
 	b, n := d.bytesUpTo(limit)
@@ -218,10 +218,10 @@ func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 		return d.bytes(n), int64(n)
 	case n < lzf:
 		width := 1 << n
-		b := strconv.AppendInt(nil, signed(d.uint(width), width), 10)
+		b := strconv.AppendInt(nil, signed(d.Uint(width), width), 10)
 		return b, int64(len(b))
 	case n == lzf:
-		packed, whole := d.count(), d.length()
+		packed, whole := d.Count(), d.Number()
 		var r rdb.Reader
 		var b []byte
 		if d.mark = start; whole > uint64(limit) {
@@ -251,7 +251,7 @@ func signed(n uint64, width int) int64 {
 func (d *decoder) skipLZF(n uint64) (whole uint64) {
 	end := d.offset + int64(n)
 	for d.offset < end && d.err == nil {
-		c := d.uint(1)
+		c := d.Uint(1)
 		if c < 32 {
 			d.skip(c + 1)
 			whole += c + 1
@@ -259,9 +259,9 @@ func (d *decoder) skipLZF(n uint64) (whole uint64) {
 		}
 		size := c >> 5
 		if size == 7 {
-			size += d.uint(1)
+			size += d.Uint(1)
 		}
-		if back := (c&31)<<8 | d.uint(1); back >= whole && d.offset <= end {
+		if back := (c&31)<<8 | d.Uint(1); back >= whole && d.offset <= end {
 			d.skip(uint64(end - d.offset))
 			return 0
 		}

@@ -185,7 +185,7 @@ func (f *File) readHeader() error {
 func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 	end, stored := d.offset, uint64(0)
 	if f.version >= checksumSince {
-		if stored = d.uint(8); d.err != nil {
+		if stored = d.Uint(8); d.err != nil {
 			return d.err
 		}
 	}
@@ -272,12 +272,12 @@ func (d *decoder) next() (*Entry, bool) {
 		case d.err != nil, op == opEOF:
 			return nil, false
 		case op == opExpireMs:
-			expires = int64(d.uint(8))
+			expires = int64(d.Uint(8))
 		case op == opExpire:
-			expires = int64(int32(d.uint(4))) * 1000
+			expires = int64(int32(d.Uint(4))) * 1000
 		case op == opSelectDB:
 			d.selected = d.mark
-			db := d.length()
+			db := d.Number()
 			if d.db = int(db); db > math.MaxInt32 {
 				d.fail("invalid database number %d", db)
 			}
@@ -317,29 +317,29 @@ func (d *decoder) readRecord(op byte) {
 			d.f.Shard = true
 		}
 	case rdb.Function:
-		if code := d.text(); d.checking {
+		if code := d.Text(); d.checking {
 			d.f.Libraries = append(d.f.Libraries, code)
 		}
 	case opFunctionPreGA:
 		d.fail("a function has the format of a release candidate of Redis 7.0: import from the running server")
 	case opModuleAux:
-		d.noteModule(moduleName(d.length()>>10, 9))
+		d.noteModule(moduleName(d.Number()>>10, 9))
 		d.skipModuleData()
 	case opKeyMeta:
 		if d.f.valkey {
 			d.fail("the file was saved during a slot migration, and has only some keys of those slots: save it again afterwards")
 		}
-		for n := d.count(); n > 0 && d.err == nil; n-- {
-			d.noteModule(moduleName(d.uint(4)>>8, 4))
+		for n := d.Count(); n > 0 && d.err == nil; n-- {
+			d.noteModule(moduleName(d.Uint(4)>>8, 4))
 			d.skipModuleData()
 		}
 	case opTemplate:
 		if d.f.valkey {
 			d.fail("unknown opcode %d", op)
 		}
-		id := d.length()
+		id := d.Number()
 		var fields []text
-		for n := d.count(); n > 0 && d.err == nil; n-- {
+		for n := d.Count(); n > 0 && d.err == nil; n-- {
 			fields = append(fields, d.textUpTo(math.MaxInt64))
 		}
 		if _, twice := d.f.templates[id]; d.checking && twice {

@@ -170,7 +170,7 @@ func TestBothFormsOfBackLengthAreRead(t *testing.T) {
 			if err != nil || !slices.Equal(got[1:], []string{"body", value, "flag", "y"}) {
 				t.Errorf("size %d: elements %.20q, %v", size, got, err)
 			}
-			if dump, err := f.Dump(e); err != nil || string(rdb.OlderStream(dump)) != "\x0f"+stream(older) {
+			if dump, err := f.Dump(e); err != nil || string(rdb.RestorableStream(dump)) != "\x0f"+stream(older) {
 				t.Errorf("size %d: the payload for RESTORE differs from that of an earlier server: %v", size, err)
 			}
 		}
@@ -343,7 +343,7 @@ func FuzzFile(f *testing.F) {
 				if err := errors.Join(err, err2); err != nil || e.Size <= maxInline && !slices.Equal(walked, e.Elements) {
 					t.Fatalf("%+v: walked %q, %v", e, walked, err)
 				}
-				if e.Type == "stream" && RepairStream(rdb.OlderStream(dump))[0] > rdb.Stream3 {
+				if e.Type == "stream" && rdb.RestorableStream(dump)[0] > rdb.Stream3 {
 					t.Fatalf("%+v: the stream is not converted", e)
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/rdb"
+	"phonond/fsm/streamid"
 )
 
 // The types that RESTORE does not read. Package rdb has the others.
@@ -36,7 +37,7 @@ const (
 
 func (d *decoder) readEntry(rdbType byte, expires int64) *Entry {
 	start := d.mark
-	e := &Entry{Key: d.text(), Expires: expires, DB: d.db, rdbType: rdbType, asOf: d.asOf}
+	e := &Entry{Key: d.Text(), Expires: expires, DB: d.db, rdbType: rdbType, asOf: d.asOf}
 	e.Size, e.value = keyOverhead+int64(len(e.Key)), d.offset
 	d.entry, d.mark = e, start
 	d.readValue(rdbType)
@@ -99,7 +100,7 @@ func (d *decoder) emitMember(parts ...text) {
 
 // repeat reads a count, and calls read that many times.
 func (d *decoder) repeat(read func()) {
-	for n := d.count(); n > 0 && d.err == nil; n-- {
+	for n := d.Count(); n > 0 && d.err == nil; n-- {
 		read()
 	}
 }
@@ -141,7 +142,7 @@ func (d *decoder) readValue(rdbType byte) {
 		e.Type = "array"
 		d.skipArray()
 	case typeModule:
-		e.Type = moduleName(d.length()>>10, 9)
+		e.Type = moduleName(d.Number()>>10, 9)
 		d.skipModuleData()
 	case typeModulePreGA:
 		d.fail("a module value has the format of a release candidate of Redis 4.0: import from the running server")
@@ -159,7 +160,7 @@ func (d *decoder) readValkeyValue(rdbType byte) {
 		d.failType(rdbType)
 	}
 	d.entry.Type = "hash"
-	d.repeat(func() { d.emitField(d.element(), d.element(), int64(d.uint(8))) })
+	d.repeat(func() { d.emitField(d.element(), d.element(), int64(d.Uint(8))) })
 }
 
 // readMembers reads a list or a set.
@@ -178,7 +179,7 @@ func (d *decoder) readMembers(rdbType byte) {
 		d.repeat(func() { d.unpack(ziplist, 1, member) })
 	case rdb.Quicklist:
 		d.repeat(func() {
-			switch container := d.length(); container {
+			switch container := d.Number(); container {
 			case rdb.Plain:
 				d.emitMember(d.element())
 			case rdb.Packed:
@@ -196,7 +197,7 @@ func (d *decoder) readZSet(rdbType byte) {
 	case rdb.ZSetText:
 		d.repeat(func() { d.emitScored(d.element(), d.textScore()) })
 	case rdb.ZSet:
-		d.repeat(func() { d.emitScored(d.element(), math.Float64frombits(d.uint(8))) })
+		d.repeat(func() { d.emitScored(d.element(), math.Float64frombits(d.Uint(8))) })
 	case typeZSetZiplist:
 		d.unpack(ziplist, 2, member)
 	case rdb.ZSetListpack:
@@ -206,7 +207,7 @@ func (d *decoder) readZSet(rdbType byte) {
 
 // textScore reads a score in the format of Redis before 4.0.
 func (d *decoder) textScore() float64 {
-	switch n := d.uint(1); n {
+	switch n := d.Uint(1); n {
 	case 253:
 		return math.NaN()
 	case 254:
@@ -259,11 +260,11 @@ func (d *decoder) readExpiringHash(rdbType byte) {
 	}
 	base := int64(0)
 	if rdbType == typeHashExpiry || rdbType == typeListpackExpiry {
-		base = int64(d.uint(8)) - 1 // the earliest expiry time is stored as 1
+		base = int64(d.Uint(8)) - 1 // the earliest expiry time is stored as 1
 	}
 	if rdbType == typeHashExpiry || rdbType == typeHashExpiryPreGA {
 		d.repeat(func() {
-			expires := expiry(int64(d.length()), base)
+			expires := expiry(int64(d.Number()), base)
 			d.emitField(d.element(), d.element(), expires)
 		})
 		return
@@ -291,7 +292,7 @@ func (d *decoder) readTemplateHash(rdbType byte) {
 		return d.f.templates[id]
 	}
 	if rdbType == typeHashTemplate {
-		for _, field := range template(d.length()) {
+		for _, field := range template(d.Number()) {
 			d.emitMember(field, d.element())
 		}
 		return
@@ -320,19 +321,54 @@ func (d *decoder) integer(s string) int64 {
 	return n
 }
 
+// readStream emits the entries of a stream, and checks its consumer groups. It tolerates what [rdb.RestorableStream]
+// corrects.
+func (d *decoder) readStream(rdbType byte) {
+	var last streamid.ID
+	s := rdb.ReadStream(d, rdbType, func(master string) {
+		var elems []string
+		d.unpack(listpack, 1, func(s []string) { elems = append(elems, s[0]) })
+		node, ok := rdb.ParseNode(master, elems)
+		if !ok {
+			d.reject("invalid stream entry")
+			return
+		}
+		for _, e := range node.Entries {
+			if !last.Before(e.ID) {
+				d.reject("the ids of a stream do not increase")
+			}
+			last = e.ID
+			d.entry.Length++
+			d.emit(textOf(e.ID.String()))
+			for i, s := range e.Texts {
+				if e.SameFields {
+					d.emit(textOf(node.Names[i]))
+				}
+				d.entry.Content += int64(len(s)) + 1 // with its length
+				d.emit(textOf(s))
+			}
+		}
+	})
+	for _, g := range s.Groups {
+		if _, err := g.Unowned(); err != nil {
+			d.reject("%v", err)
+		}
+	}
+}
+
 func (d *decoder) skipArray() {
-	n := d.count()
-	if hasCursor := d.length(); hasCursor != 0 {
-		d.length()
+	n := d.Count()
+	if hasCursor := d.Number(); hasCursor != 0 {
+		d.Number()
 	}
 	for ; n > 0 && d.err == nil; n-- {
 		const long, integer, float, short = 0, 1, 2, 3
-		d.length() // the index
-		switch tag := d.length(); tag {
+		d.Number() // the index
+		switch tag := d.Number(); tag {
 		case long, short:
 			d.bytesUpTo(0)
 		case integer, float:
-			d.uint(8)
+			d.Uint(8)
 		default:
 			d.fail("unknown array element type %d", tag)
 		}
@@ -343,15 +379,15 @@ func (d *decoder) skipArray() {
 func (d *decoder) skipModuleData() {
 	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
 	for d.err == nil {
-		switch tag := d.length(); tag {
+		switch tag := d.Number(); tag {
 		case end:
 			return
 		case signed, unsigned:
-			d.length()
+			d.Number()
 		case float:
-			d.uint(4)
+			d.Uint(4)
 		case double:
-			d.uint(8)
+			d.Uint(8)
 		case text:
 			d.bytesUpTo(0)
 		default:

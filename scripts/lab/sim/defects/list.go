@@ -25,7 +25,7 @@ var typical = []Defect{
 		Sign: Anomaly + `|` + diverged,
 		File: "fsm/format_snapshot.go",
 		Edits: []Edit{
-			{"e.uvarint(uint64(o.done.Len()))", "e.uvarint(0)"},
+			{"e.Uvarint(uint64(o.done.Len()))", "e.Uvarint(0)"},
 			{"o.done.Scan(func(seq uint64, replies []resp.Value) bool {", "o.done.Scan(func(seq uint64, replies []resp.Value) bool {\nif true {\nreturn false\n}"},
 		},
 	},
@@ -69,7 +69,7 @@ var typical = []Defect{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
 		Sign:  Anomaly + `|` + diverged,
 		File:  "fsm/apply_clock.go",
-		Edits: []Edit{{"m.instant().passed(e.more.expiry) }", "(instant{m.clock + localTime().UnixMilli() - m.wall, m.wall}).passed(e.more.expiry) }"}},
+		Edits: []Edit{{"m.instant().Passed(e.more.expiry) }", "(expiry.Instant{Clock: m.clock + localTime().UnixMilli() - m.wall, Wall: m.wall}).Passed(e.more.expiry) }"}},
 		Decls: "var localTime = time.Now",
 	},
 	{
@@ -77,8 +77,8 @@ var typical = []Defect{
 		Sign: Anomaly + `|` + diverged,
 		File: "fsm/cmd_list.go",
 		Edits: []Edit{{
-			"	for _, element := range args[2:] {\n		l.push(at, string(element))\n	}\n",
-			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.push(at, string(element))\n	}\n",
+			"	for _, element := range args[2:] {\n		l.Push(at, string(element))\n	}\n",
+			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.Push(at, string(element))\n	}\n",
 		}},
 	},
 	{
@@ -167,7 +167,7 @@ var typical = []Defect{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
 		Sign:     queueAnomaly,
 		File:     "fsm/cmd_stream_pending.go",
-		Edits:    []Edit{{"	if g.last.before(o.last) {\n", "	if g.last != o.last {\n"}},
+		Edits:    []Edit{{"	if g.Last.Before(o.last) {\n", "	if g.Last != o.last {\n"}},
 		Workload: "streams",
 	},
 	{
@@ -180,7 +180,7 @@ var typical = []Defect{
 	{
 		Name: "release-any-token", What: "LOCK.RELEASE ignores the fencing token",
 		File:     "fsm/coord_lock_commands.go",
-		Edits:    []Edit{{"	return l, l.holders.byToken(n), lost\n", "	_ = n\n	return l, l.holders.last(), lost\n"}},
+		Edits:    []Edit{{"	return l, l.holders.ByToken(n), lost\n", "	_ = n\n	return l, l.holders.Last(), lost\n"}},
 		Workload: "locks",
 	},
 	{
@@ -204,7 +204,7 @@ var typical = []Defect{
 	{
 		Name: "asked-again-is-new", What: "an owner that reacquires its lock gets a new token",
 		File:     "fsm/coord_lock_acquire.go",
-		Edits:    []Edit{{"		h.repeats++\n", "		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.machine().token(t.tokens)\n		}\n"}},
+		Edits:    []Edit{{"		h.Repeats++\n", "		h.Repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.Token = t.machine().token(t.tokens)\n		}\n"}},
 		Workload: "locks",
 	},
 	{
@@ -216,7 +216,7 @@ var typical = []Defect{
 	{
 		Name: "undo-uncounted", What: "a disconnected client's grant is released although a retry has delivered it",
 		File:     "fsm/coord_lock_commands.go",
-		Edits:    []Edit{{"		case h.repeats > 0:\n			l.holders.edit(h, func(h *holder) { h.repeats-- })\n", "		case false:\n"}},
+		Edits:    []Edit{{"		case h.Repeats > 0:\n			l.holders.Edit(h, func(h *holder.Holder) { h.Repeats-- })\n", "		case false:\n"}},
 		Workload: "locks",
 	},
 	{
@@ -229,8 +229,8 @@ var typical = []Defect{
 		Name: "two-executors", What: "REF.WAITLAST ignores the current executor",
 		File: "fsm/coord_ref_commands.go",
 		Edits: []Edit{{
-			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
-			"	free := l.holders.len() >= 0 && v.hasCompletion(q.resource)\n",
+			"	free := l.holders.Len() == 0 && v.hasCompletion(q.resource)\n",
+			"	free := l.holders.Len() >= 0 && v.hasCompletion(q.resource)\n",
 		}},
 		Workload: "locks",
 	},
@@ -450,7 +450,7 @@ var typical = []Defect{
 		Name: "receipts-not-in-snapshot", What: "snapshots omit the receipts",
 		Sign:   mergeAnomaly + `|` + diverged,
 		File:   "fsm/format_snapshot.go",
-		Edits:  []Edit{{"e.receipts(s.m)", "e.receipts(newMachine(s.m.cfg))"}},
+		Edits:  []Edit{{"encodeReceipts(e, s.m)", "encodeReceipts(e, newMachine(s.m.cfg))"}},
 		Faults: "crash-all", Workload: "merges",
 	},
 }

@@ -51,6 +51,6 @@ var blind = []Defect{
 	{
 		Name: "first-expiry-frees-all", What: "a shared lock or semaphore expires with its first grant instead of its last",
 		File:  "fsm/coord_lock.go",
-		Edits: []Edit{{"x.last+min(l.delay, math.MaxInt64-x.last)", "x.first+min(l.delay, math.MaxInt64-x.first)"}},
+		Edits: []Edit{{"x.Last+min(l.delay, math.MaxInt64-x.Last)", "x.First+min(l.delay, math.MaxInt64-x.First)"}},
 	},
 }

@@ -1,0 +1,65 @@
+package fsm
+
+import (
+	"phonond/fsm/changefeed"
+	"phonond/fsm/dict"
+)
+
+// change returns the change that the current command makes to a key.
+func (m *machine) change(db int, key string) changefeed.Change {
+	return changefeed.Change{DB: db, Key: key, Version: m.version, Index: m.applyingIndex, Clock: m.clock}
+}
+
+// feedChange adds a key that has just been changed or deleted to c. old is its previous item, or nil.
+func (m *machine) feedChange(c *changefeed.Feed, db int, key string, old *dict.Item[record]) {
+	if !c.Covers(db, key) {
+		return
+	}
+	c.Add(m.change(db, key), func() changefeed.Image {
+		// An old value stored by the current entry is not kept: its collection may have been edited in place.
+		if old == nil || m.owns(&old.Val) || old.Val.Bytes() < c.MinKept || m.expired(&old.Val) || old.Val.held() {
+			return nil
+		}
+		return m.imageOf(&old.Val)
+	})
+}
+
+func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
+	n := m.ks[db].keys.Get([]byte(key))
+	if n == nil || m.expired(&n.Val) {
+		return nil, false
+	}
+	return m.imageOf(&n.Val), true
+}
+
+func (m *machine) imageOf(e *record) changefeed.Image {
+	return changefeed.NewImage(changefeed.Key{Value: e.Value, Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}, m.instant())
+}
+
+func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {
+	return m.ks[db].keys.Scan(cursor, count, func(key string, e record) {
+		if !m.expired(&e) {
+			f(key, m.imageOf(&e))
+		}
+	})
+}
+
+func (m *machine) DeletedSince(db int, since uint64) bool {
+	for _, version := range m.deletions.byHash {
+		if version > since {
+			return true
+		}
+	}
+	return m.ReplacedSince(db, since)
+}
+
+func (m *machine) ReplacedSince(_ int, since uint64) bool {
+	for _, version := range m.deletions.byDatabase {
+		if version > since {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.expiry() != 0 }
