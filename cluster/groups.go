@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/migration"
@@ -19,14 +20,14 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 	source := n.backend.broker.Source(conf.Name, conf.Replica)
 	events := source.Notifier(n.commands.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
-	conf.Events, conf.Publish = events.Add, source.Publish
+	conf.Events = events.Add
 	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.telemetry.timers(conf.Name, &n.disk.Writes)
 	conf.Space, conf.MemoryFull = n.disk.Space, n.memory.Full
 	if conf.Name != placement.System {
 		conf.Feed = source
 	}
 	n.setElections(conf)
-	n.setScripts(conf)
+	conf.Scripts, conf.Features = n.scriptHost(conf.Name, source.Publish), n.features(conf.Name)
 	if hook := hooks.Of(n.cfg.Network).Group; hook != nil {
 		hook(conf)
 	}
@@ -69,23 +70,27 @@ func (n *Node) limits(groups int) group.Limits {
 // setElections configures a group's clocks, its connections to the other replicas, and its failover order.
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
-	conf.WallTime, conf.SyncWallTime = n.controllers.clock.Clocks.Time, n.controllers.clock.Learn
-	conf.CanRaiseTokens = func() bool { return name != placement.System && n.state.Supports(system.FeatureMembers) }
-	if name != placement.System {
-		conf.FeatureLevel = func() int { return n.state.Load().Features }
-	}
+	conf.Clocks.WallTime, conf.Clocks.SyncWallTime = n.controllers.clock.Clocks.Time, n.controllers.clock.Learn
 	conf.Peers, conf.OnLeaderChange = n.peers.ForGroup(name), n.sentinel.LeaderChanged
 	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }
 
-// setScripts configures how a leader runs scripts and checks their commands.
-func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.Subscribers = n.backend.scripts, n.backend.broker.Subscribers
-	conf.WrongGroup = func(c *command.Call) string { return n.backend.table.Load().WrongGroup(conf.Name, c) }
-	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.clients.server.CheckScriptCall(user, args) }
-	conf.Audit = func(call command.Call, reply resp.Value, denied bool) {
-		n.clients.server.AuditScript(call, reply, denied)
+// scriptHost returns how a group's leader runs scripts and checks their commands.
+func (n *Node) scriptHost(name string, publish func([]scripts.Message)) scripts.Host {
+	return scripts.Host{
+		Engine: n.backend.scripts, Publish: publish, Subscribers: n.backend.broker.Subscribers, CheckFeatureLevel: n.backend.checkFeatureLevel,
+		WrongGroup: func(c *command.Call) string { return n.backend.table.Load().WrongGroup(name, c) },
+		CheckACL:   func(user string, args [][]byte) resp.Value { return n.clients.server.CheckScriptCall(user, args) },
+		Audit:      func(c command.Call, reply resp.Value, denied bool) { n.clients.server.AuditScript(c, reply, denied) },
 	}
-	conf.CanDrain = n.canDrainSessions
-	conf.CheckFeatureLevel, conf.CanChunk = n.backend.checkFeatureLevel, func() bool { return n.state.Supports(system.FeatureChunks) }
+}
+
+// features returns what a group's leader may assume of the other nodes.
+func (n *Node) features(name string) group.Features {
+	f := group.Features{CanDrain: n.canDrainSessions, CanChunk: func() bool { return n.state.Supports(system.FeatureChunks) }}
+	if name != placement.System {
+		f.CanRaiseTokens = func() bool { return n.state.Supports(system.FeatureMembers) }
+		f.Level = func() int { return n.state.Load().Features }
+	}
+	return f
 }

@@ -13,10 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
-	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -58,7 +56,7 @@ func (s *spaceHarness) all(level status.SpaceLevel) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
 	}
-	time.Sleep(2 * spacePollInterval)
+	time.Sleep(2 * pollInterval)
 }
 
 // wantNoSpace checks that err is a NoSpaceError of the given level.
@@ -134,7 +132,7 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 			}
 		}
 		clock := make(chan error, 1)
-		n.readIndex(true, func(err error) { clock <- err })
+		n.reader.ReadIndex(true, func(err error) { clock <- err })
 		wantNoSpace(t, <-clock, status.SpaceFull)
 		if has, _ := r.disks[n.name].LastIndex(); has != had || n.Status().State != "leader" {
 			t.Errorf("on full disks the last index went from %d to %d and the leader's state is %s; want no change", had, has, n.Status().State)
@@ -184,7 +182,7 @@ func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 		n.must("SET", "k", "v")
 		full := r.follower()
 		s.set(status.SpaceFull, full.name)
-		time.Sleep(2 * spacePollInterval)
+		time.Sleep(2 * pollInterval)
 		had, _ := r.disks[full.name].LastIndex()
 		for i := range 50 {
 			n.must("SET", "k", fmt.Sprint(i))
@@ -249,10 +247,10 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 			}
 		}
 		s.set(status.SpaceFull, others[0])
-		time.Sleep(2 * spacePollInterval)
+		time.Sleep(2 * pollInterval)
 		n.must("SET", "k", "1")
 		s.set(status.SpaceLow, others[1])
-		time.Sleep(2 * spacePollInterval)
+		time.Sleep(2 * pollInterval)
 		_, err := n.do("SET", "k", "2")
 		wantNoSpace(t, err, status.SpaceLow)
 		n.must("DEL", "k")
@@ -263,7 +261,7 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 		wantNoSpace(t, err, status.SpaceFull)
 		r.open(others[1])
 		s.set(status.SpaceOK, others[0])
-		time.Sleep(2 * spacePollInterval)
+		time.Sleep(2 * pollInterval)
 		n.must("SET", "k", "3")
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -271,10 +269,11 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 
 func TestCommandsAreClassifiedByWhetherTheyAddData(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		withSpace(r)
+		s := withSpace(r)
 		r.open("v")
 		n := r.leader()
 		n.must("SET", "held", "me", "PX", "600000")
+		s.set(status.SpaceLow, "v")
 		const touchOrSet = "b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79"
 		for _, tc := range []struct {
 			args  string
@@ -293,7 +292,7 @@ func TestCommandsAreClassifiedByWhetherTheyAddData(t *testing.T) {
 			{"expire held 7", false}, {"flushall", false}, {"script flush", false}, {"lpop l", false}, {"nosuch", false},
 		} {
 			req := n.request(call(strings.Fields(tc.args)...))
-			if got := n.grows(&proposal{Request: req.Append(nil)}); got != tc.grows {
+			if got := n.admission.Admit(req.Append(nil)) != nil; got != tc.grows {
 				t.Errorf("grows(%s) = %v, want the opposite", tc.args, got)
 			}
 		}
@@ -359,34 +358,4 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 			t.Errorf("took %d snapshots and then %d more, want 1 and 0", taken, now-taken)
 		}
 	}, "v")
-}
-
-// The error must list node IDs, because operators do not know replica names.
-func TestNoSpaceErrorListsNodeIDsNotReplicaNames(t *testing.T) {
-	var e groupapi.NoSpaceError
-	addDisk(&e, "a#7", status.Space{Level: status.SpaceLow, Free: 73 << 20})
-	addDisk(&e, "b", status.Space{Level: status.SpaceFull})
-	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
-		t.Errorf("Where = %q, want %q", e.Where, want)
-	}
-}
-
-func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
-	encode := func(e oplog.Entry) []byte { return appendChecksum(e.Append(nil)) }
-	for name, data := range map[string][]byte{
-		"first entry": encode(oplog.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
-		"tick":        encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
-		"request":     encode(oplog.Entry{Requests: []oplog.Request{{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: oneCall("DEL", "k")}}}),
-		"corrupt":     []byte("x"),
-	} {
-		if got, want := opensTerm(data), name == "first entry"; got != want {
-			t.Errorf("opensTerm(%s) = %v, want %v", name, got, want)
-		}
-	}
-}
-
-func TestWriteRejectedByFullDiskIsReportedAsNotApplied(t *testing.T) {
-	if err := raftError(fmt.Errorf("store: %w", raftshim.ErrDiskFull)); err != groupapi.ErrNotLeader {
-		t.Errorf("raftError = %v, want %v", err, groupapi.ErrNotLeader)
-	}
 }

@@ -1,220 +1,160 @@
 package group
 
 import (
-	"encoding/binary"
-	"errors"
+	"context"
 	"fmt"
-	"hash/crc32"
-	"io"
+	"log/slog"
+	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/applied"
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/lockstats"
+	"phonond/cluster/group/raftshim"
+	"phonond/cluster/group/waiters"
 	"phonond/cluster/groupapi"
-	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
 )
 
-// raftFSM adapts a Group to raft's state machine interfaces.
-type raftFSM Group
+// applier is the state machine that raft sees. It applies committed entries, and tells the components what they changed.
+type applier struct {
+	cfg        *Config
+	log        *slog.Logger
+	stopped    context.Context
+	raft       *raftshim.Raft
+	state      *applied.State
+	lead       *leadership.Tracker
+	locks      *lockstats.Tracker
+	waiters    *waiters.Service
+	renewLease func()
+	fail       func() (first bool) // see [Group.fail]
 
-var (
-	_ raft.FSM                = (*raftFSM)(nil)
-	_ raft.ConfigurationStore = (*raftFSM)(nil)
-)
-
-// applied is the result of Apply, which raft returns to the entry's proposer.
-type applied struct {
-	outcomes []fsm.Outcome
-	void     bool // the entry was proposed in another term or epoch, and not applied
+	feed  changeBatch             // guarded by the state's lock
+	watch atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
+	stats counters
 }
 
-// Apply applies a committed entry. Raft calls it sequentially.
-func (m *raftFSM) Apply(l *raft.Log) any {
-	g := (*Group)(m)
-	g.raft.AwaitDurable(l.Index)
-	done := g.apply(l)
-	if done != groupapi.ErrStopped {
-		g.serveReadyKeys()
-		g.noteApplied(l.Index)
-	}
-	return done
+var _ raft.ConfigurationStore = (*applier)(nil)
+
+type watcher struct {
+	changed  func(db int, key string)
+	replaced func()
 }
 
-// decode decodes a Raft command, and also returns its size in the log.
-func (g *Group) decode(l *raft.Log) (e *oplog.Entry, size int, err error) {
-	complete, err := g.raft.Expand(l)
+// Apply applies a committed entry, and returns an [applied.Result] or an error. Raft calls it sequentially.
+func (a *applier) Apply(l *raft.Log) any {
+	a.raft.AwaitDurable(l.Index)
+	result, err := a.apply(l)
 	if err != nil {
-		return nil, 0, err
+		return err
 	}
-	e, err = decodeChecked(complete.Data)
-	return e, len(complete.Data), err
+	a.waiters.ServeReadyKeys()
+	a.state.NoteApplied(l.Index)
+	return result
 }
 
-func (g *Group) apply(l *raft.Log) any {
-	e, size, err := g.decode(l)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.failed.Load() || g.raft.Err() != nil {
-		return groupapi.ErrStopped
+func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
+	e, size, err := applied.Decode(a.raft, l)
+	m := a.state.Lock()
+	defer a.state.Unlock()
+	if a.state.Failed() || a.raft.Err() != nil {
+		return result, groupapi.ErrStopped
 	}
-	var done applied
 	if err == nil {
-		clock, began := g.machine.Clock(), time.Now()
-		g.beginFeed(l.Term)
-		done.void = e.Term != l.Term || e.Epoch != g.machine.Epoch()
-		done.outcomes, err = g.applyTraced(l, e)
-		observe(g.cfg.Timers.Apply, began)
-		if g.machine.Clock() > clock || len(e.Requests) > 0 && !done.void {
-			g.noteClock(l.Index)
+		clock, began := m.Clock(), time.Now()
+		a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
+		result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
+		result.Outcomes, err = a.applyTraced(m, l, e)
+		observe(a.cfg.Timers.Apply, began)
+		if m.Clock() > clock || len(e.Requests) > 0 && !result.Void {
+			a.state.NoteArrival(l.Index, a.raft.ArrivalTime(l.Index))
 		}
 	}
 	if err != nil {
-		if g.fail() { // Config.Fatal may block, so call it outside the lock and off raft's goroutine
-			go g.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", g.cfg.Name, l.Index, g.cfg.Storage.Path, err))
+		if a.fail() { // Config.Fatal may block, so call it outside the lock and off raft's goroutine
+			go a.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", a.cfg.Name, l.Index, a.cfg.Storage.Path, err))
 		}
-		return groupapi.ErrStopped
+		return result, groupapi.ErrStopped
 	}
-	g.flushFeed()
-	g.holder.follow(g.machine)
-	g.reportEvents(l.Term)
-	g.locks.follow(g.machine, g.ledTerm.Load() == l.Term)
-	g.nextDeadline.Store(g.machine.NextDeadline())
-	g.stats.bytes.Add(int64(size))
-	g.stats.entries.Add(1)
-	g.stats.requests.Add(int64(len(e.Requests)))
-	return done
+	a.feed.flush(a.cfg.Feed)
+	a.refresh()
+	// Only the replica that proposed the entry reports its keyspace events, and only if it has not been deposed.
+	// Otherwise clients could see old events after those of the new leader.
+	if events := m.TakeEvents(); len(events) > 0 && a.cfg.Events != nil && a.lead.Led(l.Term) && a.raft.CurrentTerm() == l.Term {
+		a.cfg.Events(events)
+	}
+	a.locks.Follow(m, a.lead.Led(l.Term))
+	a.stats.bytes.Add(int64(size))
+	a.stats.entries.Add(1)
+	a.stats.requests.Add(int64(len(e.Requests)))
+	return result, nil
 }
 
-// reportEvents passes the keyspace events of the entry just applied to Config.Events. Only the replica that
-// proposed the entry does so, and only if it has not been deposed. Otherwise clients could see old events after
-// those of the new leader.
-func (g *Group) reportEvents(term uint64) {
-	events := g.machine.TakeEvents()
-	if len(events) > 0 && g.cfg.Events != nil && g.ledTerm.Load() == term && g.raft.CurrentTerm() == term {
-		g.cfg.Events(events)
+// applyTraced applies an entry to the state machine.
+func (a *applier) applyTraced(m fsm.Machine, l *raft.Log, e *oplog.Entry) ([]fsm.Outcome, error) {
+	if a.cfg.Tracer == nil {
+		return m.Apply(l.Index, l.Term, e)
+	}
+	traced := a.cfg.Tracer.Applying(m, e, a.raft.State(), a.raft.CurrentTerm())
+	outcomes, err := m.Apply(l.Index, l.Term, e)
+	if err == nil {
+		traced()
+	}
+	return outcomes, err
+}
+
+// refresh runs under the state's lock, after an entry or a snapshot has changed the state.
+func (a *applier) refresh() {
+	if a.state.Refresh() {
+		a.renewLease()
+	}
+}
+
+// changed is the state machine's callback for each key that an entry stores or deletes.
+func (a *applier) changed(db int, key string, by string) {
+	defer func() {
+		// Recover here, or the state machine would blame the command and roll it back on this replica only.
+		if p := recover(); p != nil {
+			a.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s", a.cfg.Name, p, debug.Stack()))
+		}
+	}()
+	a.waiters.KeyChanged(db, key)
+	a.feed.changed(key, by)
+	if w := a.watch.Load(); w != nil {
+		w.changed(db, key)
 	}
 }
 
 // StoreConfiguration is called for membership changes. The state machine does not store the
 // members. But without this method, raft could not take a snapshot right after such a change.
-func (m *raftFSM) StoreConfiguration(index uint64, _ raft.Configuration) {
-	(*Group)(m).noteApplied(index)
+func (a *applier) StoreConfiguration(index uint64, _ raft.Configuration) {
+	a.state.NoteApplied(index)
 }
 
-// Snapshot copies the state between two entries. Raft then calls Persist, which writes the copy
-// while further entries are applied.
-func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
-	g := (*Group)(m)
-	start := time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.failed.Load() {
-		return nil, groupapi.ErrStopped
-	}
-	s := &snapshot{g: g, s: g.machine.Snapshot()}
-	s.stall = time.Since(start)
-	return s, nil
+// changeBatch collects the changes of one entry for the [Feed].
+type changeBatch struct {
+	wanted bool
+	keys   []command.KeyChange
+	all    bool
 }
 
-// Restore replaces the state with a snapshot: the newest local one at startup, or later one from the leader if
-// this replica lags too far. It keeps the old state if the snapshot cannot be read completely.
-func (m *raftFSM) Restore(r io.ReadCloser) error {
-	defer r.Close()
-	g := (*Group)(m)
-	start := time.Now()
-	restored, err := g.machine.CatchUp(untilStopped{Reader: r, group: g})
-	if err != nil {
-		return fmt.Errorf("snapshot in %s: %w", g.cfg.Storage.Path, err)
+func (f *changeBatch) changed(key, by string) {
+	if f.wanted {
+		f.keys = append(f.keys, command.KeyChange{Key: key, By: by})
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.locks.counted = restored.LastLockEvent()
-	g.machine, g.clockRef = restored, clockRef{arrived: time.Now(), index: restored.Index()}
-	g.nextDeadline.Store(restored.NextDeadline())
-	g.holder.follow(restored)
-	if c := g.cfg.Machine.Changes; c != nil {
-		c.Restart(restored)
-	}
-	if w := g.watch.Load(); w != nil {
-		w.replaced()
-	}
-	g.stats.restored.Store(max(time.Since(start).Microseconds(), 1)) // at least 1, because 0 means that no snapshot was restored
-	return nil
 }
 
-// snapshot is a snapshot that is being written.
-type snapshot struct {
-	g     *Group
-	s     fsm.Snapshot
-	stall time.Duration
-}
+func (f *changeBatch) replaced() { f.all = f.wanted }
 
-// Persist writes the snapshot while entries are applied. If the group stops meanwhile, Persist
-// returns an error.
-func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	start := time.Now()
-	n, err := s.s.WriteTo(untilStopped{Writer: sink, group: s.g})
-	if err != nil {
-		return errors.Join(err, sink.Cancel())
+// flush passes the keys changed by the entry that was just applied to the feed.
+func (f *changeBatch) flush(to Feed) {
+	if len(f.keys) > 0 || f.all {
+		to.Changed(f.keys, f.all)
 	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	st := &s.g.stats
-	st.snapshotBytes.Store(n)
-	st.snapshotStall.Store(s.stall.Microseconds())
-	st.snapshotTook.Store(time.Since(start).Microseconds())
-	st.snapshots.Add(1)
-	s.g.log.Info("snapshot written", "index", s.s.Index(), "bytes", n, "stall", s.stall, "took", time.Since(start))
-	return nil
-}
-
-// untilStopped wraps a snapshot's reader or writer. It fails once the group stops, so that shutdown does not
-// wait for the rest of the snapshot.
-type untilStopped struct {
-	io.Writer
-	io.Reader
-	group *Group
-}
-
-func (u untilStopped) Write(b []byte) (int, error) {
-	if u.group.stopped.Err() != nil {
-		return 0, groupapi.ErrStopped
-	}
-	return u.Writer.Write(b)
-}
-
-func (u untilStopped) Read(b []byte) (int, error) {
-	if u.group.stopped.Err() != nil {
-		return 0, groupapi.ErrStopped
-	}
-	return u.Reader.Read(b)
-}
-
-// Release implements [raft.FSMSnapshot].
-func (*snapshot) Release() {}
-
-// errChecksum is returned for an entry with a wrong checksum.
-var errChecksum = errors.New("checksum mismatch, the log is damaged: " + storage.DamageAdvice)
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// appendChecksum appends a checksum to an entry. The log store does not verify the entries that it
-// reads, and nothing else would notice a damaged entry before it is applied.
-func appendChecksum(entry []byte) []byte {
-	return binary.BigEndian.AppendUint32(entry, crc32.Checksum(entry, castagnoli))
-}
-
-// decodeChecked verifies the checksum of an entry and decodes it.
-func decodeChecked(data []byte) (*oplog.Entry, error) {
-	if len(data) < 4 {
-		return nil, errChecksum
-	}
-	entry, sum := data[:len(data)-4], binary.BigEndian.Uint32(data[len(data)-4:])
-	if crc32.Checksum(entry, castagnoli) != sum {
-		return nil, errChecksum
-	}
-	return oplog.DecodeEntry(entry)
+	f.keys, f.all = nil, false
 }

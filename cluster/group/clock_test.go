@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/applied"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
@@ -106,7 +107,7 @@ func (r *harness) checkClock() {
 		if l.Type != raft.LogCommand {
 			continue
 		}
-		e, err := decodeChecked(l.Data)
+		e, err := applied.DecodeChecked(l.Data)
 		if err != nil {
 			r.t.Fatal(err)
 		}

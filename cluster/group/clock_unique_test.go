@@ -4,7 +4,6 @@ import (
 	"context"
 	"strconv"
 	"testing"
-	"time"
 
 	"phonond/cluster/groupapi"
 	"phonond/fsm/oplog"
@@ -40,7 +39,7 @@ func microsOf(reply resp.Value) int64 {
 func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	t.Helper()
 	runGroup(t, func(r *harness) {
-		r.config = func(cfg *Config) { cfg.Scripts = timeScripts{} }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine = timeScripts{} }
 		r.heartbeats = true
 		r.openAll()
 		last := int64(0)
@@ -96,7 +95,7 @@ func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 				t.Error("TIME advanced within a transaction")
 			}
 			read := make(chan groupapi.Result, 1)
-			n.beginRead(true, func(res groupapi.Result) { read <- res })
+			n.reader.Begin(true, func(res groupapi.Result) { read <- res })
 			res := <-read
 			res.Resolve([]command.Call{call("TIME"), call("TIME")})
 			must(t, res.Err)
@@ -124,18 +123,4 @@ func TestTimeReplyIncreasesAcrossLeaderChanges(t *testing.T) {
 		}
 		r.awaitConvergence()
 	})
-}
-
-func TestTimeReplyFollowsLargeBackwardClockStep(t *testing.T) {
-	var given uniqueTimes
-	now := time.Now().UnixMicro()
-	if at := given.next(now); at != now {
-		t.Errorf("next = %d, want %d", at, now)
-	}
-	if at := given.next(now); at != now+1 {
-		t.Errorf("next = %d, want %d", at, now+1)
-	}
-	if hour := time.Hour.Microseconds(); given.next(now-hour) != now-hour {
-		t.Error("next did not follow a backward step of one hour")
-	}
 }

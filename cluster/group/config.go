@@ -4,17 +4,22 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/proposer"
 	"phonond/cluster/group/raftshim"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 // Config is the configuration of a group on one node.
@@ -47,40 +52,29 @@ type Config struct {
 	FailoverOrder func(leader string) []string
 	// OnLeaderChange, if not nil, is called whenever [Group.LeaderChanged] fires. It must not block.
 	OnLeaderChange func()
-	// LeaseGrant is how long a voter promises not to elect another leader, so that the leader can read locally:
-	// see [lease]. It must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the
-	// longest such promise that the replica may have made before it was restarted.
-	LeaseGrant, PriorLeaseGrant time.Duration
-	// Uptime is a monotonic clock that should keep running during machine suspend. The default clock does not.
-	Uptime func() time.Duration
 	// Events, if not nil, receives the keyspace events of each entry. It is called only on the node that
 	// proposed the entry, and only if no other leader has been elected since. It must not block.
 	Events func([]fsm.Event)
 	// Feed, if not nil, is notified of the keys that change while this replica is the leader.
 	Feed Feed
-	// Scripts runs the scripts of clients. It is nil in a group without script commands.
-	Scripts Scripts
-	// WrongGroup checks a call made by a script. If another group owns one of its keys, WrongGroup returns an
-	// explanation for the client, and otherwise "". If it is nil, this group owns every key.
-	WrongGroup func(c *command.Call) string
-	// Publish, if not nil, is called with the messages that a script has published, in order, after
-	// the script's request has succeeded. Publish must not block.
-	Publish func([]Message)
-	// Subscribers, if not nil, returns how many clients would receive a message, which is the reply to a
-	// script's PUBLISH. It must not block.
-	Subscribers func(Message) int
+	// Scripts runs the scripts of clients, and checks their commands.
+	Scripts scripts.Host
 	// Space returns the free space on Storage's disk. It is called before every write and must be fast. If it
 	// is nil, space is unlimited.
 	Space func() status.Space
-	// CheckACL returns an error reply if user may not run a command from a script. If it is nil, everything is
-	// allowed.
-	CheckACL func(user string, args [][]byte) resp.Value
-	// Audit, if not nil, is called for each administrative or destructive command that a script ran, and for
-	// each command that it was denied. The call identifies the script's client; its Spec may be nil.
-	Audit func(call command.Call, reply resp.Value, denied bool)
-	// CheckFeatureLevel returns an error reply if a script calls a version-gated command whose feature level
-	// some nodes do not support. If it is nil, all levels are supported.
-	CheckFeatureLevel func(level int) resp.Value
+	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
+	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
+	// nil, memory is unlimited.
+	MemoryFull func() bool
+	Features   Features
+	Clocks     leadership.Clocks
+	Timers     Timers
+	Tracer     Tracer // nil outside the simulation
+	Log        *slog.Logger
+}
+
+// Features tells a leader what all nodes of the cluster support.
+type Features struct {
 	// CanChunk reports whether all nodes support requests split over several entries. Nil means that they do.
 	CanChunk func() bool
 	// CanDrain reports whether all nodes can release a session's locks over several entries
@@ -89,21 +83,65 @@ type Config struct {
 	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued no
 	// token first raises its counter: see [fsm.FirstToken]. Nil means never.
 	CanRaiseTokens func() bool
-	// FeatureLevel returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
-	FeatureLevel func() int
-	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
-	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
-	// nil, memory is unlimited.
-	MemoryFull func() bool
-	// WallTime returns the wall-clock time to record in an entry, in Unix ms. last is the time that the group
-	// would record if it just continued from its earlier entries. TTLs do not depend on wall-clock time.
-	WallTime func(last int64) int64
-	// SyncWallTime, if not nil, is called when this replica becomes leader. It blocks until WallTime has the
-	// clock readings that it needs, or ctx is done.
-	SyncWallTime func(ctx context.Context)
-	Timers       Timers
-	Tracer       Tracer // nil outside the simulation
-	Log          *slog.Logger
+	// Level returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
+	Level func() int
+}
+
+// withDefaults replaces the optional fields that are unset.
+func (c Config) withDefaults() Config {
+	started := time.Now()
+	c.Replica, c.Limits = cmp.Or(c.Replica, c.Node), c.Limits.withDefaults()
+	setDefault(&c.MemoryFull, false)
+	setDefault(&c.Space, storage.UnlimitedSpace())
+	setDefault(&c.Features.CanChunk, true)
+	setDefault(&c.Features.CanDrain, true)
+	setDefault(&c.Features.CanRaiseTokens, false)
+	setDefault(&c.Features.Level, 0)
+	if c.Clocks.Uptime == nil {
+		c.Clocks.Uptime = func() time.Duration { return time.Since(started) }
+	}
+	return c
+}
+
+func setDefault[T any](f *func() T, result T) {
+	if *f == nil {
+		*f = func() T { return result }
+	}
+}
+
+func (c *Config) raftConfig() *raft.Config {
+	conf := raft.DefaultConfig()
+	conf.LocalID = raft.ServerID(c.Replica)
+	conf.ShutdownOnRemove = false                    // keep raft running until this package stops it, after its users have stopped
+	conf.HeartbeatTimeout = c.Timing.InitialElection // until there is a leader: see [leadership.Elections.SetTimeout]
+	conf.ElectionTimeout = c.Timing.InitialElection
+	conf.LeaderLeaseTimeout = min(c.Timing.Lease, c.Timing.Election)
+	// Disable raft's snapshot trigger, which counts only entries. The snapshotter replaces it.
+	conf.SnapshotThreshold, conf.SnapshotInterval = math.MaxInt64, time.Hour
+	conf.NoLegacyTelemetry = true
+	return conf
+}
+
+// Tracer observes a replica, so that the simulation can check it. The methods must not call the group.
+type Tracer interface {
+	// Submitted is called for each attempt of a request, and answered just before the attempt gets its result.
+	Submitted(r groupapi.Request) (answered func(error))
+	// Applying is called before m applies an entry, and applied afterwards. state and term are the replica's; in the
+	// state [raft.Shutdown], the entry may be uncommitted: see [Group.Recover].
+	Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func())
+	// Recovered is called with the state from which the group restarts after a recovery.
+	Recovered(s fsm.Snapshot)
+}
+
+// Feed receives the keys that change while this replica is the leader, so that client-side caches can be
+// invalidated (CLIENT TRACKING). Its methods must not block.
+type Feed interface {
+	// HasSubscribers reports whether changes should be collected. It is called for each entry.
+	HasSubscribers() bool
+	// Changed is called after an entry has changed keys. If all is true, any key may have changed.
+	Changed(keys []command.KeyChange, all bool)
+	// BecameLeader is called when this replica becomes the leader, before any call of Changed.
+	BecameLeader()
 }
 
 // Timing holds the timeouts of a group.
@@ -129,12 +167,20 @@ type Timing struct {
 	// DiskStall is how long a disk write may take before the disk counts as hung and the node stops. Default 10
 	// s.
 	DiskStall time.Duration
+	// LeaseGrant is how long a voter promises not to elect another leader, so that the leader can read locally:
+	// see [reads.Lease]. It must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the
+	// longest such promise that the replica may have made before it was restarted.
+	LeaseGrant, PriorLeaseGrant time.Duration
 }
+
+// pollTimeout returns how long a leader waits for the other replicas' heartbeat responses.
+func (t Timing) pollTimeout() time.Duration { return t.Lease / 2 }
 
 // DefaultTiming suits replicas with round trips of up to about 140 ms between them.
 func DefaultTiming() Timing {
 	return Timing{
-		Election: time.Second, InitialElection: time.Second, HomeElection: time.Second, Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
+		Election: time.Second, InitialElection: time.Second, HomeElection: time.Second,
+		Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
 	}
 }
 
@@ -171,26 +217,26 @@ type Limits struct {
 	// 256.
 	TrailingEntries uint64
 	// QueueBytes limits the size of the requests that the leader has accepted and not yet answered. Further requests
-	// fail with [groupapi.ErrBusy]: see [budget]. Default 64 MiB.
+	// fail with [groupapi.ErrBusy]: see [admission.Budget]. Default 64 MiB.
 	QueueBytes int64
 
 	// Only the simulation changes the following thresholds, to reach with few requests what otherwise takes a heavy
-	// load. 0 selects the default, which each comment names.
+	// load. 0 selects the default.
 
-	EntryBytes    int           // [maxEntryBytes]; also the size of a chunk
-	EntryRequests int           // [maxEntryRequests]
-	EntryWaiters  int           // [maxWaitersPerKey]
-	SlowScript    time.Duration // [slowScriptThreshold]
-	SlowScripts   int64         // [maxSlowScripts]
+	EntryBytes    int           // the size limit of an entry, and the smallest size of a chunk
+	EntryRequests int           // the most requests in an entry
+	EntryWaiters  int           // [waiters.Service.PerKey]
+	SlowScript    time.Duration // [scripts.Config.SlowAfter]
+	SlowScripts   int64         // [scripts.Config.MaxSlow]
 	DrainGrants   int           // [fsm.DrainLimit]
 	Pipeline      raftshim.PipelineLimits
 }
 
 // withDefaults replaces the thresholds that are 0.
 func (l Limits) withDefaults() Limits {
-	l.EntryBytes, l.EntryRequests = cmp.Or(l.EntryBytes, maxEntryBytes), cmp.Or(l.EntryRequests, maxEntryRequests)
-	l.SlowScript, l.SlowScripts = cmp.Or(l.SlowScript, slowScriptThreshold), cmp.Or(l.SlowScripts, maxSlowScripts)
-	l.EntryWaiters, l.DrainGrants = cmp.Or(l.EntryWaiters, maxWaitersPerKey), cmp.Or(l.DrainGrants, fsm.DrainLimit)
+	l.EntryBytes, l.EntryRequests = cmp.Or(l.EntryBytes, proposer.MaxEntryBytes), cmp.Or(l.EntryRequests, 4096)
+	l.SlowScript, l.SlowScripts = cmp.Or(l.SlowScript, 4*time.Millisecond), cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
+	l.EntryWaiters, l.DrainGrants = cmp.Or(l.EntryWaiters, 64), cmp.Or(l.DrainGrants, fsm.DrainLimit)
 	return l
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/proposer"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -108,7 +110,8 @@ func (r *harness) tryOpen(name string) (*replica, error) {
 	cfg := Config{
 		Name: "eu", Node: name, Servers: r.servers, Stream: simStream{ln, host, name}, Storage: r.disks[name].storage(),
 		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  DefaultTiming(), Limits: DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
+		Timing:  DefaultTiming(), Limits: DefaultLimits(), Log: slog.New(slog.DiscardHandler),
+		Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
 		Fatal: func(err error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -191,6 +194,24 @@ func (r *harness) awaitConvergence() {
 	})
 }
 
+// The components' limits, as the manual states them.
+const (
+	clockLogInterval    = 10 * time.Second
+	minEntrySpacing     = 2 * time.Millisecond
+	spaceMaxAge         = 10 * time.Second
+	maxConflicts        = 3
+	maxSessionsPerEntry = 512
+)
+
+// slowScript is the default of Limits.SlowScript.
+var slowScript = Limits{}.withDefaults().SlowScript
+
+// machine returns the replica's state machine, which the caller may read while the group is idle.
+func (n *replica) machine() fsm.Machine {
+	defer n.state.RUnlock()
+	return n.state.RLock()
+}
+
 // failures returns the errors that the replica has passed to Fatal.
 func (n *replica) failures() []error {
 	n.mu.Lock()
@@ -249,7 +270,7 @@ func oneCall(args ...string) []command.Call { return []command.Call{call(args...
 // sendTo returns a Done callback that sends the result to a channel.
 func sendTo(results chan<- result) func(answer.Answer) {
 	return func(a answer.Answer) {
-		replies, err := unpack(a)
+		replies, err := a.Unpack()
 		results <- result{replies, err}
 	}
 }
@@ -265,7 +286,7 @@ func (n *replica) send(req oplog.Request, retry bool) <-chan result {
 func (n *replica) submit(req oplog.Request) <-chan result {
 	done := make(chan result, 2) // capacity 2, so that an erroneous second call of Done does not block
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
-	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: sendTo(done)})
+	n.queue.Submit(&proposer.Proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: sendTo(done)})
 	return done
 }
 
@@ -304,7 +325,7 @@ func (n *replica) must(args ...string) resp.Value {
 // get performs a linearizable read of a key.
 func (n *replica) get(key string) (resp.Value, error) {
 	done := make(chan error, 1)
-	n.readIndex(false, func(err error) { done <- err })
+	n.reader.ReadIndex(false, func(err error) { done <- err })
 	if err := <-done; err != nil {
 		return resp.Value{}, err
 	}

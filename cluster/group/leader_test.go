@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/applied"
+	"phonond/cluster/group/proposer"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm/oplog"
@@ -146,15 +148,11 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "k", "1")
 		clock := n.Clock()
-		lead := n.lead.Load()
-		old := &leadership{term: lead.term - 1, clock: lead.clock + 1e9, start: lead.start}
-		var got []error
-		req := n.request(call("INCR", "k"))
-		calls := []*proposal{{Request: req.Append(nil), Done: func(a answer.Answer) { got = append(got, a.Err()) }}}
-		f := n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0)
-		n.complete(&proposed{lead: old, calls: calls, done: make(chan struct{})}, f, n.outcome(f, old))
-		if len(got) != 1 || !errors.Is(got[0], groupapi.ErrNotLeader) {
-			t.Errorf("request outcomes = %v, want one ErrNotLeader", got)
+		lead := n.lead.Current()
+		e := oplog.Entry{Term: lead.Term - 1, Stamp: lead.Now() + 1e9, Requests: []oplog.Request{n.request(call("INCR", "k"))}}
+		f := n.raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
+		if must(t, f.Error()); !f.Response().(applied.Result).Void {
+			t.Error("the entry is not void")
 		}
 		if v := n.must("GET", "k"); v.Str != "1" {
 			t.Errorf("entry of an older term was applied: GET k = %+v", v)
@@ -205,7 +203,7 @@ func TestRequestsDuringFailedLeadershipTransferSucceedAfterwards(t *testing.T) {
 		began := time.Now()
 		transferred := make(chan error, 1)
 		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()
-		r.wait("the transfer to start", n.transferring.Load)
+		r.wait("the transfer to start", n.members.transferring.Load)
 		if err := n.TransferLeadership(context.Background(), target.name); !errors.Is(err, ErrTransferring) {
 			t.Errorf("concurrent transfer = %v, want ErrTransferring", err)
 		}
@@ -317,8 +315,8 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 					wg.Go(func() {
 						for {
 							asked.Add(2)
-							n.submitProposal(&proposal{Request: incr, Done: func(answer.Answer) { answered.Add(1) }})
-							n.readIndex(j%2 == 0, func(error) { answered.Add(1) })
+							n.queue.Submit(&proposer.Proposal{Request: incr, Done: func(answer.Answer) { answered.Add(1) }})
+							n.reader.ReadIndex(j%2 == 0, func(error) { answered.Add(1) })
 							select {
 							case <-stop:
 								return

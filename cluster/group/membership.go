@@ -1,11 +1,17 @@
 package group
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/proposer"
+	"phonond/cluster/group/raftshim"
+	"phonond/cluster/group/reads"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
@@ -14,9 +20,24 @@ import (
 // changeTimeout is how long a membership change may wait for the previous one.
 const changeTimeout = 10 * time.Second
 
+// membership changes a group's members and its leader, one operation at a time.
+type membership struct {
+	cfg     *Config
+	raft    *raftshim.Raft
+	lead    *leadership.Tracker
+	lease   *reads.Lease
+	queue   *proposer.Queue
+	stopped context.Context
+
+	slot         chan struct{} // a lock that is held during a membership change or a leadership transfer
+	changing     atomic.Bool   // a membership change is in flight
+	transferring atomic.Bool
+	blocker      atomic.Pointer[string] // see [Group.SetChangeBlocker]
+}
+
 // Configuration returns the group's members as known to this replica. It leaves Up unset.
 func (g *Group) Configuration() []status.Member {
-	servers := g.Servers()
+	servers := g.raft.Servers()
 	members := make([]status.Member, len(servers))
 	for i, s := range servers {
 		members[i] = status.Member{Name: string(s.ID), Voter: s.Suffrage == raft.Voter}
@@ -29,25 +50,25 @@ func (g *Group) Configuration() []status.Member {
 func (g *Group) ProbeMembers(index uint64) []status.Member {
 	term := g.raft.CurrentTerm()
 	members := g.Configuration()
-	type answer struct {
+	type probe struct {
 		of int
 		up bool
 	}
-	readOnly := make(chan answer, len(members))
+	probes := make(chan probe, len(members))
 	for i, m := range members {
 		if m.Name == g.cfg.Replica || g.cfg.Peers == nil {
-			readOnly <- answer{i, m.Name == g.cfg.Replica}
+			probes <- probe{i, m.Name == g.cfg.Replica}
 			continue
 		}
 		g.cfg.Peers.Heartbeat(m.Name, false, func(p groupapi.HeartbeatResponse, err error) {
-			readOnly <- answer{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull}
+			probes <- probe{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull}
 		})
 	}
 	timeout := time.NewTimer(g.cfg.Timing.Election)
 	defer timeout.Stop()
 	for range members {
 		select {
-		case a := <-readOnly:
+		case a := <-probes:
 			members[a.of].Up = a.up
 		case <-timeout.C:
 			return members
@@ -56,40 +77,42 @@ func (g *Group) ProbeMembers(index uint64) []status.Member {
 	return members
 }
 
-// membershipCommitted reports whether the Raft configuration that the caller just read is committed. It is if
+// committed reports whether the Raft configuration that the caller just read is committed. It is if
 // the leadership lead, loaded before that read, is still current and no membership change is in flight.
 //
 // Raft adopts a new configuration before a quorum has stored it. If the leader fails then, its successor may
 // continue with the old one.
-func (g *Group) membershipCommitted(lead *leadership) bool {
-	return lead != nil && !g.changingMembers.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
+func (m *membership) committed(lead *leadership.Period) bool {
+	return lead != nil && !m.changing.Load() && m.lead.Current() == lead && m.raft.State() == raft.Leader && m.raft.CurrentTerm() == lead.Term
 }
 
 // SetChangeBlocker sets [status.Status.Changing], the reason why the next membership change has to wait.
-func (g *Group) SetChangeBlocker(waits string) { g.changeBlocker.Store(&waits) }
+func (g *Group) SetChangeBlocker(waits string) { g.members.blocker.Store(&waits) }
 
 // ChangeMembership performs one membership change and waits for it to commit. It must not be called
 // concurrently. It returns [ErrTransferring] during a leadership transfer.
-func (g *Group) ChangeMembership(s placement.Step) error {
+func (g *Group) ChangeMembership(s placement.Step) error { return g.members.change(s) }
+
+func (m *membership) change(s placement.Step) error {
 	select {
-	case g.membershipLock <- struct{}{}:
-		defer func() { <-g.membershipLock }()
+	case m.slot <- struct{}{}:
+		defer func() { <-m.slot }()
 	default:
 		return ErrTransferring
 	}
-	g.changingMembers.Store(true) // must precede raft's switch to the new configuration: see membershipCommitted
-	defer g.changingMembers.Store(false)
-	g.dropLease()
+	m.changing.Store(true) // must precede raft's switch to the new configuration: see committed
+	defer m.changing.Store(false)
+	m.lease.Drop()
 	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)
 	switch s.Action {
 	case placement.Add:
-		return g.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()
+		return m.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()
 	case placement.Promote:
-		return g.raft.AddVoter(id, addr, 0, changeTimeout).Error()
+		return m.raft.AddVoter(id, addr, 0, changeTimeout).Error()
 	case placement.Demote:
-		return g.raft.DemoteVoter(id, 0, changeTimeout).Error()
+		return m.raft.DemoteVoter(id, 0, changeTimeout).Error()
 	case placement.Remove:
-		return g.raft.RemoveServer(id, 0, changeTimeout).Error()
+		return m.raft.RemoveServer(id, 0, changeTimeout).Error()
 	}
 	return fmt.Errorf("unknown membership change %q", s.Action)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/group/raftshim"
+	"phonond/cluster/group/proposer"
 	"phonond/cluster/groupapi"
 	"phonond/fsm/oplog"
 )
@@ -31,7 +31,7 @@ func (n *replica) longestEntry() (most int) {
 	return most
 }
 
-var large = strings.Repeat("0123456789abcdef", 20*maxEntryBytes/16)
+var large = strings.Repeat("0123456789abcdef", 20*proposer.MaxEntryBytes/16)
 
 // Small requests share the entries that carry a large request's chunks.
 func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
@@ -60,7 +60,7 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 		if got := f.Read(oneCall("GET", "large"))[0].Str; got != large {
 			t.Errorf("follower's value has %d bytes, want %d", len(got), len(large))
 		}
-		if most := f.longestEntry(); most > 2*maxEntryBytes+1000 {
+		if most := f.longestEntry(); most > 2*proposer.MaxEntryBytes+1000 {
 			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	}, "a", "b", "c")
@@ -69,7 +69,7 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 // Requests stay whole during a rolling upgrade, because older releases cannot decode chunks.
 func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
+		r.config = func(c *Config) { c.Features.CanChunk = func() bool { return false } }
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "large", large)
@@ -129,11 +129,6 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 			t.Errorf("60 MiB were written in %d chunks, want at most 65", chunks)
 		}
 	}, "a", "b", "c")
-	for trip, want := range map[time.Duration]int64{0: maxEntryBytes, time.Millisecond: maxEntryBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
-		if got := (&queue{entryBytes: maxEntryBytes}).chunkSizeFor(trip); got != want {
-			t.Errorf("chunkSizeFor(%v) = %d, want %d", trip, got, want)
-		}
-	}
 }
 
 // The writes of a script are split into chunks like any large request, even if the script is slow.
@@ -152,7 +147,7 @@ func TestLargeScriptWritesAreSplitOverSeveralLogEntries(t *testing.T) {
 		if got, err := n.get("large"); err != nil || got.Str != large {
 			t.Errorf("GET large = %d bytes, want %d (error %v)", len(got.Str), len(large), err)
 		}
-		if most := n.longestEntry(); most > 2*maxEntryBytes+1000 {
+		if most := n.longestEntry(); most > 2*proposer.MaxEntryBytes+1000 {
 			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	})

@@ -27,7 +27,7 @@ func runDistant(t *testing.T, configure func(*Config), test func(r *harness, n *
 	t.Helper()
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {
-			if c.Scripts = (lineScripts{}); configure != nil {
+			if c.Scripts.Engine = (lineScripts{}); configure != nil {
 				configure(c)
 			}
 		}
@@ -183,6 +183,9 @@ func TestScriptSeesExactResultOfEntriesInFlight(t *testing.T) {
 func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 	for _, watched := range []bool{false, true} { // the write would show in the reply, or as a conflict
 		runScripted(t, func(r *harness) {
+			for _, pair := range [][2]string{{"a", "b"}, {"a", "c"}, {"b", "c"}} {
+				r.net.Latency(pair[0], pair[1], farTrip) // so that entries are pipelined
+			}
 			n := r.leader()
 			n.must("SET", "k", "old")
 			n.eval("GET KEYS[1]", "k") // the first run of a script is logged, to cache it
@@ -192,9 +195,6 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 					req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: m.Version(0, []byte("k"))}}
 				})
 			}
-			n.queue.mu.Lock()
-			n.queue.flow.lowest = [2]time.Duration{farTrip, farTrip}
-			n.queue.mu.Unlock()
 			for name, d := range r.disks {
 				if name != n.name {
 					d.stall()
@@ -203,8 +203,8 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 			n.submit(n.unacked("SET", "k", "new"))
 			time.Sleep(2 * minEntrySpacing)
 			script := n.evaluate(req)
-			if time.Sleep(time.Second); n.stats.scripts.Load() != 2 || len(script) > 0 {
-				t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.stats.scripts.Load(), len(script))
+			if time.Sleep(time.Second); n.Status().Scripts != 2 || len(script) > 0 {
+				t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.Status().Scripts, len(script))
 			}
 			r.net.Isolate(n.name)
 			if out := <-script; !errors.Is(out.err, groupapi.ErrNotLeader) {
@@ -247,7 +247,7 @@ func TestServedWaitersAreNotRepeatedInEveryEntry(t *testing.T) {
 		for i := range consumers {
 			blocked = append(blocked, n.waitFor(uint64(i+1), "BLPOP", "k", "0"))
 		}
-		before := n.stats.requests.Load()
+		before := n.Status().Requests
 		for range consumers / 30 {
 			n.submit(n.unacked(append([]string{"RPUSH", "k"}, strings.Fields(strings.Repeat("e ", 30))...)...))
 			time.Sleep(minEntrySpacing)
@@ -258,7 +258,7 @@ func TestServedWaitersAreNotRepeatedInEveryEntry(t *testing.T) {
 				t.Fatalf("waiter %d got %q one round trip after its push", w.Seq, got)
 			}
 		}
-		if logged := n.stats.requests.Load() - before; logged > 3*consumers {
+		if logged := n.Status().Requests - before; logged > 3*consumers {
 			t.Errorf("%d requests were logged to serve %d waiters", logged, consumers)
 		}
 	}, "a", "b", "c")

@@ -23,7 +23,7 @@ func TestLaggingFollowerCatchesUpOverSlowLink(t *testing.T) {
 		r.net.Delay(n.name, away, time.Second/4) // a connection transfers 256 KiB in this time
 		back := r.open(away)
 		r.awaitConvergence()
-		if back.stats.restored.Load() > 0 {
+		if back.Status().RestoreTook > 0 {
 			t.Error("the follower was sent a snapshot")
 		}
 		if r.leader() != n {

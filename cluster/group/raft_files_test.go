@@ -86,7 +86,7 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 				r.config = onFiles(t, kind, dir)
 				n := r.open("v")
 				var state bytes.Buffer
-				_, err := n.machine.Snapshot().WriteTo(&state)
+				_, err := n.machine().Snapshot().WriteTo(&state)
 				must(t, err)
 				for i := range uint64(4) {
 					must(t, n.cfg.Storage.Logs.StoreLog(&raft.Log{Index: i + 2, Term: 1, Type: raft.LogNoop}))

@@ -8,7 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/applied"
 	"phonond/cluster/status"
+	"phonond/fsm/oplog"
 )
 
 // send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev is of the same term.
@@ -19,7 +21,7 @@ func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) r
 		req.PrevLogTerm = 1 // entry 1, the bootstrap configuration, has term 1
 	}
 	for i := prev + 1; i <= last; i++ {
-		req.Entries = append(req.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: v.firstEntry(term)})
+		req.Entries = append(req.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: applied.AppendChecksum((&oplog.Entry{Term: term}).Append(nil))})
 	}
 	var out raft.AppendEntriesResponse
 	must(t, p.trans.AppendEntries("v", "v", req, &out))
@@ -129,7 +131,7 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 		if took := time.Since(freed); took > 15*time.Second {
 			t.Errorf("write took %v after space was freed, want at most 15s", took)
 		}
-		if taken := full.stats.restored.Load(); taken > 0 {
+		if taken := full.Status().RestoreTook; taken > 0 {
 			t.Error("the follower was sent a snapshot")
 		}
 		r.awaitConvergence()
@@ -163,7 +165,7 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 							now++
 						}
 						var state bytes.Buffer
-						if _, err := n.machine.Snapshot().WriteTo(&state); err != nil {
+						if _, err := n.machine().Snapshot().WriteTo(&state); err != nil {
 							t.Fatal(err)
 						}
 						if out := p.install(t, now, tc.at, &state); !out.Success {

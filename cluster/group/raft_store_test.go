@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/applied"
 	"phonond/cluster/storage"
 	"phonond/fsm/oplog"
 )
@@ -195,10 +196,10 @@ func TestHungDiskWriteStopsReplica(t *testing.T) {
 // from disk once a leader is elected.
 func TestCorruptLogEntryStopsReplica(t *testing.T) {
 	sealedBy := func(l *raft.Log, change func(*oplog.Entry)) {
-		e, err := decodeChecked(l.Data)
+		e, err := applied.DecodeChecked(l.Data)
 		must(t, err)
 		change(e)
-		l.Data = appendChecksum(e.Append(nil))
+		l.Data = applied.AppendChecksum(e.Append(nil))
 	}
 	for _, tc := range []struct {
 		name  string
@@ -206,13 +207,13 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 		cause error
 		text  string
 	}{
-		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, errChecksum, storage.DamageAdvice},
-		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, errChecksum, storage.DamageAdvice},
+		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, applied.ErrChecksum, storage.DamageAdvice},
+		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, applied.ErrChecksum, storage.DamageAdvice},
 		{"newer version", func(l *raft.Log) error {
 			sealedBy(l, func(*oplog.Entry) {})
 			entry := l.Data[:len(l.Data)-4]
 			entry[0] = oplog.EntryVersion + 1
-			l.Data = appendChecksum(entry)
+			l.Data = applied.AppendChecksum(entry)
 			return nil
 		}, oplog.ErrEntry, "format version 2"},
 		{"unreadable", func(*raft.Log) error { return errDisk }, errDisk, "reading entry"},

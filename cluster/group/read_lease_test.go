@@ -13,14 +13,14 @@ func TestNoLeaderIsElectedBeforeOldLeadersLeaseExpires(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runGroup(t, func(r *harness) {
 				r.heartbeats = true
-				r.config = func(c *Config) { c.LeaseGrant = lease }
+				r.config = func(c *Config) { c.Timing.LeaseGrant = lease }
 				r.openAll()
 				lead := r.leader()
 				time.Sleep(lease) // the leader renews its lease several times
 				died := time.Now()
 				r.crash(lead.name)
 				if restart {
-					r.config = func(c *Config) { c.LeaseGrant, c.PriorLeaseGrant = lease, lease }
+					r.config = func(c *Config) { c.Timing.LeaseGrant, c.Timing.PriorLeaseGrant = lease, lease }
 					for name := range r.running {
 						r.crash(name)
 						r.open(name)
@@ -39,10 +39,10 @@ func TestNoLeaderIsElectedBeforeOldLeadersLeaseExpires(t *testing.T) {
 func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
-		r.config = func(c *Config) { c.LeaseGrant = 500 * time.Millisecond }
+		r.config = func(c *Config) { c.Timing.LeaseGrant = 500 * time.Millisecond }
 		r.openAll()
 		lead := r.leader()
-		leased := func() bool { l := lead.lead.Load(); return l != nil && lead.leaseValid(l) }
+		leased := func() bool { l := lead.lead.Current(); return l != nil && lead.lease.Valid(l) }
 		r.wait("the leader to get a lease", leased)
 		for _, name := range []string{"a", "b", "c"} {
 			if name != lead.name {
@@ -56,8 +56,8 @@ func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
 		r.net.HealAll()
 		r.wait("a new lease", func() bool {
 			now := r.leader()
-			l := now.lead.Load()
-			return l != nil && now.leaseValid(l)
+			l := now.lead.Current()
+			return l != nil && now.lease.Valid(l)
 		})
 	}, "a", "b", "c")
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/groupapi"
+	"phonond/cluster/group/applied"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -46,18 +46,23 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 		if err := g.raft.GetLog(index, &l); err != nil {
 			return err
 		}
-		if l.Type == raft.LogCommand && g.apply(&l) == groupapi.ErrStopped {
+		if l.Type != raft.LogCommand {
+			continue
+		}
+		if _, err := g.applier.apply(&l); err != nil {
 			return fmt.Errorf("recover group %s: cannot apply entry %d", g.cfg.Name, index)
 		}
 	}
-	m := g.machine
+	m := g.state.RLock()
+	g.state.RUnlock() // the replica is halted, so nothing else applies entries
 	to, err := choose(m)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Storage.Close()) }()
 	if to.Calls != nil {
-		e := oplog.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.wallAt(m.Clock()), Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: to.Calls}}}
+		e := oplog.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.cfg.Clocks.WallTime(m.Clock() + m.Offset())}
+		e.Requests = []oplog.Request{{Kind: oplog.FromLeader, Calls: to.Calls}}
 		end.Index++
 		done, err := m.Apply(end.Index, end.Term, &e)
 		if err != nil {
@@ -79,18 +84,16 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 // LogEnd returns the last vote and entry on this replica's disk, and the entry's wall-clock time in Unix ms.
 func (g *Group) LogEnd() (end Position, wall int64, err error) {
 	end, err = g.raft.Position()
-	g.mu.RLock()
-	applied := g.machine.Index()
-	wall = g.machine.Clock() + g.machine.Offset()
-	g.mu.RUnlock()
+	clock := g.state.Clock()
+	wall = clock.Logged + clock.Offset
 	// A replica that has seen no leader since it started has not applied its log.
-	for index := end.Index; err == nil && index > applied; index-- {
+	for index := end.Index; err == nil && index > clock.Applied; index-- {
 		var l raft.Log
 		if g.raft.GetLog(index, &l) != nil {
 			break // the entry was just truncated by a new leader, or compacted
 		}
 		if l.Type == raft.LogCommand { // only commands carry a timestamp; Raft's own entries do not
-			e, _, err := g.decode(&l)
+			e, _, err := applied.Decode(g.raft, &l)
 			if err == nil {
 				wall = e.Wall
 			}

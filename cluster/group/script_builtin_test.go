@@ -28,15 +28,15 @@ func TestWellKnownLockScriptRunsWithoutInterpreter(t *testing.T) {
 			want       int64
 			entries    uint64
 		}{{"k", "you", 0, 0}, {"k", "me", 1, 1}, {"k", "me", 0, 0}} {
-			evaluated, index := n.stats.scripts.Load(), n.machine.Index()
+			evaluated, index := n.Status().Scripts, n.machine().Index()
 			out := <-n.evaluate(n.request(call("EVAL", release, "1", step.key, step.owner)))
 			if out.err != nil || out.replies[0].Int != step.want {
 				t.Errorf("%+v: unexpected EVAL result %+v", step, out)
 			}
-			if n.stats.scripts.Load() != evaluated {
+			if n.Status().Scripts != evaluated {
 				t.Errorf("%+v: script was evaluated, want the built-in code", step)
 			}
-			if entries := n.machine.Index() - index; entries != step.entries {
+			if entries := n.machine().Index() - index; entries != step.entries {
 				t.Errorf("%+v: unexpectedly wrote %d entries", step, entries)
 			}
 		}

@@ -159,7 +159,7 @@ func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 		var mu sync.Mutex
 		var outcomes []string
 		r.config = func(c *Config) {
-			c.Scripts = echoScripts{}
+			c.Scripts.Engine = echoScripts{}
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventAll | fsm.EventNew }
 			c.Events = func(events []fsm.Event) {
 				mu.Lock()

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
 	"phonond/fsm"
@@ -31,11 +31,13 @@ func (lineScripts) Compile(_, text string) resp.Value {
 	return resp.Value{}
 }
 
-func (lineScripts) Flags(text string) ScriptFlags {
-	return ScriptFlags{
+func (lineScripts) Flags(text string) scripts.Flags {
+	return scripts.Flags{
 		Declared: strings.HasPrefix(text, "#"), NoWrites: strings.HasPrefix(text, "#readonly"), AllowOOM: strings.HasPrefix(text, "#oom"),
 	}
 }
+
+const killedReply = "ERR Script killed by user with SCRIPT KILL..."
 
 // release is a placeholder text that the test engine treats as redis-py's lock release script.
 const release = "release it if it is mine"
@@ -47,8 +49,8 @@ func (lineScripts) LockScript(_, text string) string {
 	return ""
 }
 
-func (lineScripts) Function(string) (f Function, ok bool) { return f, false }
-func (lineScripts) Refresh(done func())                   { done() }
+func (lineScripts) Function(string) (f scripts.Function, ok bool) { return f, false }
+func (lineScripts) Refresh(done func())                           { done() }
 
 func (lineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, argv [][]byte) (reply resp.Value) {
 	if text == release {
@@ -96,7 +98,7 @@ func (l lineScripts) Run(ctx context.Context, user string, call func([][]byte) r
 func runScripted(t *testing.T, test func(r *harness)) {
 	t.Helper()
 	runGroup(t, func(r *harness) {
-		r.config = func(cfg *Config) { cfg.Scripts = lineScripts{} }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine = lineScripts{} }
 		r.heartbeats = true
 		r.openAll()
 		test(r)
@@ -106,7 +108,7 @@ func runScripted(t *testing.T, test func(r *harness)) {
 // evaluate submits a request with scripts.
 func (n *replica) evaluate(req oplog.Request) <-chan result {
 	done := make(chan result, 2)
-	n.beginScript(&evaluation{Request: req, Done: sendTo(done)})
+	n.scripts.Submit(req, false, sendTo(done))
 	return done
 }
 
@@ -130,7 +132,7 @@ func TestConcurrentScriptsShareLogEntries(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
-		entries, requests := n.stats.entries.Load(), 0
+		entries, requests := n.Entries(), 0
 		var all []<-chan result
 		for range 200 {
 			all = append(all, n.evaluate(n.request(call("EVAL", "INCR KEYS[1]", "1", "k"))))
@@ -141,11 +143,11 @@ func TestConcurrentScriptsShareLogEntries(t *testing.T) {
 				t.Fatalf("script %d = %+v, want its 1-based position", i, out)
 			}
 		}
-		if used := n.stats.entries.Load() - entries; used > 10 {
+		if used := n.Entries() - entries; used > 10 {
 			t.Errorf("wrote %d entries for %d scripts, want at most 10", used, requests)
 		}
-		if n.stats.scriptRetries.Load() != 0 {
-			t.Errorf("%d scripts were retried, want 0", n.stats.scriptRetries.Load())
+		if n.Status().ScriptRetries != 0 {
+			t.Errorf("%d scripts were retried, want 0", n.Status().ScriptRetries)
 		}
 		r.awaitConvergence()
 	})
@@ -187,8 +189,8 @@ func TestSlowScriptDoesNotBlockOtherWrites(t *testing.T) {
 		if v := n.must("GET", "k"); v.Str != "2-2" {
 			t.Errorf("GET k = %q, want 2-2", v.Str)
 		}
-		if n.stats.scriptRetries.Load() != 1 {
-			t.Errorf("script was retried %d times, want 1", n.stats.scriptRetries.Load())
+		if n.Status().ScriptRetries != 1 {
+			t.Errorf("script was retried %d times, want 1", n.Status().ScriptRetries)
 		}
 	})
 }
@@ -199,17 +201,14 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "held", "1", "PX", "1000")
-		held := n.nextDeadline.Load()
-		scriptDone := make(chan result, 1)
-		n.submitScript(&evaluation{
-			Request: n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k")), holdsLog: true,
-			Done: sendTo(scriptDone),
-		})
+		held := n.state.NextDeadline()
+		exclusive := call("LOCK.ACQUIRE", "lock", "me", "60000") // makes the log wait for the request
+		scriptDone := n.evaluate(n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k"), exclusive))
 		time.Sleep(25 * time.Millisecond)
-		now := n.lead.Load().now()
+		now := n.lead.Current().Now()
 		left := n.submit(n.request(call("PTTL", "held")))
 		n.must("SET", "short", "1", "PX", "100")
-		if from := n.nextDeadline.Load() - 100; from < now {
+		if from := n.state.NextDeadline() - 100; from < now {
 			t.Errorf("TTL started %d ms before its request arrived", now-from)
 		}
 		if out := <-left; out.err != nil || out.replies[0].Int > held-now {
@@ -228,7 +227,7 @@ func TestLowDiskSpaceRejectsScriptOnlyAtItsFirstWrite(t *testing.T) {
 		space := r.config
 		r.config = func(cfg *Config) {
 			space(cfg)
-			cfg.Scripts = lineScripts{}
+			cfg.Scripts.Engine = lineScripts{}
 		}
 		r.openAll()
 		n := r.leader()
@@ -281,7 +280,7 @@ func TestSlowScriptCompletesWhileItsKeysKeepChanging(t *testing.T) {
 				if out.err != nil {
 					t.Fatal(out.err)
 				}
-				if tries := n.stats.scriptRetries.Load(); tries != maxConflicts {
+				if tries := n.Status().ScriptRetries; tries != maxConflicts {
 					t.Errorf("the script was retried %d times, want %d", tries, maxConflicts)
 				}
 				return
@@ -297,7 +296,7 @@ func TestScriptInTransactionSeesEarlierWritesAndHonorsWatch(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
-		version := n.machine.Version(0, []byte("k"))
+		version := n.machine().Version(0, []byte("k"))
 		req := n.request(call("INCR", "k"), call("EVAL", "GET KEYS[1]\nSET copy $", "1", "k"), call("GET", "copy"))
 		req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: version}}
 		out := <-n.evaluate(req)
@@ -352,58 +351,11 @@ func TestScriptRetriedOnNewLeaderRunsOnce(t *testing.T) {
 		}
 		r.crash(first.name)
 		next := r.leader()
-		done := make(chan result, 1)
-		next.submitScript(&evaluation{Request: req, Retry: true, Done: sendTo(done)})
-		if out := <-done; out.err != nil || out.replies[0].Int != 1 {
+		if out := <-next.send(req, true); out.err != nil || out.replies[0].Int != 1 {
 			t.Fatalf("retried script = %+v, want the first reply, 1", out)
 		}
 		if v := next.must("GET", "k"); v.Str != "1" {
 			t.Errorf("GET k = %s, want 1: the script must run once", v.Str)
-		}
-	})
-}
-
-func TestScriptRejectsForbiddenAndInvalidCommands(t *testing.T) {
-	runScripted(t, func(r *harness) {
-		n := r.leader()
-		n.must("SET", "k", "v")
-		for _, tt := range []struct{ text, want string }{
-			{"NOSUCH", errScriptUnknown.Str},
-			{"EVAL x 0", errScriptForbidden.Str},
-			{"GET", errScriptArity.Str},
-			{"KEYVERSION k", errScriptUnknown.Str},
-			{"ASKING", errScriptUnknown.Str + ": this server has no ASKING,"},
-			{"BGSAVE", errScriptForbidden.Str},
-			{"SAVE now", errScriptArity.Str},
-			{"SHUTDOWN", errScriptForbidden.Str},
-			{"ACL WHOAMI", errScriptForbidden.Str},
-			{"ACL HELP", errScriptUnknown.Str},
-			{"CLUSTER RESET HARD", errScriptForbidden.Str},
-			{"CLUSTER NODES", errScriptUnknown.Str},
-			{"XREAD BLOCK 0 STREAMS s 0", "ERR XREAD command is not allowed with BLOCK option from scripts"},
-			{"MODULE LIST", errScriptForbidden.Str},
-			{"MULTI", errScriptForbidden.Str},
-			{"MULTI x", errScriptArity.Str},
-			{"CLIENT", errScriptArity.Str},
-			{"CLIENT ID", errScriptForbidden.Str},
-			{"SCRIPT DEBUG NO", errScriptForbidden.Str},
-			{"SCRIPT DEBUG", errScriptArity.Str},
-			{"client nosuch", errScriptUnknown.Str},
-			{"CONFIG SET a", errScriptArity.Str},
-			{"#readonly\nSET k w", errScriptReadOnly.Str},
-			{"#readonly\nPUBLISH c m", errScriptReadOnly.Str},
-			{"LPUSH k x", resp.ErrWrongType.Str},
-			{"SELECT 99", resp.ErrDBIndex.Str},
-		} {
-			if out := n.eval(tt.text, "k"); out.err != nil || out.replies[0].Str != tt.want {
-				t.Errorf("%q: %+v, want %s", tt.text, out, tt.want)
-			}
-		}
-		if out := n.eval("SELECT 3\nSET KEYS[1] there", "k"); out.err != nil {
-			t.Error(out.err)
-		}
-		if v := n.must("GET", "k"); v.Str != "v" {
-			t.Errorf("GET k = %q, want v", v.Str)
 		}
 	})
 }
@@ -419,8 +371,8 @@ func TestBlockedPopIsServedBetweenTwoScripts(t *testing.T) {
 			t.Fatalf("pop script = %+v, want b", out)
 		}
 		w.want(t, "a")
-		if n.stats.scriptRetries.Load() != 0 {
-			t.Errorf("%d scripts were retried, want 0", n.stats.scriptRetries.Load())
+		if n.Status().ScriptRetries != 0 {
+			t.Errorf("%d scripts were retried, want 0", n.Status().ScriptRetries)
 		}
 	})
 }
@@ -449,16 +401,16 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
-		if killed := n.KillScripts(); killed != 0 {
-			t.Errorf("KillScripts = %d with no script running, want 0", killed)
+		if killed := n.scripts.Kill(); killed != 0 {
+			t.Errorf("Kill = %d with no script running, want 0", killed)
 		}
 		for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
 			req := n.request(call("INCR", "k"), call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), call("INCR", "k"))
 			req.Kind = kind
 			slow := n.evaluate(req)
-			r.wait("the script to become killable", func() bool { return n.KillScripts() > 0 })
+			r.wait("the script to become killable", func() bool { return n.scripts.Kill() > 0 })
 			out := <-slow
-			if out.err != nil || out.replies[1].Str != "ERR "+errKilled.Error() {
+			if out.err != nil || out.replies[1].Str != killedReply {
 				t.Fatalf("killed script = %+v, want the SCRIPT KILL error", out)
 			}
 			if last := out.replies[2]; kind == oplog.Run && last.Kind != resp.None || kind == oplog.Exec && last.Int != 4 {
@@ -482,8 +434,8 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 			n.eval(text[:12], "k")
 			slow := n.evaluateAsOtherProposer(call("EVAL", text, "1", "k"))
 			time.Sleep(time.Second)
-			lead := n.lead.Load()
-			for n.lead.Load() == lead {
+			lead := n.lead.Current()
+			for n.lead.Current() == lead {
 				r.net.Isolate(n.name)
 				next := r.leader(n.name)
 				next.must("SET", "k", "2")
@@ -512,7 +464,7 @@ func TestScriptCannotCallNewCommandUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
-			cfg.Scripts, cfg.CheckFeatureLevel = lineScripts{}, func(int) (rejection resp.Value) {
+			cfg.Scripts.Engine, cfg.Scripts.CheckFeatureLevel = lineScripts{}, func(int) (rejection resp.Value) {
 				if !all.Load() {
 					rejection = resp.ErrVersionGated
 				}
@@ -535,7 +487,7 @@ func TestScriptCannotCallNewCommandUntilAllNodesSupportIt(t *testing.T) {
 func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var full atomic.Bool
-		r.config = func(cfg *Config) { cfg.Scripts, cfg.MemoryFull = lineScripts{}, full.Load }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine, cfg.MemoryFull = lineScripts{}, full.Load }
 		n := r.open("v")
 		r.leader()
 		n.must("SET", "k", "v")
@@ -567,8 +519,8 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
 		long := strings.Repeat("GET KEYS[1]\nRPUSH other $\n", 65)
 		for text, want := range map[string]string{
-			long + "GET none": "ERR " + errEffectsTooLarge.Error(),
-			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): errLongReply.Str,
+			long + "GET none": "ERR script wrote more than 64 MiB and was rolled back; split it into smaller scripts",
+			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): "ERR the script's reply exceeds 16 MiB, so nothing was applied; return less data",
 		} {
 			for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
 				before := n.must("INCR", "n").Int
@@ -585,46 +537,6 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 			if left := n.must("EXISTS", "other"); left.Int != 0 {
 				t.Errorf("script that failed with %q was not rolled back", want)
 			}
-		}
-		r.awaitConvergence()
-	})
-}
-
-// The manual guarantees that one script can delete 400,000 keys.
-func TestOneScriptCanDelete400000Keys(t *testing.T) {
-	if size := 400_000 * sizeOf(call("DEL", "session:1234567").Args); size > maxEffects {
-		t.Errorf("effects take %d bytes, want at most %d", size, maxEffects)
-	}
-}
-
-// Consecutive DELs of one script are merged in the log, but never with those of another script.
-func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
-	runScripted(t, func(r *harness) {
-		n := r.leader()
-		text := ""
-		for i := range 20 {
-			n.must("SET", fmt.Sprint("k", i), "v")
-			text += fmt.Sprintf("DEL k%d\n", i)
-		}
-		n.must("SET", "first", "v")
-		n.must("SET", "last", "v")
-		var effects [][]string
-		fork := speculation{g: n.Group, ctx: context.Background(), fork: n.machine.Fork(0, 0)}
-		fork.run([]command.Call{call("EVAL", "DEL first", "1", "k"), call("EVAL", text, "1", "k"), call("EVAL", "DEL last", "1", "k")}, true)
-		for _, c := range fork.effects {
-			if c.Spec.Name == "del" {
-				effects = append(effects, strings.Fields(string(bytes.Join(c.Args[1:], []byte(" ")))))
-			}
-		}
-		if len(effects) != 5 || len(effects[0]) != 1 || len(effects[1]) != maxMergedDelKeys || len(effects[3]) != 20-2*maxMergedDelKeys || effects[4][0] != "last" {
-			t.Errorf("logged DELs = %q, want them merged within each script only", effects)
-		}
-		version := n.machine.StateVersion()
-		if out := n.eval(text, "k"); out.err != nil || out.replies[0].Int != 1 {
-			t.Fatalf("EVAL = %+v, want 1", out)
-		}
-		if v := n.machine.StateVersion(); v != version+20 {
-			t.Errorf("deleting 20 keys advanced the state version by %d, want 20", v-version)
 		}
 		r.awaitConvergence()
 	})
@@ -693,7 +605,7 @@ func TestScriptSucceedsAfterSwapDBInSameRequest(t *testing.T) {
 		if out.err != nil || out.replies[2].Str != "there" {
 			t.Fatalf("request = %+v, want GET to see the swapped database", out)
 		}
-		if again := n.stats.scriptRetries.Load(); again != 0 {
+		if again := n.Status().ScriptRetries; again != 0 {
 			t.Errorf("script was retried %d times, want 0", again)
 		}
 	})

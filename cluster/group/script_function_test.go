@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/group/scripts"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -19,7 +20,7 @@ type library struct {
 	fresh *atomic.Int64 // number of times that a node has refreshed its function libraries
 }
 
-func (l library) Function(name string) (f Function, ok bool) {
+func (l library) Function(name string) (f scripts.Function, ok bool) {
 	text := strings.NewReplacer("_", " ", ";", "\n").Replace(name)
 	f.Name, f.Flags.Declared, f.Flags.NoWrites = name, true, strings.HasPrefix(name, "GET")
 	f.Run = func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (resp.Value, bool) {
@@ -39,7 +40,7 @@ func (l library) Refresh(done func()) {
 func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
-		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine = library{fresh: fresh} }
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "0") // this write also registers the proposer ID with the group
@@ -47,10 +48,10 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 			{"FCALL SET_KEYS[1]_a 1 k", "OK"}, // the node must refresh its libraries first
 			{"FCALL GET_KEYS[1] 1 k", "a"},
 			{"FCALL_RO GET_KEYS[1] 1 k", "a"},
-			{"FCALL_RO SET_KEYS[1]_b 1 k", errScriptWrites.Str},
-			{"FCALL GET_KEYS[1];SET_KEYS[1]_b 1 k", errScriptReadOnly.Str},
-			{"FCALL nosuch x", errNoFunction.Str},
-			{"FCALL GET_KEYS[1] x", errFunctionKeys.Str},
+			{"FCALL_RO SET_KEYS[1]_b 1 k", "ERR Can not execute a script with write flag using *_ro command."},
+			{"FCALL GET_KEYS[1];SET_KEYS[1]_b 1 k", "ERR Write commands are not allowed from read-only scripts."},
+			{"FCALL nosuch x", "ERR Function not found"},
+			{"FCALL GET_KEYS[1] x", "ERR Bad number of keys provided"},
 			{"FCALL GET_KEYS[1] 2 k", "ERR Number of keys can't be greater than number of args"},
 		} {
 			if out := <-n.evaluate(n.request(call(strings.Fields(tt.call)...))); out.err != nil || out.replies[0].Str != tt.want {
@@ -71,12 +72,12 @@ func TestFunctionNamedAfterScriptSHAIsNotMistakenForThatScript(t *testing.T) {
 		text := fsm.LockScripts()[1]
 		n.must("SCRIPT", "LOAD", text)
 		c := n.request(call("EVAL", text, "1", "k", "x")).Calls[0]
-		sha, _, known := n.Script(c, true)
+		sha, _, known := n.scripts.Cached(c, true)
 		if !known {
 			t.Fatal("loaded script is not in the cache")
 		}
 		f := n.request(call("FCALL", sha, "1", "k", "x"))
-		if out := <-n.evaluate(f); out.err != nil || out.replies[0].Str != errNoFunction.Str {
+		if out := <-n.evaluate(f); out.err != nil || out.replies[0].Str != "ERR Function not found" {
 			t.Errorf("FCALL with a script's SHA1 = %+v, want function not found", out)
 		}
 		if !fsm.IsSpeculative(f.Calls[0]) {
@@ -88,22 +89,22 @@ func TestFunctionNamedAfterScriptSHAIsNotMistakenForThatScript(t *testing.T) {
 func TestRunningFunctionIsReportedAndCanBeKilled(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
-		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine = library{fresh: fresh} }
 		r.openAll()
 		n := r.leader()
 		name := "SET_KEYS[1]_a;sleep_1h"
 		slow := n.evaluateAsOtherProposer(call("FCALL", name, "1", "k"))
-		r.wait("the function to become killable", func() bool { return n.RunningFunction() != nil })
-		if f := n.RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
+		r.wait("the function to become killable", func() bool { return n.scripts.RunningFunction() != nil })
+		if f := n.scripts.RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
 			t.Errorf("RunningFunction = %+v, want the submitted FCALL", f)
 		}
-		if killed := n.KillScripts(); killed != 1 {
-			t.Errorf("KillScripts = %d, want 1", killed)
+		if killed := n.scripts.Kill(); killed != 1 {
+			t.Errorf("Kill = %d, want 1", killed)
 		}
-		if out := <-slow; out.err != nil || out.replies[0].Str != "ERR "+errKilled.Error() {
+		if out := <-slow; out.err != nil || out.replies[0].Str != killedReply {
 			t.Errorf("killed function = %+v, want the SCRIPT KILL error", out)
 		}
-		if f := n.RunningFunction(); f != nil {
+		if f := n.scripts.RunningFunction(); f != nil {
 			t.Errorf("RunningFunction = %+v after the kill, want nil", f)
 		}
 		if v := n.must("EXISTS", "k"); v.Int != 0 {

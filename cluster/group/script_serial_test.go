@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/scripts"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -50,8 +52,8 @@ var serialKeys = strings.Fields("free claimed string list set zset hash hll stre
 // serialScripts adds a function that runs innerScript.
 type serialScripts struct{ lineScripts }
 
-func (s serialScripts) Function(name string) (Function, bool) {
-	return Function{Name: name, Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (resp.Value, bool) {
+func (s serialScripts) Function(name string) (scripts.Function, bool) {
+	return scripts.Function{Name: name, Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (resp.Value, bool) {
 		return s.Run(ctx, user, call, "", innerScript, keys, argv)
 	}}, true
 }
@@ -64,12 +66,12 @@ func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
 		t.Skip("takes several seconds")
 	}
 	runGroup(t, func(r *harness) {
-		r.config = func(cfg *Config) { cfg.Scripts = serialScripts{} }
+		r.config = func(cfg *Config) { cfg.Scripts.Engine = serialScripts{} }
 		s := &serialTest{replica: r.open("v")}
 		r.leader()
 		s.must("SET", "k", "v")
 		synctest.Wait()
-		s.lead.Load().clock -= (24 * time.Hour).Milliseconds() // stops the cluster clock, so that no reply depends on timing
+		s.lead.Current().Clock -= (24 * time.Hour).Milliseconds() // stops the cluster clock, so that no reply depends on timing
 		for _, spec := range clientCommands(dataTable.Specs()) {
 			for _, example := range s.examples(spec) {
 				s.check(example, oplog.Run, false)
@@ -131,10 +133,10 @@ func (s *serialTest) calls(lines string) (calls []command.Call) {
 }
 
 func (s *serialTest) tokenOf(key string) uint64 {
-	last := s.machine.LastToken()
+	last := s.machine().LastToken()
 	for token := last; token > last-uint64(len(serialKeys)); token-- {
 		for _, check := range []string{"LOCK.CHECK", "SEM.CHECK"} {
-			if s.machine.Read(call(check, key, fmt.Sprint(token))).Int == 1 {
+			if s.machine().Read(call(check, key, fmt.Sprint(token))).Int == 1 {
 				return token
 			}
 		}
@@ -194,7 +196,7 @@ func (s *serialTest) examples(spec *command.Spec) (lines []string) {
 			if !spec.ArityOK(len(c.Args)) || i == 1 && len(lines) > 0 {
 				continue
 			}
-			reply := applyCalls(s.harness.t, s.machine.Preview(), s.calls(serialScript)[0], c)[1]
+			reply := applyCalls(s.harness.t, s.machine().Preview(), s.calls(serialScript)[0], c)[1]
 			if text := fmt.Sprint(reply); !reply.IsError() && !replies[text] && (len(replies) < 2 || spec.Has(command.NoScript)) {
 				lines, replies[text] = append(lines, line), true
 			}
@@ -227,7 +229,7 @@ func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value
 // check runs a command behind the slow script in one request, or as the script's last command.
 func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 	s.reset()
-	t, initial := s.harness.t, s.machine.Preview()
+	t, initial := s.harness.t, s.machine().Preview()
 	claim, tested, other := s.calls(serialScript)[0], s.calls(line)[0], s.calls(serialOther)
 	script := serialScript + "\nsleep 50ms"
 	req := s.request(call("EVAL", script, "0"), tested)
@@ -235,19 +237,19 @@ func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 		req.Calls = oneCall("EVAL", script+"\n"+line, "0")
 	}
 	slow := s.send(req, false)
-	time.Sleep(2 * slowScriptThreshold)
+	time.Sleep(2 * slowScript)
 	theirs, ours := <-s.send(oplog.Request{Kind: oplog.FromLeader, Calls: other}, false), <-slow
 	if ours.err != nil || theirs.err != nil {
 		t.Fatalf("%s: %v; the other client: %v", line, ours.err, theirs.err)
 	}
 	synctest.Wait()
 	outcome := func(m fsm.Machine, reply resp.Value, others []resp.Value) string {
-		if tested.Spec.Has(command.Random) || isTimeCommand(tested) {
+		if tested.Spec.Has(command.Random) || leadership.IsTimeCommand(tested) {
 			reply = resp.Value{Kind: reply.Kind}
 		}
 		return fmt.Sprintf("reply %v\nother client %v\n%s", reply, others, s.describe(m))
 	}
-	got, serial := outcome(s.machine, ours.replies[len(ours.replies)-1], theirs.replies), []string{}
+	got, serial := outcome(s.machine(), ours.replies[len(ours.replies)-1], theirs.replies), []string{}
 	for before := range 3 { // how many of the two commands precede the other client's
 		if before == 1 && (kind == oplog.Exec || inScript) {
 			continue

@@ -21,11 +21,11 @@ func (n *replica) openSession(name, ttl string) (id string) {
 
 // keepAlive sends a keep-alive for a session and returns the reply.
 func (n *replica) keepAlive(id string) (resp.Value, error) {
-	if !n.touchSession(id) {
+	if !n.sessions.Touch(id) {
 		return resp.Value{}, groupapi.ErrNotLeader
 	}
 	done := make(chan error, 1)
-	n.readIndex(false, func(err error) { done <- err })
+	n.reader.ReadIndex(false, func(err error) { done <- err })
 	if err := <-done; err != nil {
 		return resp.Value{}, err
 	}
@@ -54,11 +54,11 @@ func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 			t.Errorf("wrote %d entries to keep %d sessions alive, want 0", now-index, sessions)
 		}
 		time.Sleep(9900 * time.Millisecond)
-		if c := n.sessions(); c != sessions {
+		if c := n.openSessions(); c != sessions {
 			t.Fatalf("%d sessions are alive just before their TTL, want %d", c, sessions)
 		}
 		time.Sleep(200 * time.Millisecond)
-		if c := n.sessions(); c != 0 {
+		if c := n.openSessions(); c != 0 {
 			t.Fatalf("%d sessions outlived their TTL", c)
 		}
 		if now, _ := n.Digest(); now-index != (sessions+maxSessionsPerEntry-1)/maxSessionsPerEntry {
@@ -70,10 +70,9 @@ func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 	})
 }
 
-func (n *replica) sessions() int {
-	n.Group.mu.RLock()
-	defer n.Group.mu.RUnlock()
-	return n.machine.SessionCount()
+func (n *replica) openSessions() int {
+	defer n.state.RUnlock()
+	return n.state.RLock().SessionCount()
 }
 
 // lockMany makes a session acquire the locks prefix-0, prefix-1, and so on.
@@ -92,7 +91,7 @@ func (n *replica) lockMany(id, prefix string, locks int) {
 func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
 		runGroup(t, func(r *harness) {
-			r.config = func(cfg *Config) { cfg.CanDrain = func() bool { return drains } }
+			r.config = func(cfg *Config) { cfg.Features.CanDrain = func() bool { return drains } }
 			r.openAll()
 			n := r.leader()
 			for i := range 4 {
@@ -100,8 +99,8 @@ func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 			}
 			index, _ := n.Digest()
 			time.Sleep(6 * time.Second)
-			if now, _ := n.Digest(); now-index != entries || n.sessions() != 0 || n.must("DBSIZE").Int != 0 {
-				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left", drains, now-index, n.sessions())
+			if now, _ := n.Digest(); now-index != entries || n.openSessions() != 0 || n.must("DBSIZE").Int != 0 {
+				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left", drains, now-index, n.openSessions())
 			}
 		}, "a", "b", "c")
 	}
@@ -197,7 +196,7 @@ func TestSessionTTLRestartsAfterLeaderChange(t *testing.T) {
 		r.crash(n.name)
 		next := r.leader(n.name)
 		led := time.Now()
-		for next.sessions() > 0 {
+		for next.openSessions() > 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if since := time.Since(responses); since < 5*time.Second {
@@ -234,41 +233,6 @@ func TestPartitionedLeaderExpiresNoSessions(t *testing.T) {
 			if v, err := r.leader().keepAlive(id); err != nil || v.IsError() {
 				t.Fatalf("keep-alive after the partition healed = %+v, %v; want success", v, err)
 			}
-		}
-	})
-}
-
-// Time during which the process was suspended does not count toward a TTL, since clients may have sent
-// keep-alives in that time.
-func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := fsm.New(fsm.Config{Group: "eu", Table: fsm.DataCommands()})
-		k := newExpirer()
-		lead := &leadership{term: 1}
-		k.begin(lead, m)
-		k.changed(fsm.Session{ID: "s@eu", TTL: 5000}, false)
-		time.Sleep(4 * time.Second)
-		k.touch("s@eu")
-		time.Sleep(30 * time.Second)
-		k.noteSuspension(29 * time.Second)
-		if _, ended, _ := k.next(); len(ended) != 0 {
-			t.Fatalf("sessions %q expired during a suspension", ended)
-		}
-		time.Sleep(4 * time.Second)
-		by, ended, sleep := k.next()
-		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || sleep != 0 {
-			t.Fatalf("next = %q, sleep %v; want s@eu, 0", ended, sleep)
-		}
-		if k.touch("s@eu") {
-			t.Error("keep-alive was accepted for an expiring session")
-		}
-		k.failed(ended)
-		if !k.touch("s@eu") {
-			t.Error("keep-alive was rejected after the expiry failed")
-		}
-		k.end(lead)
-		if _, ended, sleep := k.next(); len(ended) != 0 || sleep != 0 {
-			t.Errorf("next after losing the leadership = %q, sleep %v; want none, 0", ended, sleep)
 		}
 	})
 }

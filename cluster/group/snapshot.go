@@ -2,12 +2,15 @@ package group
 
 import (
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/status"
+	"phonond/cluster/tasks"
 )
 
 // snapshotPoll is the longest time between two checks whether a snapshot is due.
@@ -24,65 +27,75 @@ const lowSpaceDivisor = 8
 // maxTrailing is the maximum number of entries kept after a snapshot, regardless of their size.
 const maxTrailing = 100_000
 
-// snapshots takes a snapshot whenever one is due, and decides how much log raft keeps afterwards. Raft's own
+// snapshotter takes a snapshot whenever one is due, and decides how much log raft keeps afterwards. Raft's own
 // trigger is not used, because it ignores entry sizes and elapsed time.
-func (g *Group) snapshots() {
-	t := time.NewTicker(min(snapshotPoll, g.cfg.Limits.SnapshotInterval))
+type snapshotter struct {
+	cfg   *Config
+	log   *slog.Logger
+	tasks *tasks.Tasks
+	raft  *raftshim.Raft
+	stats *counters
+}
+
+func (s *snapshotter) run() {
+	t := time.NewTicker(min(snapshotPoll, s.cfg.Limits.SnapshotInterval))
 	defer t.Stop()
-	plan := newSchedule(g.cfg.Limits, offsetOf(g.cfg.Replica, g.cfg.Servers))
+	plan := newSchedule(s.cfg.Limits, offsetOf(s.cfg.Replica, s.cfg.Servers))
 	var failed time.Time
 	low, urgent := false, false
 	for {
 		select {
 		case <-t.C:
-		case <-g.stopped.Done():
+		case <-s.tasks.Ctx.Done():
 			return
 		}
 		wasLow := low
-		low = g.cfg.Space().Level != status.SpaceOK
+		low = s.cfg.Space().Level != status.SpaceOK
 		urgent = low && (urgent || !wasLow) // compact the log as soon as the disk becomes low on space
-		g.adjustRetention(low)
-		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()
+		s.adjustRetention(low)
+		entries, bytes := s.stats.entries.Load(), s.stats.bytes.Load()
 		if !urgent && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
 			continue
 		}
-		switch err := g.Snapshot(); {
+		switch err := s.take(); {
 		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
 			plan.taken(entries, bytes)
 			urgent = false
-		case g.stopped.Err() == nil:
-			g.log.Warn("snapshot failed; will retry", "error", err)
+		case s.tasks.Ctx.Err() == nil:
+			s.log.Warn("snapshot failed; will retry", "error", err)
 			failed = time.Now()
 		}
 	}
 }
 
 // Snapshot takes a snapshot now, and returns when it is on the disk.
-func (g *Group) Snapshot() error {
+func (g *Group) Snapshot() error { return g.snapshots.take() }
+
+func (s *snapshotter) take() error {
 	done := make(chan error, 1)
-	g.proposals.Go(func() { done <- g.raft.Snapshot().Error() })
+	s.tasks.Go(func() { done <- s.raft.Snapshot().Error() })
 	select {
 	case err := <-done:
 		return err
-	case <-g.stopped.Done():
+	case <-s.tasks.Ctx.Done():
 		return groupapi.ErrStopped
 	}
 }
 
 // adjustRetention sets how many entries raft keeps after a snapshot: about TrailingBytes worth, but at least
 // TrailingEntries. While the disk is low on space, it keeps only TrailingEntries.
-func (g *Group) adjustRetention(low bool) {
-	entries := g.stats.entries.Load()
+func (s *snapshotter) adjustRetention(low bool) {
+	entries := s.stats.entries.Load()
 	if entries == 0 {
 		return
 	}
-	perEntry := max(g.stats.bytes.Load()/entries, 1)
-	g.raft.SetMaxRetained(uint64(g.cfg.Limits.CatchUpBytes / perEntry))
-	trailing := min(max(uint64(g.cfg.Limits.TrailingBytes/perEntry), g.cfg.Limits.TrailingEntries), maxTrailing)
+	perEntry := max(s.stats.bytes.Load()/entries, 1)
+	s.raft.SetMaxRetained(uint64(s.cfg.Limits.CatchUpBytes / perEntry))
+	trailing := min(max(uint64(s.cfg.Limits.TrailingBytes/perEntry), s.cfg.Limits.TrailingEntries), maxTrailing)
 	if low {
-		trailing = min(g.cfg.Limits.TrailingEntries, maxTrailing)
+		trailing = min(s.cfg.Limits.TrailingEntries, maxTrailing)
 	}
-	if now := g.raft.ReloadableConfig().TrailingLogs; trailing < now/2 || trailing > now*2 {
-		g.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
+	if now := s.raft.ReloadableConfig().TrailingLogs; trailing < now/2 || trailing > now*2 {
+		s.raft.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
 	}
 }

@@ -110,7 +110,7 @@ func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
 				r.crash(name)
 			}
 		}
-		r.wait("the snapshot to be installed", func() bool { return back.stats.restored.Load() > 0 })
+		r.wait("the snapshot to be installed", func() bool { return back.Status().RestoreTook > 0 })
 		n.must("SET", "k", "after")
 		if now := n.raft.CurrentTerm(); now != term {
 			t.Errorf("term changed from %d to %d", term, now)

@@ -1,28 +1,25 @@
 package group
 
 import (
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/admission"
+	"phonond/cluster/group/lockstats"
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 	"phonond/fsm"
 )
 
-// counters are the statistics of a group.
+// counters are the statistics of an [applier].
 type counters struct {
 	bytes    atomic.Int64 // bytes of entries applied since the start
 	entries  atomic.Int64
 	requests atomic.Int64
-	elected  atomic.Int64 // how often this replica has become leader
-
-	scripts       atomic.Int64 // runs of requests with scripts, retries included
-	scriptRetries atomic.Int64 // retries caused by a change to a key that the script had read
 
 	snapshots     atomic.Int64
 	snapshotBytes atomic.Int64
@@ -33,36 +30,37 @@ type counters struct {
 
 // Status returns the current status of the replica.
 func (g *Group) Status() status.Status {
+	stats := &g.applier.stats
 	s := status.Status{
 		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: strings.ToLower(g.raft.State().String()),
 		Term: g.raft.CurrentTerm(), Leader: g.Leader(), LastLog: g.raft.LastIndex(), Commit: g.raft.CommitIndex(),
-		Elected: g.stats.elected.Load(), Entries: g.stats.entries.Load(), Requests: g.stats.requests.Load(), Snapshots: g.stats.snapshots.Load(),
-		Scripts: g.stats.scripts.Load(), ScriptRetries: g.stats.scriptRetries.Load(), Waiting: g.Waiters(),
-		SnapshotBytes: g.stats.snapshotBytes.Load(), SnapshotStall: micros(&g.stats.snapshotStall),
-		SnapshotTook: micros(&g.stats.snapshotTook), RestoreTook: micros(&g.stats.restored), Space: g.cfg.Space(),
-		LogWrite: g.raft.WriteLatency(),
+		Elected: g.terms.Elected(), Entries: stats.entries.Load(), Requests: stats.requests.Load(), Snapshots: stats.snapshots.Load(),
+		SnapshotBytes: stats.snapshotBytes.Load(), SnapshotStall: micros(&stats.snapshotStall),
+		SnapshotTook: micros(&stats.snapshotTook), RestoreTook: micros(&stats.restored), Space: g.cfg.Space(),
+		LogWrite: g.raft.WriteLatency(), Waiting: g.Waiters(),
 	}
+	s.Scripts, s.ScriptRetries = g.scripts.Runs()
 	_, s.DiskWait = g.raft.DiskWait()
-	if waits := g.changeBlocker.Load(); waits != nil {
+	if waits := g.members.blocker.Load(); waits != nil {
 		s.Changing = *waits
 	}
-	lead := g.lead.Load()
-	s.Serving = lead != nil && lead.term == s.Term
+	lead := g.lead.Current()
+	s.Serving = lead != nil && lead.Term == s.Term
 	if s.Serving {
-		if err := g.admit(&sampleWrite); err != nil {
+		if err := g.admission.Admit(admission.SampleWrite); err != nil {
 			s.Refusal = err.Error()
 		}
 	} else if s.State == "leader" {
 		s.Refusal = "the first entry of its term is not applied yet"
 	}
-	g.mu.RLock()
-	s.Epoch, s.Applied, s.Digest, s.Clock = g.machine.Epoch(), g.machine.Index(), g.machine.Digest(), g.machine.Clock()
-	s.Token = g.machine.LastToken()
-	if s.Serving && g.machine.Restoring().Phase >= fsm.RestoreFenced {
+	m := g.state.RLock()
+	s.Epoch, s.Applied, s.Digest, s.Clock = m.Epoch(), m.Index(), m.Digest(), m.Clock()
+	s.Token = m.LastToken()
+	if s.Serving && m.Restoring().Phase >= fsm.RestoreFenced {
 		s.Refusal = "a restore blocks the keys that it replaces"
 	}
-	s.Bytes, s.CachedScripts, s.Reaped = g.machine.Bytes(), g.machine.Scripts(), g.machine.ExpiredKeys()
-	g.mu.RUnlock()
+	s.Bytes, s.CachedScripts, s.Reaped = m.Bytes(), m.Scripts(), m.ExpiredKeys()
+	g.state.RUnlock()
 	for _, server := range g.Servers() {
 		s.Replicas = append(s.Replicas, string(server.ID))
 		if server.Suffrage == raft.Voter {
@@ -72,9 +70,8 @@ func (g *Group) Status() status.Status {
 		}
 	}
 	s.Recent, s.Done, s.Peers = g.logEnds.oldest(), g.raft.AppliedIndex(), g.Peers()
-	s.Settled = g.membershipCommitted(lead)
-	s.Leases = g.cfg.LeaseGrant > 0
-	s.Leased = s.Leases && g.lease.until.Load() > int64(g.cfg.Uptime()-g.cfg.LeaseGrant)
+	s.Settled = g.members.committed(lead)
+	s.Leases, s.Leased = g.cfg.Timing.LeaseGrant > 0, g.lease.Recent()
 	s.LastContact = g.LastContact()
 	return s
 }
@@ -93,11 +90,28 @@ func (g *Group) LastContact() time.Duration {
 
 // Elections returns how often this replica has become leader since it started, and the current term.
 func (g *Group) Elections() (elected int64, term uint64) {
-	return g.stats.elected.Load(), g.raft.CurrentTerm()
+	return g.terms.Elected(), g.raft.CurrentTerm()
 }
 
 // Entries returns how many entries the replica has applied since the start.
-func (g *Group) Entries() int64 { return g.stats.entries.Load() }
+func (g *Group) Entries() int64 { return g.applier.stats.entries.Load() }
+
+// Waiters returns the number of blocked calls.
+func (g *Group) Waiters() int { return g.waiters.Count() }
+
+// Sessions returns the number of sessions that this replica tracks as leader: see [sessions.Expirer.Count].
+func (g *Group) Sessions() int { return g.sessions.Count() }
+
+// LockStats returns the totals since the replica started.
+func (g *Group) LockStats() lockstats.Stats { return g.locks.Stats() }
+
+// Counts returns the numbers of locks and references in this replica's state, and of the sessions whose home is this
+// group.
+func (g *Group) Counts() (stats fsm.Stats, sessions int) {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	return m.Stats(), m.OwnSessions()
+}
 
 // DiskWait returns how long commits have recently waited for this leader's disk alone, and the disk's recent
 // write latency.
@@ -107,13 +121,7 @@ func (g *Group) DiskWait() (waited, write time.Duration) {
 }
 
 // Servers returns the Raft configuration as known to this replica.
-func (g *Group) Servers() []raft.Server {
-	f := g.raft.GetConfiguration()
-	if f.Error() != nil {
-		return nil
-	}
-	return slices.Clone(f.Configuration().Servers) // raft keeps using the original slice
-}
+func (g *Group) Servers() []raft.Server { return g.raft.Servers() }
 
 func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * time.Microsecond }
 
@@ -121,12 +129,12 @@ func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * ti
 // never truncated. ok is false after a failed write, because the disk's contents are then unknown.
 func (g *Group) Position() (p Position, ok bool) {
 	p.Vote = g.raft.CurrentTerm()
-	g.mu.RLock()
-	p.Term, p.Index = g.machine.Term(), g.machine.Index()
-	g.mu.RUnlock()
+	m := g.state.RLock()
+	p.Term, p.Index = m.Term(), m.Index()
+	g.state.RUnlock()
 	// Check for a failure after reading the term. Raft is not told when persisting its term fails, so the term
 	// may not be on disk.
-	return p, !g.failed.Load() && g.raft.Err() == nil
+	return p, !g.state.Failed() && g.raft.Err() == nil
 }
 
 // Position is a replica's latest vote and the end of its log.

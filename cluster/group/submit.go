@@ -1,38 +1,16 @@
 package group
 
 import (
-	"errors"
 	"slices"
 
+	"phonond/cluster/group/admission"
 	"phonond/cluster/group/answer"
+	"phonond/cluster/group/proposer"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
-	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
-
-// unpack returns the replies of an answer, or one of this package's errors. It is the only origin of [groupapi.ErrConflict]
-// and [groupapi.ErrCancelled], which describe the state, and tell the caller that no attempt of the request was applied.
-func unpack(a answer.Answer) ([]resp.Value, error) {
-	switch a.Status() {
-	case fsm.Applied, fsm.Duplicate:
-		return a.Replies(), nil
-	case fsm.UnknownProposer:
-		return nil, groupapi.ErrUnknownProposer
-	case fsm.Conflict:
-		return nil, groupapi.ErrConflict
-	case fsm.Overrun:
-		return nil, groupapi.ErrBusy
-	case fsm.Waiting:
-		return nil, groupapi.ErrCancelled
-	case fsm.Void: // an earlier chunk of the request was not written
-		return nil, groupapi.ErrNotLeader
-	}
-	if err := a.Err(); err != nil && !errors.Is(err, groupapi.ErrConflict) && !errors.Is(err, groupapi.ErrCancelled) {
-		return nil, err
-	}
-	return nil, groupapi.ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
-}
 
 // Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
 // proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
@@ -49,79 +27,88 @@ func (g *Group) Submit(r groupapi.Request, done func(groupapi.Result)) {
 }
 
 func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
-	class, size := charge(&r)
+	class, size := admission.Charge(&r)
 	if size > 0 {
-		if err := g.budget.take(class, size); err != nil {
+		if err := g.budget.Take(class, size); err != nil {
 			done(groupapi.Result{Err: err})
 			return
 		}
 	}
 	reply := func(a answer.Answer) {
-		g.budget.release(class, size)
-		replies, err := unpack(a)
-		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == classScript})
+		g.budget.Release(class, size)
+		replies, err := a.Unpack()
+		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == admission.Script})
 	}
 	clock := slices.ContainsFunc(r.Calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
 	switch {
 	case r.Wait != nil:
-		g.submitWait(&attempt{Wait: r.Wait, reply: reply})
-	case class == classScript:
-		g.beginScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: reply})
+		g.waiters.Submit(r.Wait, reply)
+	case class == admission.Script:
+		g.scripts.Submit(r.Request, r.Retry, reply)
 	case r.Encoded != nil:
 		g.submitWrite(&r, clock, reply)
 	case size == 0:
 		g.submitRead(r.Calls, clock, done)
 	default:
 		g.submitRead(r.Calls, clock, func(res groupapi.Result) {
-			g.budget.release(class, size)
+			g.budget.Release(class, size)
 			done(res)
 		})
 	}
 }
 
-// charge returns what a request costs in the leader's [budget].
-func charge(r *groupapi.Request) (c class, bytes int64) {
-	switch {
-	case r.Wait != nil && r.Wait.Ended:
-		return classBrief, callBytes(r.Wait.Call.Call)
-	case r.Wait != nil:
-		return classWaiter, callBytes(r.Wait.Call.Call)
-	case r.Encoded == nil:
-		if bytes = callBytes(r.Calls...); bytes <= freeReadBytes {
-			bytes = 0
-		}
-		return classBrief, bytes
-	case fsm.NeedsSpeculation(r.Calls):
-		return classScript, int64(len(r.Encoded))
-	}
-	return classBrief, int64(len(r.Encoded))
-}
-
 // submitRead records the session keep-alives among calls and starts a linearizable read.
 func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.Result)) {
 	for _, c := range calls {
-		if c.Spec.Has(command.KeepAlive) && !g.touchSession(string(c.Args[1])) {
+		if c.Spec.Has(command.KeepAlive) && !g.sessions.Touch(string(c.Args[1])) {
 			done(groupapi.Result{Err: groupapi.ErrNotLeader}) // the session is being expired; the retry will see the outcome
 			return
 		}
 	}
-	g.beginRead(clock, done)
+	g.reader.Begin(clock, done)
 }
 
 // submitWrite proposes a write, unless it is a no-op such as SET NX on an existing key. A no-op is served like
 // a read, after a ReadIndex round. A retry always goes through the log: the earlier attempt may be the one that
 // created the key.
 func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.Answer)) {
-	p := &proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
+	p := &proposer.Proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
 	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
-		g.submitProposal(p)
+		g.queue.Submit(p)
 		return
 	}
-	g.confirm(clock, func(c answer.Confirmation) {
+	g.reader.Confirm(clock, func(c answer.Confirmation) {
 		if replies, ok := g.noOpReplies(p.Calls); ok || !c.OK() {
 			done(c.Replies(replies...))
 		} else {
-			g.submitProposal(p)
+			g.queue.Submit(p)
 		}
 	})
 }
+
+// noOpReplies returns the replies to calls if none of them would change the state. ok is false otherwise, or if
+// there are no calls.
+func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	for i, c := range calls {
+		reply, ok := m.NoOp(c)
+		if !ok {
+			return nil, false
+		}
+		if replies == nil {
+			replies = make([]resp.Value, len(calls))
+		}
+		replies[i] = reply
+	}
+	return g.lead.ExactTimes(calls, replies, false), replies != nil
+}
+
+// EndWait ends a blocking call whose client has stopped waiting: see [waiters.Service.End].
+func (g *Group) EndWait(wait *groupapi.Wait) { g.waiters.End(wait) }
+
+// CancelWait ends a blocking call whose client is gone: see [waiters.Service.Cancel].
+func (g *Group) CancelWait(wait *groupapi.Wait) { g.waiters.Cancel(wait) }
+
+// Scripts returns the component that runs this replica's scripts.
+func (g *Group) Scripts() *scripts.Runner { return g.scripts }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -17,7 +18,7 @@ import (
 
 // inOneBatch makes the scripts that submit sends share a fork, as they do under load.
 func (n *replica) inOneBatch(submit func()) {
-	resume, err := n.queue.pause(context.Background())
+	resume, err := n.queue.Pause(context.Background())
 	must(n.harness.t, err)
 	submit()
 	resume()
@@ -57,7 +58,7 @@ func TestSlowScriptThatCountsKeysOfNewGroupSeesConcurrentWrite(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		slow := n.evaluateAsOtherProposer(call("EVAL", "DBSIZE\nsleep 50ms\nSET mine 1\nDBSIZE", "0"))
-		time.Sleep(2 * slowScriptThreshold)
+		time.Sleep(2 * slowScript)
 		n.must("SET", "other", "1")
 		before := n.must("DBSIZE").Int
 		if out := <-slow; out.err != nil || before != 1 || out.replies[0].Int != 2 {
@@ -72,13 +73,13 @@ func TestRetriedScriptIsAppliedAndPublishedOnce(t *testing.T) {
 			runGroup(t, func(r *harness) {
 				published := 0
 				r.config = func(cfg *Config) {
-					cfg.Scripts, cfg.Publish = lineScripts{}, func(m []Message) { published += len(m) }
+					cfg.Scripts.Engine, cfg.Scripts.Publish = lineScripts{}, func(m []scripts.Message) { published += len(m) }
 				}
 				n := r.open("v")
 				r.leader().must("SCRIPT", "LOAD", script)
 				n.must("SET", "k", "0")
 				req := n.request(call("EVAL", script, "0"))
-				req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: n.machine.Version(0, []byte("k"))}}
+				req.Kind, req.Reads = oplog.Exec, []command.KeyVersion{{Key: []byte("k"), Version: n.machine().Version(0, []byte("k"))}}
 				var first, retry <-chan result
 				if together {
 					n.inOneBatch(func() { first, retry = n.send(req, false), n.send(req, true) })
@@ -155,9 +156,9 @@ func TestTransactionWithScriptDoesNotOvertakeLockWaiter(t *testing.T) {
 
 func TestEverythingThatLeaderQueuesSharesOneBudget(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
-		for range maxSlowScripts {
+		for range n.cfg.Limits.SlowScripts {
 			n.send(n.request(call("EVAL", "sleep 4s", "0")), false)
-			time.Sleep(2 * slowScriptThreshold)
+			time.Sleep(2 * slowScript)
 		}
 		large := string(make([]byte, 1<<20))
 		accepted := func(submit func(i uint64) <-chan result) (mib int64) {
@@ -188,16 +189,6 @@ func TestEverythingThatLeaderQueuesSharesOneBudget(t *testing.T) {
 	})
 }
 
-func TestOversizedWaiterLeavesRoomForWrites(t *testing.T) {
-	b := budget{limit: 1000}
-	must(t, b.take(classWaiter, 5000))
-	must(t, b.take(classScript, 5000))
-	must(t, b.take(classBrief, 250))
-	if err := b.take(classBrief, 1); !errors.Is(err, groupapi.ErrBusy) {
-		t.Errorf("take beyond the limit = %v, want ErrBusy", err)
-	}
-}
-
 // The script deletes a held lock, so its run is exclusive, and its first EVAL needs an entry to cache it.
 func TestKilledScriptDoesNotRunAgain(t *testing.T) {
 	runScripted(t, func(r *harness) {
@@ -205,7 +196,7 @@ func TestKilledScriptDoesNotRunAgain(t *testing.T) {
 		n.take("holder", "60000")
 		done := n.evaluateAsOtherProposer(call("EVAL", "DEL k\nsleep 4s", "0"))
 		time.Sleep(100 * time.Millisecond)
-		n.KillScripts()
+		n.scripts.Kill()
 		if out := <-done; out.err != nil || !strings.Contains(out.replies[0].Str, "killed") || n.granted() != "holder" {
 			t.Errorf("EVAL = %+v, and the lock's holder is %q; want the script killed", out, n.granted())
 		}
@@ -224,4 +215,41 @@ func TestDelayedAttemptOfLockScriptGetsLoggedReply(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The test stalls the disk, so that the queue fills up.
+func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
+	runGroup(t, func(r *harness) {
+		r.config = func(c *Config) { c.Limits.QueueBytes = 10_000 }
+		n := r.open("v")
+		r.leader()
+		n.must("SET", "k", "")
+		r.disks["v"].stall()
+		var waiting []<-chan result
+		rejected := 0
+		for range 100 {
+			done := n.send(n.request(call("APPEND", "k", strings.Repeat("x", 500))), false)
+			select {
+			case out := <-done:
+				if !errors.Is(out.err, groupapi.ErrBusy) {
+					t.Errorf("request above the limit = %v, want ErrBusy", out.err)
+				}
+				rejected++
+			default:
+				waiting = append(waiting, done)
+			}
+		}
+		if rejected < 80 || rejected > 82 {
+			t.Errorf("%d of 100 requests were rejected, want all but the 18 to 20 that fill the budget", rejected)
+		}
+		r.disks["v"].repair()
+		for _, done := range waiting {
+			if out := <-done; out.err != nil {
+				t.Errorf("accepted request failed: %v", out.err)
+			}
+		}
+		if v := n.must("STRLEN", "k"); v.Int != int64(500*len(waiting)) {
+			t.Errorf("STRLEN = %d, want 500 for each of the %d accepted requests", v.Int, len(waiting))
+		}
+	}, "v")
 }

@@ -59,8 +59,8 @@ func TestLockIsGrantedToWaitersInFIFOOrder(t *testing.T) {
 			t.Errorf("wrote %d entries for 100 grants, want 100", now-index)
 		}
 		n.must("LOCK.RELEASE", "k", token)
-		if len(n.waiters.byID)+len(n.waiters.pops)+len(n.waiters.queued) != 0 {
-			t.Errorf("%d waiters remain in the table, want 0", len(n.waiters.byID))
+		if n.Waiters() != 0 {
+			t.Errorf("%d waiters remain in the table, want 0", n.Waiters())
 		}
 	})
 }
@@ -127,7 +127,7 @@ func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
 			holder = n.Read(oneCall("GET", "k"))[0].Str
 			reply(a)
 		}
-		n.submitWait(late.attempt)
+		n.waiters.Submit(late.Wait, late.reply)
 		n.EndWait(late.Wait)
 		late.want(t, groupapi.ErrCancelled.Error())
 		if holder != "first" {
@@ -152,33 +152,6 @@ func TestLockWaitDoesNotTimeOutBehindWaiterThatFails(t *testing.T) {
 			t.Errorf("waiter of the closed session got %q, want NOSESSION", got)
 		}
 	})
-}
-
-// A client that waits for a lock in a series of short calls keeps its queue position, even if its node stops.
-func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
-	for _, c := range []struct {
-		away time.Duration
-		next string
-	}{{positionGrace / 2, "owner"}, {2 * positionGrace, "other"}} {
-		runWaitTest(t, func(r *harness, n *replica) {
-			token := n.take("holder", "60000")
-			first := n.lockWait(1, "owner", "60000")
-			time.Sleep(time.Second)
-			n.lockWait(2, "other", "60000")
-			n.EndWait(first.Wait)
-			time.Sleep(c.away)
-			n.lockWait(3, "owner", "60000")
-			n.must("LOCK.RELEASE", "k", token)
-			synctest.Wait()
-			if n.granted() != c.next {
-				t.Errorf("after a gap of %v, the lock went to the wrong waiter: %s", c.away, n.granted())
-			}
-			n.must("LOCK.RELEASE", "k", n.holderToken(0)) // release again, so that the remaining waiter gets the lock
-			if time.Sleep(2 * positionGrace); len(n.waiters.positions) != 0 {
-				t.Errorf("%d queue positions remain, want 0", len(n.waiters.positions))
-			}
-		})
-	}
 }
 
 // The entry that expires a lock, or a holder's permits, also grants them to the next waiter.
@@ -326,7 +299,7 @@ func TestSharedWaitersProceedWhenExclusiveWaiterLeaves(t *testing.T) {
 				default:
 					again := newWait(1, "LOCK.ACQUIRE", "k", "w", "60000", "WAIT", "0")
 					again.Ended = true
-					n.submitWait(again.attempt)
+					n.waiters.Submit(again.Wait, again.reply)
 				}
 				reader.want(t, "60000")
 				last.want(t, "")

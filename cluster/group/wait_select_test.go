@@ -19,16 +19,6 @@ func TestMultiLockDoesNotOvertakeWaiterOfItsOtherKey(t *testing.T) {
 	})
 }
 
-func TestProposedWaiterIsNotSelectedAgainForItsEntry(t *testing.T) {
-	limits := Limits{}.withDefaults()
-	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
-	next := g.waiters.addReady(newWaiter(newWait(1, "LOCK.ACQUIRE", "k", "me", "1000", "REENTRANT", "WAIT", "0").attempt), servable)
-	calls, waits := splitBlocked([]*proposal{g.proposal(next.propose), {Calls: oneCall("DEL", "k")}})
-	if n := len(calls) + len(g.waitersFor(calls, waits, nil)); n != 2 {
-		t.Errorf("the entry has %d requests, want the waiter and DEL", n)
-	}
-}
-
 func TestMultiLockDoesNotWaitBehindItsOwnClient(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("LOCK.ACQUIRE", "a", "holder", "60000")

@@ -1,9 +1,7 @@
 package group
 
 import (
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -16,31 +14,17 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
-	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
-
-func TestSwapDBRechecksBlockedPopsInBothDatabases(t *testing.T) {
-	w := &waiterTable{}
-	for db, key := range []string{"a", "b", "c"} {
-		c := call("BLPOP", key, "0")
-		c.DB = db
-		w.add(newWaiter(&attempt{Wait: &groupapi.Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}}), blocked, false)
-	}
-	w.changed(2, "c")
-	w.swapped(0, 2)
-	if want := map[dbKey]struct{}{{0, "a"}: {}, {2, "c"}: {}}; !maps.Equal(w.marked, want) {
-		t.Fatalf("marked keys = %v, want %v", w.marked, want)
-	}
-}
 
 // waitProposer is the proposer ID of the blocking calls in these tests.
 const waitProposer = 1 << 41
 
 // blockedCall is a blocking call and the channel of its replies.
 type blockedCall struct {
-	*attempt
-	got chan result
+	*groupapi.Wait
+	reply func(answer.Answer)
+	got   chan result
 }
 
 // registerWaitProposer registers waitProposer with the group.
@@ -54,17 +38,17 @@ func (n *replica) registerWaitProposer() {
 // waitFor submits a blocking call with sequence number seq to this replica.
 func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 	w := newWait(seq, args...)
-	n.submitWait(w.attempt)
+	n.waiters.Submit(w.Wait, w.reply)
 	return w
 }
 
 func newWait(seq uint64, args ...string) *blockedCall {
 	w := &blockedCall{got: make(chan result, 2)}
-	wait := &groupapi.Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now()}
-	w.attempt = &attempt{Wait: wait, reply: func(a answer.Answer) {
-		replies, err := unpack(a)
+	w.Wait = &groupapi.Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now()}
+	w.reply = func(a answer.Answer) {
+		replies, err := a.Unpack()
 		w.got <- result{append(slices.Clip(replies), resp.Value{})[:1], err}
-	}}
+	}
 	return w
 }
 
@@ -149,8 +133,8 @@ func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
 		if now, _ := n.Digest(); now != index+6 {
 			t.Errorf("wrote %d entries for 6 pushes, want 6", now-index)
 		}
-		if len(n.waiters.byID)+len(n.waiters.pops) != 0 {
-			t.Errorf("table still holds %d waiters and %d keys, want none", len(n.waiters.byID), len(n.waiters.pops))
+		if n.Waiters() != 0 {
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 		r.awaitConvergence()
 	})
@@ -211,7 +195,7 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 				if tt.make != nil {
 					n.must(tt.make...)
 				}
-				n.submitWait(wait.attempt)
+				n.waiters.Submit(wait.Wait, wait.reply)
 				wait.want(t, "")
 				n.must(tt.do...)
 				if tt.name == "blmpop" {
@@ -263,7 +247,7 @@ func TestWaitersAreServedOldestFirst(t *testing.T) {
 		oldest := newWait(3, "BLPOP", "b", "0")
 		oldest.Since = old.Since.Add(-time.Hour)
 		for _, w := range []*blockedCall{young, old, oldest} {
-			n.submitWait(w.attempt)
+			n.waiters.Submit(w.Wait, w.reply)
 		}
 		// The request first deletes key a, on which only the newest of the blocked calls waits.
 		out := <-n.submit(n.request(call("DEL", "a"), call("RPUSH", "b", "1"), call("RPUSH", "b", "2"), call("RPUSH", "b", "3")))
@@ -324,21 +308,16 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 
 		// A call that is cancelled while in flight gets the outcome of its entry.
 		served, empty := n.waitFor(3, "BLPOP", "k", "0"), n.waitFor(4, "BLPOP", "j", "0")
-		pushed, deleted := n.submit(n.request(call("RPUSH", "k", "b"))), n.submit(n.request(call("DEL", "j")))
-		r.wait("the waiter's entry to be proposed", func() bool {
-			n.waiters.mu.Lock()
-			defer n.waiters.mu.Unlock()
-			found := n.waiters.byID[requestID{waitProposer, 3}]
-			return found == nil || found.state == stateInFlight
-		})
+		r.disks[n.name].setLatency(time.Microsecond)
+		written := n.submit(n.request(call("RPUSH", "k", "b"), call("DEL", "j")))
+		synctest.Wait() // the entry waits for the disk
 		n.CancelWait(served.Wait)
 		n.CancelWait(empty.Wait)
-		<-pushed
-		<-deleted
+		<-written
 		served.want(t, "b")
-		empty.want(t, groupapi.ErrUncertain.Error())
-		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
+		empty.want(t, groupapi.ErrCancelled.Error())
+		if n.Waiters() != 0 {
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
 }
@@ -353,12 +332,12 @@ func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 		n.CancelWait(cancelled.Wait)
 		n.waitFor(3, "BLPOP", "k", "0")
 		again.Ended = true
-		n.submitWait(again.attempt)
+		n.waiters.Submit(again.Wait, again.reply)
 		ended.want(t, "a")
 		cancelled.want(t, groupapi.ErrUncertain.Error())
 		again.want(t, "b")
-		if v := n.must("LRANGE", "k", "0", "-1"); len(v.Elems) != 1 || n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d elements remain, %d waiters are blocked and %d are in the table; want 1, 0, 0", len(v.Elems), n.Waiters(), len(n.waiters.byID))
+		if v := n.must("LRANGE", "k", "0", "-1"); len(v.Elems) != 1 || n.Waiters() != 0 {
+			t.Errorf("%d elements and %d waiters remain, want 1 and 0", len(v.Elems), n.Waiters())
 		}
 	})
 }
@@ -369,69 +348,31 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
 		again := newWait(1, "BLPOP", "k", "0")
-		n.submitWait(again.attempt)
+		n.waiters.Submit(again.Wait, again.reply)
 		before.want(t, groupapi.ErrUncertain.Error())
 		n.CancelWait(before.Wait) // the connection of the first attempt breaks
 		n.must("RPUSH", "k", "a")
 		again.want(t, "a")
 		// A third attempt of the same call gets the same reply.
 		third := newWait(1, "BLPOP", "k", "0")
-		n.submitWait(third.attempt)
+		n.waiters.Submit(third.Wait, third.reply)
 		third.want(t, "a")
 		over := newWait(1, "BLPOP", "k", "0")
 		over.Ended = true
-		n.submitWait(over.attempt)
+		n.waiters.Submit(over.Wait, over.reply)
 		over.want(t, "a")
 		// A call may time out before any leader has received it.
 		n.must("RPUSH", "l", "a")
 		for i, key := range []string{"l", "l", "first"} {
 			late := newWait(uint64(2+i), "BLPOP", key, "0")
 			late.Ended = true
-			n.submitWait(late.attempt)
+			n.waiters.Submit(late.Wait, late.reply)
 			late.want(t, []string{"a", groupapi.ErrCancelled.Error(), resp.ErrWrongType.Str}[i])
 		}
-		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
+		if n.Waiters() != 0 {
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
-}
-
-// Two entries in flight contain the same blocked pop. It gets nothing in the first, and an element in the
-// second. If the call is resent in between, its reply must be that element.
-func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
-	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
-	for _, over := range []bool{false, true} {
-		g := &Group{machine: fsm.New(fsm.Config{Table: dataTable})}
-		first := newWait(1, "BLPOP", "k", "0")
-		g.waiters.add(newWaiter(first.attempt), blocked, false)
-		g.cfg.Limits = Limits{}.withDefaults()
-		g.queue = newQueue(g.cfg.Limits)
-		var entries [][]*proposal
-		for range 2 {
-			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
-		}
-		entries[0][0].Done(answer.Logged(fsm.Outcome{Status: fsm.UnknownProposer}))
-		if out := <-first.got; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
-			t.Fatalf("first attempt = %+v, want ErrUnknownProposer", out)
-		}
-		again := newWait(1, "BLPOP", "k", "0")
-		if next := g.waiters.add(newWaiter(again.attempt), blocked, false); !next.known {
-			t.Fatal("waiter left the table while its call was in flight")
-		}
-		if over {
-			g.CancelWait(again.Wait)
-		}
-		if len(again.got) > 0 {
-			t.Fatal("waiter got a reply before its entry completed")
-		}
-		entries[1][0].Done(answer.Logged(fsm.Outcome{Status: fsm.Applied, Replies: reply}))
-		if out := <-again.got; out.err != nil || out.replies[0].Elems[1].Str != "a" {
-			t.Fatalf("resent call = %+v, want element a", out)
-		}
-		if len(g.waiters.byID)+len(g.waiters.pops) != 0 || g.Waiters() != 0 {
-			t.Errorf("%d waiters remain in the table, want 0", len(g.waiters.byID))
-		}
-	}
 }
 
 func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
@@ -459,7 +400,7 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 			w := newWait(uint64(i+1), "BLPOP", "k", "0")
 			w.Since = all[i].Since
 			all[i] = w
-			next.submitWait(w.attempt)
+			next.waiters.Submit(w.Wait, w.reply)
 		}
 		next.must("RPUSH", "k", "0", "1", "2", "3", "4")
 		for i, w := range all[:5] {
@@ -486,7 +427,7 @@ func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 				}
 				got := first.poll()
 				again := newWait(1, "BLPOP", "k", "0")
-				next.submitWait(again.attempt)
+				next.waiters.Submit(again.Wait, again.reply)
 				again.want(t, "x") // the same element, whether or not the first reply arrived
 				if got != "" && got != "x" && got != groupapi.ErrNotLeader.Error() && got != groupapi.ErrStopped.Error() {
 					t.Errorf("first attempt got %q, want x or a leadership error", got)
@@ -510,15 +451,17 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 		n.must("SET", "first", "request")
 		n.registerWaitProposer()
 		n.must("RPUSH", "there", "a")
-		w := n.waitFor(1, "BLPOP", "k", "0")
-		level.Store(uint32(status.SpaceFull))
-		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
-		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
-		n.queue.addReadyKeys(dbKey{0, "k"}) // force an entry for the key's waiters, although the key is not ready
-		w.want(t, "")
+		w, ready := n.waitFor(1, "BLPOP", "k", "0"), newWait(6, "BLPOP", "there", "0")
+		n.inOneBatch(func() { // the disk fills up before the entry for the ready call is proposed
+			n.waiters.Submit(ready.Wait, ready.reply)
+			level.Store(uint32(status.SpaceFull))
+		})
+		n.waitFor(2, "BLPOP", "there", "0").want(t, n.admission.DisksFull().Error())
+		n.waitFor(3, "BLPOP", "k", "0").want(t, n.admission.DisksFull().Error())
+		ready.want(t, "")
 		index, _ := n.Digest()
 		level.Store(uint32(status.SpaceOK))
-		w.want(t, "")
+		ready.want(t, "a")
 		if now, _ := n.Digest(); now != index+1 {
 			t.Errorf("wrote %d entries after space was freed, want 1 for the ready key", now-index)
 		}
@@ -526,45 +469,9 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 		w.want(t, "b")
 		n.must("RPUSH", "k", "c")
 		level.Store(uint32(status.SpaceLow))
-		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.spaceError(n.cfg.Space()).Error())
+		n.waitFor(4, "BLMOVE", "k", "j", "LEFT", "LEFT", "0").want(t, n.admission.SpaceError().Error())
 		n.waitFor(5, "BLPOP", "k", "0").want(t, "c")
 	}, "v")
-}
-
-func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
-	limits := Limits{}.withDefaults()
-	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
-	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").attempt), blocked, false)
-	}
-	var calls []*proposal
-	for range 4000 {
-		calls = append(calls, &proposal{Calls: oneCall("RPUSH", "k", "v")})
-	}
-	if got := g.waitersFor(calls, nil, nil); len(got) != maxWaitersPerEntry {
-		t.Errorf("entry has %d waiters, want maxWaitersPerEntry", len(got))
-	}
-	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxWaitersPerEntry {
-		t.Errorf("next entry has %d waiters, want all that are still in flight", len(got))
-	}
-	if got := g.waitersFor([]*proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
-		t.Errorf("entry for unrelated keys has %d waiters, want 0", len(got))
-	}
-	if !slices.IsSortedFunc(g.waiters.pops[dbKey{0, "k"}], func(a, b *waiter) int { return a.wait.Since.Compare(b.wait.Since) }) {
-		t.Error("queue is not ordered by age")
-	}
-}
-
-func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
-	limits := Limits{}.withDefaults()
-	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
-	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").attempt), blocked, false)
-	}
-	calls := []*proposal{{Calls: oneCall("SET", "k", "v")}}
-	for b.Loop() {
-		g.waitersFor(calls, nil, nil)
-	}
 }
 
 // A list moved in from another database serves its waiter before the next command can see it.
@@ -575,7 +482,7 @@ func TestListMovedFromOtherDatabaseServesBlockedPopBeforeNextCommand(t *testing.
 				n.must("RPUSH", "k", "a")
 				wait := newWait(1, "BLPOP", "k", "0")
 				wait.Call.DB = 1
-				n.submitWait(wait.attempt)
+				n.waiters.Submit(wait.Wait, wait.reply)
 				behind := call("LLEN", "k")
 				behind.DB = 1
 				out := <-n.submit(n.request(call(bring...), behind))

@@ -88,14 +88,14 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 		n.must("XADD", "s", "5", "a", "b")
 		again := n.waitFor(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		repeated := newWait(2, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
-		n.submitWait(repeated.attempt)
+		n.waiters.Submit(repeated.Wait, repeated.reply)
 		again.wantEntries(t, groupapi.ErrUncertain.Error())
 		n.must("XADD", "s", "6", "a", "b")
 		repeated.wantEntries(t, "s 6-0 ")
 		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", groupapi.ErrCancelled.Error()}} { // a call is tried once, however short its timeout
 			ended := newWait(3, "XREAD", "BLOCK", "1", "STREAMS", "s", tt.id)
 			ended.Ended = true
-			n.submitWait(ended.attempt)
+			n.waiters.Submit(ended.Wait, ended.reply)
 			ended.wantEntries(t, tt.want)
 		}
 		n.must("SET", "text", "v")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/group/lockstats"
 	"phonond/cluster/health"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
@@ -40,7 +41,7 @@ type Sampler struct {
 
 	cpu     time.Duration // the CPU time at the previous sample
 	calls   []int64       // the command latency histogram at the previous sample
-	waits   map[string]group.Histogram
+	waits   map[string]lockstats.Histogram
 	entries map[string]int64
 	elected map[string]int64
 }
@@ -62,7 +63,7 @@ func (s *Sampler) Timers(name string) (commits, syncs *Percentiles) {
 
 // Run samples until ctx is done.
 func (s *Sampler) Run(ctx context.Context) {
-	s.waits, s.entries, s.elected = map[string]group.Histogram{}, map[string]int64{}, map[string]int64{}
+	s.waits, s.entries, s.elected = map[string]lockstats.Histogram{}, map[string]int64{}, map[string]int64{}
 	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
 	s.values() // sets the baseline for the first deltas
 	second := time.NewTicker(time.Second)
@@ -163,13 +164,13 @@ func (s *Sampler) resources() map[Name]int64 {
 }
 
 // lockWait returns the p99 lock wait time since the last call, in µs.
-func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
+func (s *Sampler) lockWait(name string, now lockstats.Histogram) int64 {
 	since, last := make([]int64, len(now.Counts)), s.waits[name]
 	for i, n := range now.Counts {
 		since[i] = n - last.Counts[i]
 	}
 	s.waits[name] = now
-	bounds := group.HistogramBounds()
+	bounds := lockstats.HistogramBounds()
 	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
 }
 

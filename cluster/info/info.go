@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
+	"phonond/cluster/group/lockstats"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
@@ -278,7 +278,7 @@ func (c *Commands) infoMirror() []redisproto.Field {
 
 // infoLocks sums the lock, permit and reference counters of the groups that this node leads or has led.
 func (c *Commands) infoLocks() []redisproto.Field {
-	var t group.LockStats
+	var t lockstats.Stats
 	waiting, sessions := 0, 0
 	for _, g := range c.Groups() {
 		t.Add(g.LockStats())
@@ -295,10 +295,10 @@ func (c *Commands) infoLocks() []redisproto.Field {
 }
 
 // histogram formats h with cumulative buckets, as Prometheus does.
-func histogram(name string, h group.Histogram) []redisproto.Field {
+func histogram(name string, h lockstats.Histogram) []redisproto.Field {
 	var b strings.Builder
 	total := int64(0)
-	for i, bound := range group.HistogramBounds() {
+	for i, bound := range lockstats.HistogramBounds() {
 		total += h.Counts[i]
 		fmt.Fprintf(&b, "le_%dms=%d,", bound.Milliseconds(), total)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
+	"phonond/cluster/group/lockstats"
 	"phonond/cluster/health"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/transport"
@@ -42,7 +43,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	if server := c.Server(); server != nil {
 		out.server(server)
 	}
-	var tally group.LockStats
+	var tally lockstats.Stats
 	for name, g := range c.Groups() {
 		out.group(name, g, c.State(), closed, c.TracksRecords())
 		tally.Add(g.LockStats())
@@ -239,13 +240,13 @@ func (s sink) clocks(node string, f *clocksync.Comparison) {
 	}
 }
 
-func (s sink) locks(t *group.LockStats) {
+func (s sink) locks(t *lockstats.Stats) {
 	s.set(lockGrants, float64(t.Granted))
 	s.set(lockWaits, float64(t.Contended))
 	s.set(lockEnds, float64(t.Released), "released")
 	s.set(lockEnds, float64(t.Expired), "expired")
 	s.set(lockEnds, float64(t.Forced), "forced")
 	s.set(sessionsEnded, float64(t.Ended))
-	s.histogram(lockWait, t.Wait.Sum, group.HistogramBounds(), t.Wait.Counts[:])
-	s.histogram(lockHold, t.Hold.Sum, group.HistogramBounds(), t.Hold.Counts[:])
+	s.histogram(lockWait, t.Wait.Sum, lockstats.HistogramBounds(), t.Wait.Counts[:])
+	s.histogram(lockHold, t.Hold.Sum, lockstats.HistogramBounds(), t.Hold.Counts[:])
 }

@@ -14,6 +14,7 @@ import (
 
 	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
+	"phonond/cluster/group/lockstats"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
 	"phonond/cluster/transport"
@@ -94,10 +95,10 @@ func TestPrometheusScrapeReportsNodeValues(t *testing.T) {
 
 // Each Prometheus bucket includes the counts of all lower buckets.
 func TestHistogramBucketsAreCumulative(t *testing.T) {
-	var h group.Histogram
+	var h lockstats.Histogram
 	h.Counts[0], h.Counts[2], h.Counts[len(h.Counts)-1], h.Sum = 2, 3, 1, 90*time.Minute
 	to := make(chan prometheus.Metric, 1)
-	sink(to).histogram(lockWait, h.Sum, group.HistogramBounds(), h.Counts[:])
+	sink(to).histogram(lockWait, h.Sum, lockstats.HistogramBounds(), h.Counts[:])
 	var got dto.Metric
 	if err := (<-to).Write(&got); err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/rpc"
 	"phonond/redisproto"
 )
@@ -118,7 +118,7 @@ func (b *Broker) awaitAck(ctx context.Context, a pendingAck, deadline time.Time)
 
 // Subscribers returns how many clients would receive a script's message, according to the tables. It does not
 // block.
-func (b *Broker) Subscribers(m group.Message) int {
+func (b *Broker) Subscribers(m scripts.Message) int {
 	b.mu.RLock()
 	n := b.local.count(m.Shard, m.Channel)
 	b.mu.RUnlock()

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
 	"phonond/redisproto"
@@ -314,7 +314,7 @@ func TestLargeTable(t *testing.T) {
 		p.pub = p.start("pub", false)
 		p.awaitFiltering()
 		for i := range n {
-			if p.pub.Subscribers(group.Message{Channel: channel(i)}) != 1 {
+			if p.pub.Subscribers(scripts.Message{Channel: channel(i)}) != 1 {
 				p.t.Fatalf("channel %d is missing", i)
 			}
 		}

@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
@@ -34,7 +35,7 @@ func (s Source) broadcast(messages []redisproto.Message) {
 }
 
 // Publish broadcasts the messages that a script has published.
-func (s Source) Publish(messages []group.Message) {
+func (s Source) Publish(messages []scripts.Message) {
 	sent := make([]redisproto.Message, len(messages))
 	for i, m := range messages {
 		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}

@@ -144,8 +144,9 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	conf := group.Config{
 		Name: spec.Name, Node: m.node, Replica: name, OpenContext: m.Tasks.Ctx, Storage: store, Stream: stream, Servers: bootstrapServers(spec, name),
 		CheckPosition: func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
-		Timing:        m.Timing(spec.Home), LeaseGrant: m.leaseGrant(), PriorLeaseGrant: m.priorGrant, Uptime: m.Uptime, Fatal: m.Fatal, Log: m.Log,
+		Timing:        m.Timing(spec.Home), Fatal: m.Fatal, Log: m.Log,
 	}
+	conf.Timing.LeaseGrant, conf.Timing.PriorLeaseGrant, conf.Clocks.Uptime = m.leaseGrant(), m.priorGrant, m.Uptime
 	if m.Mirror != nil && spec.Name != placement.System {
 		conf.Machine.Changes = changefeed.New(m.Mirror.Wanted, maxMirrorBacklog)
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
+	"phonond/cluster/group/leadership"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
@@ -143,14 +145,15 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 		Name: name, Node: id, Storage: storage.Memory(), Stream: soloStream{ln},
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
 		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, ParsePlan: func(string) (fsm.MigrationPlan, error) { return toWest{r.table.Load()}, nil }},
-		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: slog.New(slog.DiscardHandler),
+		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), Log: slog.New(slog.DiscardHandler),
+		Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
 		Space: func() status.Space {
 			return status.Space{Level: status.SpaceLevel(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
 		},
 		MemoryFull: r.memoryFull.Load,
-		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) },
-		Peers: struct{ groupapi.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
-		Fatal: func(err error) { r.t.Errorf("group %s: %v", name, err) },
+		Scripts:    scripts.Host{Engine: oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) }},
+		Peers:      struct{ groupapi.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
+		Fatal:      func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})
 	if err != nil {
 		r.t.Fatal(err)

@@ -89,7 +89,7 @@ func (r *Router) sourceOf(c *command.Call) (sha, text string) {
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
 	if g := r.cfg.Groups()[owner]; g != nil {
-		sha, text, _ = g.Script(*c, false)
+		sha, text, _ = g.Scripts().Cached(*c, false)
 	}
 	return sha, text
 }

@@ -44,7 +44,7 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 // serveKill kills the slow scripts on this node.
 func (r *Router) serveKill([]byte) (out []byte, _ error) {
 	for _, g := range r.cfg.Groups() {
-		if g.KillScripts() > 0 {
+		if g.Scripts().Kill() > 0 {
 			out = []byte{1}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -28,10 +28,10 @@ func (oneLine) Compile(_, text string) resp.Value {
 
 func (oneLine) LockScript(string, string) string { return "" }
 
-func (oneLine) Flags(string) group.ScriptFlags { return group.ScriptFlags{} }
+func (oneLine) Flags(string) scripts.Flags { return scripts.Flags{} }
 
-func (oneLine) Function(string) (f group.Function, ok bool) { return f, false }
-func (oneLine) Refresh(done func())                         { done() }
+func (oneLine) Function(string) (f scripts.Function, ok bool) { return f, false }
+func (oneLine) Refresh(done func())                           { done() }
 
 func (oneLine) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, _ [][]byte) resp.Value {
 	var args [][]byte

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
+	"phonond/cluster/group/leadership"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm"
@@ -47,8 +48,9 @@ func bubble(t *testing.T, test func(r *harness)) {
 		r.east, err = group.Open(group.Config{
 			Name: "east", Node: "e", Storage: storage.Memory(), Stream: soloStream{r.listen("raft")},
 			Servers: []raft.Server{{ID: "e", Address: "e"}}, Machine: fsm.Config{Group: "east", Table: dataTable},
-			Timing: group.DefaultTiming(), Limits: group.DefaultLimits(), WallTime: func(int64) int64 { return time.Now().UnixMilli() },
-			Log: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
+			Timing: group.DefaultTiming(), Limits: group.DefaultLimits(),
+			Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+			Log:    slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/fsm/lua"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -47,14 +47,14 @@ func (s Scripts) Follow(list []system.Library) {
 	s.functions.Store(&all)
 }
 
-func (s Scripts) Function(name string) (f group.Function, ok bool) {
+func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 	known, ok := (*s.functions.Load())[strings.ToLower(name)]
 	if !ok {
 		return f, false
 	}
-	return group.Function{
+	return scripts.Function{
 		Name:  known.Name,
-		Flags: group.ScriptFlags{Declared: true, NoWrites: slices.Contains(known.Flags, "no-writes"), AllowOOM: slices.Contains(known.Flags, "allow-oom")},
+		Flags: scripts.Flags{Declared: true, NoWrites: slices.Contains(known.Flags, "no-writes"), AllowOOM: slices.Contains(known.Flags, "allow-oom")},
 		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool) {
 			l, errReply := known.library.compile()
 			if errReply.IsError() {

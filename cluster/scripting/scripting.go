@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/fsm"
 	"phonond/fsm/lua"
 	"phonond/redisproto/resp"
@@ -52,9 +52,9 @@ func (s Scripts) LockScript(sha, text string) string {
 	return ""
 }
 
-func (s Scripts) Flags(text string) group.ScriptFlags {
+func (s Scripts) Flags(text string) scripts.Flags {
 	f, _ := s.Engine.Flags(text)
-	return group.ScriptFlags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
+	return scripts.Flags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
 }
 
 func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {

@@ -3,7 +3,7 @@ package scripting
 import (
 	"time"
 
-	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -25,9 +25,9 @@ type runningFunction struct {
 
 // longest returns the longest-running function on this node.
 func (c *Commands) longest() (longest runningFunction) {
-	var found *group.RunningFunction
+	var found *scripts.RunningFunction
 	for _, g := range c.Groups() {
-		if f := g.RunningFunction(); f != nil && (found == nil || f.Began.Before(found.Began)) {
+		if f := g.Scripts().RunningFunction(); f != nil && (found == nil || f.Began.Before(found.Began)) {
 			found = f
 		}
 	}

@@ -33,6 +33,14 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Wake signals ch, which has capacity 1, without blocking.
+func Wake(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
 // Broadcast wakes all goroutines that wait for a change. The zero value is ready for use.
 type Broadcast struct {
 	mu   sync.Mutex

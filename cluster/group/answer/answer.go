@@ -1,4 +1,4 @@
-// Package answer defines what a leader may tell a client about a request. Package group is its only caller.
+// Package answer defines what a leader may tell a client about a request. Package group and its components use it.
 //
 // A leader's local state may be stale, because it may have been deposed, and a fork may never be committed. So
 // whatever depends on the state (replies, a conflict, or a wait that timed out) has one of two sources:
@@ -12,6 +12,7 @@ package answer
 import (
 	"errors"
 
+	"phonond/cluster/groupapi"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -45,6 +46,29 @@ func (a Answer) Err() error {
 		return errNoSource
 	}
 	return a.err
+}
+
+// Unpack returns the replies, or an error of package groupapi. It is the only origin of [groupapi.ErrConflict] and
+// [groupapi.ErrCancelled], which describe the state, and tell the caller that no attempt of the request was applied.
+func (a Answer) Unpack() ([]resp.Value, error) {
+	switch a.Status() {
+	case fsm.Applied, fsm.Duplicate:
+		return a.Replies(), nil
+	case fsm.UnknownProposer:
+		return nil, groupapi.ErrUnknownProposer
+	case fsm.Conflict:
+		return nil, groupapi.ErrConflict
+	case fsm.Overrun:
+		return nil, groupapi.ErrBusy
+	case fsm.Waiting:
+		return nil, groupapi.ErrCancelled
+	case fsm.Void: // an earlier chunk of the request was not written
+		return nil, groupapi.ErrNotLeader
+	}
+	if err := a.Err(); err != nil && !errors.Is(err, groupapi.ErrConflict) && !errors.Is(err, groupapi.ErrCancelled) {
+		return nil, err
+	}
+	return nil, groupapi.ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
 }
 
 // Refine returns the answer with its replies passed through f, which must not read the state.

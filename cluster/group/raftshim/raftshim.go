@@ -70,6 +70,7 @@ type Raft struct {
 	retentionLog *retentionLog // the outermost log store
 	grants       leaseGrants
 	hangups      chan struct{}
+	reloading    sync.Mutex // serializes [Raft.Reload]
 }
 
 // New wraps the storage. Construction is separate from [Raft.Start] because the library calls the

@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/group"
+	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
 	"phonond/fsm"
@@ -33,7 +34,7 @@ func (r *run) instrument(c *group.Config) {
 			return r.cluster.Net.Silence(placement.ReplicaNode(t.replica))
 		})
 	}
-	c.Tracer, c.Scripts = t, slowScripts{c.Scripts, r.plan.scriptTime}
+	c.Tracer, c.Scripts.Engine = t, slowScripts{c.Scripts.Engine, r.plan.scriptTime}
 }
 
 // tracer passes the events of a replica to the monitor and, if there is one, to the witness.
@@ -75,11 +76,11 @@ func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, t
 
 // slowScripts makes each script take virtual time, up to most.
 type slowScripts struct {
-	group.Scripts
+	scripts.Engine
 	most time.Duration
 }
 
 func (s slowScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (resp.Value, bool) {
 	time.Sleep(s.most >> rand.IntN(12))
-	return s.Scripts.Run(ctx, user, call, sha, text, keys, argv)
+	return s.Engine.Run(ctx, user, call, sha, text, keys, argv)
 }

@@ -28,7 +28,7 @@ type stage struct {
 
 var stages = []stage{
 	{"apply loop", []string{"raft.(*Raft).runFSM"}},
-	{"proposer and scripts", []string{"group.(*Group).propose", "group.(*proposer).work"}},
+	{"proposer and scripts", []string{"proposer.(*Proposer).step", "scripts.(*Runner).work"}},
 	{"Raft loop and log", []string{"raft.(*Raft).runLeader", "raftshim.(*asyncLog).write"}},
 }
 

@@ -17,11 +17,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"phonond/cluster/group"
+	"phonond/cluster/group/leadership"
 	"phonond/cluster/storage"
 	"phonond/fsm"
-
-	"github.com/hashicorp/raft"
 )
 
 // options holds the command-line flags.
@@ -147,7 +148,8 @@ func open(dir string) (*group.Group, error) {
 		Name: "bench", Node: "n1", Storage: storage, Stream: noPeers{ln},
 		Servers: []raft.Server{{ID: "n1", Address: "n1"}},
 		Machine: fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true), Limits: limits, WallTime: func(int64) int64 { return time.Now().UnixMilli() }, Log: log,
+		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true), Limits: limits, Log: log,
+		Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
 		Fatal: func(err error) {
 			fmt.Fprintln(os.Stderr, "snapshotbench:", err)
 			os.Exit(1)

@@ -44,8 +44,8 @@ var typical = []Defect{
 	{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
 		Sign:  Anomaly + `|stale cache`,
-		File:  "cluster/group/read_index.go",
-		Edits: []Edit{{"	next := g.nextDeadline.Load()\n", "	next := g.nextDeadline.Load()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n"}},
+		File:  "cluster/group/reads/readindex.go",
+		Edits: []Edit{{"	next := r.cfg.State.NextDeadline()\n", "	next := r.cfg.State.NextDeadline()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n"}},
 		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
@@ -61,8 +61,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "wall-stamps", What: "entries are timestamped with the leader's wall clock instead of the cluster clock",
-		File:     "cluster/group/propose.go",
-		Edits:    []Edit{{"Stamp: timestamp,", "Stamp: wall,"}},
+		File:     "cluster/group/proposer/entry.go",
+		Edits:    []Edit{{"Stamp: next.Timestamp,", "Stamp: next.Wall,"}},
 		Workload: "locks",
 	},
 	{
@@ -83,11 +83,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "uncertain-is-refused", What: "a write with an unknown outcome is reported as not applied",
-		File: "cluster/group/propose.go",
-		Edits: []Edit{{
-			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n",
-			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n		if errors.Is(err, groupapi.ErrUncertain) {\n			err = groupapi.ErrNotLeader\n		}\n",
-		}},
+		File:  "cluster/group/proposer/entry.go",
+		Edits: []Edit{{"	case err != nil:\n		return groupapi.ErrUncertain\n", "	case err != nil:\n		return groupapi.ErrNotLeader\n"}},
 	},
 	{
 		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
@@ -103,15 +100,14 @@ var typical = []Defect{
 		Name: "leader-not-waited-for", What: "a leader replies before the entry is on its own disk",
 		Sign:  Anomaly + `|deleted committed entry|` + diverged + `|` + lostEntries,
 		File:  "cluster/group/apply.go",
-		Edits: []Edit{{"	g.raft.AwaitDurable(l.Index)\n", ""}},
+		Edits: []Edit{{"	a.raft.AwaitDurable(l.Index)\n", ""}},
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
-		File: "cluster/group/leader.go",
+		File: "cluster/group/leadership/terms.go",
 		Edits: []Edit{
-			{"if !g.sawOtherLeader.Load() && g.raft.Barrier(0).Error() != nil {", "if false {"},
-			{"g.firstEntry(term)}, 0)\n\t\tif err := f.Error(); err != nil {", "g.firstEntry(term)}, 0)\n\t\tif false {"},
-			{"if done, ok := f.Response().(applied); !ok || done.void {", "if false {"},
+			{"if !t.Lead.sawOtherLeader.Load() && t.Raft.Barrier(0).Error() != nil {", "if false {"},
+			{"first, ok := t.commit(term)\n", "first, ok := uint64(0), true\nt.Tasks.Go(func() { t.commit(term) })\n"},
 		},
 		Faults: "crash-all,disk-slow,crash",
 	},
@@ -123,8 +119,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "clock-leaps", What: "a new leader advances the cluster clock by two seconds",
-		File:     "cluster/group/leader.go",
-		Edits:    []Edit{{"		clock, start := g.recoverClock()\n", "		clock, start := g.recoverClock()\n		clock += 2000\n"}},
+		File:     "cluster/group/leadership/terms.go",
+		Edits:    []Edit{{"	clock, start := t.recoverClock()\n", "	clock, start := t.recoverClock()\n	clock += 2000\n"}},
 		Workload: "locks",
 	},
 	{
@@ -142,7 +138,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
-		File:   "cluster/group/script_speculate.go",
+		File:   "cluster/group/scripts/calls.go",
 		Edits:  []Edit{{"	if cmd.Has(command.DenyOOM) && !s.wrote {", "	if cmd.Has(command.DenyOOM) {"}},
 		Faults: "disk-low", Workload: "values",
 	},
@@ -160,8 +156,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "not-offered", What: "a new waiter is not served an element that is already available",
-		File:  "cluster/group/wait.go",
-		Edits: []Edit{{"	case is == servable:\n		g.queue.addReadyKeys(w.keys...)\n", "	case is == servable:\n"}},
+		File:  "cluster/group/waiters/waiters.go",
+		Edits: []Edit{{"	case is == servable:\n		s.addReadyKeys(w.keys...)\n", "	case is == servable:\n"}},
 	},
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
@@ -185,10 +181,10 @@ var typical = []Defect{
 	},
 	{
 		Name: "sessions-without-grace", What: "a new leader expires sessions without waiting for their TTL",
-		File: "cluster/group/session_expirer.go",
+		File: "cluster/group/sessions/expirer.go",
 		Edits: []Edit{{
-			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(s)\n",
-			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(fsm.Session{ID: s.ID, TTL: 100})\n",
+			"	m.Sessions(func(s fsm.Session) bool {\n		e.add(s)\n",
+			"	m.Sessions(func(s fsm.Session) bool {\n		e.add(fsm.Session{ID: s.ID, TTL: 100})\n",
 		}},
 		Workload: "locks",
 	},
@@ -309,8 +305,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "expired-not-offered", What: "a freed lock is not granted to waiters that missed its entry",
-		File: "cluster/group/wait_queues.go", Sign: Anomaly + `|wait for a released lock`,
-		Edits: []Edit{{"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {", "t.pops[k] != nil || t.streams[k] != nil {"}},
+		File: "cluster/group/waiters/callbacks.go", Sign: Anomaly + `|wait for a released lock`,
+		Edits: []Edit{{" || s.table.queued[k] != nil {", " {"}},
 	},
 	{
 		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
@@ -361,12 +357,12 @@ var typical = []Defect{
 	},
 	{
 		Name: "lease-checked-before", What: "a replica checks its lease at renewal instead of at each read",
-		File: "cluster/group/everywhere_lease.go",
+		File: "cluster/group/reads/everywhere.go",
 		Edits: []Edit{
-			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(lastRenewal(g), f)"},
-			{"\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n", "\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n\t\t\trenewals.Store(g, g.cfg.Uptime())\n"},
+			{"e.lease.Allows(e.cfg.Uptime(), f)", "e.lease.Allows(lastRenewal(e), f)"},
+			{"\t\t\te.lease.ApplyGrant(grant, asked)\n", "\t\t\te.lease.ApplyGrant(grant, asked)\n\t\t\trenewals.Store(e, e.cfg.Uptime())\n"},
 		},
-		Decls:  "var renewals sync.Map; func lastRenewal(g *Group) time.Duration { v, _ := renewals.Load(g); d, _ := v.(time.Duration); return d }",
+		Decls:  "var renewals sync.Map; func lastRenewal(e *Everywhere) time.Duration { v, _ := renewals.Load(e); d, _ := v.(time.Duration); return d }",
 		Faults: "region-cut,cut", Workload: "order",
 	},
 	{
@@ -398,8 +394,8 @@ var typical = []Defect{
 	},
 	{
 		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
-		File:   "cluster/group/everywhere_lease.go",
-		Edits:  []Edit{{"g.holder.lease.ApplyGrant(grant, asked)", "g.holder.lease.ApplyGrant(grant, max(asked, g.cfg.Uptime()))"}},
+		File:   "cluster/group/reads/everywhere.go",
+		Edits:  []Edit{{"e.lease.ApplyGrant(grant, asked)", "e.lease.ApplyGrant(grant, max(asked, e.cfg.Uptime()))"}},
 		Faults: "slow-replies,cut,region-cut", Workload: "order",
 	},
 	{

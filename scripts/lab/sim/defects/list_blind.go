@@ -5,22 +5,22 @@ package defects
 var blind = []Defect{
 	{
 		Name: "keep-alive-while-expiring", What: "a keep-alive is acknowledged while the session's expiry is in flight",
-		File:  "cluster/group/session_expirer.go",
+		File:  "cluster/group/sessions/expirer.go",
 		Edits: []Edit{{"if s.ending {", "if false {"}},
 	},
 	{
 		Name: "script-reads-uncommitted", What: "a script that writes nothing replies before the entries that it saw are committed",
-		File:  "cluster/group/script_eval.go",
+		File:  "cluster/group/scripts/evaluate.go",
 		Edits: []Edit{{"if t.after == nil || err != nil {", "if true {"}},
 	},
 	{
 		Name: "timeout-in-flight", What: "a blocking call times out although an entry in flight serves it",
-		File:  "cluster/group/wait_table.go",
+		File:  "cluster/group/waiters/table.go",
 		Edits: []Edit{{"case w.state == stateInFlight:", "case w.state == stateInFlight && is == servable:"}},
 	},
 	{
 		Name: "effects-without-watch", What: "a transaction with a slow script checks its watched keys only before the script runs",
-		File:  "cluster/group/script_speculate.go",
+		File:  "cluster/group/scripts/speculate.go",
 		Edits: []Edit{{"Reads: of.Reads, ", ""}},
 	},
 	{

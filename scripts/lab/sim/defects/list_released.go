@@ -33,13 +33,15 @@ var released = []Defect{
 	},
 	{
 		Name: "retry-in-batch", What: "a retried script runs beside its first attempt, and conflicts with it or publishes again",
-		File: "cluster/group/script_eval.go",
+		File: "cluster/group/scripts/evaluate.go",
 		Edits: []Edit{
-			{"if lead.evaluations.join(id, done) {", "if false {"},
 			{"return !t.replayed && ", "return !t.replayed && !t.watched && "},
 			{"if a.Status() == fsm.Applied && len(", "if (a.Status() == fsm.Applied || a.Status() == fsm.Duplicate) && len("},
 		},
-		Also: map[string][]Edit{"cluster/group/script_batch.go": {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}}},
+		Also: map[string][]Edit{
+			"cluster/group/scripts/scripts.go": {{"if r.join(id, done) {", "if false {"}},
+			"cluster/group/scripts/batch.go":   {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}},
+		},
 	},
 	{
 		Name: "dirty-read", What: "a slow script commits what it read from a rejected script, whose version another write has reused",
@@ -51,11 +53,11 @@ var released = []Defect{
 	},
 	{
 		Name: "stale-timeout", What: "a leader reports timeouts, and WATCH conflicts of scripts, without a ReadIndex round",
-		File:  "cluster/group/wait_table.go",
+		File:  "cluster/group/waiters/table.go",
 		Edits: []Edit{{"case !w.wait.confirmation.Decided():", "case false:"}},
 		Also: map[string][]Edit{
-			"cluster/group/wait.go": {{"next.cancelled.confirmation.Blocked()", "answer.Confirm(nil).Blocked()"}},
-			"cluster/group/script_eval.go": {{
+			"cluster/group/waiters/serve.go": {{"next.cancelled.confirmation.Blocked()", "answer.Confirm(nil).Blocked()"}},
+			"cluster/group/scripts/evaluate.go": {{
 				"case t.needsEntry():",
 				"case t.watched && t.after == nil && t.pristine:\nt.Done(answer.Confirm(nil).Conflict())\ncase t.needsEntry():",
 			}},

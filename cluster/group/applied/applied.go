@@ -1,0 +1,130 @@
+// Package applied holds a replica's applied state: the state machine, the lock that guards it, and the replica's
+// estimate of the cluster clock. Package group applies entries to it, and the group's components read it.
+//
+// A function that takes an [fsm.Machine] from [State.RLock] as an argument relies on its caller to hold the lock.
+package applied
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/fsm"
+	"phonond/redisproto/command"
+)
+
+// State is a replica's state machine with its lock. The zero value needs [State.Replace] before any other use.
+type State struct {
+	mu       sync.RWMutex // guards machine and clockRef
+	machine  fsm.Machine
+	clockRef clockRef
+
+	// Copies of what requests need without the lock: see [State.Refresh].
+	nextDeadline atomic.Int64
+	everywhere   atomic.Pointer[fsm.EverywhereKeys]
+
+	failed   atomic.Bool
+	progress progress
+}
+
+// RLock returns the machine for reading. No entry is applied until RUnlock.
+func (s *State) RLock() fsm.Machine {
+	s.mu.RLock()
+	return s.machine
+}
+
+// TryRLock is like RLock, but returns nil while an entry is being applied.
+func (s *State) TryRLock() fsm.Machine {
+	if !s.mu.TryRLock() {
+		return nil
+	}
+	return s.machine
+}
+
+// RUnlock undoes RLock.
+func (s *State) RUnlock() { s.mu.RUnlock() }
+
+// Lock returns the machine for exclusive use: to apply an entry, or to take a snapshot or a preview.
+func (s *State) Lock() fsm.Machine {
+	s.mu.Lock()
+	return s.machine
+}
+
+// Unlock undoes Lock.
+func (s *State) Unlock() { s.mu.Unlock() }
+
+// Replace installs a new or restored machine. The caller must hold Lock, and call [State.Refresh].
+func (s *State) Replace(m fsm.Machine) {
+	s.machine, s.clockRef = m, clockRef{arrived: time.Now(), index: m.Index()}
+}
+
+// Refresh updates [State.NextDeadline] and [State.Everywhere] after the machine has changed, and reports whether there
+// are new everywhere keys. The caller must hold Lock.
+func (s *State) Refresh() (newEverywhereKeys bool) {
+	s.nextDeadline.Store(s.machine.NextDeadline())
+	switch keys, old := s.machine.EverywhereKeys(), s.everywhere.Load(); {
+	case keys.Empty():
+		if old != nil {
+			s.everywhere.Store(nil)
+		}
+	case old == nil || !keys.Equal(old):
+		s.everywhere.Store(new(keys))
+		return true
+	}
+	return false
+}
+
+// Fail records that the process is about to exit, and reports whether this is the first call.
+func (s *State) Fail() (first bool) { return !s.failed.Swap(true) }
+
+// Failed reports whether Fail was called. Nothing may then be applied or served.
+func (s *State) Failed() bool { return s.failed.Load() }
+
+// NextDeadline returns the earliest deadline of a key on the cluster clock, or 0. It takes no lock.
+func (s *State) NextDeadline() int64 { return s.nextDeadline.Load() }
+
+// Everywhere returns the keys that replicas may read locally, or nil if there are none. It takes no lock.
+func (s *State) Everywhere() *fsm.EverywhereKeys { return s.everywhere.Load() }
+
+// Guarded reports whether writes must first be announced to the replicas that read locally. It takes no lock.
+func (s *State) Guarded() bool {
+	keys := s.Everywhere()
+	return keys != nil && keys.Guarded()
+}
+
+// Predict returns the hash buckets of the everywhere (locally readable) keys that calls will probably change.
+//
+// Below feature level 5, predicting a write also makes it wait until the read leases granted by a leader of an
+// older release have expired.
+func (s *State) Predict(calls []command.Call) fsm.Buckets {
+	c := s.Everywhere()
+	if c == nil {
+		return nil
+	}
+	buckets := c.Predict(calls)
+	for i := range calls {
+		if calls[i].Spec.Wakes == command.SessionWaiters && len(calls[i].Args) > 1 {
+			buckets = buckets.Union(s.RLock().SessionBuckets(string(calls[i].Args[1])))
+			s.RUnlock()
+		}
+	}
+	return buckets
+}
+
+// ReadFrom calls f with a state from which to serve calls. Expensive calls get a copy, so that they do not
+// block Apply.
+func (s *State) ReadFrom(calls []command.Call, f func(m fsm.State)) {
+	from, apart := s.RLock().Reader(calls)
+	if apart {
+		s.RUnlock()
+	} else {
+		defer s.RUnlock()
+	}
+	f(from)
+}
+
+// Key is a key qualified by its database number.
+type Key struct {
+	DB   int
+	Name string
+}

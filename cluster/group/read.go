@@ -1,0 +1,108 @@
+package group
+
+import (
+	"context"
+
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Read executes read-only calls, in order, on this replica's current state. The caller must ensure that the
+// state is recent enough: see [reads.Reader].
+func (g *Group) Read(calls []command.Call) []resp.Value {
+	if c := calls[0]; c.Spec.Has(command.Tail) {
+		g.locks.AwaitEvents(g.tasks.Ctx, &g.state, c)
+	}
+	replies := make([]resp.Value, len(calls))
+	g.state.ReadFrom(calls, func(m fsm.State) {
+		for i, c := range calls {
+			replies[i] = m.Read(c)
+		}
+	})
+	return replies
+}
+
+// ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
+// the state is from another epoch, is older than the given index, does not own the keys, or is restoring them.
+func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
+	g.state.ReadFrom(calls, func(m fsm.State) {
+		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {
+			return
+		}
+		for _, c := range calls {
+			replies = append(replies, m.Read(c))
+		}
+		index = m.Index()
+	})
+	return replies, index
+}
+
+// HasApplied reports whether this replica is in the given epoch and has applied index.
+func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
+	g.View(func(m fsm.State) { reached = m.Epoch() == epoch && m.Index() >= index })
+	return reached
+}
+
+// KnowsMigration reports whether this replica has seen the key migration with the given number, or a later one.
+func (g *Group) KnowsMigration(number uint64) (knows bool) {
+	g.View(func(m fsm.State) { knows = m.Migration().Number >= number })
+	return knows
+}
+
+// View calls f with the current state. f blocks Apply, so it must be fast. It must not retain references into
+// the state, except to parts documented as immutable.
+func (g *Group) View(f func(m fsm.State)) {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	f(m)
+}
+
+// Watch calls changed for every key that changes until stop is called. It calls replaced when a snapshot
+// replaces the state, in which case any key may have changed. Both callbacks block Apply and must be fast.
+// There can be only one watcher at a time.
+func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop func()) {
+	g.applier.watch.Store(&watcher{changed, replaced})
+	return func() { g.applier.watch.Store(nil) }
+}
+
+// ReadEverywhere serves read-only calls on everywhere keys, even on a follower: see [reads.Everywhere.Read].
+func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+	return g.everywhere.Read(least, calls)
+}
+
+// ReleaseLease permanently stops local reads: see [reads.Everywhere.Release].
+func (g *Group) ReleaseLease(ctx context.Context) { g.everywhere.Release(ctx) }
+
+// SetEverywhere returns the command that sets the group's read-everywhere prefixes, or nil if they already
+// match.
+func (g *Group) SetEverywhere(prefixes []string) []string {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	if keys := m.EverywhereKeys(); keys.Guards(prefixes) {
+		return nil
+	}
+	return append([]string{fsm.GuardEverywhere}, prefixes...)
+}
+
+// Now returns this replica's estimate of the cluster clock, in ms.
+func (g *Group) Now() int64 { return g.state.Clock().Estimate }
+
+// WallTime returns the group's cluster wall time in Unix ms. ok is false if it has not been set yet.
+func (g *Group) WallTime() (ms int64, ok bool) {
+	lead, clock := g.lead.Current(), g.state.Clock()
+	if lead != nil {
+		clock.Estimate = lead.Now() // the leader may have adopted a higher estimate from another replica
+	}
+	return clock.Estimate + clock.Offset, clock.Logged+clock.Offset != 0
+}
+
+// Clock returns the value of the cluster clock in the state, in ms.
+func (g *Group) Clock() int64 { return g.state.Clock().Logged }
+
+// Digest returns the index of the last applied entry, and the rolling digest after this entry.
+func (g *Group) Digest() (index, digest uint64) {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	return m.Index(), m.Digest()
+}
