@@ -320,3 +320,19 @@ func TestWaitOnFreeLockIsGrantedImmediately(t *testing.T) {
 		n.lockWait(2, "me", "x").want(t, "ERR value is not an integer or out of range")
 	})
 }
+
+// The entry of a slow script has the timestamp from before the script ran. If it granted the lock to a client that
+// has arrived since, the lock would expire earlier than its holder expects.
+func TestLockTTLDoesNotStartBeforeWaiterArrived(t *testing.T) {
+	runWaitTest(t, func(r *harness, n *replica) {
+		n.take("holder", "600000")
+		exclusive := call("LOCK.ACQUIRE", "other", "me", "600000") // makes the log wait for the request
+		n.evaluate(n.request(call("EVAL", "sleep 2s\nDEL KEYS[1]", "1", "k"), exclusive))
+		time.Sleep(time.Second)
+		arrived := n.lead.Now()
+		n.lockWait(1, "late", "60000").want(t, "60000")
+		if from := n.state.NextDeadline() - 60000; from < arrived {
+			t.Errorf("the TTL started %d ms before the call arrived", arrived-from)
+		}
+	})
+}

@@ -32,10 +32,16 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 	readyKeys = append(readyKeys, s.expiredBy(timestamp)...)
 	released := s.releasedBy(calls)
 	var unused []*proposer.Proposal
-	defer func() { proposer.Fail(unused, errNotProposed) }() // fail the unused proposals after t.mu is released
+	c := selection{t: t, timestamp: timestamp}
+	defer func() { // after t.mu is released
+		proposer.Fail(unused, errNotProposed)
+		if c.late {
+			s.addReadyKeys(readyKeys...)
+		}
+	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := t.newSelection()
+	t.selections++
 	proposals := map[*waiter]*proposer.Proposal{}
 	for _, p := range queued {
 		w := p.Waiter.(*waiter)
@@ -106,19 +112,18 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 	return released
 }
 
-// selection collects the waiters for one entry.
+// selection collects the waiters for one entry. t.mu must be held until it is complete.
 type selection struct {
+	// timestamp is the entry's. Scripts may have run since it was read. A waiter that has arrived meanwhile is late, and
+	// is left for the next entry, because the TTL of its lock would start before its client asked for it.
+	timestamp int64
+	late      bool
+
 	t       *table
 	waiters []*waiter
 	bytes   int
 	keys    [][]byte            // a buffer for addWokenBy
 	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
-}
-
-// newSelection starts the selection for the next entry. t.mu must be held until the selection is complete.
-func (t *table) newSelection() selection {
-	t.selections++
-	return selection{t: t}
 }
 
 // addWokenBy selects the waiters that a write may serve. perKey is [Service.PerKey].
@@ -162,6 +167,9 @@ func (c *selection) add(queue []*waiter, n int) {
 		case n == 0, len(c.waiters) >= maxWaitersPerEntry, c.bytes > proposer.MaxEntryBytes:
 			return
 		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
+			continue
+		case w.arrived > c.timestamp:
+			c.late = true
 			continue
 		}
 		if w.state == stateWaiting {

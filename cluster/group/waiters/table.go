@@ -25,6 +25,7 @@ type waiter struct {
 	keys    []applied.Key // the distinct keys that the call waits on; the waiter is in the queue of each
 	targets []applied.Key // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
+	arrived       int64 // when the first attempt reached this leader, on the cluster clock
 	state         state
 	wait          *attempt           // the latest attempt, which receives the reply
 	entries       int                // how many entries in flight contain the call

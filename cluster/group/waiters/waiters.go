@@ -83,6 +83,7 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 		return
 	}
 	w, ended := newWaiter(wait), wait.Ended
+	w.arrived = s.Lead.Now()
 	var full error
 	if !ended {
 		full = s.Admission.Admit(w.request)

@@ -233,3 +233,17 @@ func BenchmarkSelectWithManyUnrelatedWaiters(b *testing.B) {
 		r.Select(calls, nil, 0)
 	}
 }
+
+func TestWaiterThatArrivesAfterEntrysTimestampGoesIntoNextEntry(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.Do("RPUSH k a")
+		timestamp := r.Service.Lead.Now()
+		time.Sleep(time.Millisecond)
+		late := r.submit(newCall(1, "BLPOP k 0"))
+		if selected := r.Select(nil, nil, timestamp); len(selected) > 0 {
+			t.Fatal("the waiter is in an entry that is older than it")
+		}
+		r.commit(r.build())
+		late.want(t, "a")
+	})
+}
