@@ -41,13 +41,13 @@ PUBLISHED = ./scripts/publishmodule/installtest
 COMPARE = ./scripts/lab/bench/compare
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
-LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/mirrortoredis ./fsm ./cluster/group
+LONGEST = ./cmd/phononctl ./scripts/integration ./cluster/mirrortoredis ./fsm ./cluster/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
-SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./scripts/harness/clustertest ./scripts/lab/sim
+SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./scripts/integration ./scripts/lab/sim
 QUICK = $(filter-out $(SLOW) $(COMPARE),$(PACKAGES))
 SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
 
@@ -59,7 +59,7 @@ GENERATE = ./cluster/config ./docs
 RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
-RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
+RACE_IN_BUBBLES = ./scripts/integration ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take half of the time of cluster/group, so only "make check" runs them under the race detector.
 RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries|EveryCommandBehindSlowScriptIsSerializable)$$
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -93,7 +93,7 @@ quick: tools ## Runs the short tests of the packages that you changed, or of PAC
 	$(if $(filter unknown,$(PACKAGES)),$(error git cannot tell what has changed: name the packages, as in PACKAGES=./fsm))
 	$(if $(filter $(COMPARE),$(PACKAGES)),GOWORK=off $(GO) test -C $(COMPARE) .)
 	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
-	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/harness/clustertest $(filter $(SLOW),$(PACKAGES)))
+	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/integration $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
 test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes.

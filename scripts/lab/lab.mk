@@ -33,7 +33,7 @@ LINKS ?= .
 
 .PHONY: links
 links: ## Fails each link of simulated clusters of 2+2+1 and 3+3+3 nodes in turn, and checks that all nodes serve.
-	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./scripts/harness/clustertest -run 'GroupWhileALinkFails/$(LINKS)' -all-links
+	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./scripts/integration -run 'GroupWhileALinkFails/$(LINKS)' -all-links
 
 # A regular expression that selects the defects to plant.
 DEFECTS ?= .

@@ -36,12 +36,13 @@ import (
 
 // The ports of every node.
 const (
-	respPort    = 6379
-	clusterPort = 7379
-	gossipPort  = 7946
+	RESPPort    = 6379
+	ClusterPort = 7379
+	GossipPort  = 7946
 )
 
-const password = "sesame"
+// Password is the password of the default user.
+const Password = "sesame"
 
 // Region is a region and its number of nodes. Region "us" with two nodes has us-1 and us-2.
 type Region struct {
@@ -75,7 +76,7 @@ type Cluster struct {
 	// the limits of groups, Instrument the rest of their configuration, and Migration the limits of key migrations.
 	// Fatal is called on a node's fatal error; without it, the error fails the test.
 	Configure  func(*config.Config)
-	Network    func(network) network
+	Network    func(Network) Network
 	Storage    func(node, group string) (*storage.Storage, error)
 	Space      func(node string) (free, total uint64, err error)
 	Limits     func(*group.Limits)
@@ -84,8 +85,8 @@ type Cluster struct {
 	Fatal      func(node string, err error)
 }
 
-// network is the network as seen by one node.
-type network interface {
+// Network is the network as seen by one node.
+type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
@@ -124,7 +125,7 @@ func New(t testing.TB, regions ...Region) *Cluster {
 		for i := range r.Nodes {
 			name := fmt.Sprintf("%s-%d", r.Name, i+1)
 			c.nodes[name] = &node{name: name, region: r.Name, disks: map[string]*storage.Storage{}}
-			conf.Hosts = append(conf.Hosts, addr(name, clusterPort))
+			conf.Hosts = append(conf.Hosts, addr(name, ClusterPort))
 		}
 		c.regions = append(c.regions, conf)
 	}
@@ -164,14 +165,14 @@ func (c *Cluster) Move() {
 	for i, r := range regions {
 		regions[i].Hosts = nil
 		for n := range r.Hosts {
-			regions[i].Hosts = append(regions[i].Hosts, addr(fmt.Sprintf("%s-%d", r.Name, n+1), clusterPort+c.portOffset))
+			regions[i].Hosts = append(regions[i].Hosts, addr(fmt.Sprintf("%s-%d", r.Name, n+1), ClusterPort+c.portOffset))
 		}
 	}
 	c.regions = regions
 }
 
-// port maps an initial port number to the current one, which changes with each Move.
-func (c *Cluster) port(first int) int {
+// Port maps an initial port number to the current one, which changes with each Move.
+func (c *Cluster) Port(first int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return first + c.portOffset
@@ -208,24 +209,24 @@ func (c *Cluster) Start(name string) {
 func (c *Cluster) TryStart(name string) error {
 	n := c.nodes[name]
 	host := c.Net.Host(name, n.region)
-	gossip, err := host.Gossip(c.port(gossipPort))
+	gossip, err := host.Gossip(c.Port(GossipPort))
 	if err != nil {
 		return err
 	}
 	conf := config.Default()
-	conf.Node, conf.Region, conf.DataDir = name, n.region, filepath.Join(c.dir, name)
+	conf.Node, conf.Region, conf.DataDir = name, n.region, c.DataDir(name)
 	c.mu.Lock()
 	conf.Regions = c.regions
 	c.mu.Unlock()
 	conf.SurvivalGoal = string(c.Goal)
 	conf.HTTP.Listen = config.Off
 	conf.Disk.Reserve = 0         // there is no real disk to reserve space on
-	conf.RESP.Password = password // clients on other hosts need a password
-	conf.RESP.Listen, conf.Cluster.Listen, conf.Gossip.Listen = addr(name, c.port(respPort)), addr(name, c.port(clusterPort)), addr(name, c.port(gossipPort))
+	conf.RESP.Password = Password // clients on other hosts need a password
+	conf.RESP.Listen, conf.Cluster.Listen, conf.Gossip.Listen = addr(name, c.Port(RESPPort)), addr(name, c.Port(ClusterPort)), addr(name, c.Port(GossipPort))
 	if c.Configure != nil {
 		c.Configure(conf)
 	}
-	var ports network = host
+	var ports Network = host
 	if c.Network != nil {
 		ports = c.Network(host)
 	}
@@ -266,18 +267,26 @@ func (c *Cluster) storage(n *node, name string) (*storage.Storage, error) {
 	if c.Storage != nil {
 		return c.Storage(n.name, name)
 	}
-	return n.disk(name)
+	return n.disk(name), nil
+}
+
+// MemoryStorage returns the default storage of a node for a group.
+func (c *Cluster) MemoryStorage(node, group string) *storage.Storage {
+	return c.nodes[node].disk(group)
 }
 
 // disk returns the storage of a node for a group. It survives crashes.
-func (n *node) disk(name string) (*storage.Storage, error) {
+func (n *node) disk(name string) *storage.Storage {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.disks[name] == nil {
 		n.disks[name] = storage.Memory()
 	}
-	return n.disks[name], nil
+	return n.disks[name]
 }
+
+// DataDir returns a node's data directory.
+func (c *Cluster) DataDir(node string) string { return filepath.Join(c.dir, node) }
 
 // Add adds a node without starting it. Its configuration lists the initial nodes.
 func (c *Cluster) Add(name, region string) {
@@ -303,7 +312,7 @@ type Disk struct {
 func (c *Cluster) Wipe(name string) Disk {
 	c.t.Helper()
 	old := Disk{dir: filepath.Join(c.t.TempDir(), name)}
-	if err := os.Rename(filepath.Join(c.dir, name), old.dir); err != nil {
+	if err := os.Rename(c.DataDir(name), old.dir); err != nil {
 		c.t.Fatal(err)
 	}
 	n := c.nodes[name]
@@ -317,7 +326,7 @@ func (c *Cluster) Wipe(name string) Disk {
 func (c *Cluster) Restore(name string, old Disk) {
 	c.t.Helper()
 	c.Wipe(name)
-	if err := os.Rename(old.dir, filepath.Join(c.dir, name)); err != nil {
+	if err := os.Rename(old.dir, c.DataDir(name)); err != nil {
 		c.t.Fatal(err)
 	}
 	n := c.nodes[name]
@@ -485,20 +494,21 @@ func (c *Cluster) Client(name string) *Client {
 
 // Dial is like Client, but returns an error instead of failing the test.
 func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
-	return c.dialPort(ctx, name, c.port(respPort))
+	return c.DialPort(ctx, name, c.Port(RESPPort))
 }
 
-func (c *Cluster) dialPort(ctx context.Context, name string, port int) (*Client, error) {
+// DialPort is like Dial, for any port of the node.
+func (c *Cluster) DialPort(ctx context.Context, name string, port int) (*Client, error) {
 	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, port))
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{c.t, conn, bufio.NewReader(conn)}
+	client := NewClient(c.t, conn)
 	if at, ok := ctx.Deadline(); ok {
 		conn.SetDeadline(at)
 		defer conn.SetDeadline(time.Time{})
 	}
-	v, err := client.Try("AUTH", password)
+	v, err := client.Try("AUTH", Password)
 	if err == nil && v.IsError() {
 		err = errors.New(v.Str)
 	}
@@ -508,6 +518,12 @@ func (c *Cluster) dialPort(ctx context.Context, name string, port int) (*Client,
 	}
 	return client, nil
 }
+
+// NewClient returns a client on conn, without authenticating.
+func NewClient(t testing.TB, conn net.Conn) *Client { return &Client{t, conn, bufio.NewReader(conn)} }
+
+// LocalAddr returns the client's address.
+func (c *Client) LocalAddr() net.Addr { return c.conn.LocalAddr() }
 
 func (c *Client) String() string { return fmt.Sprint(c.conn.LocalAddr(), "-", c.conn.RemoteAddr()) }
 
@@ -535,10 +551,16 @@ func (c *Client) Do(args ...string) resp.Value {
 
 // Try is like Do, but returns an error instead of failing the test.
 func (c *Client) Try(args ...string) (resp.Value, error) {
-	if _, err := c.conn.Write(respclient.AppendCommand(nil, args...)); err != nil {
+	if err := c.Send(args...); err != nil {
 		return resp.Value{}, err
 	}
 	return respclient.Read(c.r)
+}
+
+// Send sends a command without reading its reply.
+func (c *Client) Send(args ...string) error {
+	_, err := c.conn.Write(respclient.AppendCommand(nil, args...))
+	return err
 }
 
 // Next reads the next value from the connection, such as a push message.

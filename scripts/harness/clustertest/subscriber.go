@@ -21,19 +21,20 @@ type Subscriber struct {
 // are confirmed.
 func (c *Cluster) Subscribe(name, command string, channels ...string) *Subscriber {
 	c.t.Helper()
-	return c.subscribe(c.Client(name), command, channels...)
+	return c.Client(name).Subscribe(command, channels...)
 }
 
-func (c *Cluster) subscribe(client *Client, command string, channels ...string) *Subscriber {
+// Subscribe is like [Cluster.Subscribe] on an existing connection.
+func (c *Client) Subscribe(command string, channels ...string) *Subscriber {
 	c.t.Helper()
-	s := &Subscriber{client: client}
+	s := &Subscriber{client: c}
 	if _, err := s.client.conn.Write(respclient.AppendCommand(nil, append([]string{command}, channels...)...)); err != nil {
 		c.t.Fatal(err)
 	}
 	for range channels {
 		v, err := respclient.Read(s.client.r)
 		if err != nil || v.IsError() || len(v.Elems) != 3 || !strings.EqualFold(v.Elems[0].Str, command) {
-			c.t.Fatalf("%s %q at %s: %+v, %v", command, channels, client.conn.RemoteAddr(), v, err)
+			c.t.Fatalf("%s %q at %s: %+v, %v", command, channels, c.conn.RemoteAddr(), v, err)
 		}
 	}
 	s.done.Go(s.read)

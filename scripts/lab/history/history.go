@@ -1,5 +1,5 @@
 // Package history generates client workloads, records their operations, and checks the recorded history for
-// linearizability with porcupine. The simulation, the chaos test and the tests in clustertest use it. It never
+// linearizability with porcupine. The simulation, the chaos test and the integration tests use it. It never
 // connects to a cluster itself.
 //
 // # Checking

@@ -1,0 +1,73 @@
+package integration
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"phonond/fsm/system"
+)
+
+// The records are in two groups, so that every figure has to be combined.
+func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
+	t.Parallel()
+	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
+		c.Wait("the placement rule", func() bool { return !root.Do("PHONON.PLACE", "PREFIX", "west:", "west").IsError() })
+		c.Wait("the migration", func() bool { return root.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
+		session := " SESSION " + root.must(t, "SESSION.OPEN 3600000").Str
+		merge := func(resource string) {
+			root.must(t, "REF.ACQUIRE "+resource+" worker"+session)
+			root.mustDo("REF.MERGE", resource, "worker", "", "payload-of-"+resource, "MAXAGE", "3600000", "NOCLAIM")
+		}
+		fail := func(resource, maxAttempts string) (page string) {
+			merge(resource)
+			claim := root.must(t, "REF.CLAIM "+resource+" worker"+session).Elems
+			root.must(t, fmt.Sprintf("REF.FAIL %s %d error-of-%[1]s MAXATTEMPTS %[3]s", resource, claim[2].Int, maxAttempts))
+			return fmt.Sprintf("/record?name=%s&generation=%d", resource, claim[1].Int)
+		}
+		warnings := func() string { return fmt.Sprint(root.must(t, "PHONON.STATUS").Field("warnings")) }
+		expectText(t, "the warnings", warnings(), "!phononctl records")
+
+		secret, own := fail("secret", "1"), fail("west:dead", "1")
+		fail("west:failing", "9")
+		time.Sleep(2 * time.Minute)
+		merge("waits")
+		time.Sleep(2 * time.Minute)
+		expectText(t, "the warnings", warnings(), "2 dead letters", "records of 1 resource,", "!has waited")
+		time.Sleep(90 * time.Second) // ages grow although the groups write nothing
+		expectText(t, "the warnings", warnings(), "a completion has waited 5m3")
+		metrics, _ := c.browse(c.Leader("west"), "root", "/metrics", nil)
+		expectText(t, "the metrics", metrics, "phonond_dead_letters{group=\"west\"} 1\n", "phonond_failing_resources{group=\"west\"} 1\n",
+			`phonond_oldest_record_seconds{group="west"} 33`, `phonond_oldest_completion_seconds{group="west"} 33`)
+		expectText(t, "the overview", c.read("east-1", "/"), "Healthy, with 2 dead letters", "Oldest unstored record 5 min", "Oldest completion 5 min",
+			"Failing resources 1", "Dead letters 2", "View dead letters", "View records")
+		charts, _ := c.browse("east-1", "root", "/charts.json", nil)
+		expectText(t, "the charts", charts, "Oldest unstored record", "Oldest completion", "Failing resources", "Dead letters")
+		expectText(t, "the dead letters", c.read("east-1", "/records?state=dead"), "error-of-secret", "error-of-west:dead", "!failing", "!waits")
+		expectText(t, "the failing records", c.read("east-1", "/records?state=failing"), "error-of-west:failing", "!west:dead", "!waits")
+
+		c.login("east-1", "viewer", "%R~west:* %R~phonon_west:* +@all").Close()
+		expectText(t, "a viewer's records", c.readAs("east-1", "viewer", "/records"), "error-of-west:dead", "!secret", "!waits", "Only resources that you may read")
+		expectText(t, "a viewer's record", c.readAs("east-1", "viewer", own), "payload-of-west:dead")
+		expectText(t, "another's record", c.readAs("east-1", "viewer", secret), "Permission denied", "!-of-secret")
+	}, Region{"east", 1}, Region{"west", 1})
+}
+
+func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
+	t.Parallel()
+	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, system.FeatureMerge }, func(t *testing.T, c *Cluster) {
+		admin := c.Client("us-1")
+		defer admin.Close()
+		admin.must(t, "PHONON.UPGRADE HOLD", "SET views 1", "REF.ACQUIRE views worker SESSION "+admin.must(t, "SESSION.OPEN 3600000").Str, "REF.RELEASE views worker DEFER")
+		c.login("us-1", "root", "~* &* +@all").Close()
+		metrics, _ := c.browse("us-1", "root", "/metrics", nil)
+		expectText(t, "the metrics", metrics, `phonond_completions{group="us"} 1`, "!phonond_dead_letters", "!phonond_failing", "!phonond_oldest")
+		expectText(t, "LOCK.STATS", fmt.Sprint(admin.must(t, "LOCK.STATS")), "completions", "!dead-letters", "!oldest")
+		expectText(t, "the overview", c.read("us-1", "/"), "Pending completions 1", "Dead letters Needs upgrade")
+		expectText(t, "the records", c.read("us-1", "/records"), "does not track records", "!No records")
+
+		admin.must(t, "PHONON.UPGRADE FINISH")
+		expectText(t, "the overview", c.read("us-1", "/"), "Dead letters 0", "Oldest completion Age not tracked")
+		expectText(t, "the records", c.read("us-1", "/records"), "views", "Ready unknown")
+	}, Region{"us", 1})
+}

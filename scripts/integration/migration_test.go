@@ -1,0 +1,269 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"phonond/redisproto/resp"
+)
+
+// waitMigrated waits until all keys have migrated.
+func (c *Cluster) waitMigrated(client *Client) {
+	c.Wait("all keys to migrate", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
+}
+
+// place runs PHONON.PLACE, and waits until the keys have migrated.
+func (c *Cluster) place(client *Client, args ...string) {
+	c.t.Helper()
+	if v := client.Do(append([]string{"PHONON.PLACE"}, args...)...); v.IsError() {
+		c.t.Fatalf("%v: %s", args, v.Str)
+	}
+	c.waitMigrated(client)
+}
+
+// keysIn returns how many keys a group has.
+func (c *Cluster) keysIn(client *Client, group string) int {
+	v := client.Do("PHONON.BACKUP", "OPEN", group)
+	client.Do("PHONON.BACKUP", "CLOSE", v.Field("reader").Str)
+	return int(v.Field("keys").Int)
+}
+
+// TestMigrationLosesNoWrites migrates counters between regions and back while clients of all nodes increment
+// them.
+func TestMigrationLosesNoWrites(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		const keys = 50
+		for i := range keys {
+			admin.Do("SET", fmt.Sprint("eu:", i), "0")
+			admin.Do("SET", fmt.Sprint("other:", i), "0")
+		}
+		var counts [2][keys]atomic.Int64
+		var stop atomic.Bool
+		var working sync.WaitGroup
+		for w, name := range c.Names() {
+			working.Go(func() {
+				client := c.Client(name)
+				defer client.Close()
+				for n := w; !stop.Load(); n += 7 {
+					time.Sleep(20 * time.Millisecond)
+					for of, prefix := range []string{"eu:", "other:"} {
+						if v := client.Do("INCR", fmt.Sprint(prefix, n%keys)); v.Kind != resp.Integer {
+							t.Errorf("INCR: %+v", v)
+						} else {
+							counts[of][n%keys].Add(1)
+						}
+					}
+				}
+			})
+		}
+		working.Go(func() { // each scan must find all keys despite the migration
+			client := c.Client("west-2")
+			defer client.Close()
+			for !stop.Load() {
+				found := map[string]bool{}
+				for cursor := "0"; ; {
+					v := client.Do("SCAN", cursor, "COUNT", "10")
+					for _, key := range v.Elems[1].Elems {
+						found[key.Str] = true
+					}
+					if cursor = v.Elems[0].Str; cursor == "0" {
+						break
+					}
+					time.Sleep(10 * time.Millisecond)
+				}
+				if len(found) != 2*keys {
+					t.Errorf("a scan finds %d keys, want %d: %+v", len(found), 2*keys, client.Do("PHONON.PLACE", "LIST"))
+				}
+			}
+		})
+		time.Sleep(200 * time.Millisecond)
+		c.place(admin, "PREFIX", "eu:", "west")
+		if here := c.keysIn(admin, "west"); here != keys {
+			t.Errorf("%d keys are in the west, want %d", here, keys)
+		}
+		time.Sleep(200 * time.Millisecond)
+		c.place(admin, "DEFAULT", "spread")
+		time.Sleep(200 * time.Millisecond)
+		c.place(admin, "PREFIX", "eu:", "default")
+		c.place(admin, "DEFAULT", "primary")
+		stop.Store(true)
+		working.Wait()
+		for of, prefix := range []string{"eu:", "other:"} {
+			for i := range keys {
+				if v := admin.Do("GET", fmt.Sprint(prefix, i)); v.Str != fmt.Sprint(counts[of][i].Load()) {
+					t.Errorf("%s%d is %s, want %d", prefix, i, v.Str, counts[of][i].Load())
+				}
+			}
+		}
+		if v := admin.Do("DBSIZE"); v.Int != 2*keys {
+			t.Errorf("DBSIZE: %+v", v)
+		}
+		c.CheckDigests()
+	}, twoByTwo...)
+}
+
+// TestMigrationPreservesLockAndWaiters migrates a lock that a session holds, while a client in each region
+// waits for it.
+func TestMigrationPreservesLockAndWaiters(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		holder, admin := c.Client("east-1"), c.Client("west-1")
+		defer admin.Close()
+		defer holder.Close()
+		c.waitLevel(admin)
+		session := holder.Do("SESSION.OPEN", "5000").Str
+		token := fmt.Sprint(holder.Do("LOCK.ACQUIRE", "eu:lock", "me", "0", "SESSION", session).Elems[0].Int)
+		alive := make(chan struct{})
+		go func() {
+			defer close(alive)
+			client := c.Client("east-1")
+			defer client.Close()
+			for range 12 {
+				if v := client.Do("SESSION.KEEPALIVE", session); len(v.Elems) != 2 || v.Elems[1].Int != 0 {
+					t.Errorf("SESSION.KEEPALIVE = %+v, want no losses", v)
+				}
+				time.Sleep(time.Second)
+			}
+		}()
+		first := c.startWaiter("east-2", "LOCK.ACQUIRE", "eu:lock", "first", "60000", "WAIT", "0")
+		time.Sleep(100 * time.Millisecond)
+		second := c.startWaiter("west-2", "LOCK.ACQUIRE", "eu:lock", "second", "60000", "WAIT", "0")
+		time.Sleep(100 * time.Millisecond)
+
+		c.place(admin, "PREFIX", "eu:", "west")
+		if c.keysIn(admin, "west") != 1 {
+			t.Error("the lock has not migrated")
+		}
+		if v := holder.Do("LOCK.CHECK", "eu:lock", token); v.Int != 1 {
+			t.Errorf("the holder has lost the lock: %+v", v)
+		}
+		select {
+		case v := <-first:
+			t.Errorf("the lock was granted twice: %+v", v)
+		case <-time.After(5 * time.Second):
+		}
+		holder.Do("LOCK.RELEASE", "eu:lock", token)
+		v := <-first
+		if len(v.Elems) != 3 || fmt.Sprint(v.Elems[0].Int) <= token {
+			t.Fatalf("the first waiter got %+v, want a token above %s", v, token)
+		}
+		admin.Do("LOCK.RELEASE", "eu:lock", fmt.Sprint(v.Elems[0].Int))
+		if v := <-second; len(v.Elems) != 3 {
+			t.Errorf("the second waiter got %+v, want a grant", v)
+		}
+		<-alive
+	}, twoByTwo...)
+}
+
+// TestWholeKeyspaceCommandsWaitOrFailDuringMigration checks that commands that need a consistent view of all keys are
+// rejected or wait.
+func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		for i := range 50 {
+			admin.Do("SET", fmt.Sprint("eu:", i), "x")
+		}
+		admin.Do("PHONON.PLACE", "PAUSE")
+		admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
+		for args, says := range map[string]string{
+			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB is unavailable",
+			"PHONON.PLACE PREFIX us: west":    "keys are already being moved",
+			"PHONON.PLACE PREFIX eu:* west":   "a prefix is not a pattern",
+			"PHONON.PLACE PREFIX eu: nowhere": "there is no region \"nowhere\"",
+			"PHONON.PLACE DEFAULT nowhere":    "must be primary or spread",
+		} {
+			if v := admin.Do(strings.Fields(args)...); !strings.Contains(v.Str, says) {
+				t.Errorf("%s: %+v, want %s", args, v, says)
+			}
+		}
+		admin.Do("PHONON.PLACE", "RESUME")
+		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
+			t.Errorf("FLUSHALL = %+v, want OK", v)
+		}
+		c.waitMigrated(admin)
+		if v := admin.Do("DBSIZE"); v.Int != 0 {
+			t.Errorf("DBSIZE after FLUSHALL = %d, want 0", v.Int)
+		}
+	}, twoByTwo...)
+}
+
+// TestMigratedKeysSurviveRegionLoss checks that keys migrate to a region only while another region replicates
+// them, so that they survive the region's loss.
+func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("east-2")
+		defer client.Close()
+		c.waitLevel(client)
+		const keys = 50
+		for i := range keys {
+			client.Do("SET", fmt.Sprint("job:", i), "old")
+		}
+		if !slices.Contains(c.voters("west"), "east-1") {
+			c.t.Fatalf("the group west has the voters %v", c.voters("west"))
+		}
+		c.Crash("east-1") // east-1 has group west's only replica outside region west
+		client.mustDo("PHONON.PLACE", "PREFIX", "job:", "west")
+		time.Sleep(time.Minute)
+		if here := c.keysIn(client, "west"); here != 0 {
+			t.Errorf("%d keys migrated without a replica outside the region", here)
+		}
+		c.Start("east-1")
+		c.waitMigrated(client)
+		c.Crash("west-1")
+		c.Crash("west-2")
+		c.recover(client, "west")
+		c.Wait("all keys to be served", func() bool { return client.Do("DBSIZE").Int == keys })
+		for i := range keys {
+			if v := client.Do("GETSET", fmt.Sprint("job:", i), "new"); v.Str != "old" {
+				t.Errorf("job:%d = %+v, want old", i, v)
+			}
+		}
+	}, twoByTwo...)
+}
+
+// TestRecoveredGroupDropsKeysThatMigratedAway recovers a group from a replica that was down while keys migrated away.
+// Only their new group may serve them.
+func TestRecoveredGroupDropsKeysThatMigratedAway(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("west-1")
+		defer client.Close()
+		c.waitLevel(client)
+		const keys = 50
+		for i := range keys {
+			client.Do("SET", fmt.Sprint("job:", i), "old")
+			client.Do("SET", fmt.Sprint("other:", i), "old")
+		}
+		c.CheckDigests()
+		if !slices.Contains(c.voters("east"), "west-2") {
+			c.t.Fatalf("the group east has the voters %v", c.voters("east"))
+		}
+		c.Crash("west-2")
+		c.place(client, "PREFIX", "job:", "west")
+		client.Do("SET", "job:0", "new")
+		c.Crash("east-1")
+		c.Crash("east-2")
+		c.Start("west-2")
+		c.recover(client, "system")
+		c.recover(client, "east")
+		c.Wait("each key to be counted once", func() bool { return client.Do("DBSIZE").Int == 2*keys })
+		c.Wait("the new group to serve the migrated keys", func() bool { return client.Do("GET", "job:0").Str == "new" })
+		if v := client.Do("SET", "job:1", "new"); v.Str != "OK" {
+			t.Errorf("SET = %+v, want OK", v)
+		}
+		c.Wait("the old copies to be deleted", func() bool { return c.keysIn(client, "east") == keys })
+	}, twoByTwo...)
+}

@@ -1,0 +1,296 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+// library returns the source of a library with one function of the same name.
+func library(name, body string) string {
+	return "#!lua name=" + name + "\nredis.register_function('" + name + "', function(keys, args) " + body + " end)"
+}
+
+func (c *Client) load(t *testing.T, name, body string) {
+	t.Helper()
+	if v := c.Do("FUNCTION", "LOAD", "REPLACE", library(name, body)); v.Str != name {
+		t.Fatalf("%s was not loaded: %v", name, v)
+	}
+}
+
+// TestFunctionIsCallableOnAllNodes checks that a function loaded on one node can be called on every node, with
+// keys of every region, before and after a restart of all nodes.
+func TestFunctionIsCallableOnAllNodes(t *testing.T) {
+	t.Parallel()
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
+		first := c.Client("west-1")
+		defer first.Close()
+		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // FUNCTION LOAD must work even right after the cluster has started
+		first.load(t, "take", "return redis.call('getdel', keys[1])")
+		check := func(nodes ...string) {
+			t.Helper()
+			for _, node := range nodes {
+				client := c.Client(node)
+				defer client.Close()
+				for _, region := range []string{"east", "west"} {
+					key := c.keyIn(region)
+					if v := client.Do("FCALL", "put", "1", key, node); v.Str != "OK" {
+						t.Errorf("%s, key in %s = %v, want OK", node, region, v)
+					}
+					if v := client.Do("FCALL", "TAKE", "1", key); v.Str != node {
+						t.Errorf("%s, key in %s: %v", node, region, v)
+					}
+				}
+				if v := client.Do("FUNCTION", "LIST"); len(v.Elems) != 2 {
+					t.Errorf("FUNCTION LIST on %s = %v, want 2 libraries", node, v)
+				}
+			}
+		}
+		check(c.Names()...)
+		c.crashAll()
+		c.StartAll()
+		c.WaitReady(c.Names()...)
+		check(c.Names()...)
+		c.CheckDigests()
+	}, twoByTwo...)
+}
+
+// TestJoinedNodeHasFunctions checks that a new node can list and call the functions loaded before it joined.
+func TestJoinedNodeHasFunctions(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("solo-1")
+		defer client.Close()
+		client.load(t, "f", "return 7")
+		c.Add("solo-9", "solo")
+		c.Start("solo-9")
+		c.WaitReady("solo-9")
+		joined := c.Client("solo-9")
+		defer joined.Close()
+		if v := joined.Do("FUNCTION", "LIST", "WITHCODE"); len(v.Elems) != 1 || v.Elems[0].Field("library_code").Str != library("f", "return 7") {
+			t.Errorf("FUNCTION LIST on the new node = %v, want library f", v)
+		}
+		if v := joined.Do("FCALL", "f", "0"); v.Int != 7 {
+			t.Errorf("FCALL = %v, want 7", v)
+		}
+	}, Region{"solo", 3})
+}
+
+// TestFunctionLoadIsVersionGated checks that no library is loaded until all nodes have confirmed that their
+// release supports functions.
+func TestFunctionLoadIsVersionGated(t *testing.T) {
+	t.Parallel()
+	withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
+		client := c.Client("solo-1")
+		defer client.Close()
+		c.Net.Isolate("solo-3")
+		for _, step := range []struct{ name, arg, want string }{
+			{"LOAD", library("f", "return 7"), "ERR not all nodes have confirmed that their release supports this"},
+			{"FLUSH", "SYNC", "OK"},
+			{"RESTORE", string(fsm.DumpLibraries(nil)), "OK"},
+		} {
+			if v := client.Do("FUNCTION", step.name, step.arg); !strings.HasPrefix(v.Str, step.want) {
+				t.Errorf("%s: %v", step.name, v)
+			}
+		}
+		if v := client.Do("FCALL", "f", "0"); v.Str != "ERR Function not found" {
+			t.Errorf("FCALL = %v, want ERR Function not found", v)
+		}
+		c.Net.HealAll()
+		c.Wait("FUNCTION LOAD to succeed", func() bool { return client.Do("FUNCTION", "LOAD", library("f", "return 7")).Str == "f" })
+	}, Region{"solo", 3})
+}
+
+// TestLeaderFindsFunctionLoadedDuringPartition loads a function while the keys' leader is partitioned, and then
+// calls it on that leader.
+func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		first := c.Client("solo-1")
+		defer first.Close()
+		c.waitLevel(first)
+		for round := range 5 {
+			leader, other := c.Leader("solo"), ""
+			for _, node := range c.Names() {
+				if node != leader {
+					other = node
+				}
+			}
+			client := c.Client(other)
+			name := fmt.Sprint("f", round)
+			c.Net.Isolate(leader)
+			c.Wait("FUNCTION LOAD to succeed without the leader", func() bool { return client.Do("FUNCTION", "LOAD", "REPLACE", library(name, "return 7")).Str == name })
+			c.Net.HealAll()
+			c.Transfer("solo", leader)
+			if v := client.Do("FCALL", name, "1", "k"); v.Int != 7 {
+				t.Errorf("round %d: FCALL = %v, want 7", round, v)
+			}
+			client.Close()
+		}
+	}, Region{"solo", 3})
+}
+
+// TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
+// one once FUNCTION LOAD has returned.
+func TestFunctionReplaceIsAtomic(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("us-1")
+		defer admin.Close()
+		const last = 20
+		admin.load(t, "version", "return 0")
+		done := make(chan int)
+		for _, node := range c.Names() {
+			client := c.Client(node)
+			go func() {
+				defer client.Close()
+				seen := int64(0)
+				calls := 0
+				for seen < last {
+					v := client.Do("FCALL", "version", "0")
+					if v.Kind != resp.Integer || v.Int < seen {
+						t.Errorf("%s: FCALL = %v after version %d, want no older version", node, v, seen)
+						break
+					}
+					seen = v.Int
+					calls++
+					time.Sleep(time.Millisecond)
+				}
+				done <- calls
+			}()
+		}
+		checker := c.Client("eu-2")
+		defer checker.Close()
+		for i := 1; i <= last; i++ {
+			admin.load(t, "version", fmt.Sprint("return ", i))
+			if v := checker.Do("FCALL", "version", "0"); v.Int != int64(i) {
+				t.Errorf("FCALL = %v after version %d was loaded", v, i)
+			}
+		}
+		for range c.Names() {
+			if calls := <-done; calls < last {
+				t.Errorf("a client made only %d calls, want at least one per version", calls)
+			}
+		}
+	}, Region{"eu", 3}, Region{"us", 1})
+}
+
+// TestConcurrentFunctionLoadsLoseNoLibrary checks that libraries loaded concurrently on all nodes all exist
+// afterwards, and that only one of those that register the same function is accepted.
+func TestConcurrentFunctionLoadsLoseNoLibrary(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		replies := make(chan resp.Value)
+		for _, node := range c.Names() {
+			client := c.Client(node)
+			go func() {
+				defer client.Close()
+				own := strings.ReplaceAll(node, "-", "_")
+				replies <- client.Do("FUNCTION", "LOAD", library(own, "return 1"))
+				replies <- client.Do("FUNCTION", "LOAD", "#!lua name=x"+own+"\nredis.register_function('same', function() end)")
+			}()
+		}
+		rejected := 0
+		for range 2 * len(c.Names()) {
+			if v := <-replies; v.Str == "ERR Function same already exists" {
+				rejected++
+			} else if v.IsError() {
+				t.Error(v)
+			}
+		}
+		if nodes := len(c.Names()); rejected != nodes-1 {
+			t.Errorf("%d of %d libraries with the same function were rejected, want all but one", rejected, nodes)
+		}
+		client := c.Client("solo-1")
+		defer client.Close()
+		if v := client.Do("FUNCTION", "LIST"); len(v.Elems) != len(c.Names())+1 {
+			t.Errorf("FUNCTION LIST = %v", v)
+		}
+	}, Region{"solo", 5})
+}
+
+// TestFunctionLibrariesHaveSizeLimit checks that the total size of libraries is limited, and that loaded
+// libraries survive a rejected load.
+func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("solo-1")
+		defer client.Close()
+		loaded := 0
+		var v resp.Value
+		for loaded < 5 {
+			if v = client.Do("FUNCTION", "LOAD", library(fmt.Sprint("f", loaded), "return '"+strings.Repeat("<\xff", 150_000)+"'")); v.IsError() {
+				break
+			}
+			loaded++
+		}
+		if loaded != 3 || !strings.HasPrefix(v.Str, "ERR the function libraries would total 120") {
+			t.Errorf("%d libraries of 300 kB were loaded, then %v; want 3, then a size error", loaded, v)
+		}
+		if v := client.Do("FCALL", "f2", "0"); v.Str != strings.Repeat("<\xff", 150_000) {
+			t.Errorf("FCALL f2 = %.100q, want the library's string", v.Str)
+		}
+	}, Region{"solo", 3})
+}
+
+// TestFunctionRunsWithCallersPermissions applies the caller's ACL rules to the commands of a function.
+func TestFunctionRunsWithCallersPermissions(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin, bob := c.Client("us-1"), c.Client("us-1")
+		defer admin.Close()
+		defer bob.Close()
+		c.waitLevel(admin)
+		admin.load(t, "read", "return redis.call('get', args[1])")
+		admin.load(t, "drop", "return redis.call('del', keys[1])")
+		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "+@all", "-del")
+		admin.Do("MSET", "a", "mine", "b", "secret")
+		bob.Do("AUTH", "bob", "pw")
+		for _, step := range []struct{ call, want string }{
+			{"FCALL read 0 a", "mine"},
+			{"FCALL read 0 b", "ERR The user executing the script can't access at least one of the keys"},
+			{"FCALL drop 1 a", "ERR The user executing the script can't run this command"},
+			{"FCALL drop 1 b", "NOPERM "},
+			{"FUNCTION FLUSH", "NOPERM "},
+			{"FUNCTION LIST", "NOPERM "},
+		} {
+			if v := bob.Do(strings.Fields(step.call)...); !strings.HasPrefix(v.Str, step.want) {
+				t.Errorf("%s: %v", step.call, v)
+			}
+		}
+	}, Region{"eu", 3}, Region{"us", 1})
+}
+
+// TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
+func TestRestoreReplacesFunctions(t *testing.T) {
+	t.Parallel()
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+		old, fresh := from.Client("west-1"), to.Client("solo-2")
+		defer old.Close()
+		defer fresh.Close()
+		old.load(t, "kept", "return 'kept'")
+		fresh.load(t, "gone", "return 'gone'")
+		from.fill(old, 10)
+		var file bytes.Buffer
+		if s, err := from.save("west-2", &file); err != nil || s.Libraries != 1 {
+			t.Fatalf("backup = %+v, %v; want 1 library", s, err)
+		}
+		j, done := to.backupJob("solo-1")
+		defer done()
+		if r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err != nil || r.Libraries != 1 {
+			t.Fatalf("Restore = %+v, %v; want 1 library", r, err)
+		}
+		if v := fresh.Do("FCALL", "kept", "0"); v.Str != "kept" {
+			t.Errorf("FCALL = %v, want kept", v)
+		}
+		if v := fresh.Do("FCALL", "gone", "0"); v.Str != "ERR Function not found" {
+			t.Errorf("FCALL = %v, want ERR Function not found", v)
+		}
+	})
+}
