@@ -11,7 +11,6 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/hooks"
-	"phonond/cluster/info"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
@@ -50,7 +49,7 @@ func (n *Node) wire(id membership.Identity, positions *membership.Positions, mir
 	n.wireCommands()
 	n.sentinel = sentinel.New(sentinel.Config{
 		Settings: conf, Log: n.log, Tasks: &n.tasks, Peers: n.peers, State: &n.state, Survey: &n.survey,
-		Groups: n.localGroups, Nodes: n.membership.Nodes, RunID: info.RedisID, InfoCPU: info.CPU,
+		Groups: n.localGroups, Nodes: n.membership.Nodes,
 		Region: conf.Region, Started: n.started, Dial: n.cfg.Network.Dial, Transfer: n.controllers.leader.Failover,
 	})
 }

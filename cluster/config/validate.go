@@ -18,59 +18,54 @@ const maxGossipKeys = 8
 // Validate returns all errors as [Problems], or nil. It reads no files: [Config.ClusterTLS], [Config.RESPTLS]
 // and [Config.OwnMirror] check the certificates.
 func (c *Config) Validate() error {
-	v := validator{Config: c}
+	var v Problems
 	for _, s := range c.settings() {
 		for _, p := range problemsOf(s.Key, hintTrailingPeriod(s.value.String(), s.value.check())) {
 			v.fail(p.Key, "%s", p.Text)
 		}
 	}
-	v.topology()
-	v.listeners()
-	v.sentinel()
-	v.security()
-	return v.problems.errOrNil()
+	c.checkTopology(&v)
+	c.checkListeners(&v)
+	c.checkSentinel(&v)
+	c.checkSecurity(&v)
+	return v.errOrNil()
 }
 
-type validator struct {
-	*Config
-	problems Problems
-}
-
-func (v *validator) fail(key, format string, args ...any) {
+func (ps *Problems) fail(key, format string, args ...any) {
 	// Report only the first problem of each setting; later ones may be its consequences.
-	if !slices.ContainsFunc(v.problems, func(p Problem) bool { return p.Key == key }) {
-		v.problems = append(v.problems, Problem{Key: key, Text: fmt.Sprintf(format, args...)})
+	if !slices.ContainsFunc(*ps, func(p Problem) bool { return p.Key == key }) {
+		*ps = append(*ps, Problem{Key: key, Text: fmt.Sprintf(format, args...)})
 	}
 }
 
-// topology checks the regions, that they include this node, and that they can meet the survival goal.
-func (v *validator) topology() {
-	if v.DataDir == "" {
+// checkTopology checks the regions, that they include this node, and that they can meet the survival goal.
+func (c *Config) checkTopology(v *Problems) {
+	if c.DataDir == "" {
 		v.fail("data_dir", "is not set: specify this node's data directory")
 	}
-	if v.Region == "" {
+	if c.Region == "" {
 		v.fail("region", "is not set: specify this node's region")
 	}
-	if v.Cluster.Name == "" {
+	if c.Cluster.Name == "" {
 		v.fail("cluster.name", "is empty: name the cluster")
 	}
-	if len(v.Regions) == 0 {
+	if len(c.Regions) == 0 {
 		v.fail("regions", "is not set: list each region's nodes")
 		return
 	}
-	for _, w := range v.WitnessRegions {
-		if !slices.Contains(v.Regions.Names(), w) {
+	for _, w := range c.WitnessRegions {
+		if !slices.Contains(c.Regions.Names(), w) {
 			v.fail("witness_regions", "%s is not in regions", w)
 		}
 	}
-	if len(v.Homes()) == 0 {
+	if len(c.Homes()) == 0 {
 		v.fail("witness_regions", "lists every region, leaving none to own keys: remove one")
 	}
-	for _, r := range v.PlacementRules {
-		homes := v.Homes()
+	for _, r := range c.PlacementRules {
+		homes := c.Homes()
 		switch {
 		case r.Region == "", r.Region == placement.Everywhere, slices.Contains(homes, r.Region):
-		case slices.Contains(v.WitnessRegions, r.Region):
+		case slices.Contains(c.WitnessRegions, r.Region):
 			v.fail("placement_rules", "%q goes to %s, a witness region, which owns no keys: name one of %s, or write %s or %s",
 				r.Prefix, r.Region, strings.Join(homes, ", "), PlacementSpread, placement.Everywhere)
 		default:
@@ -78,18 +73,18 @@ func (v *validator) topology() {
 				r.Prefix, r.Region, strings.Join(homes, ", "), PlacementSpread, placement.Everywhere)
 		}
 	}
-	for _, r := range v.Mirror.Regions() {
-		if homes := v.Homes(); !slices.Contains(homes, r) {
+	for _, r := range c.Mirror.Regions() {
+		if homes := c.Homes(); !slices.Contains(homes, r) {
 			v.fail("mirror."+r, "%s is not one of the regions that own keys: %v", r, homes)
 		}
 	}
-	if i := slices.IndexFunc(v.Regions, func(r Region) bool { return r.Name == v.Region }); v.Region != "" && i < 0 {
-		v.fail("region", "%s is not in regions: %v", v.Region, v.Regions.Names())
-	} else if i >= 0 && !slices.Contains(v.Regions[i].Hosts, v.ClusterAddr()) {
+	if i := slices.IndexFunc(c.Regions, func(r Region) bool { return r.Name == c.Region }); c.Region != "" && i < 0 {
+		v.fail("region", "%s is not in regions: %v", c.Region, c.Regions.Names())
+	} else if i >= 0 && !slices.Contains(c.Regions[i].Hosts, c.ClusterAddr()) {
 		v.fail("regions", "%s does not list this node, %s: add it there, or set cluster.advertise to the address under which it is listed",
-			v.Region, v.ClusterAddr())
+			c.Region, c.ClusterAddr())
 	}
-	switch _, err := v.plan(); {
+	switch _, err := c.plan(); {
 	case errors.Is(err, placement.ErrImpossible):
 		v.fail("survival_goal", "%v, or choose the goal %q", err, GoalNode)
 	case err != nil:
@@ -114,11 +109,11 @@ func (c *Config) plan() (placement.Placement, error) {
 	return placement.Plan(nodes, c.Homes(), placement.Goal(c.SurvivalGoal))
 }
 
-// listeners checks that the ports do not conflict, and that other nodes can reach this one.
-func (v *validator) listeners() {
+// checkListeners checks that the ports do not conflict, and that other nodes can reach this one.
+func (c *Config) checkListeners(v *Problems) {
 	listen := []struct{ key, addr string }{ // an empty address, or Off, conflicts with no other listener
-		{"resp.listen", v.RESP.Listen}, {"cluster.listen", v.Cluster.Listen}, {"gossip.listen", v.Gossip.Listen},
-		{"resp.replica_listen", v.RESP.ReplicaListen}, {"http.listen", v.HTTP.Listen}, {"sentinel.listen", v.Sentinel.Listen},
+		{"resp.listen", c.RESP.Listen}, {"cluster.listen", c.Cluster.Listen}, {"gossip.listen", c.Gossip.Listen},
+		{"resp.replica_listen", c.RESP.ReplicaListen}, {"http.listen", c.HTTP.Listen}, {"sentinel.listen", c.Sentinel.Listen},
 	}
 	for i, a := range listen {
 		for _, b := range listen[:i] {
@@ -127,17 +122,17 @@ func (v *validator) listeners() {
 			}
 		}
 	}
-	if host, _, err := net.SplitHostPort(v.Cluster.Listen); err == nil && anyHost(host) && v.Cluster.Advertise == "" {
+	if host, _, err := net.SplitHostPort(c.Cluster.Listen); err == nil && anyHost(host) && c.Cluster.Advertise == "" {
 		v.fail("cluster.advertise", "is not set, and cluster.listen is a wildcard address: specify the address that peers dial")
 	}
 }
 
-// sentinel checks that the Sentinel settings can take effect.
-func (v *validator) sentinel() {
-	switch s := v.Sentinel; {
+// checkSentinel checks that the Sentinel settings can take effect.
+func (c *Config) checkSentinel(v *Problems) {
+	switch s := c.Sentinel; {
 	case len(s.Names) == 0 || slices.Contains(s.Names, ""):
 		v.fail("sentinel.names", "is empty or has an empty name: specify a master name, such as mymaster")
-	case s.Replicas && (s.Listen == Off || v.RESP.ReplicaListen == ""):
+	case s.Replicas && (s.Listen == Off || c.RESP.ReplicaListen == ""):
 		v.fail("sentinel.replicas", "needs sentinel.listen and resp.replica_listen")
 	}
 }
@@ -149,37 +144,37 @@ func overlap(a, b string) bool {
 	return errA == nil && errB == nil && portA == portB && (hostA == hostB || anyHost(hostA) || anyHost(hostB))
 }
 
-// security checks that ports reachable from the network are protected.
-func (v *validator) security() {
-	tls := v.Cluster.TLS
+// checkSecurity checks that ports reachable from the network are protected.
+func (c *Config) checkSecurity(v *Problems) {
+	tls := c.Cluster.TLS
 	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
-	case given == 0 && !loopback(v.Cluster.Listen):
-		v.fail("cluster.tls", "is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1", v.Cluster.Listen)
+	case given == 0 && !loopback(c.Cluster.Listen):
+		v.fail("cluster.tls", "is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1", c.Cluster.Listen)
 	case given != 0 && given != 3:
 		v.fail("cluster.tls", "is incomplete: set cert, key and ca")
-	case given == 3 && v.Node == "":
-		v.fail("node", "is not set, but cluster.tls requires it, because the certificate carries it (%s)", v.Identity("NODE").URI())
+	case given == 3 && c.Node == "":
+		v.fail("node", "is not set, but cluster.tls requires it, because the certificate carries it (%s)", c.Identity("NODE").URI())
 	}
-	switch r := v.RESP.TLS; {
+	switch r := c.RESP.TLS; {
 	case (r.Cert == "") != (r.Key == ""):
 		v.fail("resp.tls", "is incomplete: set cert and key")
 	case r.ClientCA != "" && r.Cert == "":
 		v.fail("resp.tls.client_ca", "needs resp.tls.cert and resp.tls.key")
 	}
-	if len(v.Gossip.Keys) == 0 && v.Gossip.KeysFile == "" && !loopback(v.Gossip.Listen) {
+	if len(c.Gossip.Keys) == 0 && c.Gossip.KeysFile == "" && !loopback(c.Gossip.Listen) {
 		v.fail("gossip.keys", "is not set, and %s can be reached from other machines: generate a key for all nodes with \"openssl rand -base64 32\", or listen on 127.0.0.1",
-			v.Gossip.Listen)
+			c.Gossip.Listen)
 	}
-	own := v.Mirror[v.Region]
+	own := c.Mirror[c.Region]
 	for _, a := range own.hosts() {
-		if a == v.RESP.Listen || a == v.RESPAddr() || loopback(a) && overlap(a, v.RESP.Listen) {
-			v.fail("mirror."+v.Region+".addresses", "%s is this node's own client address: specify the address of the Redis", a)
+		if a == c.RESP.Listen || a == c.RESPAddr() || loopback(a) && overlap(a, c.RESP.Listen) {
+			v.fail("mirror."+c.Region+".addresses", "%s is this node's own client address: specify the address of the Redis", a)
 		}
 	}
-	if n := len(v.Gossip.Keys); n > maxGossipKeys {
+	if n := len(c.Gossip.Keys); n > maxGossipKeys {
 		v.fail("gossip.keys", "there are %d, at most %d are supported", n, maxGossipKeys)
 	}
-	if _, err := v.GossipKeys(); err != nil {
+	if _, err := c.GossipKeys(); err != nil {
 		v.fail("gossip.keys", "%v", err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // Commands implements INFO and CLUSTER. Only INFO is called before the node is running.
 type Commands struct {
-	metrics.Source
+	Source  metrics.Source
 	Config  *config.Config
 	Started time.Time
 	RunID   string // random id of this process

@@ -152,7 +152,7 @@ func (m *migration) checkDestinations(c *chunk) error {
 func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm.KeyName, token int64) error {
 	state, loads, others := m.snapshot(), map[string]*load{}, m.others()
 	for _, name := range others {
-		loads[name] = &load{migration: m, state: state, to: name}
+		loads[name] = &load{m: m, state: state, to: name}
 	}
 	if err := forEach(others, func(name string) error { return loads[name].run(leaving[name], token) }); err != nil {
 		return err

@@ -26,7 +26,7 @@ const (
 
 // load stores the keys of one chunk in one destination group, which hides them from clients until it opens their slots.
 type load struct {
-	*migration
+	m     *migration
 	state fsm.Backup
 	to    string
 	bytes int64 // the size of the keys that still exist
@@ -41,7 +41,7 @@ func (l *load) run(keys []fsm.KeyName, token int64) error {
 	began := time.Now()
 	jobs := []func() (requests int, err error){
 		func() (int, error) {
-			_, err := l.probe(l.to, fsm.RaiseTokens, strconv.FormatInt(token, 10))
+			_, err := l.m.probe(l.to, fsm.RaiseTokens, strconv.FormatInt(token, 10))
 			return 1, err
 		},
 		func() (int, error) { return l.sendReceipts(keys) },
@@ -53,7 +53,7 @@ func (l *load) run(keys []fsm.KeyName, token int64) error {
 		requests, err := job()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.delay = max(l.delay, time.Since(began)-time.Duration(requests)*l.trips.to(l.to))
+		l.delay = max(l.delay, time.Since(began)-time.Duration(requests)*l.m.trips.to(l.to))
 		return err
 	}); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 		if size > keyBytes {
 			l.bytes += size
 		}
-		if i > first && bytes+size > l.Limits.Chunk {
+		if i > first && bytes+size > l.m.Limits.Chunk {
 			list, first, bytes = append(list, keys[first:i]), i, 0
 		}
 		bytes += size
@@ -85,17 +85,17 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 
 // sendKeys sends one batch, block by block.
 func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
-	size, first := partFactor*l.Limits.Chunk, batch[0]
-	args, inParts := []string{fsm.MoveLoad, l.number()}, l.state.Size(first) > size && l.State.Supports(system.FeatureJobs)
+	size, first := partFactor*l.m.Limits.Chunk, batch[0]
+	args, inParts := []string{fsm.MoveLoad, l.m.number()}, l.state.Size(first) > size && l.m.State.Supports(system.FeatureJobs)
 	if inParts {
-		args = []string{fsm.MovePart, l.number(), strconv.Itoa(first.DB), first.Key}
+		args = []string{fsm.MovePart, l.m.number(), strconv.Itoa(first.DB), first.Key}
 	}
 	var version []string
 	for block := range l.state.MigrationBlocks(int(size), batch) {
-		if !l.from.IsLeader() { // the new leader sends the keys again
+		if !l.m.from.IsLeader() { // the new leader sends the keys again
 			return requests, errDeposed
 		}
-		reply, err := l.send(l.to, fsm.DataCommands().Call(slices.Concat(args, []string{string(block)}, version)...))
+		reply, err := l.m.send(l.to, fsm.DataCommands().Call(slices.Concat(args, []string{string(block)}, version)...))
 		if err != nil {
 			return requests, err
 		}
@@ -113,7 +113,7 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 
 func (l *load) sendReceipts(keys []fsm.KeyName) (requests int, err error) {
 	for chunk := range l.state.ReceiptChunks(fsm.BackupBlock/4, keys) {
-		if err := l.exec(l.to, fsm.MoveReceipts, l.number(), chunk); err != nil {
+		if err := l.m.exec(l.to, fsm.MoveReceipts, l.m.number(), chunk); err != nil {
 			return requests, err
 		}
 		requests++
@@ -122,11 +122,11 @@ func (l *load) sendReceipts(keys []fsm.KeyName) (requests int, err error) {
 }
 
 func (l *load) extendSession(id string) error {
-	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, 2*stepTimeout) // covers another node's abandoned attempt: see ADR 16
+	ctx, cancel := context.WithTimeout(l.m.Tasks.Ctx, 2*stepTimeout) // covers another node's abandoned attempt: see ADR 16
 	defer cancel()
-	errReply := l.Router().Sessions.Extend(ctx, id, l.to)
+	errReply := l.m.Router().Sessions.Extend(ctx, id, l.to)
 	if sessionlease.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
-		errReply = l.Router().Sessions.CloseSubsession(ctx, id, l.to, "its session has ended")
+		errReply = l.m.Router().Sessions.CloseSubsession(ctx, id, l.to, "its session has ended")
 	}
 	if errReply.IsError() {
 		return errors.New(errReply.Str)

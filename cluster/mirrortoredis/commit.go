@@ -46,7 +46,7 @@ func (c *copier) commit(ctx context.Context, d *batch) error {
 	case took < fastTransaction && d.bytes > c.byteLimit/2:
 		c.byteLimit = min(c.byteLimit*2, maxByteLimit)
 	}
-	c.update(func(n *storedStatus) {
+	c.published.update(func(n *storedStatus) {
 		n.copied += uint64(d.copied)
 		n.deleted += uint64(len(d.deletions))
 		n.sent += uint64(len(commands))
@@ -80,7 +80,7 @@ func (c *copier) transact(send func(next cursor) error) error {
 	next := c.nextCursor()
 	err := send(next)
 	if c.conn.cursor == next { // the cursor was written, even if another command in the transaction failed
-		c.written = next
+		c.progress.written = next
 	}
 	return err
 }
@@ -88,8 +88,8 @@ func (c *copier) transact(send func(next cursor) error) error {
 // nextCursor returns the cursor (the progress record in the target) for the next transaction to write. It holds
 // the position reached before that transaction: see advance.
 func (c *copier) nextCursor() cursor {
-	at, offset := c.reached, c.offset
-	for _, s := range c.sweeps {
+	at, offset := c.progress.reached, c.progress.offset
+	for _, s := range c.progress.sweeps {
 		offset = c.conn.cursor.offset
 		if s.from.version < at.version {
 			at = s.from
@@ -99,14 +99,14 @@ func (c *copier) nextCursor() cursor {
 	// so reread both for every transaction, even in the middle of a large value.
 	var epoch, seen uint64
 	c.source.View(func(m fsm.State) { epoch, seen = m.Epoch(), m.StateVersion() })
-	if epoch != c.epoch {
+	if epoch != c.progress.epoch {
 		at = position{} // reset the position: the data being sent is from the previous epoch
 	}
 	last := c.conn.cursor
 	next := cursor{
 		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
 		writer: c.mirror.cfg.Node, heartbeat: last.heartbeat + 1, selection: c.conn.selection,
-		generation: c.generation, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
+		generation: c.progress.generation, ownership: c.progress.ownership.published, changed: last.changed, basis: c.progress.ownership.basis,
 		origin: c.mirror.cfg.Layout.Restored().Origin, time: timestamp(),
 	}
 	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,9 +44,10 @@ type copier struct {
 	force  atomic.Bool   // a resync was requested while the target refused a restored cluster: see inherit
 	woken  chan struct{} // signalled when a resync is requested
 
-	// The fields from here to mu are owned by the run goroutine.
+	// The fields from here to incomplete are owned by the run goroutine.
 
 	conn            *connection
+	progress        progress
 	known           cursor // the newest cursor seen in the target, remembered even if the target loses writes
 	byteLimit       int    // the current transaction size limit; see startByteLimit
 	takeoverTimeout time.Duration
@@ -57,30 +57,18 @@ type copier struct {
 	foundGroups     []string // the result of findGroups at foundAt
 	foundAt         time.Time
 
-	// The next seven fields describe the target's contents. They are valid only while no other node has written
-	// to the target, that is, while its cursor equals c.written: see resume.
-
-	written    cursor   // the last cursor that this node wrote
-	generation string   // identifies the group's last disaster recovery, to which the fields below refer
-	epoch      uint64   // the group's epoch, which a recovery or restore raises
-	reached    position // all changes up to here are copied, except those that a pending database scan will find
-	sweeps     []*sweep // pending scans of whole databases, for changes that the change list lacks
-	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
-
-	ownership ownership
-
 	lastHeartbeat time.Time // when copyAll last sent a transaction; it sends an empty one after heartbeatInterval
 	incomplete    bool      // some keys are skipped because their database is missing from the target
 
-	mu           sync.Mutex // guards the fields below, which other goroutines read
-	storedStatus storedStatus
-	comparison   Comparison // result of the latest comparison: see [Mirror.Verified]
+	published  guarded[storedStatus]
+	comparison guarded[Comparison] // result of the latest comparison: see [Mirror.Verified]
 }
 
 func newCopier(m *mirror, s Source, changes *changefeed.Feed) *copier {
 	return &copier{
 		mirror: m, group: s.Name(), source: s, changes: changes, log: m.cfg.Log.With("group", s.Name()),
-		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout, storedStatus: storedStatus{role: Standby, state: OK},
+		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout,
+		published: guarded[storedStatus]{value: storedStatus{role: Standby, state: OK}},
 	}
 }
 
@@ -164,7 +152,7 @@ func (c *copier) standBy(ctx context.Context) error {
 	c.changes.KeepOldValues(false)
 	conn := c.conn
 	first, last, since := conn.cursor.version, conn.cursor, time.Now()
-	defer c.update(func(n *storedStatus) { n.unattended = time.Time{} })
+	defer c.published.update(func(n *storedStatus) { n.unattended = time.Time{} })
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
@@ -173,7 +161,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		if conn.cursor.heartbeat != last.heartbeat && (conn.cursor.seen != last.seen || !ahead) {
 			last, since = conn.cursor, time.Now()
 		}
-		c.update(func(n *storedStatus) {
+		c.published.update(func(n *storedStatus) {
 			n.unattended = time.Time{}
 			if behind {
 				n.unattended = since
@@ -259,9 +247,9 @@ const resignTimeout = 300 * time.Millisecond
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
-	c.update(func(n *storedStatus) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
+	c.published.update(func(n *storedStatus) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
 	began, first := time.Now(), c.conn.cursor.version
-	for c.generation == c.replicaGeneration() {
+	for c.progress.generation == c.replicaGeneration() {
 		if err := c.followOwnership(ctx); err != nil {
 			return err
 		}
@@ -271,7 +259,7 @@ func (c *copier) copy(ctx context.Context) error {
 		}
 		more, err := c.step(ctx)
 		if err != nil {
-			if at := c.conn.cursor; errors.Is(err, errCursorChanged) && at.exists() && at.writer != c.mirror.cfg.Node && c.written.version <= first {
+			if at := c.conn.cursor; errors.Is(err, errCursorChanged) && at.exists() && at.writer != c.mirror.cfg.Node && c.progress.written.version <= first {
 				// Back off: two nodes that keep taking over from each other would make no progress.
 				c.takeoverTimeout = min(2*c.takeoverTimeout, maxTakeoverTimeout)
 			}

@@ -40,7 +40,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 			}
 		}
 	}
-	v.updateComparison(func(r *Comparison) {
+	v.comparison.update(func(r *Comparison) {
 		r.Uncovered, r.UncoveredExamples = r.Uncovered+count, append(r.UncoveredExamples, examples...)
 	})
 	return nil

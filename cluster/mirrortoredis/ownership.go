@@ -43,7 +43,7 @@ type ownership struct {
 
 // followOwnership starts a resync if keys may have changed groups since the last resync started.
 func (c *copier) followOwnership(ctx context.Context) error {
-	o := &c.ownership
+	o := &c.progress.ownership
 	var now string
 	c.source.View(func(m fsm.State) { now = m.Ownership() })
 	if now != o.latest {

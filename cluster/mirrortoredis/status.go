@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"phonond/fsm"
@@ -110,9 +111,7 @@ func (c *Comparison) Equal() bool {
 
 // status returns the current state of the copy.
 func (c *copier) status() Status {
-	c.mu.Lock()
-	n := c.storedStatus
-	c.mu.Unlock()
+	n := c.published.load()
 	s := Status{
 		Group: c.group, Node: c.mirror.cfg.Node, Target: n.target, Role: n.role, State: n.state, Writer: n.writer,
 		Waiting: c.changes.Len() + n.copying, Copied: n.copied, Deleted: n.deleted, Commands: n.sent, Resyncs: n.resyncs, Error: strings.ReplaceAll(n.err, "\n", "; "), ErrorMs: -1,
@@ -155,9 +154,7 @@ const (
 
 // replicaAge returns for how long this node and the target may have been missing the group's changes, and why.
 func (c *copier) replicaAge() (age time.Duration, reason string) {
-	c.mu.Lock()
-	unattended := c.storedStatus.unattended
-	c.mu.Unlock()
+	unattended := c.published.load().unattended
 	age, reason = c.source.SinceLeader(), "the replica on this node has not heard from a leader for %v: see \"phononctl status\""
 	if !unattended.IsZero() && age < staleAfter && time.Since(unattended) > max(age, takeoverTimeout) {
 		age, reason = time.Since(unattended), "no node has copied for %v, and the replica on this node has to catch up first"
@@ -219,7 +216,7 @@ func (c *copier) noteError(err error) {
 	case !externalredis.IsReply(err):
 		state = Unreachable
 	}
-	c.update(func(n *storedStatus) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })
+	c.published.update(func(n *storedStatus) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })
 	if c.outage.isNew(err) {
 		c.log.Warn("cannot write to the mirror's target, will try again", "state", state, "waiting", c.changes.Len(), "error", err)
 	}
@@ -234,7 +231,7 @@ func (c *copier) noteMissingDatabase(db int) {
 	c.incomplete = true
 	to, _ := c.mirror.cfg.Target.database(db)
 	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror", c.conn.addr, to, db)
-	c.update(func(n *storedStatus) { n.err, n.errAt = text, time.Now() })
+	c.published.update(func(n *storedStatus) { n.err, n.errAt = text, time.Now() })
 	c.log.Warn("the mirror is incomplete", "error", text)
 }
 
@@ -242,15 +239,15 @@ func (c *copier) noteMissingDatabase(db int) {
 func (c *copier) noteSuccess(role Role) {
 	state, sweeps := OK, []sweep(nil)
 	switch {
-	case role == Writer && len(c.sweeps) > 0:
+	case role == Writer && len(c.progress.sweeps) > 0:
 		state = Resync
-		for _, s := range c.sweeps {
+		for _, s := range c.progress.sweeps {
 			sweeps = append(sweeps, *s)
 		}
 	case c.incomplete:
 		state = Incomplete
 	}
-	c.update(func(n *storedStatus) {
+	c.published.update(func(n *storedStatus) {
 		n.sweeps = sweeps
 		n.role, n.state, n.target, n.writer = role, state, c.conn.addr, c.conn.cursor.writer
 	})
@@ -259,16 +256,26 @@ func (c *copier) noteSuccess(role Role) {
 	}
 }
 
-// isWriterOrVacant reports whether this node is the writer, or sees no writer.
-func (c *copier) isWriterOrVacant() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.storedStatus.role == Writer || c.storedStatus.writer == ""
+// guarded holds a value that several goroutines use.
+type guarded[T any] struct {
+	mu    sync.Mutex
+	value T
 }
 
-// update calls f on c.storedStatus with c.mu held.
-func (c *copier) update(f func(*storedStatus)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	f(&c.storedStatus)
+func (g *guarded[T]) load() T {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.value
+}
+
+func (g *guarded[T]) update(f func(*T)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f(&g.value)
+}
+
+// isWriterOrVacant reports whether this node is the writer, or sees no writer.
+func (c *copier) isWriterOrVacant() bool {
+	n := c.published.load()
+	return n.role == Writer || n.writer == ""
 }

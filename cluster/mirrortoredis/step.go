@@ -40,7 +40,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var end position
 	var newEpoch, restoring bool
 	c.source.View(func(m fsm.State) {
-		if newEpoch = m.Epoch() != c.epoch; newEpoch {
+		if newEpoch = m.Epoch() != c.progress.epoch; newEpoch {
 			return
 		}
 		restoring = replacing(m)
@@ -60,17 +60,17 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		end = c.endPosition(m)
 	})
 	if newEpoch {
-		c.written = cursor{} // the target's data predates the group's last recovery or restore: start over
+		c.progress.written = cursor{} // the target's data predates the group's last recovery or restore: start over
 		c.resume()
 		return true, nil
 	}
 	if len(list) > 0 {
-		c.update(func(n *storedStatus) {
+		c.published.update(func(n *storedStatus) {
 			n.copying, n.index, n.clock = len(list), list[0].change.Index, list[0].change.Clock
 		})
 	}
 	done, err := c.copyAll(ctx, list, end)
-	c.update(func(n *storedStatus) { n.copying = 0 })
+	c.published.update(func(n *storedStatus) { n.copying = 0 })
 	if err != nil {
 		var back []changefeed.Change
 		for _, s := range list[done:] {
@@ -84,7 +84,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		}
 		return false, err
 	}
-	if len(c.sweeps) > 0 && !restoring {
+	if len(c.progress.sweeps) > 0 && !restoring {
 		if err := c.sweep(ctx); !errors.Is(err, errRestoring) {
 			return true, err
 		}
@@ -125,7 +125,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 		}
 	}
 	if d.empty() && time.Since(c.lastHeartbeat) < heartbeatInterval {
-		c.reached = end
+		c.progress.reached = end
 		return len(list), nil
 	}
 	if err := c.advance(ctx, d, end); err != nil {
@@ -135,7 +135,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 	return len(list), nil
 }
 
-// advance commits a batch and then sets c.reached to the given position. The cursor receives that position only
+// advance commits a batch and then sets c.progress.reached to the given position. The cursor receives that position only
 // with the next transaction, because one command of a transaction can fail while the others, including the
 // cursor update, succeed.
 func (c *copier) advance(ctx context.Context, d *batch, to position) error {
@@ -143,7 +143,7 @@ func (c *copier) advance(ctx context.Context, d *batch, to position) error {
 	// An empty batch has nothing left to send, even after an error: commit may have executed the transaction
 	// and then failed in the rate-limit pause.
 	if err == nil || d.empty() {
-		c.reached = to
+		c.progress.reached = to
 	}
 	return err
 }
@@ -181,7 +181,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	for _, list := range slices.Backward(rest) {
 		c.changes.Return(list)
 	}
-	for _, s := range c.sweeps { // the target may be full of deleted keys that only a scan finds
+	for _, s := range c.progress.sweeps { // the target may be full of deleted keys that only a scan finds
 		for s.findExtra && err == nil {
 			err = c.deleteExtra(ctx, s)
 		}

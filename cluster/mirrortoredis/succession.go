@@ -68,7 +68,7 @@ func (c *copier) inherit(ctx context.Context) error {
 				return err
 			}
 		}
-		c.update(func(n *storedStatus) {
+		c.published.update(func(n *storedStatus) {
 			n.state, n.errAt = Takeover, time.Now()
 			n.err = fmt.Sprintf("waiting until cluster %s has not written for %v", predecessor, c.mirror.predecessorTimeout)
 		})

@@ -11,6 +11,18 @@ import (
 	"phonond/redisproto/command"
 )
 
+// progress describes the target's contents. It is valid only while no other node has written to the target, that is,
+// while its cursor equals written: see resume.
+type progress struct {
+	written    cursor   // the last cursor that this node wrote
+	generation string   // identifies the group's last disaster recovery, to which the fields below refer
+	epoch      uint64   // the group's epoch, which a recovery or restore raises
+	reached    position // all changes up to here are copied, except those that a pending database scan will find
+	sweeps     []*sweep // pending scans of whole databases, for changes that the change list lacks
+	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
+	ownership  ownership
+}
+
 // sweep reconciles one target database with the cluster when the change list is insufficient. The writer runs
 // one page of it after each batch of changes.
 type sweep struct {
@@ -31,24 +43,24 @@ type sweep struct {
 // including after an error, and after a recovery or restore of the group.
 func (c *copier) resume() {
 	at, generation := c.conn.cursor, c.replicaGeneration()
-	if at == c.written && at.selection == c.conn.selection && generation == c.generation { // no other node has written, and the settings are unchanged
-		for _, s := range c.sweeps {
+	if at == c.progress.written && at.selection == c.conn.selection && generation == c.progress.generation { // no other node has written, and the settings are unchanged
+		for _, s := range c.progress.sweeps {
 			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
 		}
-		c.changes.KeepOldValues(len(c.sweeps) == 0)
+		c.changes.KeepOldValues(len(c.progress.sweeps) == 0)
 		return
 	}
-	c.written, c.sweeps, c.generation = at, nil, generation
-	c.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
+	c.progress.written, c.progress.sweeps, c.progress.generation = at, nil, generation
+	c.progress.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m fsm.State) {
-		c.epoch, c.offset = m.Epoch(), at.offset
-		if !sameGeneration(at.generation, generation) || at.epoch != c.epoch || at.version == 0 || at.selection != c.conn.selection {
-			c.offset = m.Offset()
+		c.progress.epoch, c.progress.offset = m.Epoch(), at.offset
+		if !sameGeneration(at.generation, generation) || at.epoch != c.progress.epoch || at.version == 0 || at.selection != c.conn.selection {
+			c.progress.offset = m.Offset()
 			c.startResync()
 			return
 		}
-		c.reached = position{at.version, at.index}
+		c.progress.reached = position{at.version, at.index}
 		c.findGaps(m)
 	})
 }
@@ -56,21 +68,21 @@ func (c *copier) resume() {
 // findGaps schedules database scans (sweeps) for changes missing from the change list. It also does so when the
 // cluster clock has shifted against Unix time, which invalidates the expiry times in the target.
 func (c *copier) findGaps(m fsm.State) {
-	if known := c.changes.Since(); known > c.reached.version {
-		since := c.reached.version
+	if known := c.changes.Since(); known > c.progress.reached.version {
+		since := c.progress.reached.version
 		for db := range command.Databases {
 			if m.ReplacedSince(db, since) {
-				c.addSweep(sweep{db: db, from: c.reached, findExtra: true})
+				c.addSweep(sweep{db: db, from: c.progress.reached, findExtra: true})
 			} else {
-				c.addSweep(sweep{db: db, from: c.reached, newerThan: since, findExtra: m.DeletedSince(db, since)})
+				c.addSweep(sweep{db: db, from: c.progress.reached, newerThan: since, findExtra: m.DeletedSince(db, since)})
 			}
 		}
-		c.reached = position{known, m.Index()}
+		c.progress.reached = position{known, m.Index()}
 	}
-	if drift := m.Offset() - c.offset; max(drift, -drift) > maxDrift {
-		c.offset = m.Offset()
+	if drift := m.Offset() - c.progress.offset; max(drift, -drift) > maxDrift {
+		c.progress.offset = m.Offset()
 		for db := range command.Databases {
-			c.addSweep(sweep{db: db, from: c.reached, onlyExpiring: true})
+			c.addSweep(sweep{db: db, from: c.progress.reached, onlyExpiring: true})
 		}
 	}
 }
@@ -81,7 +93,7 @@ const maxDrift = 300
 // startResync adds a full sweep of every database. It resets the cursor to version 0, so that the next writer
 // starts over if this one does not finish.
 func (c *copier) startResync() {
-	c.sweeps, c.reached = nil, position{version: c.changes.Since()}
+	c.progress.sweeps, c.progress.reached = nil, position{version: c.changes.Since()}
 	for db := range command.Databases {
 		c.addSweep(sweep{db: db, findExtra: true})
 	}
@@ -94,24 +106,24 @@ func (c *copier) addSweep(s sweep) {
 		return
 	}
 	c.changes.KeepOldValues(false)
-	for _, o := range c.sweeps {
+	for _, o := range c.progress.sweeps {
 		if o.db == s.db && o.readFrom == 0 && o.scanFrom == "0" {
 			o.newerThan, o.onlyExpiring, o.findExtra = min(o.newerThan, s.newerThan), o.onlyExpiring && s.onlyExpiring, o.findExtra || s.findExtra
 			return
 		}
 	}
 	s.scanFrom, s.began = "0", time.Now()
-	c.sweeps = append(c.sweeps, &s)
+	c.progress.sweeps = append(c.progress.sweeps, &s)
 }
 
 // sweep runs one page of the pending sweeps. Deletions come first, because they may free memory for other keys.
 func (c *copier) sweep(ctx context.Context) error {
-	for _, s := range c.sweeps {
+	for _, s := range c.progress.sweeps {
 		if s.findExtra {
 			return c.deleteExtra(ctx, s)
 		}
 	}
-	s := c.sweeps[0]
+	s := c.progress.sweeps[0]
 	next, err := c.sendPage(ctx, s)
 	if err != nil {
 		return err
@@ -119,9 +131,9 @@ func (c *copier) sweep(ctx context.Context) error {
 	if s.readFrom = next; next != 0 {
 		return nil
 	}
-	if c.sweeps = c.sweeps[1:]; len(c.sweeps) == 0 {
+	if c.progress.sweeps = c.progress.sweeps[1:]; len(c.progress.sweeps) == 0 {
 		c.changes.KeepOldValues(true)
-		c.update(func(n *storedStatus) { n.resyncs++ })
+		c.published.update(func(n *storedStatus) { n.resyncs++ })
 	}
 	return nil
 }

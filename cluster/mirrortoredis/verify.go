@@ -13,16 +13,15 @@ import (
 
 func (m *mirror) Verify() {
 	for _, c := range m.all() {
-		mine := c.isWriterOrVacant()
-		c.mu.Lock()
-		start := mine && !c.comparison.Running
-		switch {
-		case start:
-			c.comparison = Comparison{Group: c.group, Node: m.cfg.Node, Running: true}
-		case !mine:
-			c.comparison = Comparison{}
-		}
-		c.mu.Unlock()
+		mine, start := c.isWriterOrVacant(), false
+		c.comparison.update(func(r *Comparison) {
+			switch start = mine && !r.Running; {
+			case start:
+				*r = Comparison{Group: c.group, Node: m.cfg.Node, Running: true}
+			case !mine:
+				*r = Comparison{}
+			}
+		})
 		if start {
 			m.tasks.Go(func() { c.verify(m.ctx) })
 		}
@@ -31,11 +30,9 @@ func (m *mirror) Verify() {
 
 func (m *mirror) Verified() (list []Comparison) {
 	for _, c := range m.all() {
-		c.mu.Lock()
-		if c.comparison.Group != "" {
-			list = append(list, c.comparison)
+		if r := c.comparison.load(); r.Group != "" {
+			list = append(list, r)
 		}
-		c.mu.Unlock()
 	}
 	return list
 }
@@ -59,19 +56,12 @@ type verifier struct {
 func (c *copier) verify(ctx context.Context) {
 	began := time.Now()
 	err := c.verifyAll(ctx)
-	c.updateComparison(func(r *Comparison) {
+	c.comparison.update(func(r *Comparison) {
 		r.Running, r.TookMs, r.Keys = false, time.Since(began).Milliseconds(), r.Compared
 		if err != nil {
 			r.Error = err.Error()
 		}
 	})
-}
-
-// updateComparison calls f on c.comparison with c.mu held.
-func (c *copier) updateComparison(f func(*Comparison)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	f(&c.comparison)
 }
 
 func (c *copier) verifyAll(ctx context.Context) error {
@@ -84,7 +74,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	}
 	defer conn.close()
 	v := &verifier{c, conn}
-	c.updateComparison(func(r *Comparison) { r.Keys = v.keys() })
+	c.comparison.update(func(r *Comparison) { r.Keys = v.keys() })
 	var suspects []dbKey
 	for db := range command.Databases {
 		if err := v.findUncovered(ctx, db); err != nil {
@@ -142,7 +132,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 		for key := range differing {
 			suspects = append(suspects, dbKey{db, key})
 		}
-		v.updateComparison(func(r *Comparison) { r.Compared += uint64(len(list)) })
+		v.comparison.update(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
 	for from := ""; from != "0"; {
 		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"))
@@ -225,7 +215,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 				}
 				continue
 			}
-			v.updateComparison(func(r *Comparison) { r.found(differs, s) })
+			v.comparison.update(func(r *Comparison) { r.found(differs, s) })
 		}
 	}
 	return remain, nil

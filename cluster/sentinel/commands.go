@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/cluster/info"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -35,7 +36,7 @@ func (s *Sentinel) commands() []redisproto.Command {
 		{Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local}, Subs: []redisproto.Command{
 			row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", s.masterAddr),
 			row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
-			row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value { return resp.Str(s.RunID(s.Peers.Self)) }),
+			row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value { return resp.Str(info.RedisID(s.Peers.Self)) }),
 			named("master", "Describes a master.", s.master),
 			named("sentinels", "Describes the other sentinels.", s.sentinels),
 			named("replicas", "Describes the replicas of a master.", s.replicas),
@@ -79,7 +80,7 @@ func (s *Sentinel) master(v *view, m *master) resp.Value {
 
 // SENTINEL SENTINELS name
 func (s *Sentinel) sentinels(v *view, _ *master) resp.Value {
-	return list(v.sentinels, func(i instance) resp.Value { return s.describe(i, s.RunID(i.node), "sentinel") })
+	return list(v.sentinels, func(i instance) resp.Value { return s.describe(i, info.RedisID(i.node), "sentinel") })
 }
 
 // SENTINEL REPLICAS name
@@ -102,7 +103,7 @@ func (s *Sentinel) describe(i instance, name, flags string, more ...any) resp.Va
 		more = append(more, "s-down-time", millis(time.Since(i.downSince)))
 	}
 	host, port, _ := net.SplitHostPort(i.addr)
-	return resp.Fields(append([]any{"name", name, "ip", host, "port", port, "runid", s.RunID(i.node), "flags", flags}, more...)...)
+	return resp.Fields(append([]any{"name", name, "ip", host, "port", port, "runid", info.RedisID(i.node), "flags", flags}, more...)...)
 }
 
 func millis(d time.Duration) string { return strconv.FormatInt(max(d.Milliseconds(), 0), 10) }

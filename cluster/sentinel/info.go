@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/info"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -33,7 +34,7 @@ func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
 	add("Server", s.infoServer)
 	add("Clients", s.port.InfoClients)
 	add("Stats", s.port.InfoStats)
-	add("CPU", s.InfoCPU)
+	add("CPU", info.CPU)
 	add("Sentinel", v.infoSentinel)
 	return resp.Value{Kind: resp.Verbatim, Str: strings.Join(sections, "\r\n")}
 }
@@ -47,7 +48,7 @@ func (s *Sentinel) infoServer() []redisproto.Field {
 	up := int64(time.Since(s.Started).Seconds())
 	return []redisproto.Field{
 		field("redis_version", redisproto.Version), field("redis_mode", "sentinel"), field("process_id", os.Getpid()),
-		field("run_id", s.RunID(s.Peers.Self)), field("tcp_port", port), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
+		field("run_id", info.RedisID(s.Peers.Self)), field("tcp_port", port), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/info"
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
@@ -48,8 +49,6 @@ type Config struct {
 	Survey   *health.Survey
 	Groups   func() map[string]*group.Group                           // the local replicas
 	Nodes    func() []system.Node                                     // all nodes, with their latest addresses
-	RunID    func(node string) string                                 // a node's id in Redis's format
-	InfoCPU  func() []redisproto.Field                                // the section CPU of INFO
 	Transfer func(group string) error                                 // transfers a group's leadership to the best voter
 	Dial     func(ctx context.Context, addr string) (net.Conn, error) // connects as a client would, never through a relay
 }
@@ -128,7 +127,7 @@ func (s *Sentinel) downAfter() time.Duration {
 // by asking for it.
 func (s *Sentinel) apply(next *view) {
 	old := s.view.Swap(next)
-	if list := events(old, next, s.RunID); len(list) > 0 {
+	if list := events(old, next, info.RedisID); len(list) > 0 {
 		s.port.Deliver(list)
 	}
 	for _, m := range next.masters {
