@@ -41,6 +41,47 @@ func TestImportsMatchLayers(t *testing.T) {
 	}
 }
 
+// TestFoldersHaveNoImportCycles checks the entries of each folder, at any depth. A subfolder counts as one entry, with
+// everything below it, and the folder's own files as another. The compiler rules out only cycles between packages.
+func TestFoldersHaveNoImportCycles(t *testing.T) {
+	imports, _ := layers(read(t, "layers.txt"), "")
+	edges := map[string]map[string]string{} // for each pair of entries, one of the imports between them
+	for pkg, list := range imports {
+		for _, imported := range list {
+			from, to := siblings(pkg, imported)
+			if edges[from] == nil {
+				edges[from] = map[string]string{}
+			}
+			edges[from][to] = pkg + " imports " + imported
+		}
+	}
+	visited := map[string]bool{}
+	var visit func(entry string, path, reasons []string)
+	visit = func(entry string, path, reasons []string) {
+		if i := slices.Index(path, entry); i >= 0 {
+			t.Errorf("%s depend on each other: %s", strings.Join(path[i:], ", "), strings.Join(reasons[i:], "; "))
+		} else if !visited[entry] {
+			visited[entry] = true
+			for next, reason := range edges[entry] {
+				visit(next, append(path, entry), append(reasons, reason))
+			}
+		}
+	}
+	for entry := range edges {
+		visit(entry, nil, nil)
+	}
+}
+
+// siblings returns the entries that contain two different packages, in the deepest folder that contains both.
+func siblings(a, b string) (string, string) {
+	as, bs := strings.Split(a+"/*.go", "/"), strings.Split(b+"/*.go", "/")
+	depth := 0
+	for as[depth] == bs[depth] {
+		depth++
+	}
+	return strings.Join(as[:depth+1], "/"), strings.Join(bs[:depth+1], "/")
+}
+
 // TestMainModuleHasNoTestOnlyDependencies checks that the binaries or the client use every direct
 // requirement of go.mod, and that the main module's tests need no other module of this repository.
 func TestMainModuleHasNoTestOnlyDependencies(t *testing.T) {
