@@ -90,13 +90,18 @@ const startGrace = 5 * time.Second
 
 var errUnreachable = errors.New("these nodes would get replicas or votes, but are unreachable")
 
-func checkNewReplicas(nodes map[string][]status.Status, before, after *system.State) error {
+// groupSizes returns the size of each group's largest replica, in bytes.
+func groupSizes(nodes map[string][]status.Status) map[string]int64 {
 	sizes := map[string]int64{}
 	for _, replicas := range nodes {
 		for _, r := range replicas {
 			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // even an empty group needs space
 		}
 	}
+	return sizes
+}
+
+func checkNewReplicas(nodes map[string][]status.Status, before, after *system.State) error {
 	added, unreachable := map[string][]status.Status{}, map[string]bool{}
 	for _, g := range after.Groups {
 		was := before.Group(g.Name)
@@ -120,5 +125,22 @@ func checkNewReplicas(nodes map[string][]status.Status, before, after *system.St
 	if len(unreachable) > 0 {
 		return fmt.Errorf("%w: %s", errUnreachable, strings.Join(slices.Sorted(maps.Keys(unreachable)), ", "))
 	}
-	return checkCapacity(added, sizes, nil)
+	return checkCapacity(added, groupSizes(nodes), nil)
+}
+
+// CheckRoom returns an error unless a node can take a vote, and new replicas of the groups in copies. nodes is a
+// result of [Survey.Nodes].
+func CheckRoom(nodes map[string][]status.Status, node string, copies []string) error {
+	if len(nodes[node]) == 0 {
+		return fmt.Errorf("%s is unreachable", node)
+	}
+	r := nodes[node][0] // any replica's status has the node's memory and disk figures
+	if r.Space.Level != status.SpaceOK {
+		return fmt.Errorf("%s has a %s disk", node, r.Space.Level)
+	}
+	var added []status.Status
+	for _, r.Group = range copies {
+		added = append(added, r)
+	}
+	return checkCapacity(map[string][]status.Status{node: added}, groupSizes(nodes), nil)
 }

@@ -81,7 +81,7 @@ func (c *Cluster) block(t *testing.T, node string, commands ...string) {
 	time.Sleep(100 * time.Millisecond)
 }
 
-var emptyAnswers = []string{"!Not held", "!No lock", "!No session", "!No resource", "!No process", "!No completion", "!It holds no", "!None", "!not held"}
+var emptyAnswers = []string{"!Not held", "!No lock", "!No session", "!No resource", "!No process", "!No unclaimed", "!It holds no", "!None", "!not held"}
 
 func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"slices"
 
 	"phonond/client"
@@ -9,35 +10,61 @@ import (
 // metric is a series of PHONON.HISTORY.
 type metric struct {
 	what, title string
-	unit        string // "us", "bytes" or "" for a count
+	unit        string // "us", "bytes", "%" for hundredths of a percent, or "" for a count
 	byGroup     bool   // one line per group, whichever node leads it; otherwise one per node
 }
 
-// chartedMetrics are in the order of the page.
-var chartedMetrics = []metric{
-	{"commands", "Commands per second", "", false}, {"command-p99", "Command latency p99", "us", false}, {"command-p50", "Command latency p50", "us", false},
-	{"commits", "Commits per second", "", true}, {"commit-p99", "Commit latency p99", "us", true}, {"sync-p99", "Disk fsync latency p99", "us", false},
-	{"locks", "Locks held", "", true}, {"lock-waiters", "Lock waiters", "", true}, {"lock-wait-p99", "Lock wait p99", "us", true},
-	{"sessions", "Sessions", "", true}, {"references", "References", "", true}, {"completions", "Pending completions", "", true},
-	{"oldest-record", "Oldest unstored record", "us", true}, {"oldest-completion", "Oldest completion", "us", true},
-	{"failing", "Failing resources", "", true}, {"dead-letters", "Dead letters", "", true},
-	{"clients", "Connections", "", false}, {"waiting", "Blocked clients", "", true}, {"memory", "Memory", "bytes", false},
-	{"mirror-lag", "Mirror lag", "us", false},
+// resources is the section that the node page shows.
+const resources = "Resources"
+
+// sections are the charts under their headings, in the order of the page.
+var sections = []struct {
+	title   string
+	metrics []metric
+}{
+	{"Commands", []metric{
+		{"commands", "Commands per second", "", false}, {"command-p99", "Command latency p99", "us", false},
+		{"command-p50", "Command latency p50", "us", false}, {"clients", "Connections", "", false}, {"waiting", "Blocked clients", "", true}}},
+	{resources, []metric{{"cpu", "CPU", "%", false}, {"memory", "Memory", "bytes", false}, {"disk-free", "Free disk space", "bytes", false}}},
+	{"Replication", []metric{
+		{"commits", "Commits per second", "", true}, {"commit-p99", "Commit latency p99", "us", true},
+		{"sync-p99", "Disk fsync latency p99", "us", false}, {"mirror-lag", "Mirror lag", "us", false}}},
+	{"Locks and sessions", []metric{
+		{"locks", "Locks held", "", true}, {"lock-waiters", "Lock waiters", "", true},
+		{"lock-wait-p99", "Lock wait p99", "us", true}, {"sessions", "Sessions", "", true}}},
+	{"References and records", []metric{
+		{"references", "References", "", true}, {"completions", "Pending completions", "", true},
+		{"oldest-record", "Oldest unstored record", "us", true}, {"oldest-completion", "Oldest completion", "us", true},
+		{"failing", "Failing resources", "", true}, {"dead-letters", "Dead letters", "", true}}},
+}
+
+// chartQuery selects charts. An empty Node or Section selects all.
+type chartQuery struct {
+	Node, Section string
+	Minutes       int64
+}
+
+// chartQuery returns the selection in the request's address. The history has at most an hour.
+func (r *request) chartQuery() chartQuery {
+	return chartQuery{r.query.Get("node"), r.query.Get("section"), int64(min(cmp.Or(r.offset("minutes"), 60), 60))}
 }
 
 // charts is the data that assets/charts.js draws.
 type charts struct {
-	From   int64   `json:"from"` // Unix seconds of the first value
-	Step   int64   `json:"step"`
-	Events []int64 `json:"events"` // Unix seconds
-	Charts []chart `json:"charts"`
+	From   int64    `json:"from"` // Unix seconds of the first value
+	Step   int64    `json:"step"`
+	Events []int64  `json:"events"` // Unix seconds
+	Notes  []string `json:"notes"`  // the text of each event
+	Charts []chart  `json:"charts"`
 }
 
 type chart struct {
-	Title string `json:"title"`
-	Unit  string `json:"unit"`
-	By    string `json:"by"` // node or group
-	Lines []line `json:"lines"`
+	Section string   `json:"section"`
+	Title   string   `json:"title"`
+	Unit    string   `json:"unit"`
+	By      string   `json:"by"` // node or group
+	Lines   []line   `json:"lines"`
+	Missing []string `json:"missing,omitempty"` // the nodes without a CPU or disk figure, which release 0.3.0 lacks
 }
 
 type line struct {
@@ -48,16 +75,16 @@ type line struct {
 
 func readCharts(r *request) (any, error) {
 	all, err := r.lastHour(r.ctx)
-	return chartsOf(all, r.query.Get("node")), err
+	return chartsOf(all, r.chartQuery()), err
 }
 
-// chartsOf returns the charts of one node, or of all if node is "". It omits metrics without a sample.
-func chartsOf(all []client.NodeHistory, node string) charts {
-	t := timelineOf(all)
+// chartsOf returns the selected charts. It omits metrics without a sample.
+func chartsOf(all []client.NodeHistory, q chartQuery) charts {
+	t := timelineOf(all, 60*q.Minutes)
 	c := charts{From: t.from, Step: t.step, Events: []int64{}, Charts: []chart{}}
-	other, _ := events(all, node)
+	other, _ := events(all, q.Node)
 	for _, e := range other {
-		c.Events = append(c.Events, e.At/1000)
+		c.Events, c.Notes = append(c.Events, e.At/1000), append(c.Notes, cmp.Or(e.Node, "cluster")+": "+e.What)
 	}
 	var nodes, groups []string
 	for _, n := range all {
@@ -69,21 +96,32 @@ func chartsOf(all []client.NodeHistory, node string) charts {
 		}
 	}
 	slices.Sort(groups)
-	for _, m := range chartedMetrics {
-		next, names := chart{Title: m.title, Unit: m.unit, By: "node"}, nodes
-		if m.byGroup {
-			next.By, names = "group", groups
-		}
-		for style, name := range names {
-			values := t.line(func(n client.NodeHistory, s client.Measure) bool {
-				return s.What == m.what && (node == "" || n.Node == node) && (m.byGroup && s.Group == name || !m.byGroup && n.Node == name)
-			}, largest)
-			if values != nil && (name != "system" || slices.Max(values) > 0) { // that group has no clients' data
-				next.Lines = append(next.Lines, line{name, style, values})
+	for _, section := range sections {
+		for _, m := range section.metrics {
+			next := t.chart(m, q.Node, nodes, groups)
+			if next.Section = section.title; next.Lines != nil && (q.Section == "" || q.Section == section.title) {
+				c.Charts = append(c.Charts, next)
 			}
 		}
-		if next.Lines != nil {
-			c.Charts = append(c.Charts, next)
+	}
+	return c
+}
+
+// chart returns the chart of a metric on one node, or on all if node is "".
+func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
+	c, names := chart{Title: m.title, Unit: m.unit, By: "node"}, nodes
+	if m.byGroup {
+		c.By, names = "group", groups
+	}
+	for style, name := range names {
+		values := t.line(func(n client.NodeHistory, s client.Measure) bool {
+			return s.What == m.what && (node == "" || n.Node == node) && (m.byGroup && s.Group == name || !m.byGroup && n.Node == name)
+		}, largest)
+		switch {
+		case values != nil && (name != "system" || slices.Max(values) > 0): // that group has no clients' data
+			c.Lines = append(c.Lines, line{name, style, values})
+		case (m.what == "cpu" || m.what == "disk-free") && node == "" && name != "":
+			c.Missing = append(c.Missing, name)
 		}
 	}
 	return c

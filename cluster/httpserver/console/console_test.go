@@ -1,12 +1,14 @@
 package console
 
 import (
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -247,13 +249,43 @@ func TestChartLinesHaveDistinctStylesAndFollowLeaders(t *testing.T) {
 			{What: "commits", Group: "east", Values: commits}, {What: "commits", Group: "west", Values: commits}, {What: "memory", Values: []int64{1, 1, 1}},
 		}}
 	}
-	c := chartsOf([]client.NodeHistory{node("a", 1003, 5, -1, -1), node("b", 1009, -1, 6, 7)}, "")
+	c := chartsOf([]client.NodeHistory{node("a", 1003, 5, -1, -1), node("b", 1009, -1, 6, 7)}, chartQuery{Minutes: 60})
 	var got []any
 	for _, chart := range c.Charts {
 		got = append(got, chart.By, chart.Lines)
 	}
-	if want := "[group [{east 0 [5 6 7]} {west 1 [5 6 7]}] node [{a 0 [1 1 1]} {b 1 [1 1 1]}]]"; fmt.Sprint(got) != want {
+	if want := "[node [{a 0 [1 1 1]} {b 1 [1 1 1]}] group [{east 0 [5 6 7]} {west 1 [5 6 7]}]]"; fmt.Sprint(got) != want {
 		t.Errorf("charts = %v, want %s", got, want)
+	}
+}
+
+// Node a-1 reports all resources, and b-1 only its memory, as release 0.3.0 does.
+func TestResourcesAreShownOrSaidToBeMissing(t *testing.T) {
+	series := func(what string, v int) l { return l{"what", what, "values", l(slices.Repeat(l{v}, 100))} }
+	history := func(node string, series ...any) l {
+		return l{"node", node, "from", 1_800_000_000, "step", 10, "series", l(series)}
+	}
+	replies := cluster()
+	replies["PHONON.HISTORY"] = l{
+		history("a-1", series("cpu", 1250), series("cores", 4), series("memory", 300<<20), series("memory-limit", 1<<30),
+			series("disk-free", 5<<30), series("disk-size", 20<<30), series("commands", 7)),
+		history("b-1", series("memory", 200<<20)),
+	}
+	c := open(t, replies)
+	get(t, c, "/node?name=a-1", "12.5 %</strong> of 4 cores", "300 MiB</strong> of heap, limit 1.0 GiB", "5.0 GiB</strong> free of 20.0 GiB",
+		"!Not reported")
+	get(t, c, "/node?name=b-1&minutes=5", "CPU<dd>Not reported", "200 MiB</strong>", "Disk<dd>Not reported", `data-minutes="5"`)
+
+	var got charts
+	if err := json.Unmarshal([]byte(get(t, c, "/charts.json?section=Resources&minutes=5")), &got); err != nil {
+		t.Fatal(err)
+	}
+	var summary []string
+	for _, chart := range got.Charts {
+		summary = append(summary, fmt.Sprint(chart.Title, chart.Missing, len(chart.Lines[0].Values)))
+	}
+	if want := []string{"CPU[b-1] 31", "Memory[] 31", "Free disk space[b-1] 31"}; !slices.Equal(summary, want) {
+		t.Errorf("charts = %q, want %q", summary, want)
 	}
 }
 

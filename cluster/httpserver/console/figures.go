@@ -22,7 +22,7 @@ const sparkWidth, sparkHeight, sparkPoints = 120, 32, 60
 // Figures returns the key figures. Rates are the nodes' latest samples. Counts are exact, and unknown unless every
 // group has replied.
 func (o overview) Figures() []figure {
-	lines := timelineOf(o.History.value)
+	lines := timelineOf(o.History.value, 3600)
 	sampled := func(label, what, idle string, combine func(a, b int64) int64, format func(int64) string) figure {
 		values := lines.combined(what, combine)
 		f := newFigure(label, "/hour", values)

@@ -24,7 +24,8 @@ var formats = template.FuncMap{
 	"ms": millis, "at": clockTime, "count": count, "clip": clip, "sentence": sentence, "reason": reason, "denied": denied,
 	"lockLink": lockLink, "resourceLink": resourceLink, "link": link, "andList": andList, "plural": plural,
 	"recordLink": recordLink, "recordsLink": recordsLink, "recordBadge": recordBadge,
-	"seconds": func(n int64) string { return millis(1000 * n) },
+	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
+	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {
 		if unix == 0 {
 			return "never"

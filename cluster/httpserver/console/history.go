@@ -10,7 +10,7 @@ import (
 
 // hour is the data of the metrics page.
 type hour struct {
-	Node     string // the node to show; "" for all nodes
+	chartQuery
 	Nodes    []client.NodeHistory
 	Slow     []slowNode
 	Log      eventLog
@@ -28,12 +28,12 @@ func readHour(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := hour{Node: r.query.Get("node"), Nodes: slices.DeleteFunc(slices.Clone(all), func(n client.NodeHistory) bool { return n.Node == "" })}
+	h := hour{chartQuery: r.chartQuery(), Nodes: slices.DeleteFunc(slices.Clone(all), func(n client.NodeHistory) bool { return n.Node == "" })}
 	if h.Node != "" && !slices.ContainsFunc(h.Nodes, func(n client.NodeHistory) bool { return n.Node == h.Node }) {
 		return nil, fmt.Errorf("no history of node %q is known", h.Node)
 	}
 	h.Log, h.Slow = r.eventLog(all, h.Node), slowOn(slowNow(all), h.Node)
-	c := chartsOf(all, h.Node)
+	c := chartsOf(all, h.chartQuery)
 	for _, chart := range c.Charts {
 		for _, l := range chart.Lines {
 			peak := slices.Max(l.Values)
@@ -48,8 +48,12 @@ func formatSample(unit string, v int64) string {
 	switch {
 	case v < 0:
 		return "no sample"
+	case unit == "%":
+		return fmt.Sprintf("%.1f %%", float64(v)/100)
+	case unit == "bytes" && v >= 1<<30:
+		return fmt.Sprintf("%.1f GiB", float64(v)/(1<<30))
 	case unit == "bytes":
-		return count(v>>20) + " MiB"
+		return count((v+1<<19)>>20) + " MiB"
 	case unit == "us":
 		return micros(v)
 	}

@@ -67,6 +67,16 @@ type node struct {
 	Leads       []string // the groups that the node leads
 	Slow        []slowNode
 	Log         *result[eventLog]
+	Charts      chartQuery
+	history     []client.NodeHistory // of this node alone
+}
+
+// Latest returns the node's latest sample of a metric, or "" if it has none or does not respond.
+func (n node) Latest(what, unit string) string {
+	if v, ok := (timeline{nodes: n.history}).latest(what, largest); ok {
+		return formatSample(unit, v)
+	}
+	return ""
 }
 
 func readNode(r *request) (any, error) {
@@ -80,6 +90,8 @@ func readNode(r *request) (any, error) {
 	}
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
 	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
+	n.Charts = chartQuery{m.ID, resources, r.chartQuery().Minutes}
+	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool { return h.Node != m.ID })
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
 	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
 	case t.starting(m.ID) != "":

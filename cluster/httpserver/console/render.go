@@ -96,7 +96,7 @@ func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	user, _, _ := hr.BasicAuth()
 	v := view{
 		User: user, Tabs: tabs, Tab: p.tab, Kind: p.kind, Name: cmp.Or(q.Get("key"), q.Get("name")), Search: q.Get("match"),
-		ReadAt: time.Now().UTC(), Outcome: s.outcomeIn(q), Charts: p.tab == metricsTab,
+		ReadAt: time.Now().UTC(), Outcome: s.outcomeIn(q), Charts: p.tab == metricsTab || p.template == "node",
 	}
 	data, notice, err := s.read(hr, rows, p.read)
 	var b bytes.Buffer

@@ -14,8 +14,8 @@ type timeline struct {
 	length     int
 }
 
-// timelineOf spans the time in which any node has samples.
-func timelineOf(nodes []client.NodeHistory) timeline {
+// timelineOf spans the time in which any node has samples, but at most the last seconds.
+func timelineOf(nodes []client.NodeHistory, seconds int64) timeline {
 	t := timeline{nodes: nodes}
 	first, last := int64(math.MaxInt64), int64(0)
 	for _, n := range nodes {
@@ -26,7 +26,7 @@ func timelineOf(nodes []client.NodeHistory) timeline {
 		}
 	}
 	if t.step > 0 {
-		t.from = max(first, last-3600) // the clock of a node may be wrong
+		t.from = max(first, last-seconds)
 		t.length = int((last-t.from)/t.step) + 1
 		t.from = last - int64(t.length-1)*t.step
 	}

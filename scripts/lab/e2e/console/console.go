@@ -48,14 +48,15 @@ func Run(ctx context.Context, args []string) error {
 	}
 	defer mirror.Kill()
 	options := proctest.Options{
-		Regions: []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}}, Password: password, Flags: []string{"--resp-password=" + password},
+		Regions: []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}}, Password: password,
+		Flags:  []string{"--resp-password=" + password, "--cluster-name=production"},
 		Config: fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
 	}
 	return proctest.With(ctx, options, func(c *proctest.Cluster) error {
 		if *cost {
 			return measure(ctx, c, *warmup)
 		}
-		stop, err := startWorkload(ctx, c.Nodes())
+		stop, err := startWorkload(ctx, c.Nodes(), *readme == "")
 		if err != nil {
 			return err
 		}

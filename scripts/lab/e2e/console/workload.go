@@ -17,8 +17,9 @@ import (
 // hostile is a client-supplied name that runs a script, or reverses its line, if the console fails to escape it.
 const hostile = `<img src=x onerror="window.hostile=1"><script>window.hostile=1</script>` + "\u202e"
 
-// startWorkload creates what the pages show, and runs clients until stop is called.
-func startWorkload(ctx context.Context, nodes []*proctest.Node) (stop func(), err error) {
+// startWorkload creates what the pages show, and runs clients until stop is called. With problems, that includes
+// a deadlock, a dead letter, an unclaimed completion and hostile names.
+func startWorkload(ctx context.Context, nodes []*proctest.Node, problems bool) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var clients sync.WaitGroup
 	stop = func() { cancel(); clients.Wait() }
@@ -33,14 +34,16 @@ func startWorkload(ctx context.Context, nodes []*proctest.Node) (stop func(), er
 		}
 	}
 	connect(0, func(conn *proctest.Conn) error {
-		if _, err := conn.MustPipe(initialState()); err != nil {
+		if _, err := conn.MustPipe(initialState()); err != nil || !problems {
 			return err
 		}
-		return addDeadLetter(conn)
+		return addProblems(conn)
 	})
 	waits := []string{
 		"job:0 waiter-0 3600000", "job:1 waiter-1 3600000", "job:1 waiter-2 3600000", "job:1 worker-3 3600000",
-		"orders shipping 0 SESSION shipping@east", "stock billing 0 SESSION billing@east", // a deadlock
+	}
+	if problems {
+		waits = append(waits, "orders shipping 0 SESSION shipping@east", "stock billing 0 SESSION billing@east") // a deadlock
 	}
 	for i, wait := range waits {
 		connect(i, func(conn *proctest.Conn) error {
@@ -60,10 +63,7 @@ func startWorkload(ctx context.Context, nodes []*proctest.Node) (stop func(), er
 }
 
 func initialState() [][]string {
-	commands := [][]string{
-		{"ACL", "SETUSER", "guest", "on", ">" + guestPassword, "~*", "+get", "+ping"},
-		{"SET", hostile + ".lock", hostile, "PX", "3600000"}, {"REF.ACQUIRE", "totals", hostile},
-	}
+	commands := [][]string{{"ACL", "SETUSER", "guest", "on", ">" + guestPassword, "~*", "+get", "+ping"}}
 	add := func(format string, args ...any) {
 		commands = append(commands, strings.Fields(fmt.Sprintf(format, args...)))
 	}
@@ -88,16 +88,17 @@ func initialState() [][]string {
 			add("REF.ACQUIRE Views.%s worker-%d SESSION worker-%d@east", page, worker, worker)
 		}
 	}
-	add("SET Views.archive 7")
-	add("REF.ACQUIRE Views.archive worker-6 SESSION worker-6@east")
-	add("REF.RELEASE Views.archive worker-6 DEFER")
 	return commands
 }
 
-// addDeadLetter creates a dead letter with hostile text in its type, error and payload.
-func addDeadLetter(conn *proctest.Conn) error {
+// addProblems creates hostile names in database 0. In database 1, it creates an unclaimed completion, and a dead letter
+// with hostile text in its type, error and payload.
+func addProblems(conn *proctest.Conn) error {
 	const resource, process, session = "Orders.17", "worker-6", "worker-6@east"
 	replies, err := conn.MustPipe([][]string{
+		{"SELECT", "0"}, {"SET", hostile + ".lock", hostile, "PX", "3600000"}, {"REF.ACQUIRE", "totals", hostile},
+		{"SELECT", "1"}, {"SET", "Views.archive", "7"},
+		{"REF.ACQUIRE", "Views.archive", process, "SESSION", session}, {"REF.RELEASE", "Views.archive", process, "DEFER"},
 		{"REF.ACQUIRE", resource, process, "SESSION", session},
 		{"REF.MERGE", resource, process, "", "\x80\x02" + hostile, "TYPE", hostile, "MAXAGE", "3600000", "NOCLAIM"},
 		{"REF.CLAIM", resource, process, "SESSION", session},
@@ -105,7 +106,7 @@ func addDeadLetter(conn *proctest.Conn) error {
 	if err != nil {
 		return err
 	}
-	token := replies[2].Elems[2].Int
+	token := replies[len(replies)-1].Elems[2].Int
 	_, err = conn.Must("REF.FAIL", resource, fmt.Sprint(token), "invalid input syntax for type bigint: "+hostile, "MAXATTEMPTS", "1")
 	return err
 }

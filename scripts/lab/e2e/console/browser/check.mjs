@@ -102,7 +102,7 @@ async function lookAtAll(stage, username, password, judge) {
       for (const [width, colorScheme] of views) {
         await page.setViewportSize({ width, height: 900 })
         await page.emulateMedia({ colorScheme })
-        if (name === 'metrics' && username !== 'guest') {
+        if (['metrics', 'node'].includes(name) && username !== 'guest') {
           await page.reload()
           await page.locator('#charts canvas').first().waitFor(patience) // the first samples come after ten seconds
         }
@@ -120,7 +120,7 @@ const loads = async (_, page) => {
   await page.locator('main:not(:has(.failure, .unknown))').waitFor(patience)
 }
 const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
-const claimsNothing = /Not held|No lock|No session|No resource|No process|No unclaimed|No records|No such client|It holds no|It waits for no/
+const claimsNothing = /Not held|No lock|No session|No resource|No process|No unclaimed|No records|No matching|It holds no|not waiting for/
 
 async function checkRefresh(page, open, main) {
   const live = page.locator('#live'), refreshed = () => page.evaluate(() => new Promise(done => addEventListener('refreshed', () => done(), { once: true })))
@@ -180,6 +180,40 @@ async function checkNavigation(page, open, main) {
   check(legends.every(colours => new Set(colours).size === colours.length), 'two lines of a chart have the same colour')
 }
 
+async function checkCharts(page, open, main) {
+  const texts = selector => page.locator(selector).allInnerTexts()
+  await open('/node?name=east-2')
+  await page.locator('.chart').first().waitFor(patience)
+  check(String(await texts('#charts h3')) === 'CPU,Memory,Free disk space', `the node page has the charts ${await texts('#charts h3')}`)
+  await main.getByText(/[\d.]+ % of \d+ cores?/).waitFor()
+  await main.getByText(/[\d.]+ [MG]iB free of/).waitFor()
+  const asked = page.waitForRequest(/charts\.json.*node=east-2.*minutes=5/)
+  await page.getByRole('link', { name: '5 min', exact: true }).click()
+  await asked
+  await page.getByRole('link', { name: 'All metrics' }).click()
+  await page.locator('#charts > h2').first().waitFor(patience)
+  check((await texts('#charts > h2')).slice(0, 3).join() === 'Commands,Resources,Replication', `the headings are ${await texts('#charts > h2')}`)
+  check(String(await texts('.segments [aria-current]')) === 'east-2,5 min', 'the metrics page has lost the node or the time range')
+}
+
+// checkEventMarks draws a chart without and with an event in every second. The marks must leave its plot area alone.
+async function checkEventMarks(page, open) {
+  const from = 1_800_000_000, values = Array(30).fill(1), pictures = []
+  for (const events of [[], Array.from({ length: 290 }, (_, i) => from + i)]) {
+    const charts = [{ section: 'Commands', title: 'Flat', unit: '', by: 'node', lines: [{ name: 'a', style: 0, values }] }]
+    const notes = events.map(() => 'a: the node is down')
+    await page.route('**/charts.json*', route => route.fulfill({ json: { from, step: 10, events, notes, charts } }))
+    await open('/hour')
+    const chart = page.locator('.uplot'), area = await page.locator('.u-over').boundingBox()
+    pictures.push([await page.screenshot({ clip: { ...area, height: area.height - 1 } }), await chart.screenshot()])
+    await chart.hover()
+    check((await chart.getAttribute('title')).includes('the node is down') === events.length > 0, 'the tooltip does not name the events')
+    await page.mouse.move(0, 0)
+  }
+  check(pictures[0][0].equals(pictures[1][0]), 'event marks cover the plot area')
+  check(!pictures[0][1].equals(pictures[1][1]), 'events are not marked')
+}
+
 async function checkActions(page, open, main) {
   await open('/lock?key=job%3A5')
   await page.getByRole('link', { name: 'Force release…' }).click()
@@ -210,7 +244,8 @@ async function checkActions(page, open, main) {
 const stages = {
   readme: () => visit('default', PASSWORD, { viewport: { width: 1200, height: 600 } }, async (page, open) => {
     await open('/')
-    await page.getByText('Deadlock: 2 clients').waitFor(patience)
+    await page.locator('.verdict.good').waitFor(patience)
+    check(await page.locator('main :is(.warn, .bad)').count() === 0, 'the picture shows a problem')
     await page.screenshot({ path: README, fullPage: true })
   }),
 
@@ -222,12 +257,16 @@ const stages = {
     await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open) => {
       for (const [path, text] of [['/', 'east-1'], ['/hour', 'The node has started'], ['/locks', 'job:1']]) check((await open(path)).includes(text), `${path} shows no ${text} without JavaScript`)
     })
-    for (const step of [checkRefresh, checkNavigation, checkActions]) await asAdmin(step)
+    for (const step of [checkRefresh, checkNavigation, checkCharts, checkEventMarks, checkActions]) await asAdmin(step)
   },
 
   async degraded() {
     await awaitOverview('Degraded: west-2 is down')
     await asAdmin(async (page, open, main) => { await open('/hour'); await main.getByText('The node is down').first().waitFor(patience) })
+    await asAdmin(async (page, open, main) => {
+      check(/CPU\s+Unknown/.test(await open('/node?name=west-2')), 'a node that is down shows a current CPU figure')
+      await main.locator('.chart').first().waitFor(patience) // its history outlives it
+    })
     if (SHORT !== 'true') await lookAtAll('degraded', 'default', PASSWORD, loads)
   },
 
