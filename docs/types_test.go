@@ -23,16 +23,6 @@ var oversized = map[string]string{
 	"cluster/status.Status": "released programs select its fields directly, and it is a flat JSON object between nodes of all releases",
 	"cluster/health.Report": "a few fields beside an embedded status.Status",
 	"cluster/config.Config": "one field for each of the 25 top-level keys of the configuration file, and the warnings from loading it",
-
-	"cluster/group.Group":             "being split",
-	"cluster/group.Config":            "being split",
-	"cluster/group.builtinScript":     "being split",
-	"cluster/group.evaluated":         "being split",
-	"cluster/group.proposer":          "being split",
-	"cluster/group.raftFSM":           "being split",
-	"cluster/group/raftshim.asyncLog": "being split",
-	"cluster/route.pipeline":          "being split",
-	"cluster/followerread.Reads":      "being split",
 }
 
 func TestTypes(t *testing.T) {

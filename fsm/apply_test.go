@@ -228,7 +228,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 	var shas []string
 	for i := range 4 {
 		text := fmt.Sprint(i, big)
-		shas = append(shas, shaOf([]byte(text)))
+		shas = append(shas, ScriptSHA([]byte(text)))
 		r.do("SCRIPT", "LOAD", text)
 		if i == 1 { // the eviction order must survive a snapshot
 			r.m = restored(t, r.m)

@@ -59,7 +59,7 @@ func moreForms(t testing.TB) []string {
 			t.Fatal(err)
 		}
 		for _, text := range args {
-			if lockScripts[shaOf([]byte(text))] != nil {
+			if lockScripts[ScriptSHA([]byte(text))] != nil {
 				sample["script"] = append(sample["script"], text)
 			}
 		}

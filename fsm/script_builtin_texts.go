@@ -32,7 +32,7 @@ func (m *machine) TryLockScript(c command.Call) (reply resp.Value, changes bool)
 	if errReply.IsError() {
 		return errReply, false
 	}
-	reply, isNoOp := lockScripts[shaOf(c.Args[1])].noOp(&view{untracked: m, db: c.DB}, keys, argv)
+	reply, isNoOp := lockScripts[ScriptSHA(c.Args[1])].noOp(&view{untracked: m, db: c.DB}, keys, argv)
 	return reply, !isNoOp
 }
 

@@ -71,7 +71,7 @@ func lockScriptOf(args [][]byte) *lockScript {
 	case namesBuiltin(args):
 		return lockScripts[string(args[len(args)-1])]
 	case is(args[0], "EVAL"):
-		return lockScripts[shaOf(args[1])]
+		return lockScripts[ScriptSHA(args[1])]
 	}
 	return lockScripts[string(appendLower(nil, args[1]))]
 }
@@ -99,7 +99,8 @@ func (m *machine) Script(sha []byte) (text string, ok bool) {
 // sha1Hex is the length of a SHA1 in hexadecimal.
 const sha1Hex = 2 * sha1.Size
 
-func shaOf(text []byte) string {
+// ScriptSHA returns the SHA1 of a script's text, in hexadecimal.
+func ScriptSHA(text []byte) string {
 	if sha, ok := lockSHAs[string(text)]; ok {
 		return sha
 	}
@@ -144,14 +145,14 @@ func evalCmd(t *txn, args [][]byte) resp.Value {
 	if s == nil {
 		return speculativeCmd(t, args)
 	}
-	t.loadScript(shaOf(args[1]), args[1])
+	t.loadScript(ScriptSHA(args[1]), args[1])
 	return s.run(t, keys, argv)
 }
 
 // evalNoOp is like [evalshaNoOp], but applies only if the script is already cached.
 func evalNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	s := lockScriptOf(args)
-	if s == nil || !v.hasScript(shaOf(args[1])) {
+	if s == nil || !v.hasScript(ScriptSHA(args[1])) {
 		return reply, false
 	}
 	keys, argv, errReply := ScriptArgs(args)
@@ -214,14 +215,14 @@ func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 }
 
 func scriptLoadCmd(t *txn, args [][]byte) resp.Value {
-	sha := shaOf(args[2])
+	sha := ScriptSHA(args[2])
 	t.loadScript(sha, args[2])
 	return resp.Str(sha)
 }
 
 // scriptLoadNoOp replies to SCRIPT LOAD if the script is already cached.
 func scriptLoadNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	sha := shaOf(args[2])
+	sha := ScriptSHA(args[2])
 	return resp.Str(sha), v.hasScript(sha)
 }
 

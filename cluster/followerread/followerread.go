@@ -19,7 +19,8 @@ import (
 
 // Reads serves the local reads of all clients of a node. [New] sets the function fields; tests replace them.
 type Reads struct {
-	Node
+	MaxAge time.Duration // see [Node]
+	Uptime func() time.Duration
 	// Replica returns the local replica of a group, or nil.
 	Replica func(group string) Replica
 	// AsReads replaces calls that store nothing by their read-only forms.

@@ -58,7 +58,7 @@ const trip = 70 * time.Millisecond
 func newHarness() *harness {
 	w := &harness{now: time.Hour, leader: state{1, 10}, here: state{1, 10}}
 	w.reads = &Reads{
-		Node: Node{MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }}, Enabled: func() bool { return true },
+		MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }, Enabled: func() bool { return true },
 		Replica:    func(string) Replica { return w },
 		AsReads:    func(calls []command.Call) []command.Call { return calls },
 		Owner:      func(command.Call) (string, bool) { return "g", true },

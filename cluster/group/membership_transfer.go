@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/group/leadership"
 	"phonond/cluster/groupapi"
 	"phonond/cluster/placement"
+	"phonond/cluster/tasks"
 )
 
 // probeInterval is how often the leader checks whether the transfer target has caught up.
@@ -113,9 +114,7 @@ func (m *membership) catchUp(ctx context.Context, lead *leadership.Period, targe
 		if reply.Term > lead.Term {
 			return groupapi.ErrNotLeader
 		}
-		select {
-		case <-time.After(probeInterval):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, probeInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -48,7 +48,8 @@ func (g *Group) wire() {
 		Committed: func(proposed time.Time) { observe(cfg.Timers.Commit, proposed) },
 	}
 	g.wireState()
-	g.members = &membership{cfg: cfg, raft: g.raft, lead: &g.lead, lease: g.lease, queue: g.queue, stopped: g.tasks.Ctx, slot: make(chan struct{}, 1)}
+	g.members = &membership{cfg: cfg, raft: g.raft, lead: &g.lead, lease: g.lease, queue: g.queue, stopped: g.tasks.Ctx}
+	g.members.slot = make(chan struct{}, 1)
 }
 
 func (g *Group) wireReads() {

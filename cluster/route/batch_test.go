@@ -30,12 +30,12 @@ func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 			{[]string{"INCR", key}, Writes, Writes},
 			{[]string{"LPOP", key}, Unbatched, Writes},
 			{[]string{"EVAL", release, "1", key, "me"}, Unbatched, Writes},
-			{[]string{"EVALSHA", shaOf([]byte(release)), "1", key, "me"}, Unbatched, Writes},
+			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Unbatched, Writes},
 			{[]string{"EVAL", builtin, "1", key, "me"}, Writes, Writes},
-			{[]string{"EVALSHA", shaOf([]byte(builtin)), "1", key, "me"}, Writes, Writes},
+			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(builtin)), "1", key, "me"}, Writes, Writes},
 			{[]string{"EVAL", fsm.LockScripts()[0], "1", key, "me", "1000"}, Unbatched, Unbatched}, // the other group lacks it
 			{[]string{"EVAL", release, "1", key}, Unbatched, Unbatched},
-			{[]string{"EVAL", shaOf([]byte(release)), "1", key, "me"}, Unbatched, Unbatched},
+			{[]string{"EVAL", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Unbatched, Unbatched},
 			{[]string{"EVAL_RO", release, "1", key, "me"}, Unbatched, Unbatched},
 			{[]string{"FCALL", release, "1", key, "me"}, Unbatched, Unbatched},
 			{[]string{"EVAL", other, "1", key, "me"}, Unbatched, Unbatched},
@@ -67,7 +67,7 @@ func TestLockScriptsShareARequestWithExclusiveCommands(t *testing.T) {
 		for i := 0; i < 20; i += 2 {
 			x.do("SET", r.keyIn("east", i), "me")
 			batch = append(batch, calls(
-				[]string{"EVALSHA", shaOf([]byte(release)), "1", r.keyIn("east", i), "me"},
+				[]string{"EVALSHA", fsm.ScriptSHA([]byte(release)), "1", r.keyIn("east", i), "me"},
 				[]string{"LOCK.ACQUIRE", r.keyIn("east", i+1), "me", "1000"})...)
 		}
 		before := east.Status().Requests
@@ -97,7 +97,7 @@ func TestFailedLockScriptStaysCachedBesideAnInterpretedOne(t *testing.T) {
 			replies := x.Do(context.Background(), calls(
 				[]string{"EVAL", "GET KEYS[1]", "1", lock},
 				[]string{"EVAL", release, "1", hash, "me"},
-				[]string{"EVALSHA", shaOf([]byte(release)), "1", lock, "me"}))
+				[]string{"EVALSHA", fsm.ScriptSHA([]byte(release)), "1", lock, "me"}))
 			if !replies[1].IsError() || !reflect.DeepEqual(replies[2], resp.Int(1)) {
 				t.Errorf("got the replies %+v, want an error and then 1 for the lock scripts", replies)
 			}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -183,7 +184,7 @@ func (d *redirects) note(table *Table, redirect *fsm.WrongGroup) {
 // splitByMigration reports whether the keys of calls span groups only because of the current migration.
 func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
 	together := func(t *Table) bool {
-		_, whole := p.commonGroup(t, watched, calls)
+		_, whole := p.router.commonGroup(t, watched, calls)
 		return whole
 	}
 	m, d := table.migration, &p.redirects
@@ -208,10 +209,7 @@ func (p *pipeline) awaitMigration() {
 	}
 	if !d.learned {
 		d.pause = min(max(2*d.pause, minRedirectDelay), maxRedirectDelay)
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(d.pause):
-		}
+		tasks.Sleep(p.ctx, d.pause)
 	}
 	d.redirect, d.learned, d.split = false, false, false
 	if p.ctx.Err() == nil && (d.since.IsZero() || time.Since(d.since) < splitTimeout) {

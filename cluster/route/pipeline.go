@@ -53,7 +53,7 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls, original []command.Call) (replies []resp.Value, failed bool) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	p := pipeline{Router: r, ctx: ctx, calls: calls, original: original}
+	p := pipeline{router: r, ctx: ctx, calls: calls, original: original}
 	replies = p.run()
 	return replies, len(p.failed) > 0
 }
@@ -75,7 +75,7 @@ func unmixedPrefix(calls []command.Call) int {
 
 // pipeline is the state of one batch of calls that is being routed.
 type pipeline struct {
-	*Router
+	router      *Router
 	ctx         context.Context
 	calls       []command.Call
 	original    []command.Call // the calls as the client sent them; nil if none can have been replaced by a built-in lock script
@@ -103,7 +103,7 @@ func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
 	for p.next < len(p.calls) || len(p.retry) > 0 {
 		if p.unit != nil {
-			p.dispatchUnit(p.cfg.Table())
+			p.dispatchUnit(p.router.cfg.Table())
 		} else {
 			p.fillRound()
 		}
@@ -126,7 +126,7 @@ func (p *pipeline) run() []resp.Value {
 
 // fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
 func (p *pipeline) fillRound() {
-	table, again := p.cfg.Table().frozen(), p.retry
+	table, again := p.router.cfg.Table().frozen(), p.retry
 	p.retry = nil
 	for p.size < maxCalls && p.bytes < maxBytes {
 		i := p.next
@@ -159,7 +159,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 		return true
 	}
 	if c.Spec.Scripting != command.NoScripting {
-		reply, ready := p.prepareScript(p.ctx, c, first)
+		reply, ready := p.router.prepareScript(p.ctx, c, first)
 		if reply.Kind != resp.None {
 			p.replies[i] = reply
 			return true
@@ -168,11 +168,11 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 			return false
 		}
 	}
-	name, whole := p.owner(table, c)
+	name, whole := p.router.owner(table, c)
 	switch {
 	case whole:
 		if c.Spec.Has(command.SessionAware) {
-			if errReply := p.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+			if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
 				p.replies[i] = errReply
 				return true
 			}
@@ -188,7 +188,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	case !first:
 		return false
 	}
-	reply, err := p.scatter(p.ctx, table, *c)
+	reply, err := p.router.scatter(p.ctx, table, *c)
 	if p.replies[i] = reply; err != nil {
 		p.fail(i, err)
 	}
@@ -201,7 +201,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 func (p *pipeline) add(name string, i int) {
 	c := p.calls[i]
 	if c.Spec.ReadOnlyVariant != "" {
-		c = p.asRead(c)
+		c = p.router.asRead(c)
 	}
 	writes, alone := c.Spec.Has(command.Write), p.separate && mayGrow(&c)
 	at := slices.IndexFunc(p.requests, func(q *request) bool { return q.group == name })
@@ -264,15 +264,15 @@ func (p *pipeline) deliverAll() {
 		var others sync.WaitGroup
 		defer others.Wait()
 		for _, q := range p.requests[1:] {
-			others.Go(func() { p.deliver(p.ctx, q) })
+			others.Go(func() { p.router.deliver(p.ctx, q) })
 		}
 	}
-	p.deliver(p.ctx, p.requests[0])
+	p.router.deliver(p.ctx, p.requests[0])
 }
 
 // handleResult processes the outcome of q. Afterwards each of its calls has a final reply or is in p.retry.
 func (p *pipeline) handleResult(q *request) {
-	p.usage.record(q.group, q.calls)
+	p.router.usage.record(q.group, q.calls)
 	for n, reply := range q.replies {
 		p.handleReply(q.at[n], reply)
 	}
@@ -281,7 +281,7 @@ func (p *pipeline) handleResult(q *request) {
 		return
 	}
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
-		p.redirects.note(p.cfg.Table(), redirect)
+		p.redirects.note(p.router.cfg.Table(), redirect)
 		p.retry = append(p.retry, rest...)
 		return
 	}
@@ -306,7 +306,7 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 	switch {
 	case !reply.IsError():
 	case p.replaced(i):
-		p.replies[i] = p.ownError(p.original[i], reply)
+		p.replies[i] = p.router.ownError(p.original[i], reply)
 	case p.lostSubsession(i, p.calls[i], reply):
 		p.reopened = append(p.reopened, i)
 		p.retry = append(p.retry, i)
@@ -316,7 +316,7 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 // lostSubsession reports whether a call failed because its session is not open in the key's group, although
 // this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
 func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
-	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
+	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.router.Sessions.Forget(c)
 }
 
 // handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls

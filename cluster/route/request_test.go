@@ -193,7 +193,7 @@ func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 			return okReply(resp.Err(text)), true
 		})
 		r.start("x")
-		if v := r.nodes["x"].do("EVALSHA", shaOf(nil), "1", r.keyIn("east", 0)); v.Str != text {
+		if v := r.nodes["x"].do("EVALSHA", fsm.ScriptSHA(nil), "1", r.keyIn("east", 0)); v.Str != text {
 			t.Errorf("unexpected reply %+v", v)
 		}
 	})

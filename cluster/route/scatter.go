@@ -46,7 +46,7 @@ var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB is unavailable while keys migra
 // sendToAll sends c concurrently to all groups that can own keys.
 func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
 	groups := r.cfg.Table().Owners(r.cfg.Regions())
-	p := pipeline{Router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixedGroups: groups}
+	p := pipeline{router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixedGroups: groups}
 	return p.run(), p.combinedError(c)
 }
 
@@ -121,7 +121,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	if (len(c.Args)-1)%step != 0 {
 		return resp.ErrArity(c.Spec.Name), nil
 	}
-	p := pipeline{Router: r, ctx: ctx}
+	p := pipeline{router: r, ctx: ctx}
 	parts := map[string]int{} // for each group, the index of its call in p.calls
 	var keys [][]int          // for each group's call, the positions of its keys in c
 	for i := c.Spec.FirstKey; i < len(c.Args); i += step {

@@ -77,7 +77,7 @@ func (r *Router) learnLockScripts(calls []command.Call) {
 			continue
 		}
 		if builtin := r.cfg.LockScript(sha, text); builtin != "" && builtin != text {
-			r.lockScripts.add(&lockScript{sha, text, []byte(shaOf([]byte(builtin)))})
+			r.lockScripts.add(&lockScript{sha, text, []byte(fsm.ScriptSHA([]byte(builtin)))})
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (r *Router) learnLockScripts(calls []command.Call) {
 // sourceOf returns the script that c runs or loads. The text is "" if neither c nor a local replica has it.
 func (r *Router) sourceOf(c *command.Call) (sha, text string) {
 	if source := scriptText(c); source != nil {
-		return shaOf(source), string(source)
+		return fsm.ScriptSHA(source), string(source)
 	}
 	owner, _ := r.owner(r.cfg.Table(), c)
 	if g := r.cfg.Groups()[owner]; g != nil {

@@ -3,10 +3,9 @@ package route
 import (
 	"context"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/redisproto/resp"
 )
 
@@ -20,22 +19,16 @@ const killTimeout = 2 * time.Second
 func (r *Router) killScripts(ctx context.Context) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
-	var killed atomic.Bool
 	nodes := []string{r.peers.Self}
 	for _, region := range r.cfg.Regions() {
 		nodes = append(nodes, r.cfg.Replicas(region)...)
 	}
 	slices.Sort(nodes)
-	var wg sync.WaitGroup
-	for _, node := range slices.Compact(nodes) {
-		wg.Go(func() {
-			if out, err := r.peers.CallOnce(ctx, node, methodKill, nil); err == nil && len(out) > 0 {
-				killed.Store(true)
-			}
-		})
-	}
-	wg.Wait()
-	if !killed.Load() {
+	killed := tasks.Map(slices.Compact(nodes), func(node string) bool {
+		out, err := r.peers.CallOnce(ctx, node, methodKill, nil)
+		return err == nil && len(out) > 0
+	})
+	if !slices.Contains(killed, true) {
 		return resp.ErrNotBusy
 	}
 	return resp.OK

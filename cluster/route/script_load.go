@@ -2,12 +2,11 @@ package route
 
 import (
 	"context"
-	"crypto/sha1"
-	"encoding/hex"
 	"maps"
 	"slices"
 	"time"
 
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -32,11 +31,6 @@ func scriptText(c *command.Call) []byte {
 	return nil
 }
 
-func shaOf(text []byte) string {
-	sum := sha1.Sum(text)
-	return hex.EncodeToString(sum[:])
-}
-
 // prepareScript does the work needed before a script command is sent, and returns the reply if no group is
 // involved. first is true if all earlier calls of the pipeline have finished. Loading a script into all groups
 // must wait for that, and ready is false until then.
@@ -48,7 +42,7 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 	case text == nil:
 		return reply, true
 	case r.cfg.Compile != nil:
-		if errReply := r.cfg.Compile(shaOf(text), string(text)); errReply.IsError() { // do not store an invalid script
+		if errReply := r.cfg.Compile(fsm.ScriptSHA(text), string(text)); errReply.IsError() { // do not store an invalid script
 			return errReply, true
 		}
 	}
@@ -67,7 +61,7 @@ func (r *Router) scriptLoaded(text []byte) bool {
 		return true
 	}
 	known := r.scripts.Load()
-	return known != nil && (*known)[shaOf(text)]
+	return known != nil && (*known)[fsm.ScriptSHA(text)]
 }
 
 // loadScript loads a script into all groups before it runs. Redis allows EVALSHA after the first EVAL, and that
@@ -86,7 +80,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 		return // the EVAL itself will return the script's error
 	}
 	known := r.scripts.Load()
-	next := map[string]bool{shaOf(text): true}
+	next := map[string]bool{fsm.ScriptSHA(text): true}
 	if known != nil && len(*known) < maxScripts {
 		maps.Copy(next, *known)
 	}

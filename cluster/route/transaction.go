@@ -24,7 +24,7 @@ type unit struct {
 
 // doUnit executes u. It returns the request that got replies, or else nil and the reply for the client.
 func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Value, err error) {
-	p := pipeline{Router: r, ctx: ctx, calls: make([]command.Call, 1), unit: &u}
+	p := pipeline{router: r, ctx: ctx, calls: make([]command.Call, 1), unit: &u}
 	reply = p.run()[0]
 	if len(p.failed) > 0 {
 		return nil, reply, p.failed[0]
@@ -39,7 +39,7 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 func (p *pipeline) dispatchUnit(table *Table) {
 	u := p.unit
 	p.next, p.retry = 1, nil
-	name, whole := p.commonGroup(table, u.watched, u.calls)
+	name, whole := p.router.commonGroup(table, u.watched, u.calls)
 	switch {
 	case whole:
 		if u.sent, p.replies[0] = u.request(name); p.replies[0].Kind == resp.None {
@@ -55,7 +55,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 // handleUnitResult processes the outcome of a transaction or other [unit], like handleResult for plain calls.
 func (p *pipeline) handleUnitResult(q *request) {
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
-		p.redirects.note(p.cfg.Table(), redirect)
+		p.redirects.note(p.router.cfg.Table(), redirect)
 		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
 		p.fail(0, q.err.(*Error))

@@ -12,6 +12,7 @@ import (
 
 	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -185,7 +186,7 @@ func TestEvalShaAndScriptFlushWorkAcrossAllGroups(t *testing.T) {
 		x := r.nodes["x"]
 		east, west := r.keyIn("east", 0), r.keyIn("west", 0)
 		text := "INCR KEYS[1]"
-		sha := shaOf([]byte(text))
+		sha := fsm.ScriptSHA([]byte(text))
 		for _, tt := range []struct {
 			call []string
 			want string

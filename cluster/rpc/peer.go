@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/groupapi"
+	"phonond/cluster/tasks"
 )
 
 // Limits of a peer connection.
@@ -162,12 +163,7 @@ func (l *Peer) Cancel(id uint64) {
 	}
 }
 
-func (c *clientConn) wakeWriter() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *clientConn) wakeWriter() { tasks.Wake(c.wake) }
 
 // Write writes b, unless the connection has been abandoned.
 func (c *clientConn) Write(b []byte) (int, error) {

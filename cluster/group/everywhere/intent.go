@@ -3,6 +3,7 @@ package everywhere
 import (
 	"slices"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 )
 
@@ -32,7 +33,7 @@ func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 	closed, ready := l.closed, l.ready(i.seq, l.uptime())
 	if !closed && !ready {
 		l.waiting = append(l.waiting, i)
-		l.signal()
+		tasks.Wake(l.wake)
 	}
 	l.mu.Unlock()
 	if closed || ready {
@@ -53,7 +54,7 @@ func (i *Intent) Close() {
 		l.buckets[name].intents--
 	}
 	i.buckets = nil
-	l.signal()
+	tasks.Wake(l.wake)
 }
 
 // Declare returns the key buckets that the next entry may change. Local reads of them stay blocked until they
@@ -83,5 +84,5 @@ func (l *Ledger) Applied(buckets fsm.Buckets, index uint64) {
 	for _, name := range buckets {
 		l.buckets[name].entries--
 	}
-	l.signal()
+	tasks.Wake(l.wake)
 }

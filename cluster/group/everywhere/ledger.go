@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 )
 
@@ -71,13 +72,6 @@ func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 // Wake returns a channel that fires when [Ledger.Step] has work.
 func (l *Ledger) Wake() <-chan struct{} { return l.wake }
 
-func (l *Ledger) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
-
 // Probe returns the announcement, if any, that a replica must acknowledge before it gets a lease. This keeps a
 // replica behind a one-way partition from getting leases that writes would have to wait out.
 func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
@@ -125,7 +119,7 @@ func (l *Ledger) Release(r Request) {
 	defer l.mu.Unlock()
 	h := l.holder(r)
 	h.until, h.released = 0, true
-	l.signal()
+	tasks.Wake(l.wake)
 }
 
 // Ack records that a leaseholder has acknowledged announcement seq.
@@ -134,7 +128,7 @@ func (l *Ledger) Ack(holder, seq uint64) {
 	defer l.mu.Unlock()
 	if h := l.holders[holder]; h != nil && seq > h.acked {
 		h.acked = seq
-		l.signal()
+		tasks.Wake(l.wake)
 	}
 }
 

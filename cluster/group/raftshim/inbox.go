@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/tasks"
 )
 
 // inbox delivers incoming RPCs to raft, one at a time. Pipelined entries that arrive during a disk write are
@@ -122,10 +124,7 @@ func (b *inbox) deliverNotice() {
 
 // campaign makes raft start an election immediately, as in a leadership transfer. An election is safe at any time.
 func (b *inbox) campaign() {
-	select {
-	case b.campaigns <- struct{}{}:
-	default:
-	}
+	tasks.Wake(b.campaigns)
 }
 
 // close stops run. Raft must already be shut down.

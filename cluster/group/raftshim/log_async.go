@@ -21,10 +21,11 @@ import (
 // A committed entry survives elections because the replicas that hold it reject candidates that lack it. The
 // old leader is one of those replicas, so it flushes all its entries before it stores a later term or a vote.
 type asyncLog struct {
-	*guardedStore
-	raft  atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
-	term  atomic.Uint64             // the replica's current term; it changes before raft acts in a new one
-	waits storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
+	raft.StableStore // the same as disk; only its reads are promoted
+	disk             *guardedStore
+	raft             atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
+	term             atomic.Uint64             // the replica's current term; it changes before raft acts in a new one
+	waits            storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries not yet handed to the disk
@@ -44,9 +45,9 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	// own entries, such as membership changes, take effect without Apply and are written synchronously.
 	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
 		e.flush()
-		return e.guardedStore.StoreLogs(ls)
+		return e.disk.StoreLogs(ls)
 	}
-	if err := e.accept(ls); err != nil {
+	if err := e.disk.accept(ls); err != nil {
 		return err
 	}
 	e.mu.Lock()
@@ -67,7 +68,7 @@ func (e *asyncLog) write() {
 		ls := e.unwritten
 		e.unwritten = nil
 		e.mu.Unlock()
-		err := e.writeEntries(ls)
+		err := e.disk.writeEntries(ls)
 		e.mu.Lock()
 		close(e.written)
 		e.written = make(chan struct{})
@@ -134,24 +135,24 @@ func (e *asyncLog) commitLimit() uint64 {
 
 func (e *asyncLog) FirstIndex() (uint64, error) {
 	e.flush()
-	return e.guardedStore.FirstIndex()
+	return e.disk.FirstIndex()
 }
 
 func (e *asyncLog) LastIndex() (uint64, error) {
 	e.flush()
-	return e.guardedStore.LastIndex()
+	return e.disk.LastIndex()
 }
 
 // GetLog reads an entry from disk, waiting for its write if necessary. That is rare, because [logCache] serves
 // the newest entries.
 func (e *asyncLog) GetLog(index uint64, l *raft.Log) error {
 	e.await(index)
-	return e.guardedStore.GetLog(index, l)
+	return e.disk.GetLog(index, l)
 }
 
 func (e *asyncLog) DeleteRange(from, to uint64) error {
 	e.flush()
-	return e.guardedStore.DeleteRange(from, to)
+	return e.disk.DeleteRange(from, to)
 }
 
 // SetUint64 flushes the entries of earlier terms and then stores a number, such as a new term.
@@ -160,10 +161,10 @@ func (e *asyncLog) SetUint64(key []byte, n uint64) error {
 		e.term.Store(n)
 	}
 	e.flush()
-	return e.guardedStore.SetUint64(key, n)
+	return e.disk.SetUint64(key, n)
 }
 
 func (e *asyncLog) Set(key, value []byte) error {
 	e.flush()
-	return e.guardedStore.Set(key, value)
+	return e.disk.Set(key, value)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/tasks"
 )
 
 // acceptRetry is the pause after a failed Accept, such as for lack of file descriptors.
@@ -37,10 +39,7 @@ func (n *network) serve(c *conn) {
 	for {
 		rpc, err := c.readRequest()
 		if err != nil {
-			select {
-			case n.hangups <- struct{}{}:
-			default:
-			}
+			tasks.Wake(n.hangups)
 			return
 		}
 		response := make(chan raft.RPCResponse, 1)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/tasks"
 )
 
 // The bounds of the unacknowledged messages to one follower. The last message may exceed maxPipelinedBytes.
@@ -240,10 +242,7 @@ func (p *pipeline) acknowledge(accepted bool) (*message, error) {
 	if accepted && len(m.request.Entries) == 0 {
 		p.notice = notice{m.request.PrevLogEntry, m.request.LeaderCommitIndex, m.start}
 	}
-	select {
-	case p.acked <- struct{}{}:
-	default:
-	}
+	tasks.Wake(p.acked)
 	return m, p.resetDeadline()
 }
 

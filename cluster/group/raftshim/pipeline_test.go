@@ -113,7 +113,7 @@ func TestPipelineAppliesTheRulesOfAppendEntries(t *testing.T) {
 		if must(t, <-done); lastIndexOf(args) != 12 {
 			t.Errorf("raft continues after entry %d, want the one before the withheld entry 13", lastIndexOf(args))
 		}
-		trans.store.fail(errDisk)
+		trans.store.disk.fail(errDisk)
 		if _, err := p.AppendEntries(entriesAfter(12, 1, 1), nil); !errors.Is(err, errDisk) {
 			t.Errorf("AppendEntries after a disk failure = %v, want %v", err, errDisk)
 		}

@@ -82,7 +82,7 @@ func New(cfg Config) *Raft {
 	}
 	r.store = newGuardedStore(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
 	r.store.essential, r.store.logWritten = cfg.Essential, cfg.LogWritten
-	r.asyncLog = &asyncLog{guardedStore: r.store}
+	r.asyncLog = &asyncLog{StableStore: r.store, disk: r.store}
 	r.retentionLog = newRetentionLog(r.asyncLog, cfg.Space)
 	return r
 }

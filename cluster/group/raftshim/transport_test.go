@@ -165,7 +165,7 @@ func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
 		if _, err := exchange(trans, request(), raft.AppendEntriesResponse{Term: 7}); err == nil {
 			t.Error("AppendEntries succeeded during shutdown, so raft would retry in a tight loop")
 		}
-		trans.store.fail(errDisk)
+		trans.store.disk.fail(errDisk)
 		if _, err := exchange(trans, &raft.AppendEntriesRequest{Term: 7}, raft.AppendEntriesResponse{}); !errors.Is(err, errDisk) {
 			t.Errorf("AppendEntries after a disk failure = %v, want %v", err, errDisk)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/group/leadership"
 	"phonond/cluster/groupapi"
+	"phonond/cluster/tasks"
 )
 
 // Lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
@@ -126,11 +127,9 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 		}
 		return l.grantsEnd - l.Uptime()
 	}
-	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // a voter's promise not to vote may arrive late, which extends the wait
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
+	// A voter's promise not to vote may arrive late, which extends the wait.
+	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) {
+		tasks.Sleep(ctx, wait)
 	}
 	return func() { set(false) }
 }

@@ -114,7 +114,8 @@ func (r *Reader) nextRound(update func(*rounds)) {
 func (r *Reader) beginRound(lead *leadership.Period) *round {
 	r.rounds.pacer.Start()
 	r.rounds.number++
-	rd := &round{number: r.rounds.number, lead: lead, index: r.cfg.Raft.CommitIndex(), voters: r.cfg.Raft.OtherVoters(), reads: r.rounds.waiting}
+	rd := &round{number: r.rounds.number, lead: lead, index: r.cfg.Raft.CommitIndex(), reads: r.rounds.waiting}
+	rd.voters = r.cfg.Raft.OtherVoters()
 	rd.need, rd.outstanding = (len(rd.voters)+1)/2, len(rd.voters)
 	if rd.initial = rd.need; rd.number%fullRoundInterval == 0 {
 		rd.initial = len(rd.voters)

@@ -77,7 +77,8 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 	expired := next.Preview != nil && fork.StateVersion() != state.StateVersion()
 	b.finished = make(chan struct{})
 	for _, e := range b.requests {
-		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight, speculation: speculation{runner: b.runner, fork: fork, clock: expired}}
+		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight}
+		t.run = speculation{runner: b.runner, fork: fork, clock: expired}
 		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
 			t.replies, t.replayed = out.Replies, true
 		}
@@ -116,12 +117,12 @@ func (r *Runner) run(b *scriptBatch) {
 			r.finishSlow(t)
 			return
 		}
-		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
+		size, alone = size+t.run.size+int(resp.Size(t.replies)), alone && len(t.run.effects) == 0
 		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
 		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
 		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.
-		if t.undone || t.err != nil || t.reads.Exclusive() || size > r.cfg.EntryBytes ||
-			r.cfg.Awaited(t.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
+		if t.run.undone || t.err != nil || t.run.reads.Exclusive() || size > r.cfg.EntryBytes ||
+			r.cfg.Awaited(t.run.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
 			return
 		}
 	}

@@ -1,8 +1,6 @@
 package scripts
 
 import (
-	"crypto/sha1"
-	"encoding/hex"
 	"strings"
 
 	"phonond/cluster/group/answer"
@@ -53,8 +51,7 @@ func (r *Runner) Cached(c command.Call, wait bool) (sha, text string, known bool
 	}
 	sha = strings.ToLower(string(c.Args[1]))
 	if c.Spec.Scripting == command.RunText {
-		sum := sha1.Sum(c.Args[1])
-		sha = hex.EncodeToString(sum[:])
+		sha = fsm.ScriptSHA(c.Args[1])
 	}
 	var m fsm.Machine
 	if wait {

@@ -78,7 +78,7 @@ func (r *Runner) admitNonScripts(calls []command.Call) error {
 // evaluated is a request whose scripts have run on a copy of the state, with the result.
 type evaluated struct {
 	*evaluation
-	speculation
+	run      speculation
 	lead     *leadership.Period // the leadership during which the scripts ran
 	after    <-chan struct{}    // if not nil, the scripts saw uncommitted entries, and it is closed when those are complete
 	redirect *fsm.WrongGroup    // not nil if another group owns some of the keys; nothing has run
@@ -96,26 +96,26 @@ func (r *Runner) try(t *evaluated) {
 	}
 	t.tries++
 	r.runs.Add(1)
-	t.watched = slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool { return !t.fork.Unchanged(v) })
+	t.watched = slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool { return !t.run.fork.Unchanged(v) })
 	if !t.watched {
-		t.redirect = t.fork.Misrouted(t.Request.Calls)
+		t.redirect = t.run.fork.Misrouted(t.Request.Calls)
 	}
 	if t.watched || t.redirect != nil {
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // if the log applies these, the router resends the calls
 		return
 	}
-	if t.Request.Kind == oplog.Exec && t.fork.Fenced(t.Request.Calls...) {
+	if t.Request.Kind == oplog.Exec && t.run.fork.Fenced(t.Request.Calls...) {
 		t.replies = slices.Repeat([]resp.Value{fsm.ErrRestoring}, len(t.Request.Calls))
 		return
 	}
 	ctx, running, end := r.running.begin(r.cfg.Tasks.Ctx)
 	defer end()
-	t.ctx, t.running, t.aborted = ctx, running, t.abortedEarlier
-	t.replies = t.run(t.Request.Calls, t.Request.Kind == oplog.Exec)
-	t.abortedEarlier = t.aborted
+	t.run.ctx, t.run.running, t.run.aborted = ctx, running, t.abortedEarlier
+	t.replies = t.run.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
+	t.abortedEarlier = t.run.aborted
 	if r.cfg.Tasks.Ctx.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
-	} else if buckets := r.cfg.State.Predict(t.speculation.effects); t.intent.MissesAny(buckets) {
+	} else if buckets := r.cfg.State.Predict(t.run.effects); t.intent.MissesAny(buckets) {
 		t.err = &proposer.NoIntentError{Missing: buckets}
 	}
 }
@@ -123,13 +123,13 @@ func (r *Runner) try(t *evaluated) {
 // needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
 // log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
 func (t *evaluated) needsEntry() bool {
-	return !t.replayed && (len(t.speculation.effects)+len(t.messages) > 0 || t.Retry || !t.pristine)
+	return !t.replayed && (len(t.run.effects)+len(t.run.messages) > 0 || t.Retry || !t.pristine)
 }
 
 // finishSlow handles the result of a slow script, which has missed the entry of its fork.
 func (r *Runner) finishSlow(t *evaluated) {
-	if t.err == nil && t.needsEntry() && !t.reads.ValidLater() {
-		t.holdsLog = t.reads.Pinned()
+	if t.err == nil && t.needsEntry() && !t.run.reads.ValidLater() {
+		t.holdsLog = t.run.reads.Pinned()
 		r.evaluateAgain(t.evaluation)
 	} else if c, read := r.effects(t); c != nil {
 		r.proposeUnder(c, t.lead)
@@ -169,7 +169,7 @@ func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
 	case t.err != nil:
 		t.Done(answer.Failed(t.err))
 	case t.needsEntry():
-		return &proposer.Proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, Once: true, Done: t.finishWrite}, false
+		return &proposer.Proposal{Request: t.run.request(&t.Request, t.replies), Calls: t.run.effects, Once: true, Done: t.finishWrite}, false
 	default:
 		return nil, true
 	}
@@ -181,16 +181,16 @@ func (t *evaluated) finishWrite(a answer.Answer) {
 	conflict := a.Status() == fsm.Conflict
 	switch missing := proposer.MissingIntents(a.Err()); {
 	case missing != nil:
-		t.runner.evaluateAfter(t, missing)
+		t.run.runner.evaluateAfter(t, missing)
 	case t.redirect != nil && (conflict || a.Status() == fsm.Applied): // the log has shown that no attempt was applied
 		t.Done(answer.Failed(t.redirect))
 	case conflict && !t.watched && t.tries < maxAttempts:
-		t.runner.evaluateAgain(t.evaluation)
+		t.run.runner.evaluateAgain(t.evaluation)
 	default:
-		if a.Status() == fsm.Applied && len(t.messages) > 0 && t.runner.cfg.Host.Publish != nil {
-			t.runner.cfg.Host.Publish(t.messages)
+		if a.Status() == fsm.Applied && len(t.run.messages) > 0 && t.run.runner.cfg.Host.Publish != nil {
+			t.run.runner.cfg.Host.Publish(t.run.messages)
 		}
-		t.auditCalls(a)
+		t.run.auditCalls(a)
 		t.Done(a)
 	}
 }
@@ -213,7 +213,7 @@ func (r *Runner) evaluateAfter(t *evaluated, more fsm.Buckets) {
 // Confirm replies to a script request that needs no log entry, once the state that it saw is known to be both
 // recent enough and committed.
 func (t *evaluated) Confirm() {
-	t.runner.cfg.Reader.ReadIndex(t.clock, func(err error) {
+	t.run.runner.cfg.Reader.ReadIndex(t.run.clock, func(err error) {
 		if t.after == nil || err != nil {
 			t.Finish(err)
 			return
@@ -228,7 +228,7 @@ func (t *evaluated) Confirm() {
 // Finish replies to a script request that needs no log entry. A nil err means that the scripts saw a
 // sufficiently recent state. That state is committed unless the leadership has ended.
 func (t *evaluated) Finish(err error) {
-	if err == nil && t.runner.cfg.Lead.Current() != t.lead {
+	if err == nil && t.run.runner.cfg.Lead.Current() != t.lead {
 		err = groupapi.ErrNotLeader
 	}
 	c := answer.Confirm(err)
@@ -239,7 +239,7 @@ func (t *evaluated) Finish(err error) {
 		t.Done(c.Reject(t.redirect))
 	default:
 		a := c.Replies(t.replies...)
-		t.auditCalls(a)
+		t.run.auditCalls(a)
 		t.Done(a)
 	}
 }

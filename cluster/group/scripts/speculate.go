@@ -3,7 +3,6 @@ package scripts
 import (
 	"context"
 	"crypto/sha1"
-	"encoding/hex"
 	"errors"
 	"strings"
 
@@ -52,10 +51,10 @@ var (
 	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 )
 
-// run executes calls and returns their replies. inTx is true for MULTI/EXEC, whose calls must share one entry.
+// executeAll executes calls and returns their replies. inTx is true for MULTI/EXEC, whose calls must share one entry.
 // Otherwise execution stops after a script is rolled back, the effects fill an entry, or the reply budget runs
 // out. The remaining replies are empty, and the router resends those calls.
-func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
+func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 	replies := make([]resp.Value, len(calls))
 	t.replyBudget, t.inTx = maxScriptReply, inTx
 	t.fork.Track(&t.reads)
@@ -173,8 +172,7 @@ func (t *speculation) script(c command.Call) resp.Value {
 			return resp.ErrNoScript
 		}
 	} else {
-		sum := sha1.Sum(c.Args[1])
-		sha = hex.EncodeToString(sum[:])
+		sha = fsm.ScriptSHA(c.Args[1])
 		_, known = t.fork.Script([]byte(sha))
 	}
 	if errReply := t.runner.cfg.Host.Engine.Compile(sha, text); errReply.IsError() {

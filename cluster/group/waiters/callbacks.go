@@ -78,12 +78,14 @@ func (s *Service) Awaited(calls []command.Call) bool {
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	needsEntry := func(w *waiter) bool { return !w.served && !w.call.Reads }
+	anyNeedsEntry := func(queue []*waiter) bool {
+		return slices.ContainsFunc(queue, func(w *waiter) bool { return !w.served && !w.call.Reads })
+	}
 	return slices.ContainsFunc(calls, func(c command.Call) bool {
 		keys, _ := c.Spec.Keys(nil, c.Args)
 		return slices.ContainsFunc(keys, func(key []byte) bool {
 			k := applied.Key{DB: c.DB, Name: string(key)}
-			return slices.ContainsFunc(s.table.pops[k], needsEntry) || slices.ContainsFunc(s.table.queued[k], needsEntry) || slices.ContainsFunc(s.table.streams[k], needsEntry)
+			return anyNeedsEntry(s.table.pops[k]) || anyNeedsEntry(s.table.queued[k]) || anyNeedsEntry(s.table.streams[k])
 		})
 	})
 }
