@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"slices"
-	"strconv"
 
 	"phonond/fsm/numeric"
 	"phonond/fsm/object"
@@ -16,23 +15,31 @@ import (
 var blockingCommands = append(
 	group("list",
 		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
-			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(popWait(object.KindList, undoBLPop)).lastKey(-2, 1).flags(command.NoScript).
+			since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
 		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
-			lastKey(-2, 1).flags(command.NoScript).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(popWait(object.KindList, undoBRPop)).lastKey(-2, 1).flags(command.NoScript).
+			since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
 		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
-			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
+			since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
 		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
-			lastKey(2, 1).flags(command.DenyOOM|command.NoScript).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
+			since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
 		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[object.List]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
-			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(multiPopWait(object.KindList, undoBLMPop)).numKeys(2).
+			since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
 		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
-			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
+			since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
 		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
-			lastKey(-2, 1).flags(command.NoScript|command.Fast).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
+			since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
 		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[object.ZSet]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
-			numKeys(2).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			waits(multiPopWait(object.KindZSet, undoBZMPop)).numKeys(2).
+			since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )
 
@@ -44,7 +51,7 @@ func blocking(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Valu
 		}
 		return f(t, args)
 	}
-	return write(name, arity, firstKey, unlessNoOp, syntax, summary).flags(command.Blocking).noOp(noOp)
+	return write(name, arity, firstKey, unlessNoOp, syntax, summary).noOp(noOp)
 }
 
 func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Left) }
@@ -56,7 +63,7 @@ func (t *txn) blockingPop(args [][]byte, at object.End) resp.Value {
 }
 
 func bpopNoOp[T object.Object](v *view, args [][]byte) (resp.Value, bool) {
-	if _, errReply := BlockTimeout(args); errReply.IsError() {
+	if _, errReply := lastTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
 	return popNoOp[T](v, args[1:len(args)-1])
@@ -99,7 +106,7 @@ func brpoplpushCmd(t *txn, args [][]byte) resp.Value { return rpoplpushCmd(t, ar
 // listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
 // not a list.
 func listMoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if _, errReply := BlockTimeout(args); errReply.IsError() {
+	if _, errReply := lastTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
 	l, ok := get[object.List](v, args[1])
@@ -118,7 +125,7 @@ func bmpopNoOp[T object.Object](leftWord, rightWord string) func(v *view, args [
 	return func(v *view, args [][]byte) (resp.Value, bool) {
 		p, errReply := parseMultiPop(args[2:], leftWord, rightWord)
 		if !errReply.IsError() {
-			_, errReply = BlockTimeout(args)
+			_, errReply = firstTimeout(args)
 		}
 		if errReply.IsError() {
 			return errReply, true
@@ -136,22 +143,9 @@ func (t *txn) blockingZPop(args [][]byte, at object.End) resp.Value {
 	return resp.List(resp.Str(string(key)), resp.Str(m.Name), score(m.Score))
 }
 
-// BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
-// Fractions of a millisecond round up, as in Redis. errReply is set if the timeout is invalid. The caller must
-// have checked the command's arity.
-func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
-	if isQueued(nameOf(args)) {
-		return ParseBlocking(command.Call{Args: args}).timeout, errReply
-	}
-	if is(args[0], "XREAD") || is(args[0], "XREADGROUP") {
-		r, errReply := parseStreamRead(args)
-		return r.timeout, errReply
-	}
-	at := len(args) - 1
-	if is(args[0], "BLMPOP") || is(args[0], "BZMPOP") {
-		at = 1
-	}
-	seconds, ok := numeric.ParseLongDouble(args[at])
+// parseTimeout parses the seconds that a pop may block, and returns ms. Fractions round up, as in Redis.
+func parseTimeout(arg []byte) (ms int64, errReply resp.Value) {
+	seconds, ok := numeric.ParseLongDouble(arg)
 	if !ok {
 		return 0, resp.Err("ERR timeout is not a float or out of range")
 	}
@@ -162,56 +156,65 @@ func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
 	return ms, errReply
 }
 
-func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
-	cmd := t.Lookup(args)
-	if cmd == nil || reply.Kind != resp.Array || len(reply.Elems) < 2 {
-		return nil
-	}
-	if isQueued(cmd.Name) {
-		return undoQueued(args, reply)
-	}
-	key, taken := reply.Elems[0].Str, reply.Elems[1:]
-	switch cmd.Name {
-	case "blpop":
-		return undoCommand("LPUSH", key, taken[0])
-	case "brpop":
-		return undoCommand("RPUSH", key, taken[0])
-	case "bzpopmin", "bzpopmax":
-		return undoCommand("ZADD", key, taken[1], taken[0])
-	case "blmpop":
-		push := "LPUSH"
-		if p, _ := parseMultiPop(args[2:], "LEFT", "RIGHT"); p.at == object.Right {
-			push = "RPUSH"
-		}
-		elems := slices.Clone(taken[0].Elems)
-		slices.Reverse(elems) // the element popped last goes back first
-		return undoCommand(push, key, elems...)
-	case "bzmpop":
-		var pairs []resp.Value
-		for _, m := range taken[0].Elems {
-			pairs = append(pairs, m.Elems[1], m.Elems[0])
-		}
-		return undoCommand("ZADD", key, pairs...)
-	}
-	return nil
+func lastTimeout(args [][]byte) (int64, resp.Value)  { return parseTimeout(args[len(args)-1]) }
+func firstTimeout(args [][]byte) (int64, resp.Value) { return parseTimeout(args[1]) }
+
+// popWait is how a command with the arguments "key [key ...] timeout" waits.
+func popWait(kind object.Kind, undo func([][]byte, resp.Value) [][]byte) *waitDef {
+	return &waitDef{timeout: lastTimeout, undo: undo, parse: func(c *BlockingCall) {
+		c.popsFrom(kind, min(len(c.Args), 1), max(len(c.Args)-2, 0))
+	}}
 }
 
-func undoCommand(name, key string, elems ...resp.Value) [][]byte {
-	args := [][]byte{[]byte(name), []byte(key)}
+// multiPopWait is how a command with the arguments "timeout numkeys key [key ...] where" waits.
+func multiPopWait(kind object.Kind, undo func([][]byte, resp.Value) [][]byte) *waitDef {
+	return &waitDef{timeout: firstTimeout, undo: undo, parse: func(c *BlockingCall) {
+		if len(c.Args) < 4 {
+			return
+		}
+		if n, ok := parseCount(c.Args[2]); ok && n <= int64(len(c.Args)-3) {
+			c.popsFrom(kind, 3, int(n))
+		}
+	}}
+}
+
+// moveWait is how a command with the arguments "source destination ... timeout" waits.
+var moveWait = &waitDef{timeout: lastTimeout, parse: func(c *BlockingCall) { c.popsFrom(object.KindList, 1, min(len(c.Args)-1, 1)) }}
+
+// popsFrom sets the keys of a pop call: n arguments from first on.
+func (c *BlockingCall) popsFrom(kind object.Kind, first, n int) {
+	c.kind, c.first, c.Keys = kind, first, c.Args[first:first+n]
+}
+
+func undoBLPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("LPUSH", r, r.Elems[1]) }
+func undoBRPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("RPUSH", r, r.Elems[1]) }
+func undoBZPop(_ [][]byte, r resp.Value) [][]byte {
+	return undoCommand("ZADD", r, r.Elems[2], r.Elems[1])
+}
+
+func undoBLMPop(args [][]byte, reply resp.Value) [][]byte {
+	push := "LPUSH"
+	if p, _ := parseMultiPop(args[2:], "LEFT", "RIGHT"); p.at == object.Right {
+		push = "RPUSH"
+	}
+	elems := slices.Clone(reply.Elems[1].Elems)
+	slices.Reverse(elems) // the element popped last goes back first
+	return undoCommand(push, reply, elems...)
+}
+
+func undoBZMPop(_ [][]byte, reply resp.Value) [][]byte {
+	var pairs []resp.Value
+	for _, m := range reply.Elems[1].Elems {
+		pairs = append(pairs, m.Elems[1], m.Elems[0])
+	}
+	return undoCommand("ZADD", reply, pairs...)
+}
+
+// undoCommand returns a call on the key with which a pop's reply starts.
+func undoCommand(name string, reply resp.Value, elems ...resp.Value) [][]byte {
+	args := [][]byte{[]byte(name), []byte(reply.Elems[0].Str)}
 	for _, e := range elems {
 		args = append(args, []byte(e.Str))
 	}
 	return args
-}
-
-// undoQueued returns the call that releases what a blocking LOCK, SEM or REF.WAITLAST call acquired.
-func undoQueued(args [][]byte, reply resp.Value) [][]byte {
-	switch q := ParseBlocking(command.Call{Args: args}).claim.(type) {
-	case *claim:
-		undo := [][]byte{[]byte("LOCK.UNDO"), q.keys[0], strconv.AppendInt(nil, reply.Elems[0].Int, 10)}
-		return append(undo, q.keys[1:]...)
-	case *completionClaim:
-		return [][]byte{[]byte("REF.UNDO"), []byte(q.resource), strconv.AppendInt(nil, reply.Elems[2].Int, 10)}
-	}
-	return nil
 }

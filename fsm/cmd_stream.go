@@ -4,7 +4,6 @@ import (
 	"phonond/fsm/object"
 	"phonond/fsm/stream"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 var streamCommands = versionGated(group("stream",
@@ -21,11 +20,11 @@ var streamCommands = versionGated(group("stream",
 	write("xsetid", -3, 1, xsetidCmd, "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Sets the last id of a stream.").
 		flags(command.DenyOOM|command.Fast).since("5.0.0").access("RW update").complexity("O(1)"),
 
-	blockingRead(xread, -4, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries after an id in each stream, or blocks until there is one.").
-		since("5.0.0").complexity("O(M)"),
-	blocking(xreadgroup, -7, 0, xreadgroupCmd, xreadgroupNoOp, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+	read("xread", -4, 0, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries after an id in each stream, or blocks until there is one.").
+		waits(streamWait).keyword("STREAMS", 1).since("5.0.0").complexity("O(M)"),
+	blocking("xreadgroup", -7, 0, xreadgroupCmd, xreadgroupNoOp, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 		"Returns entries not yet delivered to the consumer group, or blocks until there is one.").
-		keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
+		waits(streamWait).keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
 	write("xack", -4, 1, xackCmd, "key group id [id ...]", "Acknowledges pending entries of a consumer group, and returns their number.").
 		flags(command.Fast).since("5.0.0").access("RW update").noOp(xackNoOp).complexity("O(M)"),
 	read("xpending", -3, 1, xpendingCmd, "key group [[IDLE min-idle-time] start end count [consumer]]", "Returns the entries that were delivered but not acknowledged.").
@@ -56,11 +55,6 @@ var streamCommands = versionGated(group("stream",
 	// Before blocking an XREAD, nodes resolve "$" with this internal command: see [Table.LatestIDs].
 	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "Returns the last ids of streams.").lastKey(-1, 1).flags(command.Internal),
 ))
-
-// blockingRead declares a read command that may block. Its keys follow the keyword STREAMS.
-func blockingRead(name string, arity int, f func(*view, [][]byte) resp.Value, syntax, summary string) commandDef {
-	return read(name, arity, 0, f, syntax, summary).flags(command.Blocking).keyword("STREAMS", 1)
-}
 
 // setStream stores a stream under a key and keeps the key's deadline.
 func (t *txn) setStream(key []byte, s *stream.Stream) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"phonond/fsm/numeric"
+	"phonond/fsm/object"
 	"phonond/fsm/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/command"
@@ -22,10 +23,19 @@ type streamRead struct {
 	ids             [][]byte
 }
 
-const (
-	xread      = "xread"
-	xreadgroup = "xreadgroup"
-)
+// streamWait is how XREAD and XREADGROUP wait.
+var streamWait = &waitDef{
+	parse: func(c *BlockingCall) {
+		if r, errReply := parseStreamRead(c.Args); !errReply.IsError() {
+			c.Reads, c.Grouped, c.Group = r.group == nil, r.group != nil, string(r.group)
+			c.popsFrom(object.KindStream, len(c.Args)-2*len(r.keys), len(r.keys))
+		}
+	},
+	timeout: func(args [][]byte) (int64, resp.Value) {
+		r, errReply := parseStreamRead(args)
+		return r.timeout, errReply
+	},
+}
 
 // streamKeys returns the keys of XREAD and XREADGROUP: the first half of the arguments after STREAMS.
 func streamKeys(args [][]byte) [][]byte {

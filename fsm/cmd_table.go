@@ -26,6 +26,10 @@ type commandDef struct {
 	// Effect, if not nil, rewrites a script's call into a deterministic one for the log, given the reply that
 	// the script got. It returns nil if the call had no effect. Without Effect, the call is logged as it is.
 	Effect func(args [][]byte, reply resp.Value) [][]byte
+	// Waits is set for a blocking command.
+	Waits *waitDef
+	// Session, if not nil, returns the session that a valid call names. It is for commands that do not block.
+	Session func(args [][]byte) string
 	// Subs are the subcommands of a container such as SCRIPT. Their names are
 	// "script|load".
 	Subs []commandDef
@@ -272,6 +276,10 @@ func (c commandDef) noOp(f func(*view, [][]byte) (resp.Value, bool)) commandDef 
 func (c commandDef) effect(f func([][]byte, resp.Value) [][]byte) commandDef { c.Effect = f; return c }
 
 func (c commandDef) grows(f func(*view, [][]byte) bool) commandDef { c.Grows = f; return c }
+
+func (c commandDef) waits(w *waitDef) commandDef { c.Waits = w; return c.flags(command.Blocking) }
+
+func (c commandDef) session(f func([][]byte) string) commandDef { c.Session = f; return c }
 
 // group sets the group that COMMAND DOCS shows for cmds.
 func group(name string, cmds ...commandDef) []commandDef {

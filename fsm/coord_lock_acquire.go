@@ -33,10 +33,10 @@ type claim struct {
 // parseClaim parses a lock or semaphore request. longest is the maximum TTL in ms: see [longestTTL].
 func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
-	name, rest := nameOf(args), args[1:]
-	q.semaphore = name == semAcquire
+	rest := args[1:]
+	q.semaphore = is(args[0], "SEM.ACQUIRE")
 	n := int64(1)
-	if name == lockMulti {
+	if is(args[0], "LOCK.MULTI") {
 		var ok bool
 		if n, ok = parseCount(rest[0]); !ok || n < 1 || n > maxClaimKeys {
 			return q, errtext.NumKeys(maxClaimKeys)

@@ -13,12 +13,14 @@ import (
 // The lock commands. They interoperate with SET NX and lock scripts: a string stored by those counts as a held
 // lock, with the key's token as its fencing token, and SET NX fails on a key granted by LOCK.ACQUIRE.
 var lockCommands = group("lock",
-	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
+	write("lock.acquire", -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Acquires a lock, or waits for it. Returns the fencing token, the remaining time to live and the hold count, or nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
-	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).
+		noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
+	write("lock.multi", -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Acquires several locks atomically. Replies like LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(M*log(N))"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).
+		noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of a held lock. Returns 1, or 0 if the lock was lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases one or more locks with the same token. Returns the remaining hold count of the first, or nil if it was lost.").
@@ -48,9 +50,10 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 
 // The commands for semaphores.
 var semCommands = group("lock",
-	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
+	write("sem.acquire", -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Acquires permits of a semaphore, or waits for them. Returns the fencing token, the remaining time to live and the number of permits, or nil if too few are free.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).
+		noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of held permits. Returns 1, or 0 if they were lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token. Returns 0, or nil if they were lost.").

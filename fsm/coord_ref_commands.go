@@ -12,14 +12,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-const refAcquire = "ref.acquire"
-
 // The REF.* commands, which count references to a shared resource. The first argument is the resource's name R,
 // which is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it.
 var refCommands = group("reference",
-	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
+	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).session(refAcquireSession).
+		moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).noOp(refTouchNoOp).complexity("O(log(N))"),
@@ -33,9 +32,10 @@ var refCommands = group("reference",
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
 	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
 		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient),
-	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
+	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).
+		moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
@@ -68,6 +68,13 @@ func refSession(args [][]byte) (id string, errReply resp.Value) {
 		return "", resp.ErrSyntax
 	}
 	return string(args[4]), errReply
+}
+
+func refAcquireSession(args [][]byte) string {
+	if id, errReply := refSession(args); !errReply.IsError() {
+		return id
+	}
+	return ""
 }
 
 func refAcquireCmd(t *txn, args [][]byte) resp.Value {

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	refClaim   = "ref.claim"
 	refRecords = "ref.records"
 )
 
 // The REF.* commands of feature level 6, which treat completions as jobs.
 var jobCommands = group("reference",
-	write(refClaim, -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
+	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
-		flags(command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
+		flags(command.NoScript|command.SessionAware).session(refClaimSession).
+		moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
 		flags(command.NoScript).moreKeys(refKeys).noOp(refFailNoOp).level(jobsLevel).complexity("O(C)"),
@@ -109,6 +109,13 @@ func refClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	}
 	return q.noOp(v)
+}
+
+func refClaimSession(args [][]byte) string {
+	if q, errReply := parseJobClaim(args); !errReply.IsError() {
+		return q.session
+	}
+	return ""
 }
 
 func refClaimCmd(t *txn, args [][]byte) resp.Value {

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"slices"
-	"strings"
+	"strconv"
 
 	"phonond/fsm/object"
 	"phonond/redisproto/command"
@@ -31,9 +31,8 @@ type BlockingCall struct {
 	// same grant, even if they arrive through different nodes.
 	Identity string
 
-	claim   any   // the [claimArgs] of a lock, semaphore or REF.WAITLAST call; nil if invalid
-	timeout int64 // WAIT option in ms; 0 blocks forever, -1 does not block
-	ttl     int64 // requested TTL of the lock or permits, in ms
+	claim any   // the [claimArgs] of a lock, semaphore or REF.WAITLAST call; nil if invalid
+	ttl   int64 // requested TTL of the lock or permits, in ms
 
 	kind  object.Kind // for BLPOP and similar commands: the type of value to pop from
 	first int         // index of a pop call's first key in Args
@@ -47,89 +46,102 @@ type claimArgs interface {
 	rejected(v *view) (rejection resp.Value, rejected bool)
 }
 
-const (
-	lockAcquire = "lock.acquire"
-	lockMulti   = "lock.multi"
-	semAcquire  = "sem.acquire"
-	refWaitLast = "ref.waitlast"
-)
+// waitDef is the part of a blocking command's row that tells how it waits.
+type waitDef struct {
+	queued bool // see [BlockingCall.Queued]
+	// parse fills in what a call waits for, from its arguments.
+	parse func(c *BlockingCall)
+	// timeout implements [BlockTimeout].
+	timeout func(args [][]byte) (ms int64, errReply resp.Value)
+	// undo, if not nil, implements [Table.Undo] for a reply that has at least two elements.
+	undo func(args [][]byte, reply resp.Value) [][]byte
+}
 
-// isQueued reports whether a command (in lower case) acquires a grant in FIFO order, as LOCK.ACQUIRE does.
-func isQueued(name string) bool {
-	switch name {
-	case lockAcquire, lockMulti, semAcquire, refWaitLast:
-		return true
+// waitDefOf returns how a call waits. A command that does not block counts as BLPOP, so that any entry can be applied.
+func waitDefOf(args [][]byte) *waitDef {
+	if cmd := DataCommands().(*table).lookup(args); cmd != nil && cmd.Waits != nil {
+		return cmd.Waits
 	}
-	return false
+	return popWait(object.KindList, nil)
 }
 
 // ParseBlocking parses a call of a blocking command.
 func ParseBlocking(call command.Call) *BlockingCall {
-	c := &BlockingCall{Call: call, timeout: -1}
-	switch name := nameOf(call.Args); name {
-	case lockAcquire, lockMulti, semAcquire:
-		c.Queued = true
-		if q, errReply := parseClaim(call.Args, maxTTL); !errReply.IsError() {
-			c.claim, c.Keys, c.Shared, c.timeout, c.ttl = &q, q.keys, q.shared, q.wait, q.ttl
+	def := waitDefOf(call.Args)
+	c := &BlockingCall{Call: call, Queued: def.queued}
+	def.parse(c)
+	return c
+}
+
+// BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
+// errReply is set if the timeout is invalid. The caller must have checked the command's arity.
+func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
+	return waitDefOf(args).timeout(args)
+}
+
+func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
+	cmd := t.lookup(args)
+	if cmd == nil || cmd.Waits == nil || cmd.Waits.undo == nil || reply.Kind != resp.Array || len(reply.Elems) < 2 {
+		return nil
+	}
+	return cmd.Waits.undo(args, reply)
+}
+
+// claimWait is how locks and permits are waited for.
+var claimWait = &waitDef{
+	queued: true,
+	parse: func(c *BlockingCall) {
+		if q, errReply := parseClaim(c.Args, maxTTL); !errReply.IsError() {
+			c.claim, c.Keys, c.Shared, c.ttl = &q, q.keys, q.shared, q.ttl
 			c.Session, c.Identity = q.session, identity(q.session, q.owner)
 		}
-	case refWaitLast:
-		c.Queued = true
-		if q, errReply := parseCompletionClaim(call.Args); !errReply.IsError() {
-			c.claim, c.Keys, c.timeout = &q, [][]byte{q.resource.completions()}, q.wait
+	},
+	timeout: func(args [][]byte) (int64, resp.Value) {
+		q, errReply := parseClaim(args, maxTTL)
+		return waitIfValid(q.wait, errReply)
+	},
+	undo: func(args [][]byte, reply resp.Value) [][]byte {
+		q, _ := parseClaim(args, maxTTL) // valid, because it was granted
+		return append([][]byte{[]byte("LOCK.UNDO"), q.keys[0], strconv.AppendInt(nil, reply.Elems[0].Int, 10)}, q.keys[1:]...)
+	},
+}
+
+// completionWait is how REF.WAITLAST waits.
+var completionWait = &waitDef{
+	queued: true,
+	parse: func(c *BlockingCall) {
+		if q, errReply := parseCompletionClaim(c.Args); !errReply.IsError() {
+			c.claim, c.Keys = &q, [][]byte{q.resource.completions()}
 			c.Session, c.Identity = q.session, identity(q.session, q.process)
 		}
-	case xread, xreadgroup:
-		c.kind = object.KindStream
-		if r, errReply := parseStreamRead(call.Args); !errReply.IsError() {
-			c.Reads, c.Grouped, c.Group = name == xread, name == xreadgroup, string(r.group)
-			c.Keys, c.first = r.keys, len(call.Args)-2*len(r.keys)
-		}
-	default:
-		if c.kind = object.KindList; strings.HasPrefix(name, "bz") {
-			c.kind = object.KindZSet
-		}
-		first, n := popKeys(name, call.Args)
-		c.first, c.Keys = first, call.Args[first:first+n]
+	},
+	timeout: func(args [][]byte) (int64, resp.Value) {
+		q, errReply := parseCompletionClaim(args)
+		return waitIfValid(q.wait, errReply)
+	},
+	undo: func(args [][]byte, reply resp.Value) [][]byte {
+		return [][]byte{[]byte("REF.UNDO"), args[1], strconv.AppendInt(nil, reply.Elems[2].Int, 10)}
+	},
+}
+
+// waitIfValid returns the timeout of a queued call. An invalid one does not block, and gets its error when it runs.
+func waitIfValid(ms int64, invalid resp.Value) (int64, resp.Value) {
+	if invalid.IsError() {
+		ms = -1
 	}
-	return c
+	return ms, resp.Value{}
 }
 
 func identity(session, owner string) string { return session + "\x00" + owner }
 
-// popKeys returns the index of a pop call's first key in args, and the number of keys, which is 0 for a
-// malformed call.
-func popKeys(name string, args [][]byte) (first, n int) {
-	switch name {
-	case "blmpop", "bzmpop": // arguments: timeout numkeys key [key ...] where
-		if len(args) < 4 {
-			return 0, 0
-		}
-		keys, ok := parseCount(args[2])
-		if !ok || keys > int64(len(args)-3) {
-			return 0, 0
-		}
-		return 3, int(keys)
-	case "blmove", "brpoplpush": // arguments: source destination ...
-		return 1, min(len(args)-1, 1)
-	default: // arguments: key [key ...] timeout
-		return min(len(args), 1), max(len(args)-2, 0)
-	}
-}
-
 // SessionOf returns the session that a call names, "" for none.
 func SessionOf(c command.Call) string {
-	switch name := nameOf(c.Args); {
-	case isQueued(name):
+	switch cmd := DataCommands().(*table).lookup(c.Args); {
+	case cmd == nil:
+	case cmd.Session != nil:
+		return cmd.Session(c.Args)
+	case cmd.Waits != nil && cmd.Waits.queued:
 		return ParseBlocking(c).Session
-	case name == refAcquire:
-		if id, errReply := refSession(c.Args); !errReply.IsError() {
-			return id
-		}
-	case name == refClaim:
-		if q, errReply := parseJobClaim(c.Args); !errReply.IsError() {
-			return q.session
-		}
 	}
 	return ""
 }
@@ -256,12 +268,4 @@ func (t *txn) isReserved(keys [][]byte) bool {
 	return slices.ContainsFunc(keys, func(key []byte) bool {
 		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool { return !t.holdsClaim(&w.Call) })
 	})
-}
-
-// nameOf returns the command name in args, in lower case.
-func nameOf(args [][]byte) string {
-	if len(args) == 0 || len(args[0]) > maxName {
-		return ""
-	}
-	return string(appendLower(nil, args[0]))
 }
