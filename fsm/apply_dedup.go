@@ -1,9 +1,6 @@
 package fsm
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/tidwall/btree"
 
 	"phonond/fsm/oplog"
@@ -118,14 +115,4 @@ func (m *machine) expireIdleProposers() {
 			delete(m.proposers, id)
 		}
 	}
-}
-
-// sortedProposers returns the proposers, sorted by id.
-func (m *machine) sortedProposers() []*proposer {
-	list := make([]*proposer, 0, len(m.proposers))
-	for _, o := range m.proposers {
-		list = append(list, o)
-	}
-	slices.SortFunc(list, func(a, b *proposer) int { return cmp.Compare(a.id, b.id) })
-	return list
 }

@@ -85,17 +85,6 @@ func (d *digest) string(s string) {
 	d.spill()
 }
 
-func (d *digest) bytes(s []byte) {
-	d.buf = binary.AppendUvarint(d.buf, uint64(len(s)))
-	if len(s) > spillAt {
-		d.flush()
-		d.h.Write(s)
-		return
-	}
-	d.buf = append(d.buf, s...)
-	d.spill()
-}
-
 func (d *digest) stored(db int, key string, e *record) {
 	d.buf = append(d.buf, digestStored, byte(db), byte(e.Kind()))
 	d.string(key)
@@ -157,6 +146,6 @@ func (d *digest) call(c *command.Call) {
 	d.buf = append(d.buf, digestCall, byte(c.DB))
 	d.buf = binary.AppendUvarint(d.buf, uint64(len(c.Args)))
 	for _, a := range c.Args {
-		d.bytes(a)
+		d.string(unsafeString(a))
 	}
 }

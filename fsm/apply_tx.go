@@ -105,7 +105,7 @@ func get[T object.Object](v *view, key []byte) (obj T, ok bool) {
 
 // with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
 // not exist. A key of another type yields WRONGTYPE.
-func with[T object.Object](f func(obj T, args [][]byte) resp.Value) func(*view, [][]byte) resp.Value {
+func with[T object.Object](f func(obj T, args [][]byte) resp.Value) readFunc {
 	return func(v *view, args [][]byte) resp.Value {
 		if obj, ok := get[T](v, args[1]); ok {
 			return f(obj, args)
@@ -115,7 +115,7 @@ func with[T object.Object](f func(obj T, args [][]byte) resp.Value) func(*view, 
 }
 
 // withTx is like the function [with], but returns a write command handler.
-func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
+func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		if obj, ok := get[T](&t.view, args[1]); ok {
 			return f(t, obj, args)
@@ -129,7 +129,7 @@ func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) fu
 func removeElementsCmd[T interface {
 	editable[T]
 	Delete(name []byte) bool
-}](event string) func(*txn, [][]byte) resp.Value {
+}](event string) writeFunc {
 	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
 		obj = edit(t, obj)
 		n := 0

@@ -14,45 +14,34 @@ import (
 // call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
-		blocking("blpop", -3, 1, blpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
+		write("blpop", -3, 1, blpopCmd, "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
 			waits(popWait(object.KindList, undoBLPop)).lastKey(-2, 1).flags(command.NoScript).
-			since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("brpop", -3, 1, brpopCmd, bpopNoOp[object.List], "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
+			precheck(bpopNoOp[object.List]).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
+		write("brpop", -3, 1, brpopCmd, "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
 			waits(popWait(object.KindList, undoBRPop)).lastKey(-2, 1).flags(command.NoScript).
-			since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("blmove", 6, 1, blmoveCmd, blmoveNoOp, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
+			precheck(bpopNoOp[object.List]).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
+		write("blmove", 6, 1, blmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
 			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
-			since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("brpoplpush", 4, 1, brpoplpushCmd, listMoveNoOp, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
+			precheck(blmoveNoOp).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+		write("brpoplpush", 4, 1, brpoplpushCmd, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
 			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
-			since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		blocking("blmpop", -5, 0, blmpopCmd, bmpopNoOp[object.List]("LEFT", "RIGHT"), "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
+			precheck(listMoveNoOp).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+		write("blmpop", -5, 0, blmpopCmd, "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
 			waits(multiPopWait(object.KindList, undoBLMPop)).numKeys(2).
-			since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			precheck(bmpopNoOp[object.List]("LEFT", "RIGHT")).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
-		blocking("bzpopmin", -3, 1, bzpopminCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
+		write("bzpopmin", -3, 1, bzpopminCmd, "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
-			since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzpopmax", -3, 1, bzpopmaxCmd, bpopNoOp[object.ZSet], "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
+			precheck(bpopNoOp[object.ZSet]).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
+		write("bzpopmax", -3, 1, bzpopmaxCmd, "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
-			since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		blocking("bzmpop", -5, 0, bzmpopCmd, bmpopNoOp[object.ZSet]("MIN", "MAX"), "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
+			precheck(bpopNoOp[object.ZSet]).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
+		write("bzmpop", -5, 0, bzmpopCmd, "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
 			waits(multiPopWait(object.KindZSet, undoBZMPop)).numKeys(2).
-			since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			precheck(bmpopNoOp[object.ZSet]("MIN", "MAX")).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )
-
-// blocking declares a blocking command. Its handler f runs unless the no-op fast path has replied.
-func blocking(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Value, noOp func(*view, [][]byte) (resp.Value, bool), syntax, summary string) commandDef {
-	unlessNoOp := func(t *txn, args [][]byte) resp.Value {
-		if reply, ok := noOp(&t.view, args); ok {
-			return reply
-		}
-		return f(t, args)
-	}
-	return write(name, arity, firstKey, unlessNoOp, syntax, summary).noOp(noOp)
-}
 
 func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Left) }
 func brpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Right) }

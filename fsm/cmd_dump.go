@@ -16,7 +16,7 @@ var dumpCommands = group("generic",
 	read("dump", 2, 1, dumpCmd, "key", "Returns a serialized value that RESTORE accepts.").since("2.6.0").complexity("O(N)"),
 	write("restore", -4, 1, restoreCmd, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Creates a key from the output of DUMP, from phonond or Redis 7.0.").
-		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").noOp(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
+		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").precheck(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
 var (
@@ -81,9 +81,6 @@ func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value)
 }
 
 func restoreCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := restoreNoOp(&t.view, args); ok {
-		return reply
-	}
 	ttl, _ := numeric.ParseInt(args[2])
 	v, err := object.ParseDump(args[3], t.hasher())
 	switch {

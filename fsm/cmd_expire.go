@@ -11,13 +11,15 @@ import (
 )
 
 var expireCommands = group("generic",
-	write("expire", -3, 1, expireCmd, "key seconds [NX|XX|GT|LT]", "Sets the time to live of a key in seconds.").
+	write("expire", -3, 1, expireCmd("expire", 1000, false), "key seconds [NX|XX|GT|LT]", "Sets the time to live of a key in seconds.").
 		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("pexpire", -3, 1, pexpireCmd, "key milliseconds [NX|XX|GT|LT]", "Sets the time to live of a key in milliseconds.").
+	write("pexpire", -3, 1, expireCmd("pexpire", 1, false), "key milliseconds [NX|XX|GT|LT]",
+		"Sets the time to live of a key in milliseconds.").
 		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("expireat", -3, 1, expireatCmd, "key unix-time-seconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in seconds.").
+	write("expireat", -3, 1, expireCmd("expireat", 1000, true), "key unix-time-seconds [NX|XX|GT|LT]",
+		"Sets the Unix time at which a key expires, in seconds.").
 		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("pexpireat", -3, 1, pexpireatCmd, "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in milliseconds.").
+	write("pexpireat", -3, 1, expireCmd("pexpireat", 1, true), "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in milliseconds.").
 		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
 	read("ttl", 2, 1, ttlCmd, "key", "Returns the time to live of a key in seconds: -1 if it has none, -2 if the key does not exist.").
 		flags(command.Fast|command.Clock).since("1.0.0").complexity("O(1)"),
@@ -31,58 +33,48 @@ var expireCommands = group("generic",
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )
 
-func expireCmd(t *txn, args [][]byte) resp.Value {
-	return t.expire(expiryOption{"expire", 1000, false}, args)
-}
-func pexpireCmd(t *txn, args [][]byte) resp.Value {
-	return t.expire(expiryOption{"pexpire", 1, false}, args)
-}
-func expireatCmd(t *txn, args [][]byte) resp.Value {
-	return t.expire(expiryOption{"expireat", 1000, true}, args)
-}
-func pexpireatCmd(t *txn, args [][]byte) resp.Value {
-	return t.expire(expiryOption{"pexpireat", 1, true}, args)
-}
-
 // expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
-func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
-	cond, errReply := parseExpireCondition(args[3:])
-	if errReply.IsError() {
-		return errReply
+// expireCmd returns the handler of a command whose argument counts units of this many ms, from now unless it is absolute.
+func expireCmd(name string, unit int64, absolute bool) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		cond, errReply := parseExpireCondition(args[3:])
+		if errReply.IsError() {
+			return errReply
+		}
+		n, ok := numeric.ParseInt(args[2])
+		if !ok {
+			return resp.ErrNotInteger
+		}
+		if n > math.MaxInt64/unit || n < math.MinInt64/unit {
+			return resp.ErrInvalidExpire(name)
+		}
+		n *= unit
+		if !absolute && n > math.MaxInt64-max(t.now(), t.wallNow()) {
+			return resp.ErrInvalidExpire(name)
+		}
+		e := t.find(args[1])
+		if e == nil {
+			return resp.Int(0)
+		}
+		at, passed := expiry.At(t.now()+max(n, 0)), n <= 0
+		if absolute {
+			at, passed = t.expiryOf(n)
+		}
+		if passed {
+			at = expiry.At(t.now())
+		}
+		if !cond.allows(t.deadline(e), t.instant().ClockOf(at)) {
+			return resp.Int(0)
+		}
+		if passed {
+			t.delete(args[1])
+		} else {
+			t.setExpiry(args[1], at)
+		}
+		return resp.Int(1)
 	}
-	n, ok := numeric.ParseInt(args[2])
-	if !ok {
-		return resp.ErrNotInteger
-	}
-	if n > math.MaxInt64/x.unit || n < math.MinInt64/x.unit {
-		return resp.ErrInvalidExpire(x.name)
-	}
-	n *= x.unit
-	if !x.absolute && n > math.MaxInt64-max(t.now(), t.wallNow()) {
-		return resp.ErrInvalidExpire(x.name)
-	}
-	e := t.find(args[1])
-	if e == nil {
-		return resp.Int(0)
-	}
-	at, passed := expiry.At(t.now()+max(n, 0)), n <= 0
-	if x.absolute {
-		at, passed = t.expiryOf(n)
-	}
-	if passed {
-		at = expiry.At(t.now())
-	}
-	if !cond.allows(t.deadline(e), t.instant().ClockOf(at)) {
-		return resp.Int(0)
-	}
-	if passed {
-		t.delete(args[1])
-	} else {
-		t.setExpiry(args[1], at)
-	}
-	return resp.Int(1)
 }
 
 // expireNoOp replies to EXPIRE and similar commands if the key does not exist.

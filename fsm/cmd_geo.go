@@ -31,14 +31,16 @@ var geoCommands = versionGated(group("geo",
 		since("6.2.0").complexity(geoCost),
 	write("geosearchstore", -8, 1, geosearchstoreCmd, "destination source "+geoArea+" [STOREDIST]", "Stores the points in a circle or a box, or their distances from its center.").
 		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("OW update", "RO access").complexity(geoCost),
-	write("georadius", -6, 1, georadiusCmd, "key longitude latitude "+geoCircle+geoStore, "Returns or stores the points in a circle.").
+	write("georadius", -6, 1, georadiusCmd((*view).parseRadius), "key longitude latitude "+geoCircle+geoStore,
+		"Returns or stores the points in a circle.").
 		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadius_ro").
 		since("3.2.0").access("RO access", "OW update").complexity(geoCost),
-	read("georadius_ro", -6, 1, georadiusROCmd, "key longitude latitude "+geoCircle, "Returns the points in a circle.").since("3.2.10").complexity(geoCost),
-	write("georadiusbymember", -5, 1, georadiusbymemberCmd, "key member "+geoCircle+geoStore, "Returns or stores the points in a circle around a member.").
+	read("georadius_ro", -6, 1, georadiusROCmd((*view).parseRadius), "key longitude latitude "+geoCircle, "Returns the points in a circle.").since("3.2.10").complexity(geoCost),
+	write("georadiusbymember", -5, 1, georadiusCmd((*view).parseRadiusByMember), "key member "+geoCircle+geoStore, "Returns or stores the points in a circle around a member.").
 		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadiusbymember_ro").
 		since("3.2.0").access("RO access", "OW update").complexity(geoCost),
-	read("georadiusbymember_ro", -5, 1, georadiusbymemberROCmd, "key member "+geoCircle, "Returns the points in a circle around a member.").
+	read("georadiusbymember_ro", -5, 1, georadiusROCmd((*view).parseRadiusByMember), "key member "+geoCircle,
+		"Returns the points in a circle around a member.").
 		since("3.2.10").complexity(geoCost),
 ))
 

@@ -50,37 +50,27 @@ func geosearchstoreCmd(t *txn, args [][]byte) resp.Value {
 // radiusParser reads the arguments of GEORADIUS or GEORADIUSBYMEMBER.
 type radiusParser func(v *view, args [][]byte, mayStore bool) (geoSearch, resp.Value)
 
-func georadiusCmd(t *txn, args [][]byte) resp.Value {
-	return t.searchRadius(args, (*view).parseRadius)
-}
-func georadiusbymemberCmd(t *txn, args [][]byte) resp.Value {
-	return t.searchRadius(args, (*view).parseRadiusByMember)
+func georadiusCmd(parse radiusParser) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		q, errReply := parse(&t.view, args, true)
+		switch {
+		case errReply.IsError():
+			return errReply
+		case q.store == nil:
+			return q.reply()
+		}
+		return t.storeFound(&q, "georadiusstore")
+	}
 }
 
-func (t *txn) searchRadius(args [][]byte, parse radiusParser) resp.Value {
-	q, errReply := parse(&t.view, args, true)
-	switch {
-	case errReply.IsError():
-		return errReply
-	case q.store == nil:
+func georadiusROCmd(parse radiusParser) readFunc {
+	return func(v *view, args [][]byte) resp.Value {
+		q, errReply := parse(v, args, false)
+		if errReply.IsError() {
+			return errReply
+		}
 		return q.reply()
 	}
-	return t.storeFound(&q, "georadiusstore")
-}
-
-func georadiusROCmd(v *view, args [][]byte) resp.Value {
-	return v.readRadius(args, (*view).parseRadius)
-}
-func georadiusbymemberROCmd(v *view, args [][]byte) resp.Value {
-	return v.readRadius(args, (*view).parseRadiusByMember)
-}
-
-func (v *view) readRadius(args [][]byte, parse radiusParser) resp.Value {
-	q, errReply := parse(v, args, false)
-	if errReply.IsError() {
-		return errReply
-	}
-	return q.reply()
 }
 
 // reply runs the search and formats its results.

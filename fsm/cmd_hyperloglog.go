@@ -16,7 +16,7 @@ var hyperloglogCommands = versionGated(group("hyperloglog",
 	write("pfmerge", -2, 1, pfmergeCmd, "destkey [sourcekey [sourcekey ...]]", "Merges HyperLogLogs into a destination key.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("2.8.9").access("RW access insert", "RO access").complexity("O(M)"),
 	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key", "Inspects the encoding of a HyperLogLog, or converts it to dense.").
-		flags(command.DenyOOM|command.Admin).since("2.8.9").noOp(pfdebugNoOp).access("RW access").complexity("O(1)"),
+		flags(command.DenyOOM|command.Admin).since("2.8.9").precheck(pfdebugNoOp).access("RW access").complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Runs the HyperLogLog accuracy self-test.").
 		flags(command.Admin|command.HideAccess).audit(command.AuditNever).since("2.8.9").complexity("O(1)"),
 ))
@@ -151,9 +151,6 @@ func pfmergeCmd(t *txn, args [][]byte) resp.Value {
 // pfdebugCmd handles the PFDEBUG calls that convert a HyperLogLog to the dense encoding. pfdebugNoOp handles
 // all others.
 func pfdebugCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := pfdebugNoOp(&t.view, args); ok {
-		return reply
-	}
 	s, _ := getSketch(&t.view, args[2])
 	if s.ToDense() != nil {
 		return errCorruptSketch

@@ -24,23 +24,25 @@ var setCommands = group("set",
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes and returns random members of a set.").
 		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
 	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
-	write("setpop", -3, 1, removeElementsCmd[object.Set]("spop"), "key member [member ...]", "Removes the members that a script's SPOP has picked.").
+	write("setpop", -3, 1, removeElementsCmd[object.Set]("spop"), "key member [member ...]",
+		"Removes the members that a script's SPOP has picked.").
 		flags(command.Internal),
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Returns random members of a set.").
 		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
 	write("smove", 4, 1, smoveCmd, "source destination member", "Moves a member to another set.").
 		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-	read("sunion", -2, 1, sunionCmd, "key [key ...]", "Returns the union of sets.").
+	read("sunion", -2, 1, combineCmd(object.Union), "key [key ...]", "Returns the union of sets.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
-	read("sinter", -2, 1, sinterCmd, "key [key ...]", "Returns the intersection of sets.").
+	read("sinter", -2, 1, combineCmd(object.Intersect), "key [key ...]", "Returns the intersection of sets.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
-	read("sdiff", -2, 1, sdiffCmd, "key [key ...]", "Returns the difference between the first set and the others.").
+	read("sdiff", -2, 1, combineCmd(object.Subtract), "key [key ...]", "Returns the difference between the first set and the others.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
-	write("sunionstore", -3, 1, sunionstoreCmd, "destination key [key ...]", "Stores the union of sets.").
+	write("sunionstore", -3, 1, combineStoreCmd(object.Union, "sunionstore"), "destination key [key ...]", "Stores the union of sets.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").complexity("O(N*log(N))"),
-	write("sinterstore", -3, 1, sinterstoreCmd, "destination key [key ...]", "Stores the intersection of sets.").
+	write("sinterstore", -3, 1, combineStoreCmd(object.Intersect, "sinterstore"), "destination key [key ...]",
+		"Stores the intersection of sets.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("RW update", "RO access").complexity("O(N*log(N))"),
-	write("sdiffstore", -3, 1, sdiffstoreCmd, "destination key [key ...]", "Stores the difference of sets.").
+	write("sdiffstore", -3, 1, combineStoreCmd(object.Subtract, "sdiffstore"), "destination key [key ...]", "Stores the difference of sets.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").complexity("O(N*log(N))"),
 	read("sintercard", -3, 0, sintercardCmd, "numkeys key [key ...] [LIMIT limit]", "Returns the size of the intersection of sets.").
 		numKeys(1).since("7.0.0").complexity("O(N*log(N))"),

@@ -14,36 +14,26 @@ import (
 // setOp computes a set from several sets. A missing key counts as an empty set.
 type setOp func(sets []object.Set, h dict.Hasher) object.Set
 
-func sunionCmd(v *view, args [][]byte) resp.Value { return v.combine(object.Union, args[1:]) }
-func sinterCmd(v *view, args [][]byte) resp.Value { return v.combine(object.Intersect, args[1:]) }
-func sdiffCmd(v *view, args [][]byte) resp.Value  { return v.combine(object.Subtract, args[1:]) }
-
-func (v *view) combine(op setOp, keys [][]byte) resp.Value {
-	sets, ok := v.sets(keys)
-	if !ok {
-		return resp.ErrWrongType
+func combineCmd(op setOp) readFunc {
+	return func(v *view, args [][]byte) resp.Value {
+		sets, ok := v.sets(args[1:])
+		if !ok {
+			return resp.ErrWrongType
+		}
+		return setReply(op(sets, v.hasher()))
 	}
-	return setReply(op(sets, v.hasher()))
 }
 
-func sunionstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.combineStore(object.Union, args, "sunionstore")
-}
-func sinterstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.combineStore(object.Intersect, args, "sinterstore")
-}
-func sdiffstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.combineStore(object.Subtract, args, "sdiffstore")
-}
-
-func (t *txn) combineStore(op setOp, args [][]byte, event string) resp.Value {
-	sets, ok := t.sets(args[2:])
-	if !ok {
-		return resp.ErrWrongType
+func combineStoreCmd(op setOp, event string) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		sets, ok := t.sets(args[2:])
+		if !ok {
+			return resp.ErrWrongType
+		}
+		result := op(sets, t.hasher())
+		t.replaceObject(args[1], result, event)
+		return resp.Int(result.Len())
 	}
-	result := op(sets, t.hasher())
-	t.replaceObject(args[1], result, event)
-	return resp.Int(result.Len())
 }
 
 // sets returns the sets under the keys. ok is false if a key holds another type.

@@ -158,29 +158,37 @@ func (v *view) sortAndGet(key []byte, o *sortOptions) resp.Value {
 // sort returns the elements under key, in the order and within the limits of the options.
 func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.Value) {
 	sorted := !o.unsorted()
-	switch e := v.find(key); {
+	e := v.find(key)
+	switch {
 	case e == nil:
 		return nil, errReply
-	case e.Kind() == object.KindSet:
-		elems = setMembers(e.Object().(object.Set))
+	case e.Kind() != object.KindSet && e.Kind() != object.KindList && e.Kind() != object.KindZSet:
+		return nil, resp.ErrWrongType
+	}
+	elems = make([]string, 0, e.Object().Len())
+	add := func(element string) bool {
+		elems = append(elems, element)
+		return true
+	}
+	switch c := e.Object().(type) {
+	case object.Set:
+		c.Each(add)
 		if (o.store != nil || v.inScript()) && !sorted {
 			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
 			// for STORE and in scripts.
 			sorted, o.alpha, o.by = true, true, nil
 		}
-	case e.Kind() == object.KindList:
-		elems = listElements(e.Object().(object.List))
-	case e.Kind() == object.KindZSet:
-		elems = zsetNames(e.Object().(object.ZSet))
-	default:
-		return nil, resp.ErrWrongType
+	case object.List:
+		c.Each(0, func(_ int, element string) bool { return add(element) })
+	case object.ZSet:
+		c.Each(func(m object.Member) bool { return add(m.Name) })
 	}
 	switch {
 	case sorted:
 		if elems, errReply = v.sortElements(elems, o); errReply.IsError() {
 			return nil, errReply
 		}
-	case o.desc && v.find(key).Kind() != object.KindSet:
+	case o.desc && e.Kind() != object.KindSet:
 		slices.Reverse(elems)
 	}
 	n := int64(len(elems))
@@ -287,29 +295,4 @@ func (v *view) lookupPattern(pattern []byte, element string) (s string, ok bool)
 		return "", false
 	}
 	return h.Get(field)
-}
-
-func listElements(l object.List) []string {
-	elems := make([]string, 0, l.Len())
-	l.Each(0, func(_ int, element string) bool {
-		elems = append(elems, element)
-		return true
-	})
-	return elems
-}
-
-func setMembers(s object.Set) []string {
-	elems := make([]string, 0, s.Len())
-	for member := range s.Each {
-		elems = append(elems, member)
-	}
-	return elems
-}
-
-func zsetNames(z object.ZSet) []string {
-	elems := make([]string, 0, z.Len())
-	for m := range z.Each {
-		elems = append(elems, m.Name)
-	}
-	return elems
 }

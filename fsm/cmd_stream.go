@@ -22,11 +22,11 @@ var streamCommands = versionGated(group("stream",
 
 	read("xread", -4, 0, xreadCmd, "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries after an id in each stream, or blocks until there is one.").
 		waits(streamWait).keyword("STREAMS", 1).since("5.0.0").complexity("O(M)"),
-	blocking("xreadgroup", -7, 0, xreadgroupCmd, xreadgroupNoOp, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+	write("xreadgroup", -7, 0, xreadgroupCmd, "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
 		"Returns entries not yet delivered to the consumer group, or blocks until there is one.").
-		waits(streamWait).keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
+		waits(streamWait).precheck(xreadgroupNoOp).keyword("STREAMS", 4).access("RO access").since("5.0.0").complexity("O(M)"),
 	write("xack", -4, 1, xackCmd, "key group id [id ...]", "Acknowledges pending entries of a consumer group, and returns their number.").
-		flags(command.Fast).since("5.0.0").access("RW update").noOp(xackNoOp).complexity("O(M)"),
+		flags(command.Fast).since("5.0.0").access("RW update").precheck(xackNoOp).complexity("O(M)"),
 	read("xpending", -3, 1, xpendingCmd, "key group [[IDLE min-idle-time] start end count [consumer]]", "Returns the entries that were delivered but not acknowledged.").
 		flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	write("xclaim", -6, 1, xclaimCmd, "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",

@@ -205,9 +205,6 @@ func (v *view) idleFor(p stream.PendingEntry, ms int64) bool {
 }
 
 func xackCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := xackNoOp(&t.view, args); ok {
-		return reply
-	}
 	s, _ := get[*stream.Stream](&t.view, args[1])
 	ids, _ := parseStreamIDs(args[3:])
 	g, n := s.Group(string(args[2])).Edit(), 0

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"strings"
 
 	"phonond/fsm/numeric"
@@ -30,8 +29,7 @@ func errNoGroupIn(key, group []byte) resp.Value {
 // sanitizeForError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line
 // breaks with spaces.
 func sanitizeForError(arg []byte) string {
-	arg, _, _ = bytes.Cut(arg, []byte{0})
-	return strings.NewReplacer("\r", " ", "\n", " ").Replace(string(arg))
+	return strings.NewReplacer("\r", " ", "\n", " ").Replace(beforeNUL(arg))
 }
 
 // groupOptions are the options of XGROUP CREATE and XGROUP SETID.

@@ -13,7 +13,7 @@ var stringCommands = group("string",
 		"Sets the string value of a key, whatever its previous type.").
 		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setLogsClient).accessBy(setAccess).complexity("O(1)"),
 	write("setnx", 3, 1, setnxCmd, "key value", "Sets a string if the key does not exist.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").noOp(setnxNoOp).signed(alwaysLogsClient).access("OW insert").complexity("O(1)"),
+		flags(command.DenyOOM|command.Fast).since("1.0.0").precheck(setnxNoOp).signed(alwaysLogsClient).access("OW insert").complexity("O(1)"),
 	write("setex", 4, 1, setexCmd, "key seconds value", "Sets a string with a time to live in seconds.").
 		flags(command.DenyOOM).since("2.0.0").access("OW update").complexity("O(1)"),
 	write("psetex", 4, 1, psetexCmd, "key milliseconds value", "Sets a string with a time to live in milliseconds.").
@@ -159,9 +159,6 @@ func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 func setnxCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := setnxNoOp(&t.view, args); ok {
-		return reply
-	}
 	t.setPlainLock(args[1], string(args[2]), 0)
 	return resp.Int(1)
 }

@@ -8,18 +8,13 @@ import (
 // Compare-and-delete commands from newer Redis and Valkey versions, which release a lock without a script.
 var compareCommands = group("string",
 	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]", "Deletes a key if its string value equals, or differs from, the given one.").
-		flags(command.Fast).since("8.4.0").noOp(delexNoOp).complexity("O(1)"),
-	write("delifeq", 3, 1, delifeqCmd, "key value", "Deletes a key if its string value equals the given one. Valkey's name for DELEX with IFEQ.").
-		flags(command.Fast).noOp(delifeqNoOp).complexity("O(1)"),
+		flags(command.Fast).since("8.4.0").precheck(delexNoOp).complexity("O(1)"),
+	write("delifeq", 3, 1, delexCmd, "key value", "Deletes a key if its string value equals the given one. Valkey's name for DELEX with IFEQ.").
+		flags(command.Fast).precheck(delifeqNoOp).complexity("O(1)"),
 )
 
-// delexCmd implements DELEX. delexNoOp evaluates the condition.
-func delexCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := delexNoOp(&t.view, args); ok {
-		return reply
-	}
-	return resp.Flag(t.delete(args[1]))
-}
+// delexCmd implements DELEX and DELIFEQ, whose prechecks evaluate the condition.
+func delexCmd(t *txn, args [][]byte) resp.Value { return resp.Flag(t.delete(args[1])) }
 
 func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	if len(args) != 2 && len(args) != 4 {
@@ -47,13 +42,6 @@ func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 		return resp.Err("ERR Key should be of string type if conditions are specified"), true
 	}
 	return resp.Int(0), (e.Str() == string(args[3])) != equal
-}
-
-func delifeqCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := delifeqNoOp(&t.view, args); ok {
-		return reply
-	}
-	return resp.Flag(t.delete(args[1]))
 }
 
 func delifeqNoOp(v *view, args [][]byte) (resp.Value, bool) {

@@ -17,7 +17,7 @@ type setOptions struct {
 	comparison                    []byte
 }
 
-// expiryOption describes an option or a command that sets a TTL, such as EX or PEXPIREAT.
+// expiryOption describes an option that sets a TTL, such as EX.
 type expiryOption struct {
 	name     string
 	unit     int64 // ms per unit of the option's argument

@@ -9,14 +9,20 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// readFunc and writeFunc are the handlers of commands.
+type (
+	readFunc  = func(v *view, args [][]byte) resp.Value
+	writeFunc = func(t *txn, args [][]byte) resp.Value
+)
+
 // commandDef is an entry of the command table: a spec and its handler. Exactly one of Read and Write is set,
 // unless the command is a container with Subs. Handlers are called only with arguments that satisfy the arity.
 type commandDef struct {
 	command.Spec
 	// Read computes the reply from the state. It changes nothing.
-	Read func(v *view, args [][]byte) resp.Value
+	Read readFunc
 	// Write stages its changes in t. If it returns an error, they are dropped.
-	Write func(t *txn, args [][]byte) resp.Value
+	Write writeFunc
 	// NoOp, if not nil, is the fast path for a write that would change nothing, such as SET NX on an existing
 	// key. The leader sends its reply without a log entry. ok is false if the command would change the state.
 	NoOp func(v *view, args [][]byte) (reply resp.Value, ok bool)
@@ -169,11 +175,11 @@ func Call(args ...string) []command.Call { return []command.Call{DataCommands().
 
 // read and write declare a read command and a write command.
 
-func read(name string, arity, firstKey int, f func(*view, [][]byte) resp.Value, syntax, summary string) commandDef {
+func read(name string, arity, firstKey int, f readFunc, syntax, summary string) commandDef {
 	return commandDef{Read: f, Spec: spec(name, arity, firstKey, command.ReadOnly, syntax, summary)}
 }
 
-func write(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Value, syntax, summary string) commandDef {
+func write(name string, arity, firstKey int, f writeFunc, syntax, summary string) commandDef {
 	return commandDef{Write: f, Spec: spec(name, arity, firstKey, command.Write, syntax, summary)}
 }
 
@@ -272,6 +278,18 @@ func (c commandDef) showsOwners() commandDef { c.ShowsOwners = true; return c }
 func (c commandDef) since(version string) commandDef { c.Since = version; return c }
 
 func (c commandDef) noOp(f func(*view, [][]byte) (resp.Value, bool)) commandDef { c.NoOp = f; return c }
+
+// precheck is like noOp, but f also runs before the handler, which therefore sees only the calls that f has let pass.
+func (c commandDef) precheck(f func(*view, [][]byte) (resp.Value, bool)) commandDef {
+	handler := c.Write
+	c.Write = func(t *txn, args [][]byte) resp.Value {
+		if reply, ok := f(&t.view, args); ok {
+			return reply
+		}
+		return handler(t, args)
+	}
+	return c.noOp(f)
+}
 
 func (c commandDef) effect(f func([][]byte, resp.Value) [][]byte) commandDef { c.Effect = f; return c }
 

@@ -188,47 +188,27 @@ func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
 	return z
 }
 
-func zunionCmd(v *view, args [][]byte) resp.Value {
-	return v.zcombine("zunion", zunite, args, zoptions{weights: true, scores: true})
-}
-
-func zinterCmd(v *view, args [][]byte) resp.Value {
-	return v.zcombine("zinter", zintersect, args, zoptions{weights: true, scores: true})
-}
-
-func zdiffCmd(v *view, args [][]byte) resp.Value {
-	return v.zcombine("zdiff", zsubtract, args, zoptions{scores: true})
-}
-
-func (v *view) zcombine(name string, op zop, args [][]byte, has zoptions) resp.Value {
-	c, errReply := v.zcombination(name, args[1:], has)
-	if errReply.IsError() {
-		return errReply
+func zcombineCmd(name string, op zop, weights bool) readFunc {
+	return func(v *view, args [][]byte) resp.Value {
+		c, errReply := v.zcombination(name, args[1:], zoptions{weights: weights, scores: true})
+		if errReply.IsError() {
+			return errReply
+		}
+		z := op(&c, v.hasher())
+		return zmembersReply(z.Members(object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
 	}
-	z := op(&c, v.hasher())
-	return zmembersReply(z.Members(object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
 }
 
-func zunionstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.zcombineStore("zunionstore", zunite, args, zoptions{weights: true})
-}
-
-func zinterstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.zcombineStore("zinterstore", zintersect, args, zoptions{weights: true})
-}
-
-func zdiffstoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.zcombineStore("zdiffstore", zsubtract, args, zoptions{})
-}
-
-func (t *txn) zcombineStore(name string, op zop, args [][]byte, has zoptions) resp.Value {
-	c, errReply := t.zcombination(name, args[2:], has)
-	if errReply.IsError() {
-		return errReply
+func zcombineStoreCmd(name string, op zop, weights bool) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		c, errReply := t.zcombination(name, args[2:], zoptions{weights: weights})
+		if errReply.IsError() {
+			return errReply
+		}
+		z := op(&c, t.hasher())
+		t.replaceObject(args[1], z, name)
+		return resp.Int(z.Len())
 	}
-	z := op(&c, t.hasher())
-	t.replaceObject(args[1], z, name)
-	return resp.Int(z.Len())
 }
 
 func zintercardCmd(v *view, args [][]byte) resp.Value {

@@ -25,30 +25,16 @@ type zrange struct {
 	withScores    bool
 }
 
-// Each ZRANGE variant presets the options that its name implies.
-func zrangeCmd(v *view, args [][]byte) resp.Value { return v.zrange(zrange{}, args, "zrange") }
-func zrevrangeCmd(v *view, args [][]byte) resp.Value {
-	return v.zrange(zrange{reverse: true}, args, "")
-}
-func zrangebyscoreCmd(v *view, args [][]byte) resp.Value {
-	return v.zrange(zrange{by: byScore}, args, "")
-}
-func zrevrangebyscoreCmd(v *view, args [][]byte) resp.Value {
-	return v.zrange(zrange{by: byScore, reverse: true}, args, "")
-}
-func zrangebylexCmd(v *view, args [][]byte) resp.Value {
-	return v.zrange(zrange{by: byLex}, args, "")
-}
-func zrevrangebylexCmd(v *view, args [][]byte) resp.Value {
-	return v.zrange(zrange{by: byLex, reverse: true}, args, "")
-}
-
-func (v *view) zrange(r zrange, args [][]byte, name string) resp.Value {
-	list, errReply := v.zrangeMembers(&r, args[1:], name)
-	if errReply.IsError() {
-		return errReply
+// zrangeCmd returns the handler of a ZRANGE variant, with the options that its name implies. For name, see zrangeMembers.
+func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
+	return func(v *view, args [][]byte) resp.Value {
+		r := zrange{by: by, reverse: reverse}
+		list, errReply := v.zrangeMembers(&r, args[1:], name)
+		if errReply.IsError() {
+			return errReply
+		}
+		return zmembersReply(list, r.withScores)
 	}
-	return zmembersReply(list, r.withScores)
 }
 
 func zrangestoreCmd(t *txn, args [][]byte) resp.Value {
@@ -176,29 +162,21 @@ func (v *view) countRange(key []byte, find func(z object.ZSet) object.Ranks) res
 	return resp.Int(find(z).Len())
 }
 
-func zremrangebyrankCmd(t *txn, args [][]byte) resp.Value {
-	return t.removeRange(byRank, args, "zremrangebyrank")
-}
-func zremrangebyscoreCmd(t *txn, args [][]byte) resp.Value {
-	return t.removeRange(byScore, args, "zremrangebyscore")
-}
-func zremrangebylexCmd(t *txn, args [][]byte) resp.Value {
-	return t.removeRange(byLex, args, "zremrangebylex")
-}
-
-func (t *txn) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
-	r := zrange{by: by, start: args[2], stop: args[3]}
-	find, errReply := r.bounds()
-	if errReply.IsError() {
-		return errReply
+func zremrangeCmd(by rangeBy, event string) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		r := zrange{by: by, start: args[2], stop: args[3]}
+		find, errReply := r.bounds()
+		if errReply.IsError() {
+			return errReply
+		}
+		z, ok := get[object.ZSet](&t.view, args[1])
+		if !ok {
+			return resp.ErrWrongType
+		}
+		list := z.Members(find(z), false)
+		t.removeMembers(args[1], z, list, event)
+		return resp.Int(len(list))
 	}
-	z, ok := get[object.ZSet](&t.view, args[1])
-	if !ok {
-		return resp.ErrWrongType
-	}
-	list := z.Members(find(z), false)
-	t.removeMembers(args[1], z, list, event)
-	return resp.Int(len(list))
 }
 
 // removeMembers removes existing members from the sorted set under key, and emits a keyspace event.

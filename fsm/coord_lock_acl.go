@@ -174,9 +174,6 @@ func (v *view) withoutValue(key []byte, h *holder.Holder) *holder.Holder {
 }
 
 func revokeCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := revokeNoOp(&t.view, args); ok {
-		return reply
-	}
 	return t.force(args, t.plainString(args[1]) == nil)
 }
 
@@ -185,13 +182,6 @@ func revokeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errtext.NotLock, true
 	}
 	return forceNoOp(v, args)
-}
-
-func extendCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := extendNoOp(&t.view, args); ok {
-		return reply
-	}
-	return renewCmd(t, args)
 }
 
 func extendNoOp(v *view, args [][]byte) (resp.Value, bool) {

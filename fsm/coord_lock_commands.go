@@ -37,11 +37,11 @@ var lockCommands = group("lock",
 		"Iterates over locks and semaphores with a cursor.").
 		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).showsOwners().complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Revokes the grant with the given token, and writes an audit record.").
-		flags(command.NoScript|command.Admin).noOp(forceNoOp).signed(alwaysLogsClient).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
+		flags(command.NoScript|command.Admin).precheck(forceNoOp).signed(alwaysLogsClient).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
 	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "Replaces LOCK.FORCE in the log. Rejects an ordinary string, and records no value.").
-		flags(command.Internal).noOp(revokeNoOp).signed(alwaysLogsClient),
-	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "Replaces LOCK.RENEW and SEM.RENEW in the log if the user may not read the key. Renews only keys with a lock record.").
-		flags(command.Internal|command.Clock).noOp(extendNoOp),
+		flags(command.Internal).precheck(revokeNoOp).signed(alwaysLogsClient),
+	write(lockExtend, 4, 1, renewCmd, "key token milliseconds", "Replaces LOCK.RENEW and SEM.RENEW in the log if the user may not read the key. Renews only keys with a lock record.").
+		flags(command.Internal|command.Clock).precheck(extendNoOp),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "Returns the locks revoked by LOCK.FORCE, newest first.").
 		flags(command.NoScript|command.Admin|command.NeedsEveryKey).audit(command.AuditNever).showsOwners().scatter(command.AllGroups).complexity("O(M)"),
 )
@@ -198,9 +198,6 @@ func forceReason(args [][]byte) (reason string, errReply resp.Value) {
 }
 
 func forceCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := forceNoOp(&t.view, args); ok {
-		return reply
-	}
 	return t.force(args, true)
 }
 

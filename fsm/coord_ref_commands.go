@@ -18,15 +18,15 @@ var refCommands = group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
 		flags(command.DenyOOM|command.NoScript|command.SessionAware).session(refAcquireSession).
-		moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
+		moreKeys(refKeys).precheck(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
-		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).noOp(refTouchNoOp).complexity("O(log(N))"),
+		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).precheck(refTouchNoOp).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
-		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+		flags(command.NoScript).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
-		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient),
+		flags(command.Internal).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
@@ -37,7 +37,7 @@ var refCommands = group("reference",
 		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).
 		moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
-		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
+		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).precheck(refDoneNoOp).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
 	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Gives up a completion whose executor disconnected before the reply, unless another call of the same process has returned it.").
@@ -78,9 +78,6 @@ func refAcquireSession(args [][]byte) string {
 }
 
 func refAcquireCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refAcquireNoOp(&t.view, args); ok {
-		return reply
-	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
 	// refAcquireNoOp, because records of past merges expire only when a log entry advances the clock.
 	if t.receipt(resource(args[1]), string(args[2])) != nil {
@@ -125,9 +122,6 @@ func (v *view) references(r resource, process []byte) (h object.Hash, generation
 }
 
 func refTouchCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refTouchNoOp(&t.view, args); ok {
-		return reply
-	}
 	r := resource(args[1])
 	h, generation, _, _ := t.references(r, args[2])
 	h = edit(t, h)
@@ -176,17 +170,11 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 }
 
 func refDeferCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refReleaseNoOp(&t.view, args); ok {
-		return reply
-	}
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer, false)
 	return reply
 }
 
 func refReleaseCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refReleaseNoOp(&t.view, args); ok {
-		return reply
-	}
 	how, _ := parseReleaseMode(args)
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, true)
 	return reply
@@ -328,9 +316,6 @@ func refWaitLastNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func refDoneCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refDoneNoOp(&t.view, args); ok {
-		return reply
-	}
 	r := resource(args[1])
 	key := r.completions()
 	l := t.lockOfMode(key, completions)

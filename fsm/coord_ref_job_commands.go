@@ -23,7 +23,7 @@ var jobCommands = group("reference",
 		moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
-		flags(command.NoScript).moreKeys(refKeys).noOp(refFailNoOp).level(jobsLevel).complexity("O(C)"),
+		flags(command.NoScript).moreKeys(refKeys).precheck(refFailNoOp).level(jobsLevel).complexity("O(C)"),
 	write("ref.retry", 3, 1, refRetryCmd, "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
 		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().complexity("O(C)"),
@@ -165,9 +165,6 @@ func refFailNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func refFailCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refFailNoOp(&t.view, args); ok {
-		return reply
-	}
 	a, _ := parseFailure(&t.view, args)
 	j, delay, dead := t.fail(resource(args[1]), a)
 	state := stateBackoff

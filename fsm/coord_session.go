@@ -176,7 +176,8 @@ const sessionBytes = 240
 
 func sessionWeight(n *dict.Item[sessionState]) int64 {
 	s := &n.Val
-	total := sessionBytes + 2*heapsize.Text(s.id) + heapsize.Text(s.name) + heapsize.Text(s.meta) + heapsize.Text(s.client) + heapsize.Text(s.bound)
+	total := sessionBytes + 2*heapsize.Text(s.id) + heapsize.Text(s.name) + heapsize.Text(s.meta) +
+		heapsize.Text(s.client) + heapsize.Text(s.bound)
 	for _, p := range s.subSessions {
 		total += 40 + heapsize.Text(p.group)
 	}

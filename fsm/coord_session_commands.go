@@ -16,13 +16,13 @@ var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
 		flags(command.Internal).grows(sessionPutGrows),
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
-		flags(command.Internal).noOp(sessionPartNoOp),
+		flags(command.Internal).precheck(sessionPartNoOp),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
-		flags(command.Internal).noOp(sessionBindNoOp),
+		flags(command.Internal).precheck(sessionBindNoOp),
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
-		flags(command.Internal).noOp(sessionEndNoOp).wakes(command.SessionWaiters),
+		flags(command.Internal).precheck(sessionEndNoOp).wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions.").
-		flags(command.Internal).noOp(sessionStopNoOp).wakes(command.SessionWaiters),
+		flags(command.Internal).precheck(sessionStopNoOp).wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
 		flags(command.Internal).wakes(command.SessionWaiters),
 	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Reports whether an ended session has grants left.").
@@ -104,9 +104,6 @@ const subSessionOpenTimeout = 30_000
 // open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
 // node confirms by calling again with the session's incarnation as a third argument.
 func sessionPartCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := sessionPartNoOp(&t.view, args); ok {
-		return reply
-	}
 	s := *t.session(string(args[1]))
 	s.subSessions = slices.Clone(s.subSessions)
 	at := s.subSessionIndex(string(args[2]))
@@ -143,9 +140,6 @@ func (s *sessionState) subSessionIndex(group string) int {
 }
 
 func sessionBindCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := sessionBindNoOp(&t.view, args); ok {
-		return reply
-	}
 	s := *t.session(string(args[1]))
 	s.bound = string(args[2])
 	t.putSession(s)
@@ -162,9 +156,6 @@ func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func sessionEndCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := sessionEndNoOp(&t.view, args); ok {
-		return reply
-	}
 	s := *t.session(string(args[1]))
 	t.endSession(s, string(args[2]))
 	return resp.List(s.appendSubSessionGroups([]resp.Value{})...)
@@ -183,9 +174,6 @@ func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func sessionStopCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := sessionStopNoOp(&t.view, args); ok {
-		return reply
-	}
 	s := *t.session(string(args[1]))
 	limit, _ := parseCount(args[3])
 	left := t.stopSession(s, string(args[2]), limit)

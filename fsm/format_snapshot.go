@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -198,7 +199,7 @@ func encodeHeader(e *codec.Encoder, m *machine) {
 	e.Byte(m.snapshotVersion())
 	e.Text(m.cfg.Group)
 	// The seed is secret, so write only its hash, which lets the reader verify that it has the same seed.
-	e.Uint64(seedHash(m.cfg.Seed))
+	e.Uint64(seedHash(m))
 	for _, n := range []uint64{m.index, m.term, m.epoch, m.counter, m.version, m.sum.sum} {
 		e.Uint64(n)
 	}
@@ -208,9 +209,7 @@ func encodeHeader(e *codec.Encoder, m *machine) {
 }
 
 // seedHash returns a fingerprint of the secret hash seed.
-func seedHash(seed [2]uint64) uint64 {
-	return dict.Hasher{K0: seed[0], K1: seed[1]}.Sum([]byte(snapshotMagic))
-}
+func seedHash(m *machine) uint64 { return m.hasher().Sum([]byte(snapshotMagic)) }
 
 func encodeDeletions(e *codec.Encoder, g *deletions) {
 	for _, numbers := range [][]uint64{g.byDatabase[:], g.byHash[:]} {
@@ -221,9 +220,9 @@ func encodeDeletions(e *codec.Encoder, g *deletions) {
 }
 
 func encodeProposers(e *codec.Encoder, m *machine) {
-	list := m.sortedProposers()
-	e.Uvarint(uint64(len(list)))
-	for _, o := range list {
+	e.Uvarint(uint64(len(m.proposers)))
+	for _, id := range slices.Sorted(maps.Keys(m.proposers)) {
+		o := m.proposers[id]
 		e.Uint64(o.id)
 		e.Text(o.node)
 		e.Varint(o.seen)
@@ -276,16 +275,16 @@ func encodeRecord(e *codec.Encoder, key string, v *record) {
 }
 
 func decodeHeader(d *codec.Decoder, m *machine) (version byte) {
-	if magic := d.Raw(len(snapshotMagic)); d.Err == nil && magic != snapshotMagic {
+	if magic := d.Raw(len(snapshotMagic)); magic != snapshotMagic {
 		d.Failf("missing magic bytes %q", snapshotMagic)
 	}
-	if version = d.Byte(); d.Err == nil && (version < 1 || version > SnapshotVersion) {
+	if version = d.Byte(); version < 1 || version > SnapshotVersion {
 		d.Failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
 	}
-	if name := d.Text(); d.Err == nil && name != m.cfg.Group {
+	if name := d.Text(); name != m.cfg.Group {
 		d.Failf("belongs to group %q, want %q", name, m.cfg.Group)
 	}
-	if mark := d.Uint64(); d.Err == nil && mark != seedHash(m.cfg.Seed) {
+	if mark := d.Uint64(); mark != seedHash(m) {
 		d.Failf("belongs to another cluster")
 	}
 	for _, p := range []*uint64{&m.index, &m.term, &m.epoch, &m.counter, &m.version, &m.sum.sum} {

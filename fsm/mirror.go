@@ -33,7 +33,7 @@ func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
 }
 
 func (m *machine) imageOf(e *record) changefeed.Image {
-	return changefeed.NewImage(changefeed.Key{Value: e.Value, Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}, m.instant())
+	return changefeed.NewImage(e.Value, changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}, m.instant())
 }
 
 func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {

@@ -106,7 +106,7 @@ func restoreBeginCmd(t *txn, args [][]byte) resp.Value {
 
 // restoreStepCmd wraps f as a command that updates the restore named by its first argument. f gets a copy of
 // the restore state, which is stored unless f fails.
-func restoreStepCmd(f func(t *txn, s *stagedRestore, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
+func restoreStepCmd(f func(t *txn, s *stagedRestore, args [][]byte) resp.Value) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		if t.machine().restoring == nil || t.machine().restoring.ID != string(args[1]) {
 			return ErrRestoreEnded

@@ -127,7 +127,7 @@ func imagesOf(m *machine) func() string {
 }
 
 func elementsOf(e *record) (list []string) {
-	for element, value := range changefeed.NewImage(changefeed.Key{Value: e.Value}, expiry.Instant{}).Elements() {
+	for element, value := range changefeed.NewImage(e.Value, changefeed.Key{}, expiry.Instant{}).Elements() {
 		list = append(list, element, value)
 	}
 	return list

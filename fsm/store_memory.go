@@ -16,7 +16,7 @@ func fitsInPack(length, content int64) bool {
 	return length <= packed.MaxEntries && content+length*heapsize.PackedEntry <= packed.MaxBytes
 }
 
-// The weight functions estimate the memory of one item of a dict or list.
+// The weight functions estimate the memory of one item of a dict.
 
 func keyWeight(n *dict.Item[record]) int64 { return n.Val.footprint(n.Key) }
 func scriptWeight(n *dict.Item[savedScript]) int64 {

@@ -33,7 +33,7 @@ type Image interface {
 	Elements() iter.Seq2[string, string]
 
 	// Build returns Redis commands that create the value, without its deadline, under a key that does not exist. All
-	// arguments are strings. A command has at most about 64 KiB and 512 elements, unless a
+	// arguments are strings. A command has at most about [MaxCommandBytes] and [MaxCommandElements], unless a
 	// single element is longer.
 	Build(key string) iter.Seq[[]any]
 	// Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
@@ -48,15 +48,15 @@ type Image interface {
 	PatchDeadline(c *Change) int64
 }
 
-// Key is what an image knows of a key.
+// Key is what an image knows of a key besides its value.
 type Key struct {
-	Value   object.Value
 	Expiry  expiry.Time
 	Version uint64
 	Held    bool
 }
 
 type image struct {
+	value object.Value
 	key   Key
 	taken expiry.Instant
 }
@@ -64,18 +64,18 @@ type image struct {
 // NewImage returns the image of a key at the time now.
 //
 //go:noinline
-func NewImage(k Key, now expiry.Instant) Image { return &image{k, now} }
+func NewImage(v object.Value, k Key, now expiry.Instant) Image { return &image{v, k, now} }
 
-func (i *image) Type() string { return i.key.Value.Kind().String() }
+func (i *image) Type() string { return i.value.Kind().String() }
 
 func (i *image) Len() int {
-	if i.key.Value.IsString() {
-		return len(i.key.Value.Str())
+	if i.value.IsString() {
+		return len(i.value.Str())
 	}
-	return i.key.Value.Object().Len()
+	return i.value.Object().Len()
 }
 
-func (i *image) Bytes() int64 { return i.key.Value.Bytes() }
+func (i *image) Bytes() int64 { return i.value.Bytes() }
 
 func (i *image) Version() uint64 { return i.key.Version }
 
@@ -90,9 +90,9 @@ func (i *image) Held() bool { return i.key.Held }
 
 func (i *image) Elements() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		switch o := i.key.Value.Object().(type) {
+		switch o := i.value.Object().(type) {
 		case nil:
-			yield(i.key.Value.Str(), "")
+			yield(i.value.Str(), "")
 		case object.List:
 			o.Each(0, func(_ int, element string) bool { return yield(element, "") })
 		case object.Set:
@@ -116,19 +116,19 @@ func (i *image) Elements() iter.Seq2[string, string] {
 
 func (i *image) Build(key string) iter.Seq[[]any] {
 	return func(yield func([]any) bool) {
-		if i.key.Value.IsString() {
+		if i.value.IsString() {
 			i.buildString(key, yield)
 			return
 		}
 		b := builder{key: key, yield: yield}
-		if s, ok := i.key.Value.Object().(*stream.Stream); ok {
+		if s, ok := i.value.Object().(*stream.Stream); ok {
 			p := patch{builder: b, left: math.MaxInt}
 			p.stream(nil, s)
 			p.flush()
 			return
 		}
 		for element, value := range i.Elements() {
-			switch i.key.Value.Kind() {
+			switch i.value.Kind() {
 			case object.KindList:
 				b.add("RPUSH", element)
 			case object.KindSet:
@@ -154,7 +154,7 @@ const (
 )
 
 func (i *image) buildString(key string, yield func([]any) bool) {
-	name, rest := "SET", i.key.Value.Str()
+	name, rest := "SET", i.value.Str()
 	for {
 		n := min(len(rest), MaxCommandString)
 		if !yield([]any{name, key, rest[:n]}) {

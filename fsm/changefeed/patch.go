@@ -20,31 +20,33 @@ const minPatchedTTL = 60_000
 
 func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was, _ := c.Old.(*image)
-	if was == nil || was.key.Value.Kind() != i.key.Value.Kind() || was.key.Value.Packed() || i.key.Value.Packed() || // a pack is smaller than Feed.MinKept
+	if was == nil || was.value.Kind() != i.value.Kind() || was.value.Packed() || i.value.Packed() || // a pack is smaller than Feed.MinKept
 		was.key.Expiry != 0 && was.key.Expiry != i.key.Expiry && i.taken.ClockOf(was.key.Expiry) < i.taken.Clock+minPatchedTTL {
 		return nil, false
 	}
 	p := patch{left: i.Len() / 2}
-	if !i.key.Value.IsString() {
+	if !i.value.IsString() {
 		p.left = min(p.left, maxPatchElements)
 	}
 	p.builder = builder{key: key, yield: func(command []any) bool {
 		commands = append(commands, command)
 		return true
 	}}
-	switch now := i.key.Value.Object().(type) {
+	switch now := i.value.Object().(type) {
 	case nil:
-		p.text(was.key.Value.Str(), i.key.Value.Str())
+		p.text(was.value.Str(), i.value.Str())
 	case object.List:
-		p.list(was.key.Value.Object().(object.List), now)
+		p.list(was.value.Object().(object.List), now)
 	case object.Set:
-		difference(&p, was.key.Value.Object().(object.Set).Elements, now.Elements, "SREM", func(n *dict.Item[struct{}]) { p.add("SADD", n.Key) })
+		difference(&p, was.value.Object().(object.Set).Elements, now.Elements, "SREM", func(n *dict.Item[struct{}]) { p.add("SADD", n.Key) })
 	case object.Hash:
-		difference(&p, was.key.Value.Object().(object.Hash).Elements, now.Elements, "HDEL", func(n *dict.Item[string]) { p.add("HSET", n.Key, n.Val) })
+		difference(&p, was.value.Object().(object.Hash).Elements, now.Elements, "HDEL", func(n *dict.Item[string]) { p.add("HSET", n.Key, n.Val) })
 	case *stream.Stream:
-		p.stream(was.key.Value.Object().(*stream.Stream), now)
+		p.stream(was.value.Object().(*stream.Stream), now)
 	case object.ZSet:
-		difference(&p, was.key.Value.Object().(object.ZSet).Scores, now.Scores, "ZREM", func(n *dict.Item[float64]) { p.add("ZADD", numeric.FormatScore(n.Val), n.Key) })
+		difference(&p, was.value.Object().(object.ZSet).Scores, now.Scores, "ZREM", func(n *dict.Item[float64]) {
+			p.add("ZADD", numeric.FormatScore(n.Val), n.Key)
+		})
 	}
 	p.flush()
 	return commands, p.left >= 0

@@ -133,5 +133,6 @@ func addTexts(c Collection, elems []string) bool {
 
 // IsStreamDump reports whether a DUMP payload claims to hold a stream.
 func IsStreamDump(b []byte) bool {
-	return len(b) >= 2 && (b[0] == rdb.Stream1 || b[0] == rdb.Stream2 || b[0] == rdb.Stream3 || b[0] == DumpVersion && Kind(b[1]) == KindStream)
+	redis := []byte{rdb.Stream1, rdb.Stream2, rdb.Stream3}
+	return len(b) >= 2 && (slices.Contains(redis, b[0]) || b[0] == DumpVersion && Kind(b[1]) == KindStream)
 }

@@ -329,3 +329,13 @@ func weighElement[V any](name string, val V) int64 {
 	}
 	return heapsize.Member + heapsize.Text(name)
 }
+
+// Hash is the Redis hash type: a map from field to value.
+type Hash struct{ Elements[string] }
+
+func NewHash(h dict.Hasher) Hash { return Hash{newElements[string](h)} }
+
+// Edit returns a writable copy of the hash: see [Collection].
+func (h Hash) Edit(hs dict.Hasher, take bool) Hash { return Hash{h.Elements.edit(hs, take)} }
+
+func (h Hash) Bytes() int64 { return heapsize.Hash + h.weight() }
