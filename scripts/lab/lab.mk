@@ -20,7 +20,7 @@ lab:
 SEEDS ?= 200
 FIRST ?= 1
 SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-exact -again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
-SIM_COVERED = ./cluster/group/...,./cluster/route,./cluster/rpc,./fsm
+SIM_COVERED = ./cluster/group/...,./cluster/route,./cluster/rpc,./fsm,./fsm/dict,./fsm/expiry,./fsm/holder,./fsm/object,./fsm/oplog,./fsm/stream
 
 .PHONY: sim
 sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their logs and replies.
