@@ -7,7 +7,7 @@ set -euo pipefail
 # limit prints the limit of a package in MB. The limits hold with debug information too.
 limit() {
 	case $1 in
-	*/fsm) echo 40 ;; # the B-trees
+	*/fsm | */fsm/changefeed | */fsm/object) echo 40 ;; # the B-trees
 	*/client | */cluster/httpserver/console | */cluster/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/phononctl/nightly | */cmd/phononctl/transfer)
 		echo 22 # go-redis
 		;;
