@@ -59,8 +59,9 @@ func printFlushes(ctx context.Context, v *exactlyonce.Version, t *testCluster, r
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
 			fmt.Printf("| %s | %t |", clientLabel(client, release), payloads)
+			var cost exactlyonce.Cost
 			for _, latency := range []time.Duration{0, roundTrip} {
-				if latency > 0 && release != "" { // the tens of thousands of round trips of 0.2.1 would take up to an hour
+				if cost.RoundTrips > flushedEntries { // 0.2.1 does not pipeline, and would take up to an hour with latency
 					fmt.Print(" | |")
 					continue
 				}
@@ -68,8 +69,7 @@ func printFlushes(ctx context.Context, v *exactlyonce.Version, t *testCluster, r
 				if f.Node, err = t.currentLeader(ctx); err != nil {
 					return err
 				}
-				cost, err := f.Measure(ctx)
-				if err != nil {
+				if cost, err = f.Measure(ctx); err != nil {
 					return fmt.Errorf("%s on %s: %w", client, t.name, err)
 				}
 				fmt.Printf(" %d | %.2f |", cost.RoundTrips, cost.Time.Seconds())
