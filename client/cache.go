@@ -111,9 +111,12 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 }
 
 const (
-	// claimCapacity is how many records a cache claims at a time, or four times that with [Update.ExecuteBatch].
-	// That covers all pipelines in flight, so a record needs a REF.CLAIM of its own only if the database lags.
+	// claimCapacity is the backlog of claimed records at which a cache stops claiming, or four times that with
+	// [Update.ExecuteBatch].
 	claimCapacity = 4096
+	// claimHeadroom covers the pipelines of merges and reports in flight, and the reports that gather meanwhile. So a
+	// record needs a REF.CLAIM of its own only if the database lags.
+	claimHeadroom = (flushDepth + reportDepth + 1) * flushBatch
 	// minTracked is the least number of unstored generations that a cache remembers; see [tracker].
 	minTracked = 50_000
 )
@@ -124,7 +127,7 @@ func (c *Cache[T]) handler() handler {
 		selector: selector{types: []string{c.recordType, ""}, shares: c.shares, accepts: c.accepts},
 		prefix:   c.o.Prefix, wants: c.owns, decode: c.decode, execute: c.execute,
 		onError:   func(resource string, err error) { c.o.OnError(c.name(resource), err) },
-		batchSize: 1, concurrency: concurrency, capacity: claimCapacity, timeout: c.o.ExecuteTimeout,
+		batchSize: 1, concurrency: concurrency, capacity: claimCapacity, headroom: claimHeadroom, timeout: c.o.ExecuteTimeout,
 		maxTracked: max(minTracked, c.o.Size),
 	}
 	if c.u.ExecuteBatch != nil {

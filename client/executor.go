@@ -21,6 +21,7 @@ type handler struct {
 	batchSize   int
 	concurrency int           // calls of execute at a time
 	capacity    int           // claims at a time
+	headroom    int           // further claims, as long as they wait only for the cluster; see [executor.room]
 	timeout     time.Duration // for a call of execute; 0 for none
 	maxTracked  int           // see [executor.tracked]
 }
@@ -63,6 +64,7 @@ type executor struct {
 	// active counts, by resource, the claims and the requests for one that are in flight. Each ends with an event.
 	active    map[string]int
 	held      int // claims, and room reserved for more
+	inTransit int // the part of held whose merge or report is in flight
 	heldBytes int
 	suspects  int // claims with at least suspectCrashes
 
@@ -119,12 +121,13 @@ func (x *executor) drain() {
 	}
 }
 
-// room returns how many more claims fit under limit. x.mu must be held.
+// room returns how many more claims fit under limit. Up to x.headroom claims that are being merged or reported do not
+// count, since they are no sign that the database lags. x.mu must be held.
 func (x *executor) room(limit int) int {
 	if x.heldBytes >= maxHeldBytes || x.stalled() {
 		return 0
 	}
-	return max(limit-x.held, 0)
+	return max(limit-x.held+min(x.inTransit+len(x.reports), x.headroom), 0)
 }
 
 // canStart reports whether another worker may start. x.mu must be held.
@@ -142,6 +145,7 @@ func (x *executor) reserve(n int) int {
 	defer x.mu.Unlock()
 	n = min(n, x.room(x.capacity-x.capacity/4))
 	x.held += n
+	x.inTransit += n
 	return n
 }
 
@@ -150,6 +154,7 @@ func (x *executor) merged(reserved int, ended []generationID, claims []*job, spi
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.held -= reserved
+	x.inTransit -= reserved
 	for _, id := range ended {
 		x.tracked.add(id)
 	}
@@ -285,6 +290,7 @@ func (x *executor) sendReports(gather bool) {
 	}
 	x.mu.Lock()
 	all := takeFirst(&x.reports, x.p.c.window.size())
+	x.inTransit += len(all)
 	x.gathering = false
 	x.dispatch()
 	x.mu.Unlock()
@@ -299,6 +305,7 @@ func (x *executor) sendReports(gather bool) {
 			failed = append(failed, e)
 		}
 	}
+	x.inTransit -= len(all)
 	x.reporters--
 	x.dispatch()
 	x.notify()

@@ -396,6 +396,31 @@ func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
 	}, oneNode)
 }
 
+// Claims that wait only for the cluster must not fill the executor. The latency is the only thing that takes virtual
+// time, so the duration of a flush counts its sequential round trips.
+func TestFlushToFastDatabaseClaimsWithItsMerges(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		const n, trip = 4000, 70 * time.Millisecond // as many updates as a flush has in flight
+		d := newDatabase(nil)
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{BackgroundReferences: true}))
+		defer w.cl.Close()
+		c.Net.Latency("process", "east", trip)
+		var trips time.Duration
+		for _, prefix := range []string{"connect", "measure"} {
+			w.fill(prefix, n)
+			time.Sleep(20 * trip) // for the references
+			began := time.Now()
+			w.flush()
+			trips = time.Since(began) / trip
+		}
+		const limit = 3 + 2*4 // one for the merges and two for the reports, each of which may first have to connect
+		if spilled := w.net.spilled.Load(); trips > limit || spilled > 0 || d.events(t) != 2*n {
+			t.Errorf("a flush took %d round trips; %d merges claimed nothing, and %d events are stored", trips, spilled, d.events(t))
+		}
+	}, oneNode)
+}
+
 func TestBackgroundReferencesHideLatency(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

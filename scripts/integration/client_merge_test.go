@@ -22,6 +22,7 @@ type commitTap struct {
 	released bool         // if true, emulate nodes of a release without REF.MERGE and DEFER
 	down     atomic.Bool  // while true, no request reaches a node
 	writes   atomic.Int64 // number of writes to the network: one per request or pipeline
+	spilled  atomic.Int64 // number of merges that leave their record to a later REF.CLAIM
 	// next is called once, for the next commit. send delivers the request. If next returns false, the
 	// client gets no reply.
 	next atomic.Pointer[func(send func()) (reply bool)]
@@ -42,6 +43,7 @@ func (c tapConn) Write(b []byte) (int, error) {
 		return 0, errDead
 	}
 	c.t.writes.Add(1)
+	c.t.spilled.Add(int64(bytes.Count(b, []byte("NOCLAIM"))))
 	if c.t.released {
 		b = bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("REF.MERGE"), []byte("REF.OTHER")), []byte("DEFER"), []byte("OTHER"))
 	}
