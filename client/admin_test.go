@@ -60,7 +60,8 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 			status, err := admin.Status(ctx)
 			check(t, err, status, Status{
 				Node: "a1", Region: "a", Cluster: "prod", ClusterID: "c-1", Version: "1.0", Goal: "node", UptimeSeconds: 61, Regions: 2, Nodes: 4, Groups: 3,
-				Healthy: true, Warnings: []string{"one", "two"}, FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{},
+				Healthy: true, Warnings: []string{"one", "two"},
+				FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}, NodeStates: []NodeState{},
 				Health: []GroupHealth{{Group: "a", Readable: true, Why: "a2 does not answer", Spare: -1, Needed: []NeededNode{{"a1", "it leads"}},
 					Replicas: []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}}, FatalNodes: []string{}, FatalRegions: []string{}}},
 			})
@@ -96,7 +97,10 @@ func TestAdminStatusAcceptsReplyWrappedInArray(t *testing.T) {
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": l{m{"node", "a1", "healthy", true}}}, options...)
 		status, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())
-		check(t, err, status, Status{Node: "a1", Healthy: true, Warnings: []string{}, Health: []GroupHealth{}, FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}})
+		check(t, err, status, Status{
+			Node: "a1", Healthy: true, Warnings: []string{}, Health: []GroupHealth{},
+			FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}, NodeStates: []NodeState{},
+		})
 	}
 }
 
