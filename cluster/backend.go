@@ -33,6 +33,7 @@ type backend struct {
 	leads      func(group string) bool
 	loading    func() resp.Value // the reply while the node is starting
 	localReads *followerread.Reads
+	everywhere followerread.Node // keeps the groups informed of read-everywhere keys
 	broker     *pubsub.Broker
 	scripts    scripting.Scripts
 	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
@@ -69,7 +70,7 @@ func (b *backend) serving() (r *route.Router, errReply resp.Value) {
 // BatchKey keeps calls in separate batches if they cannot share a request, or if one would delay the others.
 func (b *backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	r, _ := b.serving()
-	if r == nil || slices.ContainsFunc(calls, b.localReads.WaitsForIntent) {
+	if r == nil || slices.ContainsFunc(calls, b.everywhere.WaitsForIntent) {
 		return key
 	}
 	group, kind := r.BatchKey(calls)

@@ -19,7 +19,7 @@ func (n *Node) newRouter() *route.Router {
 		Peers: n.peers, Groups: n.localGroups, Home: n.homeGroup(), Table: b.table.Load,
 		Regions: n.state.Regions, Replicas: n.state.LeaderCandidates, Voters: n.state.Voters, Generation: n.state.Generation,
 		Commands: dataCommands, Compile: b.scripts.Compile, LockScript: b.scripts.LockScript, FailScript: b.scripts.FailScript,
-		Supports: n.state.Supports, MayWait: b.localReads.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
+		Supports: n.state.Supports, MayWait: b.everywhere.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = r.Run
 	r.Sessions = sessionlease.New(sessionlease.Config{

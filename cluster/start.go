@@ -218,7 +218,7 @@ func (n *Node) run(r *route.Router) {
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	n.backend.broker.Start()
 	n.controllers.start(&n.tasks)
-	reads := n.backend.localReads
+	reads := &n.backend.everywhere
 	for _, task := range []func(){
 		n.followSystem, n.probes.Run, n.replicas.Run, n.commands.backup.Run, reads.SyncPrefixes, reads.KeepRegistered,
 		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges, n.sentinel.Run,

@@ -89,10 +89,11 @@ func (n *Node) wireBackend() {
 	b.broker = pubsub.New(pubsub.Config{
 		Peers: n.peers, Groups: n.localGroups, State: &n.state, Tasks: &n.tasks, Uptime: n.cfg.Uptime, Server: n.clients.Server,
 	})
-	b.localReads = followerread.New(followerread.Node{
+	b.everywhere = followerread.Node{
 		Region: n.cfg.Config.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
 		Peers: n.peers, Groups: n.localGroups, State: &n.state, Tasks: &n.tasks, Router: b.router.Load, Restoring: b.restoreGate.Load,
-	})
+	}
+	b.localReads = followerread.New(b.everywhere)
 	mayCall := func(user string, args [][]byte) (allowed, known bool) { return n.clients.server.MayCall(user, args) }
 	b.scripts = scripting.New(n.cfg.Config.Scripts, n.log, mayCall, n.refreshState)
 }
