@@ -27,8 +27,8 @@ type NodeReport struct {
 // NodeReports holds the reports by node. Nodes that are down or run release 0.3.0 or older have none.
 type NodeReports map[string]NodeReport
 
-// Reports collects the reports of all nodes.
-func (s *Survey) Reports() NodeReports {
+// reports collects the reports of all nodes.
+func (s *Survey) reports() NodeReports {
 	return rpc.CallAll(s.Peers, func(ctx context.Context, node string) (NodeReport, error) {
 		r, err := rpc.CallJSON[NodeReport](ctx, s.Peers, node, "node", nil)
 		if err != nil && ctx.Err() == nil {

@@ -88,7 +88,7 @@ func (s *Survey) Groups() []GroupView { return s.groups(func() NodeReports { ret
 // GroupsAndReports is like [Survey.Groups], but also collects the nodes' reports, which show who is starting.
 func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 	var wg sync.WaitGroup
-	wg.Go(func() { reports = s.Reports() })
+	wg.Go(func() { reports = s.reports() })
 	groups = s.groups(func() NodeReports { wg.Wait(); return reports })
 	return groups, reports
 }

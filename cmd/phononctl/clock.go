@@ -73,12 +73,10 @@ func (a *app) setTime() *cobra.Command {
 }
 
 // correctTime corrects the cluster wall time. If dry is set, it only reports what would change.
-func (a *app) correctTime(ctx context.Context, dry bool) (changes []client.TimeChange, err error) {
-	err = a.withTimeout(ctx, func(ctx context.Context) error {
-		changes, err = a.client.Admin().SetTime(ctx, dry)
-		return err
-	})
-	return changes, err
+func (a *app) correctTime(ctx context.Context, dry bool) ([]client.TimeChange, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	return a.client.Admin().SetTime(ctx, dry)
 }
 
 // timeChanges describes the effect of a time correction on keys.

@@ -82,12 +82,10 @@ func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 
 // otherVoters returns the possible leadership transfer targets of a group.
 func otherVoters(ctx context.Context, a *app, before []string, _ string) (names []string) {
-	groups, _ := a.client.Admin().Groups(ctx)
-	for _, g := range groups {
-		for _, r := range g.Replicas {
-			if g.Group == before[0] && r.Suffrage == "voter" && r.Node != g.Leader {
-				names = append(names, r.Node)
-			}
+	g := a.group(ctx, before[0])
+	for _, r := range g.Replicas {
+		if r.Suffrage == "voter" && r.Node != g.Leader {
+			names = append(names, r.Node)
 		}
 	}
 	return names
@@ -125,23 +123,17 @@ func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 }
 
 func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
-	list := recordCandidates(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
 	})
 	return slices.Compact(slices.Sorted(slices.Values(mapStrings(list, func(r client.RecordInfo) string { return r.Resource }))))
 }
 
 func generations(ctx context.Context, a *app, before []string, _ string) []string {
-	list := recordCandidates(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return recordsOf(ctx, db, before[0], maxCompletions)
 	})
 	return mapStrings(list, func(r client.RecordInfo) string { return strconv.FormatUint(r.Generation, 10) + "\t" + r.State })
-}
-
-// recordCandidates lists records in all databases. Unlike [inDatabases], it prints no warnings.
-func recordCandidates(ctx context.Context, a *app, list func(client.Admin) ([]client.RecordInfo, error)) []client.RecordInfo {
-	all, _ := client.InAllDatabases(ctx, a.client.Admin(), list)
-	return all
 }
 
 // resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.

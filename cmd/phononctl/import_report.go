@@ -16,8 +16,7 @@ func reportRows(r transfer.Report) (rows [][]string) {
 	if r.DryRun {
 		verb = "would copy"
 	}
-	took := time.Duration(r.TookMs) * time.Millisecond
-	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", plural(r.Copied, "key"), size(r.Bytes), took.Round(time.Second/10))})
+	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", plural(r.Copied, "key"), size(r.Bytes), inMs(r.TookMs).Round(time.Second/10))})
 	for _, l := range r.Libraries {
 		if l.Reason == "" {
 			rows = append(rows, []string{"functions", "library " + l.Name})

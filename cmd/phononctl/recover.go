@@ -61,16 +61,14 @@ const leaderTimeout = time.Minute
 func (a *app) awaitLeader(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	for {
-		if a.group(ctx, group).Leader != "" {
-			return nil
-		}
+	for a.group(ctx, group).Leader == "" {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", group)
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
+	return nil
 }
 
 // describeRecovery describes a group's surviving replicas, and what a recovery would lose.
