@@ -96,7 +96,9 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		t.Setenv("PHONONCTL_ADDR", node.Addr)
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
 		asks := ""
-		followUp := func(s string) bool { return s == "LOCK.DEADLOCKS" || s == "PHONON.GROUPS" && tt.args != "groups" }
+		followUp := func(s string) bool {
+			return s != tt.asks && slices.Contains([]string{"LOCK.DEADLOCKS", "PHONON.GROUPS", "PHONON.STATUS"}, s)
+		}
 		if all := slices.DeleteFunc(node.Received(), followUp); len(all) > 0 {
 			asks = all[len(all)-1]
 		}
