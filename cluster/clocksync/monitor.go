@@ -62,15 +62,12 @@ func (m *Monitor) Learn(ctx context.Context) {
 		return
 	}
 	nodes := m.Peers.Nodes()
-	greeted := make(chan struct{}, len(nodes))
-	for _, node := range nodes {
-		go func() {
-			if node != m.Peers.Self {
-				m.Greet(ctx, node)
-			}
-			greeted <- struct{}{}
-		}()
-	}
+	greeted := tasks.Race(nodes, func(node string) struct{} {
+		if node != m.Peers.Self {
+			m.Greet(ctx, node)
+		}
+		return struct{}{}
+	})
 	for range nodes {
 		select {
 		case <-greeted:

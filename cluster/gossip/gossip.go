@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"phonond/cluster/tasks"
 )
 
 // ErrStopped is returned after Stop or Leave.
@@ -31,9 +33,7 @@ type Gossip struct {
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	// lock guards the fields below. It is a channel because Leave holds it while waiting for other nodes, and
-	// virtual time in tests does not advance while a goroutine waits for a mutex.
-	lock    chan struct{}
+	mu      tasks.Mutex // guards the fields below; Leave holds it while waiting for other nodes
 	left    bool
 	stopped bool
 }
@@ -56,7 +56,7 @@ func start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: local node: %w", err)
 	}
-	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable(), lock: make(chan struct{}, 1)}
+	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable()}
 	if cfg.WAN {
 		g.conflictDelay = conflictWAN
 	}
@@ -110,8 +110,8 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 // trying to rejoin it. Leave waits up to timeout for the announcement to be sent. Stop must be called
 // afterwards.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	g.lock <- struct{}{}
-	defer func() { <-g.lock }()
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	if g.stopped {
 		return ErrStopped // memberlist would panic
 	}
@@ -126,10 +126,10 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 // through failure detection. They keep trying to rejoin this node.
 func (g *Gossip) Stop() error {
 	g.cancel()
-	g.lock <- struct{}{}
+	g.mu.Lock()
 	g.stopped = true
 	err := g.list.Shutdown()
-	<-g.lock
+	g.mu.Unlock()
 	g.work.Wait()
 	return err
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/cluster/tasks"
 )
 
 const (
@@ -33,9 +35,7 @@ func (g *Gossip) rejoinLoop() {
 		} else {
 			pause = firstRetry
 		}
-		select {
-		case <-time.After(wait):
-		case <-g.ctx.Done():
+		if !tasks.Sleep(g.ctx, wait) {
 			return
 		}
 	}
@@ -43,9 +43,9 @@ func (g *Gossip) rejoinLoop() {
 
 // join tries to reach all seeds and all known members that are not alive.
 func (g *Gossip) join() {
-	g.lock <- struct{}{}
+	g.mu.Lock()
 	left := g.left
-	<-g.lock
+	g.mu.Unlock()
 	if left {
 		return
 	}

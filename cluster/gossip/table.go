@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"phonond/cluster/tasks"
 )
 
 const (
@@ -135,13 +137,6 @@ func (t *table) noteConflict(c Conflict, now time.Time) {
 	t.conflicts[c] = s
 }
 
-func (t *table) changed() {
-	select {
-	case t.signal <- struct{}{}:
-	default:
-	}
-}
-
 // NotifyAlive returns an error if memberlist must ignore a node.
 func (t *table) NotifyAlive(n *memberlist.Node) error {
 	m, err := fromNode(n)
@@ -170,7 +165,7 @@ func (t *table) observe(n *memberlist.Node) {
 	if k, ok := t.known[m.ID]; !ok || m.Incarnation >= k.Incarnation {
 		t.known[m.ID] = knownMember{Member: m}
 	}
-	t.changed()
+	tasks.Wake(t.signal)
 }
 
 func (t *table) NotifyLeave(n *memberlist.Node) {
@@ -183,7 +178,7 @@ func (t *table) NotifyLeave(n *memberlist.Node) {
 			t.known[m.ID] = k
 		}
 	}
-	t.changed()
+	tasks.Wake(t.signal)
 }
 
 // NotifyConflict is called if two addresses claim one name, which means that two processes have the

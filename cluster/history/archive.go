@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/cluster/tasks"
 )
 
 // Archive keeps a copy of every node's history, so that it outlives the node's crash or restart.
@@ -21,16 +23,10 @@ type Archive struct {
 
 // Run copies the nodes' new samples and events until ctx is done.
 func (a *Archive) Run(ctx context.Context) {
-	ticker := time.NewTicker(SampleInterval)
-	defer ticker.Stop()
-	for last := time.Unix(0, 0); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-ticker.C:
-			a.add(a.Fetch(max(last.Add(-2*SampleInterval).Unix(), 0)), now) // the overlap covers a missed reply
-			last = now
-		}
+	last := time.Unix(0, 0)
+	for now := range tasks.Ticks(ctx, SampleInterval) {
+		a.add(a.Fetch(max(last.Add(-2*SampleInterval).Unix(), 0)), now) // the overlap covers a missed reply
+		last = now
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 	"phonond/redisproto"
 	"phonond/redisproto/stats"
 )
@@ -66,18 +67,12 @@ func (s *Sampler) Run(ctx context.Context) {
 	s.waits, s.entries, s.elected = map[string]lockstats.Histogram{}, map[string]int64{}, map[string]int64{}
 	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
 	s.values() // sets the baseline for the first deltas
-	second := time.NewTicker(time.Second)
-	defer second.Stop()
-	for last := s.Uptime() / SampleInterval; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-second.C:
-			s.elections(now)
-			if slot := s.Uptime() / SampleInterval; slot != last {
-				last = slot
-				s.Record(now, s.values())
-			}
+	last := s.Uptime() / SampleInterval
+	for now := range tasks.Ticks(ctx, time.Second) {
+		s.elections(now)
+		if slot := s.Uptime() / SampleInterval; slot != last {
+			last = slot
+			s.Record(now, s.values())
 		}
 	}
 }
@@ -180,15 +175,8 @@ const livenessInterval = 2 * time.Second
 // Watch records nodes going down and coming up again, until ctx is done. Only one node of the cluster
 // does so at a time: see [Source].
 func (s *Sampler) Watch(ctx context.Context) {
-	ticker := time.NewTicker(livenessInterval)
-	defer ticker.Stop()
 	var before []string
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range tasks.Ticks(ctx, livenessInterval) {
 		down, ok := s.Down()
 		if !ok {
 			before = nil

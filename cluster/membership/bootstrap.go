@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 )
 
@@ -89,10 +90,8 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 				m.Log.Info("waiting for all configured nodes to bootstrap the cluster; to join a running cluster, regions must list a node that is up", "missing", missing)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, joinRetryInterval) {
 			return nil, ctx.Err()
-		case <-time.After(joinRetryInterval):
 		}
 	}
 }

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -145,24 +147,16 @@ func (m *Membership) report(ctx context.Context, confirmed map[string]nodePositi
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, node := range state.Nodes {
-		mu.Lock()
-		knows := maps.Equal(confirmed[node.ID], now)
-		mu.Unlock()
-		if knows || node.ID == m.Self().ID {
-			continue
+	behind := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { return id == m.Self().ID || maps.Equal(confirmed[id], now) })
+	errs := tasks.Map(behind, func(id string) error {
+		_, err := m.Peers.Call(ctx, id, "position", text)
+		return err
+	})
+	for i, id := range behind {
+		if errs[i] == nil {
+			confirmed[id] = now
 		}
-		wg.Go(func() {
-			if _, err := m.Peers.Call(ctx, node.ID, "position", text); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				confirmed[node.ID] = now
-			}
-		})
 	}
-	wg.Wait()
 }
 
 // positionReport is the request of the "position" RPC.

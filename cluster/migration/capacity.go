@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
 	"phonond/cluster/status"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -48,13 +49,10 @@ func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	nodes, q := s.NodeIDs(), sizesRequest{from, planOf(s)}
-	answers := make(chan map[string]int64, len(nodes))
-	for _, node := range nodes {
-		go func() {
-			sizes, _ := rpc.CallJSON[map[string]int64](ctx, m.Peers, node, "move-sizes", q)
-			answers <- sizes
-		}()
-	}
+	answers := tasks.Race(nodes, func(node string) map[string]int64 {
+		sizes, _ := rpc.CallJSON[map[string]int64](ctx, m.Peers, node, "move-sizes", q)
+		return sizes
+	})
 	for range nodes {
 		if sizes := <-answers; sizes != nil {
 			return sizes, nil

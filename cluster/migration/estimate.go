@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 )
 
 // estimate is how much a group's leader has left to migrate, and how fast that goes.
@@ -30,13 +31,10 @@ func (m *Migrator) Remaining(move uint64, groups []string) (sum Remaining) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, estimateTimeout)
 	defer cancel()
 	nodes := m.Peers.Nodes()
-	answers := make(chan nodeActivity, len(nodes))
-	for _, node := range nodes {
-		go func() {
-			a, _ := rpc.CallJSON[nodeActivity](ctx, m.Peers, node, "move-activity", nil)
-			answers <- a
-		}()
-	}
+	answers := tasks.Race(nodes, func(node string) nodeActivity {
+		a, _ := rpc.CallJSON[nodeActivity](ctx, m.Peers, node, "move-activity", nil)
+		return a
+	})
 	found := map[string]estimate{}
 	for waiting := len(nodes); len(groups) > 0; {
 		e, ok := found[groups[0]]

@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
@@ -106,18 +107,13 @@ func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enoug
 		node string
 		status.Status
 	}
-	answers := make(chan answer, len(nodes))
-	for _, id := range nodes {
-		go func() {
-			all, _ := m.Survey.Node(ctx, id)
-			i := slices.IndexFunc(all, func(s status.Status) bool { return s.Group == spec.Name })
-			if i < 0 {
-				answers <- answer{node: id}
-				return
-			}
-			answers <- answer{id, all[i]}
-		}()
-	}
+	answers := tasks.Race(nodes, func(id string) answer {
+		all, _ := m.Survey.Node(ctx, id)
+		if i := slices.IndexFunc(all, func(s status.Status) bool { return s.Group == spec.Name }); i >= 0 {
+			return answer{id, all[i]}
+		}
+		return answer{node: id}
+	})
 	for range nodes {
 		if a := <-answers; enough(a.node, a.Status) {
 			return true

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto"
 )
@@ -48,7 +49,7 @@ func (q *Notifier) Add(events []fsm.Event) {
 		q.size += size
 		q.queued = append(q.queued, e)
 	}
-	q.wake.send()
+	tasks.Wake(q.wake)
 }
 
 // Run publishes queued events until ctx is done.

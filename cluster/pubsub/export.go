@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/redisproto"
 )
 
@@ -33,13 +34,12 @@ type export struct {
 	skipped  uint64                   // Announce gave up on this change; no lease is granted until it is acked
 	leaseEnd time.Duration            // when the peer's lease has expired, by Config.Uptime
 	stalled  bool                     // the peer is not acknowledging, so Announce waits only for its lease
-	progress chan struct{}            // closed and replaced when acked or stalled is set
+	progress tasks.Broadcast          // signalled when acked or stalled is set
 }
 
 func (e *export) setStalled(stalled bool) {
 	e.stalled = stalled
-	close(e.progress)
-	e.progress = make(chan struct{})
+	e.progress.Signal()
 }
 
 // SetSubscribers records the number of this node's subscribers of t, for the next [Broker.Announce].
@@ -62,16 +62,13 @@ func (b *Broker) Announce(ctx context.Context) {
 	version, known, peers := b.version, b.peers.Load() != nil, b.members()
 	for _, p := range peers {
 		if len(p.export.unsent) > 0 {
-			p.export.wake.send()
+			tasks.Wake(p.export.wake)
 		}
 	}
 	b.mu.RUnlock()
 	now := b.cfg.Uptime()
 	if !known { // any node may hold a lease from the previous run
-		select {
-		case <-time.After(b.priorLeaseEnd - now):
-		case <-ctx.Done():
-		}
+		tasks.Sleep(ctx, b.priorLeaseEnd-now)
 	}
 	for _, p := range peers {
 		b.awaitPeer(ctx, p, version, now+replyTimeout)
@@ -82,7 +79,7 @@ func (b *Broker) Announce(ctx context.Context) {
 func (b *Broker) awaitPeer(ctx context.Context, p *peer, version uint64, deadline time.Duration) {
 	for ctx.Err() == nil && p.ctx.Err() == nil {
 		b.mu.Lock()
-		left, progress := p.export.remaining(version, b.cfg.Uptime(), deadline), p.export.progress
+		left, progress := p.export.remaining(version, b.cfg.Uptime(), deadline), p.export.progress.Wait()
 		b.mu.Unlock()
 		if left <= 0 {
 			return
@@ -123,7 +120,7 @@ func (b *Broker) serveLease(in []byte) ([]byte, error) {
 	defer b.mu.Unlock()
 	e := &p.export
 	if stream == 0 || stream != e.stream || e.acked < e.skipped {
-		e.wake.send() // if the peer has lost the stream, the next update fails and a new stream is opened
+		tasks.Wake(e.wake) // if the peer has lost the stream, the next update fails and a new stream is opened
 		return nil, nil
 	}
 	e.leaseEnd = b.cfg.Uptime() + leaseDuration

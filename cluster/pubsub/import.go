@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/groupapi"
 	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 	"phonond/redisproto"
 )
 
@@ -47,7 +48,7 @@ func (in *imported) route(messages []redisproto.Message, total []int, now time.D
 		return messages, false
 	}
 	if now-in.askedAt >= renewAfter {
-		in.wake.send()
+		tasks.Wake(in.wake)
 	}
 	leased := now < in.leaseEnd
 	if !leased {
@@ -101,7 +102,7 @@ func (in *imported) apply(u update) error {
 	}
 	in.lost = in.lost && in.loading != nil
 	if !in.watched {
-		in.wake.send()
+		tasks.Wake(in.wake)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/placement"
+	"phonond/cluster/tasks"
 )
 
 // invalidator sends CLIENT TRACKING invalidations to this node's clients. It long-polls the change [Feed] of
@@ -48,9 +49,7 @@ func (b *Broker) Track(ctx context.Context) {
 	}
 	h.mu.Unlock()
 	for end := time.Now().Add(maxSilence); time.Now().Before(end) && !h.allFresh(); {
-		select {
-		case <-time.After(retryInterval / 10):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, retryInterval/10) {
 			return
 		}
 	}

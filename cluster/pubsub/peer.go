@@ -47,7 +47,7 @@ func (b *Broker) SetNodes(ids []string) {
 func (b *Broker) startPeer(id string) *peer {
 	p := &peer{
 		id:       id,
-		export:   export{wake: newSignal(), progress: make(chan struct{}), leaseEnd: b.priorLeaseEnd},
+		export:   export{wake: newSignal(), leaseEnd: b.priorLeaseEnd},
 		imported: imported{wake: newSignal()},
 	}
 	p.ctx, p.stop = context.WithCancel(b.cfg.Tasks.Ctx)
@@ -89,17 +89,10 @@ func (b *Broker) peer(id string) *peer {
 	return nil
 }
 
-// signal wakes one goroutine. Signals that arrive while it is busy are merged into one.
+// signal wakes one goroutine, through [tasks.Wake]. Signals that arrive while it is busy are merged into one.
 type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
-
-func (s signal) send() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
 
 // wait waits for a signal, for timeout unless it is nil, or until ctx is done, in which case it returns false.
 func (s signal) wait(ctx context.Context, timeout <-chan time.Time) bool {

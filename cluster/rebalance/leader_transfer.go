@@ -11,6 +11,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/status"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 )
 
@@ -111,10 +112,7 @@ func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 					found <- id
 					return
 				}
-				select {
-				case <-time.After(takeoverPollInterval):
-				case <-ctx.Done():
-				}
+				tasks.Sleep(ctx, takeoverPollInterval)
 			}
 		}()
 	}

@@ -180,10 +180,7 @@ func (s *Sentinel) AwaitSwitch(ctx context.Context) (switched bool) {
 	}) {
 		return false
 	}
-	select {
-	case <-time.After(switchGrace):
-	case <-ctx.Done():
-	}
+	tasks.Sleep(ctx, switchGrace)
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -79,16 +80,12 @@ func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound 
 // awaitDrained waits until a group has released all locks and other grants of a closed session. It returns
 // false if ctx is done first.
 func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(drainPoll):
-		}
+	for tasks.Sleep(ctx, drainPoll) {
 		if v := s.do(ctx, group, "session.draining", id); v.Kind == resp.Integer && v.Int == 0 {
 			return true
 		}
 	}
+	return false
 }
 
 // put executes SESSION.PUT; args[0] is the session id. If a closed session with that id still has locks to

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
@@ -224,12 +225,7 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 		return reply
 	}
 	ttl, losses, subsessions := reply.Elems[0], reply.Elems[1].Int, reply.Elems[2:]
-	replies := make([]resp.Value, len(subsessions))
-	var wg sync.WaitGroup
-	for i, p := range subsessions {
-		wg.Go(func() { replies[i] = s.do(ctx, p.Elems[0].Str, "session.alive", id) })
-	}
-	wg.Wait()
+	replies := tasks.Map(subsessions, func(p resp.Value) resp.Value { return s.do(ctx, p.Elems[0].Str, "session.alive", id) })
 	for i, v := range replies {
 		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
 			continue // the session is still being opened in this group

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
@@ -102,10 +103,8 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 		case len(state.Elems) == 5:
 			return s.open(ctx, id, home, group, state.Elems)
 		}
-		select { // another node is opening the sub-session
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, subsessionPoll) { // another node is opening the sub-session
 			return errUnprepared(group)
-		case <-time.After(subsessionPoll):
 		}
 	}
 }
@@ -146,14 +145,8 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 		slow = time.Since(began) >= ttl/2
 	}
 	s.tasks.Go(func() {
-		for t := time.NewTicker(ttl / 4); ; {
-			select {
-			case <-ctx.Done():
-				t.Stop()
-				return
-			case <-t.C:
-				s.do(ctx, group, "session.alive", id)
-			}
+		for range tasks.Ticks(ctx, ttl/4) {
+			s.do(ctx, group, "session.alive", id)
 		}
 	})
 	for {
@@ -165,10 +158,8 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 		case Lost(reply):
 			return reply
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, subsessionPoll) {
 			return unprepared(reply, group)
-		case <-time.After(subsessionPoll):
 		}
 	}
 }

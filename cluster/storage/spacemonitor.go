@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/status"
+	"phonond/cluster/tasks"
 )
 
 // spacePollInterval is how often free space is checked in the background. spaceCacheTTL is how stale the result
@@ -140,10 +141,7 @@ func (d *SpaceMonitor) refreshLocked() {
 		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space", "dir", d.dir, "free", free, "below", m.low)
 	case status.SpaceFull:
 		d.log.Error("the disk is full: this node stops writing until space is freed", "dir", d.dir, "free", free, "below", m.full)
-		select {
-		case d.wake <- struct{}{}:
-		default:
-		}
+		tasks.Wake(d.wake)
 	}
 }
 
@@ -175,10 +173,8 @@ func (d *SpaceMonitor) WaitForSpace(ctx context.Context) error {
 			logged = time.Now()
 			d.log.Error("waiting for free disk space before starting", "dir", d.dir, "free", d.Space().Free)
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, spacePollInterval) {
 			return ctx.Err()
-		case <-time.After(spacePollInterval):
 		}
 		d.refresh()
 		d.maintainReserve()

@@ -4,6 +4,7 @@ package tasks
 
 import (
 	"context"
+	"iter"
 	"sync"
 	"time"
 )
@@ -30,6 +31,24 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	case <-time.After(d):
 		return true
+	}
+}
+
+// Ticks yields the ticks of a [time.Ticker] with period d, until ctx is done.
+func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(d)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
 	}
 }
 
@@ -91,5 +110,15 @@ func Map[T, R any](items []T, f func(T) R) []R {
 		wg.Go(func() { results[i] = f(item) })
 	}
 	wg.Wait()
+	return results
+}
+
+// Race calls f concurrently for each item, and delivers the results as they become ready. The caller may stop
+// receiving at any time. The channel is never closed.
+func Race[T, R any](items []T, f func(T) R) <-chan R {
+	results := make(chan R, len(items))
+	for _, item := range items {
+		go func() { results <- f(item) }()
+	}
 	return results
 }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"phonond/cluster/tasks"
 )
 
 // Delay wraps n with artificial latency, so that a development cluster on one machine behaves like several
@@ -24,9 +26,7 @@ func (n delayNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if delay <= 0 {
 		return n.Network.Dial(ctx, addr)
 	}
-	select {
-	case <-time.After(2 * delay):
-	case <-ctx.Done():
+	if !tasks.Sleep(ctx, 2*delay) {
 		return nil, ctx.Err()
 	}
 	conn, err := n.Network.Dial(ctx, addr)

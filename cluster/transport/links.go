@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"phonond/cluster/tasks"
 )
 
 // FailedLink describes a direct link from this node to a peer that does not work.
@@ -70,14 +72,7 @@ func (m *Mux) linkAt(addr string) *link {
 // watchLinks counts the ticks and starts the probes that are due, until the Mux is closed. It sends nothing while
 // all connections get their answers.
 func (m *Mux) watchLinks() {
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-m.ctx.Done():
-			return
-		}
+	for range tasks.Ticks(m.ctx, tick) {
 		m.ticks.Add(1)
 		for _, l := range m.allLinks() {
 			l.onTick()

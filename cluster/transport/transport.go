@@ -26,6 +26,7 @@ import (
 
 	"phonond/cluster/identity"
 	"phonond/cluster/placement"
+	"phonond/cluster/tasks"
 )
 
 // ErrClosed is returned after Close. It also matches net.ErrClosed.
@@ -214,9 +215,7 @@ func (m *Mux) acceptLoop() {
 		}
 		if err != nil {
 			m.cfg.Log.Warn("accepting connections between nodes failed", "err", err, "pause", pause)
-			select {
-			case <-time.After(pause):
-			case <-m.ctx.Done():
+			if !tasks.Sleep(m.ctx, pause) {
 				return
 			}
 			pause = min(2*pause, acceptPauseMax)
