@@ -97,13 +97,13 @@ func (c *Commands) expiring(group string) resp.Value {
 }
 
 func (c *Commands) listClocks(f *clocksync.Comparison) resp.Value {
-	var nodes, groups []resp.Value
-	for _, c := range f.Clocks {
-		nodes = append(nodes, resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(), "error_ms", c.Error.Milliseconds(), "wrong", c.Wrong))
-	}
-	for _, g := range f.Groups {
-		groups = append(groups, resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong))
-	}
+	nodes := resp.ListOf(f.Clocks, func(c clocksync.Clock) resp.Value {
+		return resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(),
+			"error_ms", c.Error.Milliseconds(), "wrong", c.Wrong)
+	})
+	groups := resp.ListOf(f.Groups, func(g clocksync.Group) resp.Value {
+		return resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong)
+	})
 	now, _ := c.Clock.Clocks.Now()
-	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", resp.List(nodes...), "groups", resp.List(groups...))
+	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", nodes, "groups", groups)
 }

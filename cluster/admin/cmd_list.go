@@ -97,16 +97,13 @@ func (c *Commands) groups([][]byte) resp.Value {
 	state := c.State.Load()
 	var list []resp.Value
 	for _, g := range c.Survey.Groups() {
-		var replicas []resp.Value
-		for _, r := range g.Replicas {
-			replicas = append(replicas, showReplica(&g, &r))
-		}
+		replicas := resp.ListOf(g.Replicas, func(r health.Report) resp.Value { return showReplica(&g, &r) })
 		leaderRegion := ""
 		if node := state.Node(g.Leader); node != nil {
 			leaderRegion = node.Region
 		}
 		list = append(list, resp.Fields("group", g.Name, "epoch", g.Epoch, "leader", g.Leader, "leader_region", leaderRegion,
-			"home_region", g.Home, "term", g.Term, "replicas", resp.List(replicas...), "pinned", pinned(state, &g)))
+			"home_region", g.Home, "term", g.Term, "replicas", replicas, "pinned", pinned(state, &g)))
 	}
 	return resp.List(list...)
 }
@@ -168,19 +165,14 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		if !known {
 			continue // the node has been down for as long as this one remembers, or runs an older release
 		}
-		var series, events []resp.Value
-		for _, s := range h.Series {
-			values := make([]resp.Value, len(s.Values))
-			for i, v := range s.Values {
-				values[i] = resp.Int64(v)
-			}
-			series = append(series, resp.Fields("what", s.What, "group", s.Group, "values", resp.List(values...)))
-		}
-		for _, e := range h.Events {
-			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
-		}
+		series := resp.ListOf(h.Series, func(s history.Series) resp.Value {
+			return resp.Fields("what", s.What, "group", s.Group, "values", resp.ListOf(s.Values, resp.Int64))
+		})
+		events := resp.ListOf(h.Events, func(e history.Event) resp.Value {
+			return resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome)
+		})
 		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(history.SampleInterval/time.Second),
-			"series", resp.List(series...), "events", resp.List(events...), "unreachable", !responded[node.ID]))
+			"series", series, "events", events, "unreachable", !responded[node.ID]))
 	}
 	return resp.List(list...)
 }

@@ -61,8 +61,8 @@ func (c *Commands) status([][]byte) resp.Value {
 		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, network), recordWarnings(groups, records), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
 		"health", healthList(state, groups, network),
 		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state, network).Met }),
-		"failed_links", linkList(network.Links),
-		"unready_nodes", unreadyList(health.UnreadyNodes(state, groups, reports)),
+		"failed_links", resp.ListOf(network.Links, showLink),
+		"unready_nodes", resp.ListOf(health.UnreadyNodes(state, groups, reports), showUnready),
 		"node_states", stateList(groups[0].NodeStates),
 	)
 }
@@ -90,21 +90,17 @@ func rulesAtHome(state *system.State) string {
 
 // healthList encodes the health of each group.
 func healthList(state *system.State, groups []health.GroupView, network health.Network) resp.Value {
-	var list []resp.Value
-	for _, g := range groups {
-		var replicas, needed []resp.Value
+	return resp.ListOf(groups, func(g health.GroupView) resp.Value {
+		var replicas []resp.Value
 		for _, r := range g.Health.Replicas {
 			replicas = append(replicas, resp.Fields("node", r.Node, "voter", r.Voter, "lacks", r.Lag, "trouble", r.Trouble))
 		}
-		for _, n := range g.Health.Needed {
-			needed = append(needed, resp.Fields("node", n.Node, "why", n.Why))
-		}
+		needed := resp.ListOf(g.Health.Needed, func(n health.NeededNode) resp.Value { return resp.Fields("node", n.Node, "why", n.Why) })
 		survival := g.Health.Survival(state, network)
-		list = append(list, resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
-			"spare", g.Health.Spare, "needed", resp.List(needed...), "replicas", resp.List(replicas...),
-			"fatal_nodes", resp.Strs(survival.FatalNodes...), "fatal_regions", resp.Strs(survival.FatalRegions...), "pinned", pinned(state, &g)))
-	}
-	return resp.List(list...)
+		return resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
+			"spare", g.Health.Spare, "needed", needed, "replicas", resp.List(replicas...),
+			"fatal_nodes", resp.Strs(survival.FatalNodes...), "fatal_regions", resp.Strs(survival.FatalRegions...), "pinned", pinned(state, &g))
+	})
 }
 
 // pinned returns the node to which an operator has pinned a group's leadership, or "".
@@ -117,20 +113,18 @@ func pinned(state *system.State, g *health.GroupView) string {
 
 // stateList encodes the state of each node.
 func stateList(states map[string]string) resp.Value {
-	var list []resp.Value
-	for _, id := range slices.Sorted(maps.Keys(states)) {
-		list = append(list, resp.Fields("node", id, "state", states[id]))
-	}
-	return resp.List(list...)
+	return resp.ListOf(slices.Sorted(maps.Keys(states)), func(id string) resp.Value { return resp.Fields("node", id, "state", states[id]) })
 }
 
-// unreadyList encodes the nodes that are down or catching up.
-func unreadyList(nodes []health.UnreadyNode) resp.Value {
-	var list []resp.Value
-	for _, n := range nodes {
-		list = append(list, resp.Fields("node", n.Node, "why", n.Why, "down", n.Down))
-	}
-	return resp.List(list...)
+// showUnready encodes a node that is down or catching up.
+func showUnready(n health.UnreadyNode) resp.Value {
+	return resp.Fields("node", n.Node, "why", n.Why, "down", n.Down)
+}
+
+// showLink encodes a failed link.
+func showLink(l health.FailedLink) resp.Value {
+	return resp.Fields("from", l.A.Node, "from_region", l.A.Region, "to", l.B.Node, "to_region", l.B.Region,
+		"via", resp.Strs(l.Via...), "down_seconds", int64(l.For.Seconds()), "drops_large", l.DropsLarge)
 }
 
 // fileWarnings collects [Commands.FileWarnings] from all nodes.

@@ -45,14 +45,10 @@ func (c *Commands) listDeadlocks(client *redisproto.Client, _ [][]byte) resp.Val
 	if errReply.IsError() {
 		return errReply
 	}
-	list := make([]resp.Value, len(cycles))
-	for i, cycle := range cycles {
-		waits := make([]resp.Value, len(cycle))
-		for j, w := range cycle {
-			waits[j] = resp.Fields("owner", w.Owner, "session", w.Session, "db", w.Lock.DB, "key", w.Lock.Key, "age-ms", w.AgeMs,
-				"blocker", w.Blocker.Owner, "blocker-session", w.Blocker.Session, "queued", w.Queued)
-		}
-		list[i] = resp.List(waits...)
-	}
-	return resp.List(list...)
+	return resp.ListOf(cycles, func(cycle []deadlock.Wait) resp.Value { return resp.ListOf(cycle, showWait) })
+}
+
+func showWait(w deadlock.Wait) resp.Value {
+	return resp.Fields("owner", w.Owner, "session", w.Session, "db", w.Lock.DB, "key", w.Lock.Key, "age-ms", w.AgeMs,
+		"blocker", w.Blocker.Owner, "blocker-session", w.Blocker.Session, "queued", w.Queued)
 }

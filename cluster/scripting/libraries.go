@@ -195,11 +195,7 @@ func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
 		if !glob.Match(pattern, strings.ToLower(l.Name)) {
 			continue
 		}
-		functions := []resp.Value{}
-		for _, f := range l.Functions {
-			functions = append(functions, describeFunction(f))
-		}
-		about := []any{"library_name", l.Name, "engine", "LUA", "functions", resp.List(functions...)}
+		about := []any{"library_name", l.Name, "engine", "LUA", "functions", resp.ListOf(l.Functions, describeFunction)}
 		if code {
 			about = append(about, "library_code", string(l.Code))
 		}

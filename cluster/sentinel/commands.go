@@ -63,7 +63,7 @@ func (s *Sentinel) masterAddr(v *view, args [][]byte) resp.Value {
 
 // SENTINEL MASTERS
 func (s *Sentinel) masters(v *view, _ [][]byte) resp.Value {
-	return list(v.masters, func(m master) resp.Value { return s.master(v, &m) })
+	return resp.ListOf(v.masters, func(m master) resp.Value { return s.master(v, &m) })
 }
 
 // SENTINEL MASTER name
@@ -80,13 +80,13 @@ func (s *Sentinel) master(v *view, m *master) resp.Value {
 
 // SENTINEL SENTINELS name
 func (s *Sentinel) sentinels(v *view, _ *master) resp.Value {
-	return list(v.sentinels, func(i instance) resp.Value { return s.describe(i, info.RedisID(i.node), "sentinel") })
+	return resp.ListOf(v.sentinels, func(i instance) resp.Value { return s.describe(i, info.RedisID(i.node), "sentinel") })
 }
 
 // SENTINEL REPLICAS name
 func (s *Sentinel) replicas(v *view, m *master) resp.Value {
 	host, port, _ := net.SplitHostPort(m.addr)
-	return list(v.replicasOf(m), func(i instance) resp.Value {
+	return resp.ListOf(v.replicasOf(m), func(i instance) resp.Value {
 		link := "ok"
 		if i.down || m.down {
 			link = "err"
@@ -108,15 +108,7 @@ func (s *Sentinel) describe(i instance, name, flags string, more ...any) resp.Va
 
 func millis(d time.Duration) string { return strconv.FormatInt(max(d.Milliseconds(), 0), 10) }
 
-func list[T any](items []T, value func(T) resp.Value) resp.Value {
-	values := make([]resp.Value, len(items))
-	for i, item := range items {
-		values[i] = value(item)
-	}
-	return resp.List(values...)
-}
-
 // ROLE
 func role(v *view, _ [][]byte) resp.Value {
-	return resp.List(resp.Str("sentinel"), list(v.masters, func(m master) resp.Value { return resp.Str(m.name) }))
+	return resp.List(resp.Str("sentinel"), resp.ListOf(v.masters, func(m master) resp.Value { return resp.Str(m.name) }))
 }

@@ -86,6 +86,15 @@ func Strs(ss ...string) Value {
 	return Value{Kind: Array, Elems: elems}
 }
 
+// ListOf returns an array with the value of each item.
+func ListOf[T any](items []T, value func(T) Value) Value {
+	elems := make([]Value, len(items))
+	for i, item := range items {
+		elems[i] = value(item)
+	}
+	return List(elems...)
+}
+
 // Pairs returns a map of alternating keys and values. RESP2 clients get a flat array.
 func Pairs(elems ...Value) Value { return Value{Kind: Map, Elems: elems} }
 

@@ -37,10 +37,8 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 	if reply.IsError() {
 		return reply
 	}
-	var groups, missing []resp.Value
-	for _, one := range snapshots {
-		groups = append(groups, one.reply)
-	}
+	groups := resp.ListOf(snapshots, func(s snapshot) resp.Value { return s.reply })
+	var missing []resp.Value
 	for _, name := range cut.owners {
 		if cut.down[name] {
 			missing = append(missing, resp.Fields("group", name, "keys", resp.Strs(describeKeys(s, name)...)))
@@ -54,7 +52,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 	if !c.mayCall(client, "acl", "list") {
 		users, warnings = nil, append(warnings, fmt.Sprintf("the backup has no users, because user %q lacked the permission +acl|list", client.User()))
 	}
-	return resp.Fields("groups", resp.List(groups...), "missing", resp.List(missing...), "token", token, "origin", origin(s),
+	return resp.Fields("groups", groups, "missing", resp.List(missing...), "token", token, "origin", origin(s),
 		"users", mapReply(users), "settings", mapReply(settings.Stored(s.Settings)), "warnings", resp.Strs(warnings...))
 }
 

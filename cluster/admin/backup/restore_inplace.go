@@ -198,11 +198,8 @@ func (c *Commands) step(change func(settings map[string]string, id string) error
 
 // regionsOf implements PHONON.RESTORE REGIONS key [key ...].
 func (c *Commands) regionsOf(args [][]byte) resp.Value {
-	table, regions := c.Table.Load(), make([]resp.Value, len(args)-2)
-	for i, key := range args[2:] {
-		regions[i] = resp.Str(table.Region(key))
-	}
-	return resp.List(regions...)
+	table := c.Table.Load()
+	return resp.ListOf(args[2:], func(key []byte) resp.Value { return resp.Str(table.Region(key)) })
 }
 
 // The phononctl of release 0.2.1 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
