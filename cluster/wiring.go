@@ -64,7 +64,7 @@ func (n *Node) wirePeers() {
 			return g, ok
 		},
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.ports.mux.DialNode(ctx, node, transport.Link, "", 0)
+			return n.ports.mux.DialNode(ctx, node, transport.Link, "")
 		},
 		OnRecovery: func(text []byte) {
 			if n.state.Load() != nil { // otherwise the node has not joined yet, and gets the metadata in a hello

@@ -142,7 +142,7 @@ func TestClusterTLSConnectsTwoNodes(t *testing.T) {
 		called <- peer.From
 		c.Close()
 	}()
-	c, err := n1.Dial(t.Context(), n2.Addr().String(), "n2", transport.Hello, "", 0)
+	c, err := n1.Dial(t.Context(), n2.Addr().String(), "n2", transport.Hello, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,7 @@ func readHello(r io.Reader) (h hello, err error) {
 func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	c, err := m.Mux.Dial(ctx, addr, "", transport.Hello, "", 0)
+	c, err := m.Mux.Dial(ctx, addr, "", transport.Hello, "")
 	if err != nil {
 		return hello{}, err
 	}

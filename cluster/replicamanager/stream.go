@@ -57,7 +57,7 @@ func (s *stream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn,
 	if err := s.verify(ctx, placement.ReplicaNode(string(node))); err != nil {
 		return nil, err
 	}
-	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, s.group, 0)
+	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, s.group)
 	if err != nil {
 		return nil, err
 	}

@@ -18,10 +18,10 @@ var ErrNoAddress = errors.New("transport: node address unknown")
 func (m *Mux) Plain() bool { return m.tlsConfigs.Load() == nil }
 
 // DialNode is [Mux.Dial] with the last known address of a node. For Raft, node is the name of a replica.
-func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string, epoch uint64) (net.Conn, error) {
+func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string) (net.Conn, error) {
 	id := placement.ReplicaNode(node)
 	if addr, ok := m.resolve(id); ok {
-		return m.dial(ctx, m.link(id), addr, node, s, group, epoch)
+		return m.dial(ctx, m.link(id), addr, node, s, group)
 	}
 	return nil, fmt.Errorf("dial %s: %w", node, ErrNoAddress)
 }
@@ -33,21 +33,21 @@ func (m *Mux) resolve(node string) (addr string, ok bool) {
 	return m.cfg.Resolve(node)
 }
 
-// Dial connects to service s on node to at addr. group and epoch apply to per-group services. For Hello, to may
+// Dial connects to service s on node to at addr. group applies to per-group services. For Hello, to may
 // be empty, which matches any node. If addr is that of a member whose link has failed, the connection is relayed.
 //
 // Dial returns once the peer has accepted the connection. If the peer rejects it, the error is a *RejectedError;
 // after any other error, the peer may or may not be up. Either way, nothing was sent to the service.
 //
 // The caller should close the connection; otherwise it is closed with the Mux, or when its path fails.
-func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string, epoch uint64) (net.Conn, error) {
-	return m.dial(ctx, m.linkAt(addr), addr, to, s, group, epoch)
+func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string) (net.Conn, error) {
+	return m.dial(ctx, m.linkAt(addr), addr, to, s, group)
 }
 
 // dial implements Dial. l is nil if addr is not a member's.
-func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, group string, epoch uint64) (net.Conn, error) {
+func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, group string) (net.Conn, error) {
 	p := m.preamble(s, to)
-	p.Group, p.Epoch = group, epoch
+	p.Group = group
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -64,10 +64,6 @@ func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, gro
 		c, err = l.dial(ctx, true, func(ctx context.Context, f *flow) (*conn, error) { return m.connect(ctx, addr, l.peer, f, p) })
 	}
 	if err != nil {
-		var rejection *RejectedError
-		if errors.As(err, &rejection) && rejection.Epoch > epoch {
-			m.higherEpoch(group, rejection.Epoch)
-		}
 		return nil, m.dialError(to, addr, err)
 	}
 	return c, nil

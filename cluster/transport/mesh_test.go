@@ -117,7 +117,7 @@ func (m *mesh) serveEcho(ln net.Listener) {
 }
 
 func (m *mesh) dial() (net.Conn, error) {
-	return m.mux["a"].DialNode(m.t.Context(), "b", transport.Link, "", 0)
+	return m.mux["a"].DialNode(m.t.Context(), "b", transport.Link, "")
 }
 
 // link returns what a reports about its link to b.

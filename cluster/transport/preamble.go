@@ -54,7 +54,7 @@ func (s Service) String() string {
 type Preamble struct {
 	Service Service
 	Cluster identity.ClusterID
-	Epoch   uint64 // the group's epoch (raised by a recovery) as known to the dialler
+	Epoch   uint64 // reserved: nodes send 0, and ignore it
 	Group   string // the Raft group, or for Relay the node to connect to; otherwise empty
 	From    string // the dialler's node id
 	Region  string // the dialler's region

@@ -35,7 +35,7 @@ func (s stream) Accept() (net.Conn, error) {
 func (s stream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, "us", 0)
+	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, "us")
 	if err != nil {
 		return nil, err
 	}

@@ -26,8 +26,7 @@ var (
 	ErrIdentity = errors.New("identity does not match the certificate")
 	// ErrUnknownService is returned if the peer has not registered the service or group, or not yet.
 	ErrUnknownService = errors.New("unknown service or group")
-	// ErrStaleEpoch is returned if the peer has a newer epoch of the group. The dialler must stop acting for
-	// the group.
+	// ErrStaleEpoch has a code on the wire, but no node sends it.
 	ErrStaleEpoch = errors.New("stale epoch")
 	// ErrBusy is returned if the dialler has reached the peer's Limits.PerPeer.
 	ErrBusy = errors.New("too many connections")

@@ -15,14 +15,13 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
+func TestHandshakeChecksClusterNodeAndService(t *testing.T) {
 	type dial struct {
 		to      string
 		service transport.Service
 		group   string
-		epoch   uint64
 	}
-	good := dial{"b", transport.Raft, "us", 7}
+	good := dial{"b", transport.Raft, "us"}
 	for name, test := range map[string]struct {
 		caller func(*transport.Config) // configures node a, which dials
 		callee func(*transport.Config) // configures node b, which accepts
@@ -30,33 +29,26 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 		want   error // expected dial error; nil if node b accepts
 	}{
 		"nothing wrong":                {dial: good},
-		"newer epoch":                  {dial: dial{"b", transport.Raft, "us", 9}},
 		"wrong cluster":                {caller: func(c *transport.Config) { c.Self.Cluster[0]++ }, dial: good, want: transport.ErrWrongCluster},
 		"caller has no cluster":        {caller: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
 		"callee has no cluster":        {callee: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
 		"neither has a cluster":        {caller: noCluster, callee: noCluster, dial: good, want: transport.ErrWrongCluster},
-		"hello, caller has no cluster": {caller: noCluster, dial: dial{"", transport.Hello, "", 0}},
-		"hello, callee has no cluster": {callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
-		"hello, neither has a cluster": {caller: noCluster, callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
+		"hello, caller has no cluster": {caller: noCluster, dial: dial{"", transport.Hello, ""}},
+		"hello, callee has no cluster": {callee: noCluster, dial: dial{"b", transport.Hello, ""}},
+		"hello, neither has a cluster": {caller: noCluster, callee: noCluster, dial: dial{"b", transport.Hello, ""}},
 		"hello, wrong cluster": {caller: func(c *transport.Config) { c.Self.Cluster[0]++ },
-			dial: dial{"", transport.Hello, "", 0}, want: transport.ErrWrongCluster},
-		"wrong node":        {dial: dial{"c", transport.Raft, "us", 7}, want: transport.ErrWrongNode},
-		"hello, wrong node": {dial: dial{"c", transport.Hello, "", 0}, want: transport.ErrWrongNode},
-		"unknown group":     {dial: dial{"b", transport.Raft, "eu", 7}, want: transport.ErrUnknownService},
-		"unknown service":   {dial: dial{"b", transport.Link, "us", 7}, want: transport.ErrUnknownService},
-		"stale epoch":       {dial: dial{"b", transport.Raft, "us", 6}, want: transport.ErrStaleEpoch},
+			dial: dial{"", transport.Hello, ""}, want: transport.ErrWrongCluster},
+		"wrong node":        {dial: dial{"c", transport.Raft, "us"}, want: transport.ErrWrongNode},
+		"hello, wrong node": {dial: dial{"c", transport.Hello, ""}, want: transport.ErrWrongNode},
+		"unknown group":     {dial: dial{"b", transport.Raft, "eu"}, want: transport.ErrUnknownService},
+		"unknown service":   {dial: dial{"b", transport.Link, "us"}, want: transport.ErrUnknownService},
 		"per-peer limit":    {callee: func(c *transport.Config) { c.Limits.PerPeer = -1 }, dial: good, want: transport.ErrBusy},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := simnet.New()
 				a := start(t, n, "a", test.caller)
-				b := start(t, n, "b", func(c *transport.Config) {
-					c.EpochOf = func(group string) (uint64, bool) { return 7, group == "us" }
-					if test.callee != nil {
-						test.callee(c)
-					}
-				})
+				b := start(t, n, "b", test.callee)
 				var reached bool // whether the connection reached a service
 				var services sync.WaitGroup
 				for _, ln := range []net.Listener{b.Handle(transport.Raft, "us"), b.Handle(transport.Hello, "")} {
@@ -71,7 +63,7 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 						}
 					})
 				}
-				c, err := a.Dial(t.Context(), "b:7379", test.dial.to, test.dial.service, test.dial.group, test.dial.epoch)
+				c, err := a.Dial(t.Context(), "b:7379", test.dial.to, test.dial.service, test.dial.group)
 				if c != nil {
 					defer c.Close()
 				}
@@ -137,7 +129,7 @@ func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 			slow = append(slow, c)
 		}
 		synctest.Wait()
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); err == nil {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); err == nil {
 			t.Fatal("dial succeeded although the handshake limit was reached")
 		}
 		begin := time.Now()
@@ -149,7 +141,7 @@ func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 		if took := time.Since(begin); took != 5*time.Second {
 			t.Fatalf("stalled handshake was closed after %v, want 5s", took)
 		}
-		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+		c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,18 +158,18 @@ func TestPerNodeConnectionLimitCountsOnlyOpenConnections(t *testing.T) {
 		go echo(b.Handle(transport.Link, ""))
 		var open []net.Conn
 		for range 2 {
-			c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+			c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 			if err != nil {
 				t.Fatal(err)
 			}
 			open = append(open, c)
 		}
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrBusy) {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); !errors.Is(err, transport.ErrBusy) {
 			t.Fatal(err)
 		}
 		open[0].Close()
 		synctest.Wait()
-		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+		c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func TestUploadThatMakesProgressIsNotClosed(t *testing.T) {
 				_, err = io.ReadFull(c, buf)
 			}
 		}()
-		c, err := m.mux["a"].DialNode(t.Context(), "b", transport.Raft, "g", 0)
+		c, err := m.mux["a"].DialNode(t.Context(), "b", transport.Raft, "g")
 		if err != nil {
 			t.Fatal(err)
 		}

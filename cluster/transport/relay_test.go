@@ -30,7 +30,7 @@ func TestFailedLinkIsRelayedByTheFastestNode(t *testing.T) {
 				if l, _ := m.link(); l.DropsLarge || l.For < time.Minute || k.broken.Load() != 1 {
 					t.Errorf("link = %+v, with %d broken connections", l, k.broken.Load())
 				}
-				c, err := m.mux["a"].Dial(t.Context(), "b:7379", "", transport.Hello, "", 0)
+				c, err := m.mux["a"].Dial(t.Context(), "b:7379", "", transport.Hello, "")
 				if !errors.Is(err, transport.ErrUnknownService) {
 					t.Errorf("a hello by address = %v, %v; want b's own rejection", c, err)
 				}

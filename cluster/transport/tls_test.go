@@ -99,7 +99,7 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 				dialler := start(t, n, "a", ca.node(t, strings.Fields(test.dialler)...))
 				acceptor := start(t, n, "b", ca.node(t, test.acceptor))
 				go echo(acceptor.Handle(transport.Raft, "us"))
-				c, err := dialler.DialNode(t.Context(), "b", transport.Raft, "us", 0)
+				c, err := dialler.DialNode(t.Context(), "b", transport.Raft, "us")
 				if !errors.Is(err, test.want) || err != nil && !errors.Is(err, transport.ErrIdentity) {
 					t.Fatalf("%v, want %v", err, test.want)
 				}
@@ -118,7 +118,7 @@ func TestHandshakeErrorNamesExpiredCA(t *testing.T) {
 		time.Sleep(time.Until(ca.cert.NotAfter) + time.Hour)
 		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a"))
 		start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
-		if _, err := a.DialNode(t.Context(), "b", transport.Raft, "us", 0); err == nil || !strings.Contains(err.Error(), "the CA certificate") {
+		if _, err := a.DialNode(t.Context(), "b", transport.Raft, "us"); err == nil || !strings.Contains(err.Error(), "the CA certificate") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -130,14 +130,14 @@ func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		a, b := start(t, n, "a", ca.node(t, "phonond://prod/us/a")), start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		go echo(b.HandleReplica("us", "b#7"))
-		c, err := a.DialNode(t.Context(), "b#7", transport.Raft, "us", 0)
+		c, err := a.DialNode(t.Context(), "b#7", transport.Raft, "us")
 		if err != nil {
 			t.Fatal(err)
 		}
 		check(t, c, "hi")
 		c.Close()
 		for _, other := range []string{"b", "b#6"} {
-			if _, err := a.DialNode(t.Context(), other, transport.Raft, "us", 0); !errors.Is(err, transport.ErrUnknownService) {
+			if _, err := a.DialNode(t.Context(), other, transport.Raft, "us"); !errors.Is(err, transport.ErrUnknownService) {
 				t.Errorf("%s: %v", other, err)
 			}
 		}
@@ -150,7 +150,7 @@ func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
 		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a", "phonond://prod/us/c"))
 		b := start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		b.Handle(transport.Link, "")
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrRefused) || !errors.Is(err, transport.ErrIdentity) {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); !errors.Is(err, transport.ErrRefused) || !errors.Is(err, transport.ErrIdentity) {
 			t.Fatal(err)
 		}
 	})
@@ -175,18 +175,18 @@ func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
 			c.Self.ClusterName, c.TLS = "prod", foreign.config(t, "phonond://prod/us/a")
 			c.TLS.RootCAs.AddCert(ca.cert)
 		})
-		if _, err := stranger.DialNode(t.Context(), "b", transport.Hello, "", 0); err == nil || errors.Is(err, transport.ErrRefused) {
+		if _, err := stranger.DialNode(t.Context(), "b", transport.Hello, ""); err == nil || errors.Is(err, transport.ErrRefused) {
 			t.Errorf("dial with an untrusted client certificate = %v, want a TLS error", err)
 		}
 		// This node does not trust b's CA.
 		wary := start(t, n, "c", foreign.node(t, "phonond://prod/us/c"))
 		var unknown x509.UnknownAuthorityError
-		if _, err := wary.DialNode(t.Context(), "b", transport.Hello, "", 0); !errors.As(err, &unknown) {
+		if _, err := wary.DialNode(t.Context(), "b", transport.Hello, ""); !errors.As(err, &unknown) {
 			t.Errorf("dial to an untrusted server = %v, want UnknownAuthorityError", err)
 		}
 		// Finally, a node without TLS, and TLS clients with no certificate or an old protocol version.
 		plain := start(t, n, "d", nil)
-		if _, err := plain.DialNode(t.Context(), "b", transport.Hello, "", 0); err == nil {
+		if _, err := plain.DialNode(t.Context(), "b", transport.Hello, ""); err == nil {
 			t.Error("a plain connection got through")
 		}
 		for name, config := range map[string]*tls.Config{

@@ -1,6 +1,6 @@
 // Package transport multiplexes all node-to-node connections onto one port: Raft traffic, forwarded commands,
 // and the bootstrap messages of nodes without a cluster. Each connection starts with mutual TLS and a preamble
-// that names both nodes, the cluster, the service, the group and its epoch. On a mismatch, the acceptor rejects
+// that names both nodes, the cluster, the service and the group. On a mismatch, the acceptor rejects
 // the connection before reading any service data, and the dialler gets the reason as an error.
 //
 // Each node has one [Mux], from which its Raft groups and peer connections get their listeners and connections.
@@ -70,12 +70,6 @@ type Config struct {
 	Log  *slog.Logger
 	// Resolve returns a node's address for DialNode.
 	Resolve func(node string) (addr string, ok bool)
-	// EpochOf returns this node's epoch of a group. If it is nil or returns false, every epoch is
-	// accepted.
-	EpochOf func(group string) (uint64, bool)
-	// OnHigherEpoch is called when a preamble or rejection shows that a peer has a newer epoch of a group. It
-	// is called concurrently and blocks the handshake. It may be nil.
-	OnHigherEpoch func(group string, epoch uint64)
 	// Trust is called before a Raft connection is accepted, and may make an RPC to the peer. If it returns an
 	// error, the connection is rejected and the peer redials. It may be nil.
 	Trust func(ctx context.Context, node string) error
@@ -372,17 +366,6 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 			return nil, reject(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v", self.Node, p.From, err)
 		}
 	}
-	if m.cfg.EpochOf != nil {
-		epoch, known := m.cfg.EpochOf(p.Group)
-		if known && p.Epoch < epoch {
-			r := reject(ErrStaleEpoch, "group %s is in epoch %d, not %d", p.Group, epoch, p.Epoch)
-			r.Epoch = epoch
-			return nil, r
-		}
-		if known && p.Epoch > epoch {
-			m.higherEpoch(p.Group, p.Epoch)
-		}
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.peers[p.From] >= m.limits.PerPeer {
@@ -391,10 +374,4 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 	m.peers[p.From]++
 	c.counted = true
 	return l, nil
-}
-
-func (m *Mux) higherEpoch(group string, epoch uint64) {
-	if m.cfg.OnHigherEpoch != nil {
-		m.cfg.OnHigherEpoch(group, epoch)
-	}
 }

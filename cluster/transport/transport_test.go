@@ -91,8 +91,8 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 				fmt.Fprintf(c, "%v %s %v: %s in %s, epoch %d\n", call.service, call.group, ok, p.From, p.Region, p.Epoch)
 			}()
 		}
-		for i, call := range calls {
-			c, err := a.DialNode(t.Context(), "b", call.service, call.group, uint64(i))
+		for _, call := range calls {
+			c, err := a.DialNode(t.Context(), "b", call.service, call.group)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -100,36 +100,11 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 				t.Error("Peer returned a preamble for a dialled connection")
 			}
 			got, err := io.ReadAll(c)
-			want := fmt.Sprintf("%v %s true: a in us, epoch %d\n", call.service, call.group, i)
+			want := fmt.Sprintf("%v %s true: a in us, epoch 0\n", call.service, call.group)
 			if string(got) != want || err != nil {
 				t.Errorf("%q, %v; want %q", got, err, want)
 			}
 			c.Close()
-		}
-	})
-}
-
-func TestHandshakeReportsHigherEpochToEitherSide(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New()
-		heard := make(map[string]uint64) // the higher epoch reported to OnHigherEpoch, by node
-		epoch := map[string]uint64{"a": 3, "b": 3}
-		at := func(node string) func(*transport.Config) {
-			return func(c *transport.Config) {
-				c.EpochOf = func(string) (uint64, bool) { return epoch[node], true }
-				c.OnHigherEpoch = func(_ string, e uint64) { heard[node] = e }
-			}
-		}
-		a, b := start(t, n, "a", at("a")), start(t, n, "b", at("b"))
-		go echo(b.Handle(transport.Raft, "us"))
-		for _, epoch := range []uint64{3, 2, 5} {
-			if c, err := a.DialNode(t.Context(), "b", transport.Raft, "us", epoch); err == nil {
-				check(t, c, "hi")
-				c.Close()
-			}
-		}
-		if heard["b"] != 5 || heard["a"] != 3 {
-			t.Fatalf("OnHigherEpoch calls = %v, want a:3 b:5", heard)
 		}
 	})
 }
@@ -139,11 +114,11 @@ func TestMuxAcceptsConnectionsAfterSetCluster(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", noCluster)
 		go echo(b.Handle(transport.Link, ""))
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrWrongCluster) {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); !errors.Is(err, transport.ErrWrongCluster) {
 			t.Fatal(err)
 		}
 		b.SetCluster(cluster)
-		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+		c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,15 +132,15 @@ func TestDialFailsForUnknownUnreachableOrSilentNode(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		b.Handle(transport.Link, "")
-		if _, err := a.DialNode(t.Context(), "nobody", transport.Link, "", 0); !errors.Is(err, transport.ErrNoAddress) {
+		if _, err := a.DialNode(t.Context(), "nobody", transport.Link, ""); !errors.Is(err, transport.ErrNoAddress) {
 			t.Errorf("dial to an unknown node = %v, want ErrNoAddress", err)
 		}
-		if _, err := a.Dial(t.Context(), "b:7379", "", transport.Link, "", 0); err == nil || errors.Is(err, transport.ErrRefused) {
+		if _, err := a.Dial(t.Context(), "b:7379", "", transport.Link, ""); err == nil || errors.Is(err, transport.ErrRefused) {
 			t.Errorf("dial without a node id = %v, want a local error", err)
 		}
 		n.Cut("a", "b")
 		begin := time.Now()
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != 10*time.Second {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != 10*time.Second {
 			t.Errorf("dial across a partition = %v after %v, want a timeout after 10s", err, time.Since(begin))
 		}
 		n.HealAll()
@@ -173,11 +148,11 @@ func TestDialFailsForUnknownUnreachableOrSilentNode(t *testing.T) {
 		n.Delay("b", "a", time.Hour)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 		defer cancel()
-		if _, err := a.DialNode(ctx, "b", transport.Link, "", 0); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := a.DialNode(ctx, "b", transport.Link, ""); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("dial to a silent node = %v, want a timeout", err)
 		}
 		a.Close()
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrClosed) || !errors.Is(err, net.ErrClosed) {
+		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); !errors.Is(err, transport.ErrClosed) || !errors.Is(err, net.ErrClosed) {
 			t.Errorf("dial on a closed mux = %v, want ErrClosed", err)
 		}
 	})
@@ -188,7 +163,7 @@ func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		b.Handle(transport.Link, "") // register a listener that never calls Accept
-		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+		c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -209,7 +184,7 @@ func TestMuxCloseClosesAllConnectionsAndListeners(t *testing.T) {
 		go echo(taken)
 		for _, call := range []transport.Service{transport.Link, transport.Raft} {
 			group := map[transport.Service]string{transport.Raft: "us"}[call]
-			c, err := a.DialNode(t.Context(), "b", call, group, 0)
+			c, err := a.DialNode(t.Context(), "b", call, group)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -248,7 +223,7 @@ func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
 		for range 2 { // the second pass reopens the closed group
 			ln := b.Handle(transport.Raft, "us")
 			go echo(ln)
-			c, err := a.DialNode(t.Context(), "b", transport.Raft, "us", 0)
+			c, err := a.DialNode(t.Context(), "b", transport.Raft, "us")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -258,7 +233,7 @@ func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
 				t.Fatal("the connection outlived its listener")
 			}
 			c.Close()
-			if _, err := a.DialNode(t.Context(), "b", transport.Raft, "us", 0); !errors.Is(err, transport.ErrUnknownService) {
+			if _, err := a.DialNode(t.Context(), "b", transport.Raft, "us"); !errors.Is(err, transport.ErrUnknownService) {
 				t.Fatal(err)
 			}
 		}
@@ -272,7 +247,7 @@ func TestAcceptLoopBacksOffAfterErrors(t *testing.T) {
 		b := start(t, n, "b", func(c *transport.Config) { c.Network = failing{c.Network, 4} })
 		go echo(b.Handle(transport.Link, ""))
 		begin := time.Now()
-		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
+		c, err := a.DialNode(t.Context(), "b", transport.Link, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -323,7 +298,7 @@ func TestMuxServesConcurrentDialsOverTCP(t *testing.T) {
 	for i := range 40 {
 		callers.Go(func() {
 			group := []string{"us", "eu"}[i%2]
-			c, err := a.DialNode(context.Background(), "b", transport.Raft, group, 0)
+			c, err := a.DialNode(context.Background(), "b", transport.Raft, group)
 			if err != nil {
 				t.Error(err)
 				return
