@@ -50,8 +50,7 @@ func (n *Node) respConfig() redisproto.Config {
 			if !n.isRunning() {
 				return metadata.ErrStarting
 			}
-			_, err := n.state.Share(ctx, name, value)
-			return err
+			return n.state.Share(ctx, name, value)
 		},
 	}.Settings()
 	rc.FilterLocks = fsm.FilterLocks

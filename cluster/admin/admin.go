@@ -152,7 +152,7 @@ func (c *Commands) Handlers() map[string]rpc.Handler {
 // set returns a command handler that stores a cluster-wide setting.
 func (c *Commands) set(name, value string) func([][]byte) resp.Value {
 	return func([][]byte) resp.Value {
-		if _, err := c.State.Share(c.Peers.Ctx, name, value); err != nil {
+		if err := c.State.Share(c.Peers.Ctx, name, value); err != nil {
 			return route.ErrorReply(err)
 		}
 		return resp.OK

@@ -33,12 +33,11 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	}
 	err := check()
 	if err == nil {
-		_, err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
+		err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
 	}
 	if err == nil {
 		if err = check(); err != nil { // the upgrade finished concurrently: clear the hold just set, or it would block the next upgrade
-			_, undone := c.State.Share(ctx, metadata.UpgradeHeldSetting, "")
-			err = errors.Join(err, undone)
+			err = errors.Join(err, c.State.Share(ctx, metadata.UpgradeHeldSetting, ""))
 		}
 	}
 	if err != nil {
@@ -55,7 +54,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
 	if c.State.Load().Settings[metadata.UpgradeHeldSetting] != "" {
-		if _, err := c.State.Share(ctx, metadata.UpgradeHeldSetting, ""); err != nil {
+		if err := c.State.Share(ctx, metadata.UpgradeHeldSetting, ""); err != nil {
 			return resp.Err("ERR " + resp.OneLine(err.Error()))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 
@@ -112,10 +113,7 @@ func (b *AddressBook) All() []Member {
 }
 
 func (b *AddressBook) sorted() []Member {
-	all := make([]Member, 0, len(b.members))
-	for _, m := range b.members {
-		all = append(all, m)
-	}
+	all := slices.AppendSeq([]Member{}, maps.Values(b.members)) // not nil, which would be saved as null
 	slices.SortFunc(all, func(x, y Member) int { return cmp.Compare(x.ID, y.ID) })
 	return all
 }

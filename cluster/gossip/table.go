@@ -201,10 +201,3 @@ func (*table) NotifyMsg([]byte)                {}
 func (*table) GetBroadcasts(int, int) [][]byte { return nil }
 func (*table) LocalState(bool) []byte          { return nil }
 func (*table) MergeRemoteState([]byte, bool)   {}
-
-var (
-	_ memberlist.Delegate         = (*table)(nil)
-	_ memberlist.EventDelegate    = (*table)(nil)
-	_ memberlist.AliveDelegate    = (*table)(nil)
-	_ memberlist.ConflictDelegate = (*table)(nil)
-)

@@ -54,7 +54,7 @@ func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(a
 // clusterInfo implements CLUSTER INFO.
 func (c *Commands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
-		return fieldLines(c.infoCluster())
+		return verbatim(Lines(c.infoCluster()))
 	}
 	var ok, size, nodes int
 	var currentEpoch, myEpoch uint64
@@ -73,11 +73,11 @@ func (c *Commands) clusterInfo([][]byte) resp.Value {
 	if ok < assigned {
 		state = "fail"
 	}
-	return fieldLines([]redisproto.Field{
+	return verbatim(Lines([]redisproto.Field{
 		field("cluster_enabled", 1), field("cluster_state", state), field("cluster_slots_assigned", assigned), field("cluster_slots_ok", ok),
 		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", nodes),
 		field("cluster_size", size), field("cluster_current_epoch", currentEpoch), field("cluster_my_epoch", myEpoch),
-	})
+	}))
 }
 
 func countSlots(ranges []system.Slots) (count int) {
@@ -87,14 +87,16 @@ func countSlots(ranges []system.Slots) (count int) {
 	return count
 }
 
-// fieldLines formats fields as INFO does, one per line.
-func fieldLines(fields []redisproto.Field) resp.Value {
+// Lines formats fields as INFO does, one per line.
+func Lines(fields []redisproto.Field) string {
 	var b strings.Builder
 	for _, f := range fields {
 		fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
 	}
-	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+	return b.String()
 }
+
+func verbatim(text string) resp.Value { return resp.Value{Kind: resp.Verbatim, Str: text} }
 
 // clusterNodes implements CLUSTER NODES.
 func (c *Commands) clusterNodes([][]byte) resp.Value {
@@ -121,7 +123,7 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 			fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", RedisID(n.ID), n.RESPAddr, bus, flags, master, s.epoch, link, slots)
 		}
 	}
-	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+	return verbatim(b.String())
 }
 
 // clusterSlots implements CLUSTER SLOTS. Like Redis, it omits failed replicas, and slots that no node serves.

@@ -71,11 +71,9 @@ func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
 		if s.name == "replication" {
 			fields = append(roleFields(client), fields...)
 		}
-		for _, f := range fields {
-			fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
-		}
+		b.WriteString(Lines(fields))
 	}
-	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
+	return verbatim(b.String())
 }
 
 func field[T int | int64 | uint64 | string](name string, v T) redisproto.Field {

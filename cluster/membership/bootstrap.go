@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -171,11 +172,7 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 	if _, ok := nodes[m.Self().ID]; !ok {
 		return nil, fmt.Errorf("%w: none of the configured regions lists this node, whose address is %s", errRejected, m.Self().ClusterAddr)
 	}
-	list := make([]system.Node, 0, len(nodes))
-	for _, node := range nodes {
-		list = append(list, node)
-	}
-	slices.SortFunc(list, func(a, b system.Node) int { return cmp.Compare(a.ID, b.ID) })
+	list := slices.SortedFunc(maps.Values(nodes), func(a, b system.Node) int { return cmp.Compare(a.ID, b.ID) })
 	if list[0].ID != m.Self().ID {
 		return nil, nil // another node bootstraps the cluster; a later handshake will fetch its bootstrap record
 	}

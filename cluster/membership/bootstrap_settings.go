@@ -42,7 +42,7 @@ func (m *Membership) bootstrapSettings() map[string]string {
 	return map[string]string{
 		"cluster.name":      c.Cluster.Name,
 		"regions":           fmt.Sprint(c.Regions),
-		"witness_regions":   cmp.Or(strings.Join(slices.Sorted(slices.Values(c.WitnessRegions)), ", "), "nothing"),
+		"witness_regions":   cmp.Or(sorted(c.WitnessRegions), "nothing"),
 		"survival_goal":     c.SurvivalGoal,
 		"default_placement": string(cmp.Or(c.DefaultPlacement, config.PlacementPrimary)),
 		"placement_rules":   cmp.Or(c.PlacementRules.Sorted().String(), "nothing"),

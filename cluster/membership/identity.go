@@ -123,7 +123,7 @@ func readJSON(path string, v any) error {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return fmt.Errorf("%s is damaged (%w): %s", path, err, storage.DamageAdvice)
+		return storage.Damaged(path, err)
 	}
 	return nil
 }

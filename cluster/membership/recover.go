@@ -126,12 +126,7 @@ func (m *Membership) Recover(name, from string) error {
 	if best.Replica != from {
 		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was just recovered: run the command again", best.Replica, best.Node, from)
 	}
-	up := []string{}
-	for _, node := range m.State.Load().Nodes {
-		if !slices.Contains(unreachable, node.ID) {
-			up = append(up, node.ID)
-		}
-	}
+	up := slices.DeleteFunc(m.State.Load().NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
 	return m.recoverFrom(name, best, up)
 }
 

@@ -143,14 +143,13 @@ func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err 
 	return uint64(replies[0].Int), nil
 }
 
-// Share stores a cluster-wide setting and waits until every reachable node has applied it. It returns the nodes
-// that have not confirmed.
-func (s *State) Share(ctx context.Context, name, value string) (missing []string, err error) {
+// Share stores a cluster-wide setting and waits until every reachable node has applied it.
+func (s *State) Share(ctx context.Context, name, value string) error {
 	epoch, err := s.Set(ctx, name, value)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		s.AwaitAll(ctx, epoch)
 	}
-	return s.AwaitAll(ctx, epoch), nil
+	return err
 }
 
 // NoGroup returns the error reply for an unknown group name.

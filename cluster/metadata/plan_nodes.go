@@ -150,11 +150,7 @@ func RemoveNode(s *system.State, id string, mirrors HasMirror) error {
 }
 
 func unknown(s *system.State, id string) error {
-	var ids []string
-	for _, n := range s.Nodes {
-		ids = append(ids, n.ID)
-	}
-	return reject("there is no node %q; the nodes are %s", id, strings.Join(ids, ", "))
+	return reject("there is no node %q; the nodes are %s", id, strings.Join(s.NodeIDs(), ", "))
 }
 
 // revoke records that a node's member identity must never be used again.
@@ -271,11 +267,7 @@ func PlacementNodes(nodes []system.Node, witnesses []string, mirrors HasMirror) 
 // nodes are dead.
 func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []string) {
 	old := ResilienceWarnings(before, mirrors)
-	for _, w := range ResilienceWarnings(after, mirrors) {
-		if !slices.Contains(old, w) {
-			list = append(list, w)
-		}
-	}
+	list = slices.DeleteFunc(ResilienceWarnings(after, mirrors), func(w string) bool { return slices.Contains(old, w) })
 	return append(list, lostWithDead(before, after)...)
 }
 

@@ -3,6 +3,7 @@ package metadata
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"phonond/fsm/system"
@@ -50,13 +51,8 @@ func (l FeatureLevels) Supported(s *system.State, lost string) int {
 }
 
 // Behind returns the nodes that have not confirmed support for this release's highest feature level.
-func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
-	for _, node := range s.Nodes {
-		if l[node.ID] < system.Features {
-			nodes = append(nodes, node.ID)
-		}
-	}
-	return nodes
+func (l FeatureLevels) Behind(s *system.State) []string {
+	return slices.DeleteFunc(s.NodeIDs(), func(id string) bool { return l[id] >= system.Features })
 }
 
 // CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.

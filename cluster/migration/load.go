@@ -95,7 +95,7 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 		if !l.m.from.IsLeader() { // the new leader sends the keys again
 			return requests, errDeposed
 		}
-		reply, err := l.m.send(l.to, fsm.DataCommands().Call(slices.Concat(args, []string{string(block)}, version)...))
+		reply, err := l.m.send(l.to, slices.Concat(args, []string{string(block)}, version)...)
 		if err != nil {
 			return requests, err
 		}

@@ -138,7 +138,7 @@ const minCommandTime = time.Millisecond
 // probe runs a command that carries no data, which measures the round trip to a group.
 func (m *migration) probe(name string, args ...string) (resp.Value, error) {
 	began := time.Now()
-	reply, err := m.send(name, fsm.DataCommands().Call(args...))
+	reply, err := m.send(name, args...)
 	if err == nil {
 		m.trips.note(name, time.Since(began))
 	}
@@ -154,11 +154,16 @@ func (m *migration) others() []string {
 }
 
 // progress returns the source group's progress in this migration.
-func (m *migration) progress() (s fsm.MigrationState) {
-	m.from.View(func(machine fsm.State) { s = machine.Migration() })
-	if s.Number != m.move {
-		return fsm.MigrationState{}
+func (m *migration) progress() fsm.MigrationState {
+	if s := m.latest(); s.Number == m.move {
+		return s
 	}
+	return fsm.MigrationState{}
+}
+
+// latest returns the source group's progress in its latest migration, which may be another one.
+func (m *migration) latest() (s fsm.MigrationState) {
+	m.from.View(func(machine fsm.State) { s = machine.Migration() })
 	return s
 }
 

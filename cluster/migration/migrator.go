@@ -22,7 +22,6 @@ import (
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
@@ -137,14 +136,14 @@ const stepTimeout = 30 * time.Second
 
 // exec runs a command in a group, and treats an error reply as an error.
 func (m *Migrator) exec(name string, args ...string) error {
-	_, err := m.send(name, fsm.DataCommands().Call(args...))
+	_, err := m.send(name, args...)
 	return err
 }
 
-func (m *Migrator) send(name string, c command.Call) (resp.Value, error) {
+func (m *Migrator) send(name string, args ...string) (resp.Value, error) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
 	defer cancel()
-	replies, err := m.Router().Run(ctx, name, []command.Call{c})
+	replies, err := m.Router().Run(ctx, name, fsm.Call(args...))
 	switch {
 	case err != nil:
 		return resp.Value{}, err // the error already names the group

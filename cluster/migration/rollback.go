@@ -1,7 +1,6 @@
 package migration
 
 import (
-	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -22,7 +21,7 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 	moved := map[string]map[string]int{}
 	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), encodePlan(s)}
 	err = forEach(table.Owners(s.RegionNames()), func(to string) error {
-		opened, err := m.send(to, fsm.DataCommands().Call(call...))
+		opened, err := m.send(to, call...)
 		mu.Lock()
 		defer mu.Unlock()
 		for pair := range slices.Chunk(opened.Elems, 2) {
@@ -41,9 +40,7 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 // destination has taken over. It deletes its copies of the others; otherwise a key deleted in the destination
 // would reappear after the rollback.
 func (m *migration) resolveHalted(r *system.Rollback) error {
-	var at fsm.MigrationState
-	m.from.View(func(machine fsm.State) { at = machine.Migration() })
-	if at.Number < m.move {
+	if at := m.latest(); at.Number < m.move {
 		opened := map[string]int64{}
 		for to, slot := range r.Moved[m.from.Name()] {
 			if slot > at.Cleared {
@@ -57,17 +54,14 @@ func (m *migration) resolveHalted(r *system.Rollback) error {
 
 // resolve gives the group the final placement, and deletes the keys that it stores but does not own.
 func (m *migration) resolve() error {
-	var at fsm.MigrationState
-	m.from.View(func(machine fsm.State) { at = machine.Migration() })
-	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
+	if at := m.latest(); at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
 		return nil
 	}
 	if err := m.exec(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
 		return err
 	}
-	m.from.View(func(machine fsm.State) { at = machine.Migration() })
-	if at.Number != m.move || at.Text != m.text {
-		return errors.New("this node lost leadership of the source group")
+	if at := m.latest(); at.Number != m.move || at.Text != m.text {
+		return errDeposed
 	}
 	for {
 		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), 0

@@ -241,7 +241,7 @@ func violatedRule(p Placement, nodes []Node, regions []string) string {
 		if stops := p.StopsWithout(n.ID); len(nodes) >= 3 && len(stops) > 0 {
 			return fmt.Sprintf("without node %s these stop: %v", n.ID, stops)
 		}
-		if stops := p.StopsWithoutRegion(n.Region); p.Goal == GoalRegion && len(stops) > 0 {
+		if stops := p.StopsWithout(p.nodesIn(n.Region)...); p.Goal == GoalRegion && len(stops) > 0 {
 			return fmt.Sprintf("without region %s these stop: %v", n.Region, stops)
 		}
 	}

@@ -25,16 +25,12 @@ const MaxRules = 256
 
 // Slots gives each region one range of slots, in the given order. The sizes of the ranges differ by at
 // most one. Without regions it returns nil.
-func Slots(regions []string) []Range {
-	ranges := make([]Range, 0, len(regions))
+func Slots(regions []string) (ranges []Range) {
 	for i, r := range regions {
 		first, end := i*SlotCount/len(regions), (i+1)*SlotCount/len(regions)
 		if first < end {
 			ranges = append(ranges, Range{First: uint16(first), Last: uint16(end - 1), Region: r})
 		}
-	}
-	if len(ranges) == 0 {
-		return nil
 	}
 	return ranges
 }

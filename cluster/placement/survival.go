@@ -24,11 +24,6 @@ func (p Placement) StopsWithout(away ...string) []string {
 	return stopped
 }
 
-// StopsWithoutRegion is [Placement.StopsWithout] for all nodes of a region.
-func (p Placement) StopsWithoutRegion(region string) []string {
-	return p.StopsWithout(p.nodesIn(region)...)
-}
-
 func (p Placement) nodesIn(region string) []string {
 	var ids []string
 	for _, n := range p.nodes {
@@ -42,7 +37,7 @@ func (p Placement) nodesIn(region string) []string {
 // Warnings describes, for operators, the failures that this cluster does not survive although users may expect
 // it to. There are none if any one node may fail, there are several regions, every region has nodes, and every
 // region with a mirror has two replicas of each group. Under GoalNode, not surviving the loss of a region is
-// expected: see [Placement.StopsWithoutRegion].
+// expected.
 func (p Placement) Warnings() []string {
 	var warnings []string
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }

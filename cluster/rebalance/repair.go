@@ -147,7 +147,7 @@ func (r *Repairer) repair(s *system.State, id string) error {
 		return errors.New(why)
 	}
 	nodes := r.Survey.Nodes()
-	leaders := leaderStatuses(nodes)
+	leaders := status.Leaders(nodes)
 	if err := r.awaitChanges(s, leaders); err != nil {
 		return err
 	}
@@ -273,17 +273,4 @@ func (r *Repairer) decide(observed []string, change func(before, s *system.State
 		r.pending = time.Time{}
 	}
 	return strings.Join(metadata.DescribeChanges(before, after), "; "), nil
-}
-
-// leaderStatuses returns the status of each group's leader, if its configuration is committed.
-func leaderStatuses(nodes map[string][]status.Status) map[string]status.Status {
-	leaders := map[string]status.Status{}
-	for _, replicas := range nodes {
-		for _, s := range replicas {
-			if s.Settled && s.Term > leaders[s.Group].Term {
-				leaders[s.Group] = s
-			}
-		}
-	}
-	return leaders
 }

@@ -68,5 +68,5 @@ func (s mirrorSource) Generation() uint64 {
 }
 
 func (s mirrorSource) Outdated(generation uint64) bool {
-	return metadata.ReplicaOutdated(s.manager.State.Load(), s.Name(), placement.ReplicaName(s.manager.node, generation))
+	return metadata.NumberOutdated(s.manager.State.Load(), s.Name(), generation)
 }

@@ -152,14 +152,7 @@ func (m *Manager) deleteDelay() time.Duration { return time.Second + 2*m.Setting
 // removedByLeader reports whether the leader's configuration omits the replica; Raft does not notify a removed replica.
 // It queries all nodes, because the leader may be a node that is no longer assigned a replica.
 func (m *Manager) removedByLeader(g *group.Group) bool {
-	var leader status.Status
-	for _, all := range m.Survey.Nodes() {
-		for _, s := range all {
-			if s.Group == g.Name() && s.Settled && s.Term > leader.Term {
-				leader = s
-			}
-		}
-	}
+	leader := status.Leaders(m.Survey.Nodes())[g.Name()]
 	return leader.Settled && !slices.Contains(leader.Replicas, g.Replica())
 }
 

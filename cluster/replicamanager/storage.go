@@ -49,10 +49,7 @@ func (m *Manager) claimStorage(dir string) (*storage.Storage, error) {
 	}
 	m.identity.Add(dir)
 	if err := m.identity.Save(m.Settings.DataDir); err != nil {
-		if s.Closer != nil {
-			err = errors.Join(err, s.Closer.Close())
-		}
-		return nil, err
+		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }

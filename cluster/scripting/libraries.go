@@ -93,9 +93,8 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 		}
 		return nil
 	})
-	var refused replyError
-	switch {
-	case errors.As(err, &refused):
+	switch refused, ok := errors.AsType[replyError](err); {
+	case ok:
 		return refused.reply
 	case err != nil:
 		return resp.Err("ERR " + resp.OneLine(err.Error()))

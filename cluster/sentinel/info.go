@@ -24,12 +24,7 @@ func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
 		}) {
 			return
 		}
-		var b strings.Builder
-		fmt.Fprintf(&b, "# %s\r\n", name)
-		for _, f := range fields() {
-			fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
-		}
-		sections = append(sections, b.String())
+		sections = append(sections, "# "+name+"\r\n"+info.Lines(fields()))
 	}
 	add("Server", s.infoServer)
 	add("Clients", s.port.InfoClients)

@@ -102,17 +102,10 @@ func (s *Sentinel) leads() map[string]epoch {
 	leads := map[string]epoch{}
 	for name, g := range s.Groups() {
 		if term, ok := g.LeaderTerm(); ok {
-			leads[name] = s.epoch(name, term)
+			leads[name] = epoch{s.State.Generation(name), term}
 		}
 	}
 	return leads
-}
-
-func (s *Sentinel) epoch(name string, term uint64) epoch {
-	if g := s.State.Load().Group(name); g != nil {
-		return epoch{g.RecoveryGen, term}
-	}
-	return epoch{Term: term}
 }
 
 // pollMembers starts and stops pollers, so that each member of the cluster has one.
@@ -178,7 +171,7 @@ func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, he
 	r = report{Leads: map[string]epoch{}, partial: true}
 	for _, status := range statuses {
 		if status.Serving {
-			r.Leads[status.Group] = s.epoch(status.Group, status.Term)
+			r.Leads[status.Group] = epoch{s.State.Generation(status.Group), status.Term}
 		}
 	}
 	return r, false, err

@@ -1,6 +1,8 @@
 package sessionlease
 
 import (
+	"slices"
+
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -33,13 +35,9 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 // secret: every lock shows the session that holds it.
 func checkKeyAccess(sessions func() *Sessions, run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(c *redisproto.Client, args [][]byte) resp.Value {
-		if c.MayUseAll() {
-			return run(c, args)
-		}
-		for _, held := range sessions().Info(c, args).Field("owns").Elems {
-			if !c.MayUse(held.Field("key").Str) {
-				return resp.Err("NOPERM this user has no permissions to access one of the keys that this session holds")
-			}
+		forbidden := func(held resp.Value) bool { return !c.MayUse(held.Field("key").Str) }
+		if !c.MayUseAll() && slices.ContainsFunc(sessions().Info(c, args).Field("owns").Elems, forbidden) {
+			return resp.Err("NOPERM this user has no permissions to access one of the keys that this session holds")
 		}
 		return run(c, args)
 	}

@@ -109,3 +109,17 @@ const (
 	NodeUnreachable = "unreachable" // it does not respond, but may be running
 	NodeDown        = "down"        // it does not respond although most nodes do, and none of them hears from it
 )
+
+// Leaders returns the status of each group's leader, if its configuration is committed. nodes holds the statuses
+// of each node's replicas.
+func Leaders(nodes map[string][]Status) map[string]Status {
+	leaders := map[string]Status{}
+	for _, replicas := range nodes {
+		for _, s := range replicas {
+			if s.Settled && s.Term > leaders[s.Group].Term {
+				leaders[s.Group] = s
+			}
+		}
+	}
+	return leaders
+}

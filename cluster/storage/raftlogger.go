@@ -18,7 +18,6 @@ import (
 type raftLogger struct {
 	hclog.Logger // a null logger that supplies the remaining methods
 	log          *slog.Logger
-	name         string
 	ctx          context.Context // once it is done, all lines are logged at debug level, since shutdown breaks connections
 	errors       *errorLimiter
 }
@@ -78,11 +77,10 @@ func (r *raftLogger) Warn(msg string, args ...any)  { r.Log(hclog.Warn, msg, arg
 func (r *raftLogger) Error(msg string, args ...any) { r.Log(hclog.Error, msg, args...) }
 
 func (r *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{Logger: r.Logger, log: r.log.With(args...), name: r.name, ctx: r.ctx, errors: r.errors}
+	return &raftLogger{Logger: r.Logger, log: r.log.With(args...), ctx: r.ctx, errors: r.errors}
 }
 func (r *raftLogger) Named(name string) hclog.Logger      { return r.With("part", name) }
 func (r *raftLogger) ResetNamed(name string) hclog.Logger { return r.With("part", name) }
-func (r *raftLogger) Name() string                        { return r.name }
 
 func (r *raftLogger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return slog.NewLogLogger(r.log.Handler(), slog.LevelDebug)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -60,11 +61,7 @@ const maxText = 512
 //	u16  text length
 //	     text
 func (r *RejectedError) append(b []byte) []byte {
-	for code, reason := range reasons {
-		if reason == r.Reason {
-			b = append(b, byte(code))
-		}
-	}
+	b = append(b, byte(slices.Index(reasons[:], r.Reason)))
 	text := r.Text[:min(len(r.Text), maxText)]
 	b = binary.BigEndian.AppendUint64(b, r.Epoch)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(text)))

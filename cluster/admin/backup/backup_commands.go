@@ -108,7 +108,7 @@ func (c *Commands) recordBackup(args [][]byte) resp.Value {
 	if ms, err := strconv.ParseInt(string(args[2]), 10, 64); err != nil || ms < 0 {
 		return resp.ErrNotInteger
 	}
-	if _, err := c.State.Share(c.Peers.Ctx, lastBackupSetting, string(args[2])); err != nil {
+	if err := c.State.Share(c.Peers.Ctx, lastBackupSetting, string(args[2])); err != nil {
 		return route.ErrorReply(err)
 	}
 	return resp.OK

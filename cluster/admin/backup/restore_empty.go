@@ -98,7 +98,7 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	// The stop marker is written twice. Another node may have run END just before it saw the first write; the
 	// second write waits until this node has the metadata that END wrote.
 	for range 2 {
-		if _, err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
+		if err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
 			return route.ErrorReply(err)
 		}
 	}
@@ -241,21 +241,12 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	return reply
 }
 
-// endRestore implements PHONON.RESTORE END id.
+// endRestore implements PHONON.RESTORE END id. It readmits clients, unless the restore was stopped.
 func (c *Commands) endRestore(args [][]byte) resp.Value {
+	id := string(args[2])
 	if isHoldID(args[2]) {
-		return c.endInPlace(parseRestoreID(string(args[2])))
+		return c.endInPlace(parseRestoreID(id))
 	}
-	epoch, reply := c.reopen(string(args[2]))
-	if !reply.IsError() {
-		c.State.AwaitAll(c.Peers.Ctx, epoch)
-	}
-	return reply
-}
-
-// reopen ends a restore and readmits clients, unless the restore was stopped. It returns the epoch of the
-// resulting metadata.
-func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		if !loading(s, id) {
 			return errEnded
@@ -264,9 +255,10 @@ func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
 		return c.recordSource(s, id)
 	})
 	if err != nil {
-		return 0, errReply(err)
+		return errReply(err)
 	}
-	return s.Epoch, resp.OK
+	c.State.AwaitAll(c.Peers.Ctx, s.Epoch)
+	return resp.OK
 }
 
 // cancelRestore implements PHONON.RESTORE CANCEL [id].
