@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -184,4 +185,43 @@ func (m *Membership) reply(h hello) hello {
 		a.Rejected = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too", h.Node.ID)
 	}
 	return a
+}
+
+const rediscoverInterval = 10 * time.Second
+
+// Rediscover periodically sends a hello to every configured address, so that the nodes find each other even if
+// all their addresses have changed.
+func (m *Membership) Rediscover() {
+	refused := map[string]string{} // the last rejection reason, by address
+	for {
+		for _, r := range m.Config.Regions {
+			for _, addr := range r.Hosts {
+				if addr == m.Self().ClusterAddr {
+					continue
+				}
+				h, err := m.Greet(m.Tasks.Ctx, addr)
+				reason := ""
+				if h.Cluster != "" { // a node without a cluster is about to join this one, so its complaints about bootstrap settings are irrelevant
+					reason = h.Rejected
+				}
+				if errors.Is(err, transport.ErrWrongCluster) {
+					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
+				}
+				if reason != "" && reason != refused[addr] {
+					m.Log.Error("another node rejected this node's handshake", "addr", addr, "reason", reason)
+				}
+				if refused[addr] = reason; reason == "" {
+					delete(refused, addr)
+				}
+				if err == nil && reason == "" && h.Cluster == m.Genesis.Load().State.ID {
+					m.Learn(h.Node)
+				}
+			}
+		}
+		latest := maps.Clone(refused)
+		m.Rejections.Store(&latest)
+		if !m.Tasks.Pause(rediscoverInterval, false) {
+			return
+		}
+	}
 }
