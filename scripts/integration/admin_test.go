@@ -99,7 +99,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 			}
 		}
 	}
-	if _, err := admin.Digest(context.Background(), "nosuch"); err == nil || !strings.Contains(err.Error(), "only system, east, west") {
+	if _, err := admin.Digest(context.Background(), "nosuch"); err == nil || !strings.Contains(err.Error(), "the groups are system, east, west") {
 		t.Errorf("Digest of an unknown group = %v, want an error that lists the groups", err)
 	}
 }
