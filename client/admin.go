@@ -298,8 +298,7 @@ func readAs[T any](ctx context.Context, c *Client, args ...any) (T, error) {
 func (c *Client) read(ctx context.Context, args ...any) (v any, err error) {
 	for range readAttempts {
 		v, err = c.Do(ctx, args...)
-		var reply redis.Error
-		if !errors.Is(err, ErrUnknownOutcome) || errors.As(err, &reply) || ctx.Err() != nil {
+		if _, replied := errors.AsType[redis.Error](err); replied || !errors.Is(err, ErrUnknownOutcome) || ctx.Err() != nil {
 			break
 		}
 	}

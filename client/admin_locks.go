@@ -3,11 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // LockInfo describes a lock or semaphore.
@@ -259,7 +258,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 
 // Lock describes a lock or semaphore. It returns [redis.Nil] if it is not held.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
-	l, err := readOne[LockInfo](ctx, a.c, "LOCK.INFO", key)
+	l, err := readAs[LockInfo](ctx, a.c, "LOCK.INFO", key)
 	l.Key, l.DB = key, a.DB()
 	return l, err
 }
@@ -330,7 +329,7 @@ func (a Admin) HeldReferences(ctx context.Context, name string, count int) ([]He
 
 // References describes the references to a resource.
 func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, error) {
-	return readOne[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
+	return readAs[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
 }
 
 // Pending lists the resources whose final payload waits to be stored, and is not claimed by any process.
@@ -345,11 +344,41 @@ func (a Admin) SomePending(ctx context.Context, count int) ([]string, error) {
 	return list[:min(count, len(list))], err
 }
 
-// readOne is like readAs, but returns [redis.Nil] for a nil reply.
-func readOne[T any](ctx context.Context, c *Client, args ...any) (T, error) {
-	v, err := c.read(ctx, args...)
-	if err == nil && v == nil {
-		err = redis.Nil
+// Deadlock is a cycle of clients that wait for each other's locks. The blocker of each wait is the client of the
+// next, and that of the last is the client of the first.
+type Deadlock []BlockedWait
+
+// BlockedWait is a client's wait for a lock or for permits.
+type BlockedWait struct {
+	Owner          string `json:"owner"`
+	Session        string `json:"session"`
+	DB             int    `json:"db"`
+	Key            string `json:"key"`
+	AgeMs          int64  `json:"age_ms"`
+	Blocker        string `json:"blocker"` // the owner that holds the lock
+	BlockerSession string `json:"blocker_session"`
+	Queued         bool   `json:"queued"` // the blocker does not hold the lock, but is ahead in its queue
+}
+
+// Deadlocks lists the deadlocks of all databases. It needs release 0.3.0.
+func (a Admin) Deadlocks(ctx context.Context) ([]Deadlock, error) {
+	return readAs[[]Deadlock](ctx, a.c, "LOCK.DEADLOCKS")
+}
+
+// Client returns the session that waits, or the owner if it has none.
+func (w BlockedWait) Client() string { return cmp.Or(w.Session, w.Owner) }
+
+// BlockingClient is like Client for the blocker.
+func (w BlockedWait) BlockingClient() string { return cmp.Or(w.BlockerSession, w.Blocker) }
+
+// String describes the wait, with quoted names.
+func (w BlockedWait) String() string {
+	where, how := "", "held by"
+	if w.DB != 0 {
+		where = fmt.Sprintf(" in database %d", w.DB)
 	}
-	return decodeAs[T](v, err)
+	if w.Queued {
+		how = "behind"
+	}
+	return fmt.Sprintf("%q waits for %q%s, %s %q", w.Client(), w.Key, where, how, w.BlockingClient())
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -109,9 +110,7 @@ const (
 )
 
 func (o CacheOptions) withDefaults() CacheOptions {
-	if o.Prefix == "" {
-		o.Prefix = DefaultPrefix
-	}
+	o.Prefix = cmp.Or(o.Prefix, DefaultPrefix)
 	setDefault(&o.Size, DefaultCacheSize)
 	setDefault(&o.Soft, DefaultSoftSession)
 	setDefault(&o.Hard, DefaultHardSession)

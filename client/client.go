@@ -109,15 +109,9 @@ type Client struct {
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].
 func New(cfg Config) (*Client, error) {
-	if cfg.DialTimeout <= 0 {
-		cfg.DialTimeout = DefaultDialTimeout
-	}
-	if cfg.Timeout <= 0 {
-		cfg.Timeout = DefaultTimeout
-	}
-	if cfg.PoolSize <= 0 {
-		cfg.PoolSize = DefaultPoolSize
-	}
+	setDefault(&cfg.DialTimeout, DefaultDialTimeout)
+	setDefault(&cfg.Timeout, DefaultTimeout)
+	setDefault(&cfg.PoolSize, DefaultPoolSize)
 	d, err := newDialer(cfg)
 	if err != nil {
 		return nil, err
@@ -204,9 +198,7 @@ func Classify(err error) error {
 		return err
 	case errors.As(err, &dial) || errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, redis.ErrClosed):
 		return fmt.Errorf("%w: %w", ErrNotApplied, err)
-	case !errors.As(err, &reply): // broken connection or timeout
-		return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
-	case redis.HasErrorPrefix(err, "TIMEOUT"):
+	case !errors.As(err, &reply) || redis.HasErrorPrefix(err, "TIMEOUT"): // without a reply, the connection broke or timed out
 		return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
 	for _, prefix := range []string{"CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF"} {

@@ -119,10 +119,9 @@ func shuffled(addrs []string) []string {
 func (d *dialer) order(now time.Time) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	failedRecently := func(a string) bool { at, ok := d.failed[a]; return ok && now.Sub(at) < failureBackoff }
 	var good, bad []string
 	for _, a := range d.addrs {
-		if failedRecently(a) {
+		if at, failed := d.failed[a]; failed && now.Sub(at) < failureBackoff {
 			bad = append(bad, a)
 		} else {
 			good = append(good, a)
@@ -266,7 +265,7 @@ func probe(conn io.ReadWriter) error {
 	switch reply := strings.TrimSuffix(string(line), "\r\n"); {
 	case reply == "+PONG" || strings.HasPrefix(reply, "-NOAUTH"):
 		return nil
-	case reply[:min(1, len(reply))] == "-":
+	case strings.HasPrefix(reply, "-"):
 		return pingError(reply[1:])
 	default:
 		return fmt.Errorf("reply to PING is not valid RESP: %.20q", reply)

@@ -62,7 +62,7 @@ func (q *claim) args(session, owner string) []any {
 // acquire obtains a grant. If others hold it, acquire blocks until ctx is done, or returns ErrNotAcquired if
 // wait is false.
 func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, error) {
-	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.o.Name + "/" + randomID()}
+	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.newOwner()}
 	g.unregister = p.registerOwner(g.owner)
 	reply, sent, err := p.claim(ctx, q, g.owner, wait)
 	switch {

@@ -30,10 +30,7 @@ func (o LockOptions) args() []any {
 	if o.Delay > 0 {
 		list = append(list, "DELAY", milliseconds(o.Delay))
 	}
-	if o.Meta != "" {
-		list = append(list, "META", o.Meta)
-	}
-	return list
+	return withOptional(list, "META", o.Meta)
 }
 
 // Lock is a lock that this process holds, or several locks with one token.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -91,9 +92,7 @@ type Process struct {
 // address. The error wraps [ErrNotApplied] or [ErrUnknownOutcome] if no node responds, and [ErrConfig] for an
 // invalid option.
 func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, error) {
-	if o.TTL == 0 {
-		o.TTL = DefaultSessionTTL
-	}
+	o.TTL = cmp.Or(o.TTL, DefaultSessionTTL)
 	if o.TTL < MinSessionTTL || o.TTL > MaxSessionTTL {
 		return nil, fmt.Errorf("%w: TTL is %v, must be from %v to %v", ErrConfig, o.TTL, MinSessionTTL, MaxSessionTTL)
 	}
@@ -226,14 +225,12 @@ func (p *Process) keepAlive() {
 	defer func() { l.close() }()
 	again := heartbeatBackoff
 	for wait := jitter(p.o.TTL / heartbeatsPerTTL); p.ctx.Err() == nil; {
-		t := time.NewTimer(wait)
 		select {
 		case <-p.ctx.Done():
 			return
-		case <-t.C:
+		case <-time.After(wait):
 		case <-p.renewNow:
 		}
-		t.Stop()
 		say := p.heartbeat
 		if p.needsNewSession() {
 			say = p.reopenSession

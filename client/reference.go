@@ -206,7 +206,7 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 	return parseRelease(resource, reply)
 }
 
-// released parses the reply to REF.RELEASE. last reports whether the last reference was released.
+// parseRelease parses the reply to REF.RELEASE. last reports whether the last reference was released.
 func parseRelease(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {

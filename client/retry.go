@@ -117,19 +117,15 @@ func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) 
 func race(ctx context.Context, all ...func(ctx context.Context) (any, error)) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type answer struct {
-		v   any
-		err error
-	}
-	answers := make(chan answer, len(all))
+	answers := make(chan result, len(all))
 	for _, f := range all {
 		go func() {
 			v, err := f(ctx)
-			answers <- answer{v, err}
+			answers <- result{v, err}
 		}()
 	}
 	first := <-answers
-	return first.v, first.err
+	return first.value, first.err
 }
 
 // doRetrying retries a command until the cluster replies, ctx is done, or [Config.Timeout] elapses. The command

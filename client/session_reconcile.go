@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
-	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,21 +69,15 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	p.mu.Lock()
-	held := make([]*grant, 0, len(p.held))
-	for g := range p.held {
-		held = append(held, g)
-	}
+	held := slices.Collect(maps.Keys(p.held))
 	p.mu.Unlock()
 	id := p.ID()
-	reply, err := l.do(ctx, "SESSION.INFO", id)
-	if err != nil {
-		return p.wrapSessionLost(id, err)
-	}
-	var session struct {
+	type info struct {
 		Owns []owned `json:"owns"`
 	}
-	if err := decode(reflect.ValueOf(&session).Elem(), reply); err != nil {
-		return err
+	session, err := decodeAs[info](l.do(ctx, "SESSION.INFO", id))
+	if err != nil {
+		return p.wrapSessionLost(id, err)
 	}
 	type grantOf struct {
 		key   string
