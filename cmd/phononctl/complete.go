@@ -63,21 +63,14 @@ func (a *app) completer(sources []source) cobra.CompletionFunc {
 	}
 }
 
-func mapStrings[T any](list []T, name func(T) string) (names []string) {
-	for _, each := range list {
-		names = append(names, name(each))
-	}
-	return names
-}
-
 func nodeNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	members, _ := a.client.Admin().Members(ctx)
-	return mapStrings(members, func(m client.Member) string { return m.ID })
+	return mapSlice(members, func(m client.Member) string { return m.ID })
 }
 
 func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	groups, _ := a.client.Admin().Groups(ctx)
-	return mapStrings(groups, func(g client.Group) string { return g.Group })
+	return mapSlice(groups, func(g client.Group) string { return g.Group })
 }
 
 // otherVoters returns the possible leadership transfer targets of a group.
@@ -93,12 +86,12 @@ func otherVoters(ctx context.Context, a *app, before []string, _ string) (names 
 
 func regionNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	regions, _ := a.client.Admin().Regions(ctx)
-	return mapStrings(regions, func(r client.Region) string { return r.Name })
+	return mapSlice(regions, func(r client.Region) string { return r.Name })
 }
 
 func placedPrefixes(ctx context.Context, a *app, _ []string, _ string) []string {
 	placed, _ := a.client.Admin().Places(ctx)
-	return mapStrings(placed.Rules, func(r client.Place) string { return r.Prefix })
+	return mapSlice(placed.Rules, func(r client.Place) string { return r.Prefix })
 }
 
 func places(ctx context.Context, a *app, before []string, typed string) []string {
@@ -114,26 +107,27 @@ func lockNames(ctx context.Context, a *app, _ []string, typed string) []string {
 // tokens returns the tokens of a lock's holders.
 func tokens(ctx context.Context, a *app, before []string, _ string) []string {
 	l, _ := a.client.Admin().Lock(ctx, before[0])
-	return mapStrings(l.Holders, func(h client.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
+	return mapSlice(l.Holders, func(h client.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
 }
 
 func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	sessions, _ := a.client.Admin().Sessions(ctx)
-	return mapStrings(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
+	return mapSlice(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
 }
 
+// recordNames, like generations, avoids [inDatabases], which prints warnings.
 func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
 	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
 	})
-	return slices.Compact(slices.Sorted(slices.Values(mapStrings(list, func(r client.RecordInfo) string { return r.Resource }))))
+	return slices.Compact(slices.Sorted(slices.Values(mapSlice(list, func(r client.RecordInfo) string { return r.Resource }))))
 }
 
 func generations(ctx context.Context, a *app, before []string, _ string) []string {
 	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return recordsOf(ctx, db, before[0], maxCompletions)
 	})
-	return mapStrings(list, func(r client.RecordInfo) string { return strconv.FormatUint(r.Generation, 10) + "\t" + r.State })
+	return mapSlice(list, func(r client.RecordInfo) string { return strconv.FormatUint(r.Generation, 10) + "\t" + r.State })
 }
 
 // resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.

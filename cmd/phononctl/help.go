@@ -32,7 +32,7 @@ func help(w io.Writer, c *cobra.Command) {
 	if t.usage == nil {
 		t.usage = []string{synopsis(c)}
 	}
-	page.Usage = mapStrings(t.usage, func(usage string) string { return "phononctl " + usage })
+	page.Usage = mapSlice(t.usage, func(usage string) string { return "phononctl " + usage })
 	for i := 0; i < len(t.examples); i += 2 {
 		page.Examples = append(page.Examples, cli.Example{Comment: t.examples[i], Command: t.examples[i+1]})
 	}

@@ -20,7 +20,7 @@ func commandPaths() (paths []string) {
 // listedCommands returns the commands that a help page lists.
 func listedCommands(page string) (names []string) {
 	for _, section := range regexp.MustCompile(`(?m)^.*[Cc]ommands:\n(  .*\n)+`).FindAllString(page, -1) {
-		names = append(names, mapStrings(regexp.MustCompile(`(?m)^  ([a-z-]+)`).FindAllStringSubmatch(section, -1), func(m []string) string { return m[1] })...)
+		names = append(names, mapSlice(regexp.MustCompile(`(?m)^  ([a-z-]+)`).FindAllStringSubmatch(section, -1), func(m []string) string { return m[1] })...)
 	}
 	return names
 }
@@ -56,7 +56,7 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			t.Errorf("only one page should describe the connection flags:\n%s", page)
 		}
 		for _, example := range examples {
-			args := mapStrings(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string { return strings.Trim(word, `"'`) })
+			args := mapSlice(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string { return strings.Trim(word, `"'`) })
 			line, err := parseCommandLine((&app{}).commands(), args)
 			if err == nil {
 				err = line.command.ParseFlags(line.flags)

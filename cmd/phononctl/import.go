@@ -240,17 +240,14 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 		return s, err
 	}
 	cfg.PoolSize, cfg.Protocol = workers+1, 2 // the extra connection is for scanning the keys
-	open := func(db int) *client.Client {
+	open := func(db int, _ transfer.ConnectHook) *redis.Client {
 		cfg := cfg
 		cfg.DB = db
 		c, err := client.New(cfg)
 		if err != nil {
 			panic(err) // impossible: a client with this configuration exists already
 		}
-		return c
+		return c.Redis()
 	}
-	return transfer.Server{
-		Name: "cluster " + status.Cluster, ID: status.ClusterID,
-		Open: func(db int, _ transfer.ConnectHook) *redis.Client { return open(db).Redis() },
-	}, nil
+	return transfer.Server{Name: "cluster " + status.Cluster, ID: status.ClusterID, Open: open}, nil
 }

@@ -56,19 +56,13 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 	}
 	switch err := r.do(ctx, args...); {
 	case redis.HasErrorPrefix(err, "OOM "):
-		return errors.New(strings.TrimPrefix(replyOf(err), "OOM ") + ". The sizes are estimated from a sample of the keys; --force imports anyway")
+		reply, _ := errors.AsType[redis.Error](err)
+		return errors.New(strings.TrimPrefix(reply.Error(), "OOM ") +
+			". The sizes are estimated from a sample of the keys; --force imports anyway")
 	case err != nil && !redis.HasErrorPrefix(err, "unknown command"):
 		r.say("The capacity of the cluster was not checked: " + err.Error())
 	}
 	return nil
-}
-
-// replyOf returns the text of the RESP error reply wrapped in err.
-func replyOf(err error) string {
-	if reply, ok := errors.AsType[redis.Error](err); ok {
-		return reply.Error()
-	}
-	return err.Error()
 }
 
 func (r *importRecord) store(ctx context.Context) {

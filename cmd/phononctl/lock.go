@@ -170,14 +170,14 @@ func (j *lockJob) describeHolder() string {
 		return ""
 	}
 	h := l.Holders[0]
-	wantText := ": " + sanitize(h.Owner) + " holds it"
+	text := ": " + sanitize(h.Owner) + " holds it"
 	if h.HeldMs >= 0 {
-		wantText = fmt.Sprintf(": %s has held it for %v", sanitize(h.Owner), inMs(h.HeldMs).Round(time.Second))
+		text = fmt.Sprintf(": %s has held it for %v", sanitize(h.Owner), inMs(h.HeldMs).Round(time.Second))
 	}
 	if h.Meta != "" {
-		wantText += " (" + sanitize(h.Meta) + ")"
+		text += " (" + sanitize(h.Meta) + ")"
 	}
-	return wantText
+	return text
 }
 
 // explain returns the text of err, followed by advice if there is any.

@@ -3,5 +3,5 @@ package main
 import "context"
 
 func runLocked(context.Context, *lockJob) error {
-	return exitCode{exitOwn, "lock runs commands on Unix only"}
+	return exitCode{exitInternal, "lock runs commands on Unix only"}
 }

@@ -222,7 +222,7 @@ func advice(err error) string {
 		return "Give the password of the Redis in the URL, or in " + redisPassword + "."
 	case errors.Is(err, errRedisDenied):
 		return "The Redis user needs INFO, TIME, SCAN, TYPE and the commands that read or write values, on all keys: check its ACL and rename-command."
-	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"):
+	case isAuthError(err):
 		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		return "Use --user to select a user with permission for administrative commands."

@@ -14,12 +14,12 @@ func (a *app) node() *cobra.Command {
 	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", RunE: usageOf}
 	var cancel bool
 	m := &placementChange{a: a}
-	sub := func(name string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
-		s := &cobra.Command{Use: name, Args: argCount(least, most), Annotations: mutating, RunE: a.timed(run)}
+	sub := func(name string, args int, run action) *cobra.Command {
+		s := &cobra.Command{Use: name, Args: argCount(args, args), Annotations: mutating, RunE: a.timed(run)}
 		c.AddCommand(s)
 		return s
 	}
-	change := func(verb string) func(ctx context.Context, args []string) error {
+	change := func(verb string) action {
 		return func(ctx context.Context, args []string) error {
 			did := "Node " + args[0] + " is removed."
 			switch {
@@ -33,17 +33,15 @@ func (a *app) node() *cobra.Command {
 			return m.do(ctx, changeResult{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
 		}
 	}
-	leave := sub("leave NODE", 1, 1, change("LEAVE"))
+	leave := sub("leave NODE", 1, change("LEAVE"))
 	leave.Flags().BoolVar(&cancel, "cancel", false, "cancel the removal")
-	remove := sub("remove NODE", 1, 1, change("REMOVE"))
-	for _, s := range []*cobra.Command{leave, remove} {
-		m.addFlags(s)
-	}
+	m.addFlags(leave)
+	m.addFlags(sub("remove NODE", 1, change("REMOVE")))
 	for _, s := range []struct{ name, done string }{
 		{"pause", "Replica changes are paused until you run \"phononctl node resume\"."},
 		{"resume", "Replica changes are resumed; \"phononctl status\" shows the progress."},
 	} {
-		sub(s.name, 0, 0, func(ctx context.Context, _ []string) error {
+		sub(s.name, 0, func(ctx context.Context, _ []string) error {
 			return a.setPaused(ctx, "PHONON.NODE", s.name, s.done)
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/tasks"
 )
 
 const (
@@ -104,10 +105,8 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 			said = why
 			a.notify("waiting: %s", sanitize(why))
 		}
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, restartPollInterval) {
 			return answer, err
-		case <-time.After(restartPollInterval):
 		}
 	}
 }
@@ -134,7 +133,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	if err != nil {
 		return answer, err
 	}
-	if names := mapStrings(members, func(m client.Member) string { return m.ID }); !slices.Contains(names, node) {
+	if names := mapSlice(members, func(m client.Member) string { return m.ID }); !slices.Contains(names, node) {
 		return answer, fmt.Errorf("%w %q: the nodes are %s", errNoNode, node, strings.Join(names, ", "))
 	}
 	status, err := admin.Status(ctx)

@@ -72,11 +72,16 @@ func (p printer) message(v any, texts ...string) error {
 }
 
 // lines converts texts to single-cell rows.
-func lines(texts []string) (rows [][]string) {
-	for _, text := range texts {
-		rows = append(rows, []string{text})
+func lines(texts []string) [][]string {
+	return mapSlice(texts, func(text string) []string { return []string{text} })
+}
+
+// mapSlice returns the results of f for the elements of list, or nil if there are none.
+func mapSlice[T, R any](list []T, f func(T) R) (results []R) {
+	for _, each := range list {
+		results = append(results, f(each))
 	}
-	return rows
+	return results
 }
 
 // table writes aligned columns without trailing spaces. An empty cell is printed as a dash, so that scripts can
@@ -85,14 +90,14 @@ func lines(texts []string) (rows [][]string) {
 func (p printer) table(t table, rows [][]string) error {
 	var all [][]string
 	if t != nil {
-		all = append(all, mapStrings(t, func(c column) string { return c.name }))
+		all = append(all, mapSlice(t, func(c column) string { return c.name }))
 	}
 	clean := sanitize
 	if p.terminal {
 		clean = cli.Escape
 	}
 	for _, row := range rows {
-		cells := mapStrings(row, func(cell string) string { return clean(cmp.Or(cell, "-")) })
+		cells := mapSlice(row, func(cell string) string { return clean(cmp.Or(cell, "-")) })
 		if p.terminal && len(cells) == len(t) {
 			all = append(all, t.readable(cells)...)
 		} else {

@@ -185,7 +185,7 @@ func declaredHeaders(t *testing.T) map[string]token.Position {
 			}
 			if kind, ok := lit.Type.(*ast.Ident); ok && kind.Name == "table" {
 				text := source[files.Position(lit.Pos()).Offset:files.Position(lit.End()).Offset]
-				columns := mapStrings(regexp.MustCompile(`name: "(.*?)"`).FindAllSubmatch(text, -1), func(m [][]byte) string { return string(m[1]) })
+				columns := mapSlice(regexp.MustCompile(`name: "(.*?)"`).FindAllSubmatch(text, -1), func(m [][]byte) string { return string(m[1]) })
 				headers[strings.TrimSpace(strings.Join(columns, " "))] = files.Position(lit.Pos())
 			}
 		}

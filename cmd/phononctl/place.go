@@ -22,8 +22,7 @@ type placeFlags struct {
 func (a *app) place() *cobra.Command {
 	var p placeFlags
 	var rate string
-	m := &placementChange{a: a}
-	m.announce = true
+	m := &placementChange{a: a, announce: true}
 	c := &cobra.Command{Use: "place PREFIX REGION|spread|default|everywhere|home", Args: argCount(0, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		limited := c.Flags().Changed("rate")
@@ -100,9 +99,7 @@ func (a *app) listPlaces(ctx context.Context) error {
 		return err
 	}
 	return a.out.view(places, placesTable, func() (rows [][]string) {
-		for _, r := range places.Rules {
-			rows = append(rows, []string{r.Prefix, r.Region})
-		}
+		rows = mapSlice(places.Rules, func(r client.Place) []string { return []string{r.Prefix, r.Region} })
 		if places.MovedPercent < 100 {
 			rows = append(rows, []string{moveProgress(places)})
 		}

@@ -82,7 +82,8 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 func (m *placementChange) changes(ctx context.Context, command ...any) ([]string, error) {
 	v, err := m.a.client.Do(ctx, command...)
 	list, _ := v.([]any)
-	return append([]string{}, mapStrings(list, func(line any) string { return fmt.Sprint(line) })...), err // never return nil, so that JSON shows [] rather than null
+	changes := mapSlice(list, func(line any) string { return fmt.Sprint(line) })
+	return append([]string{}, changes...), err // never return nil, so that JSON shows [] rather than null
 }
 
 func (a *app) region() *cobra.Command {

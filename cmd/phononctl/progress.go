@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/config/cli"
+	"phonond/cluster/tasks"
 	"phonond/cmd/phononctl/transfer"
 )
 
@@ -57,26 +59,19 @@ func (p *progress) println(text string) {
 
 // follow displays the progress reported by now until done is called.
 func (p *progress) follow(now func() transfer.Progress) (done func()) {
-	stop := make(chan struct{})
+	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		var rateMeter rateMeter
-		rateMeter.at(time.Now(), now())
-		tick := time.NewTicker(p.every)
-		defer tick.Stop()
-		for {
-			select {
-			case at := <-tick.C:
-				if n := now(); n.Total > 0 || n.Done > 0 {
-					p.draw(n, rateMeter.at(at, n))
-				}
-			case <-stop:
-				return
+		var meter rateMeter
+		meter.at(time.Now(), now())
+		for tasks.Sleep(ctx, p.every) {
+			if n := now(); n.Total > 0 || n.Done > 0 {
+				p.draw(n, meter.at(time.Now(), n))
 			}
 		}
 	})
 	return func() {
-		close(stop)
+		stop()
 		wg.Wait()
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/tasks"
 )
 
 func (a *app) recoverGroup() *cobra.Command {
@@ -62,10 +63,8 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for a.group(ctx, group).Leader == "" {
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", group)
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 	return nil

@@ -84,10 +84,7 @@ func (a *app) listPending(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var rows [][]string
-	for _, p := range list {
-		rows = append(rows, []string{p.Resource, strconv.Itoa(p.DB)})
-	}
+	rows := mapSlice(list, func(p pendingResource) []string { return []string{p.Resource, strconv.Itoa(p.DB)} })
 	return a.out.viewByDatabase(list, pendingTable, rows)
 }
 

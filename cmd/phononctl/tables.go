@@ -193,7 +193,7 @@ func roundDuration(cell string) []string {
 
 // listRoundTrips turns "a=70ms,b=81ms" into the lines "70ms to a" and "81ms to b".
 func listRoundTrips(cell string) []string {
-	return mapStrings(strings.Split(cell, ","), func(trip string) string {
+	return mapSlice(strings.Split(cell, ","), func(trip string) string {
 		region, took, _ := strings.Cut(trip, "=")
 		return took + " to " + region
 	})

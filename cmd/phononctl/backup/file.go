@@ -81,7 +81,8 @@ const (
 // maxPart limits the length of a record, so that a corrupt length cannot cause a huge allocation.
 const maxPart = 64 << 20
 
-// writer writes a backup. After an error it writes nothing.
+// writer writes a backup. After an error it writes nothing and repeats the error, as [bufio.Writer] does, so only the last
+// write of a record needs a check.
 type writer struct {
 	w   *bufio.Writer
 	sum *xxhash.Digest
@@ -90,9 +91,7 @@ type writer struct {
 
 func newWriter(out io.Writer, version byte, h Header) (*writer, error) {
 	w := &writer{w: bufio.NewWriterSize(out, 1<<20), sum: xxhash.New()}
-	if err := w.write(append([]byte(magic), version)); err != nil {
-		return nil, err
-	}
+	w.write(append([]byte(magic), version))
 	return w, w.json(h)
 }
 
@@ -104,9 +103,7 @@ func (w *writer) write(b []byte) error {
 }
 
 func (w *writer) string(b []byte) error {
-	if err := w.write(binary.AppendUvarint(nil, uint64(len(b)))); err != nil {
-		return err
-	}
+	w.write(binary.AppendUvarint(nil, uint64(len(b))))
 	return w.write(b)
 }
 
@@ -119,26 +116,18 @@ func (w *writer) json(v any) error {
 }
 
 func (w *writer) jsonPart(kind byte, v any) error {
-	if err := w.write([]byte{kind}); err != nil {
-		return err
-	}
+	w.write([]byte{kind})
 	return w.json(v)
 }
 
 func (w *writer) part(kind byte, b []byte) error {
-	if err := w.write([]byte{kind}); err != nil {
-		return err
-	}
+	w.write([]byte{kind})
 	return w.string(b)
 }
 
 func (w *writer) end() error {
-	if err := w.write([]byte{partEnd}); err != nil {
-		return err
-	}
-	if err := w.write(binary.BigEndian.AppendUint64(nil, w.sum.Sum64())); err != nil {
-		return err
-	}
+	w.write([]byte{partEnd})
+	w.write(binary.BigEndian.AppendUint64(nil, w.sum.Sum64()))
 	return w.w.Flush()
 }
 

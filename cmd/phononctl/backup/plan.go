@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"phonond/fsm"
 )
 
@@ -92,15 +94,14 @@ func (p *plan) addPresent(region string, page map[string]any) {
 	db, _ := page["database"].(int64)
 	deleted, _ := page["deleted"].(int64)
 	bytes, _ := page["bytes"].(int64)
-	held, _ := page["held"].([]any)
 	if deleted > 0 {
 		p.place(region, int(db)).Deleted += int(deleted)
 	}
 	p.growth[region] -= bytes
-	for _, key := range held {
-		i := fsm.BackupItem{DB: int(db), Key: fmt.Append(nil, key)}
-		p.held[fsm.KeyName{DB: i.DB, Key: string(i.Key)}] = true
-		if name, _ := fsm.ResourceOf(string(i.Key)); i.Nodelist() {
+	for _, key := range stringList(page["held"]) {
+		i := fsm.BackupItem{DB: int(db), Key: []byte(key)}
+		p.held[fsm.KeyName{DB: i.DB, Key: key}] = true
+		if name, _ := fsm.ResourceOf(key); i.Nodelist() {
 			p.inUse[fsm.KeyName{DB: i.DB, Key: name}] = true
 		}
 		if p.sends(i) {
@@ -155,13 +156,11 @@ func (j *Job) regionsOf(ctx context.Context, items []fsm.BackupItem) (regions []
 		if err != nil {
 			return nil, err
 		}
-		names, _ := v.([]any)
+		names := stringList(v)
 		if len(names) != len(items) {
 			return nil, errUnexpected
 		}
-		for _, name := range names {
-			regions = append(regions, fmt.Sprint(name))
-		}
+		regions = append(regions, names...)
 	}
 	return regions, nil
 }
@@ -206,4 +205,44 @@ func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, e
 	}
 	err = in.each(parts{group: func(Group) error { return nil }, functions: func(dump []byte) error { functions = dump; return nil }, block: f})
 	return functions, err
+}
+
+// firstEarlyCheck is the amount of data in a stream after which the cluster's capacity is first checked. It is
+// checked again whenever the amount has doubled.
+const firstEarlyCheck = 16 << 20
+
+// counter returns the function that adds the blocks of file to the plan. For a pipe or a gzip file, whose end may be
+// arbitrarily far, it fails once the cluster cannot hold them. Other files are read to the end, so that the error
+// states all that is needed.
+func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
+	if f, ok := file.(interface{ Streamed() bool }); !ok || !f.Streamed() {
+		return p.addBlock
+	}
+	next := int64(firstEarlyCheck)
+	return func(ctx context.Context, b fsm.Block) error {
+		err, total := p.addBlock(ctx, b), int64(0)
+		for region, sent := range p.sent {
+			total += max(sent, p.growth[region])
+		}
+		if err != nil || total < next {
+			return err
+		}
+		next = 2 * total
+		if err = p.checkAnyPlacement(ctx, total); redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+			return fmt.Errorf("the first %d MiB of the backup are already too much: %w", total>>20, err)
+		}
+		return err
+	}
+}
+
+// checkAnyPlacement fails only if total bytes cannot fit under any placement rules, since a restore may change them.
+// Some region gets at least an equal share.
+func (p *plan) checkAnyPlacement(ctx context.Context, total int64) error {
+	regions, err := p.Client.Admin().Regions(ctx)
+	for _, r := range regions {
+		if _, err = p.step(ctx, "CAPACITY", r.Name, total/int64(len(regions))); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+			break
+		}
+	}
+	return err
 }

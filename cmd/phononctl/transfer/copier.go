@@ -133,10 +133,10 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	c.began = time.Now()
 	if c.to, err = connect(ctx, c.o.To); err == nil {
 		defer c.to.close()
-		if c.o.File != nil {
-			err = c.runFromFile(ctx)
-		} else {
+		if c.o.File == nil {
 			err = c.runFromServer(ctx)
+		} else if c.from, err = c.openFile(ctx); err == nil {
+			err = c.run(ctx)
 		}
 	}
 	c.mu.Lock()
@@ -154,15 +154,6 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 		c.addGap("the filters select no key of the source")
 	}
 	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Gaps: c.gaps, Tally: t, TookMs: c.took()}, err
-}
-
-func (c *Copier) runFromFile(ctx context.Context) error {
-	f, err := c.openFile(ctx)
-	if err != nil {
-		return err
-	}
-	c.from = f
-	return c.run(ctx)
 }
 
 func (c *Copier) runFromServer(ctx context.Context) error {

@@ -223,8 +223,11 @@ func (c *Copier) resolveExisting(ctx context.Context, db int, items []item, t *T
 
 // dryRun counts the keys that would be copied.
 func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) error {
-	there, err := c.exists(ctx, db, items)
-	if err != nil {
+	p, there := c.to.db(c.target(db)).Pipeline(), make([]*redis.IntCmd, len(items))
+	for i, it := range items {
+		there[i] = p.Exists(ctx, it.key)
+	}
+	if err := send(ctx, p); err != nil {
 		return err
 	}
 	var busy []item
@@ -247,13 +250,4 @@ func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) err
 		}
 	}
 	return c.resolveExisting(ctx, db, busy, t)
-}
-
-// exists sends EXISTS for each item to the target, in one pipeline.
-func (c *Copier) exists(ctx context.Context, db int, items []item) (replies []*redis.IntCmd, err error) {
-	p := c.to.db(c.target(db)).Pipeline()
-	for _, it := range items {
-		replies = append(replies, p.Exists(ctx, it.key))
-	}
-	return replies, send(ctx, p)
 }

@@ -28,7 +28,7 @@ type fileCheck struct {
 }
 
 // openFile checks the whole of Options.File.
-func (c *Copier) openFile(ctx context.Context) (*fileSource, error) {
+func (c *Copier) openFile(ctx context.Context) (source, error) {
 	now, err := c.to.now(ctx)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -76,7 +77,7 @@ func (c *Copier) reasonElementLong() string {
 
 // checkElementSize returns an error if an element is too long for the target.
 func (c *Copier) checkElementSize(_ int64, elems []string) error {
-	if longest(elems) > c.to.maxArg {
+	if slices.ContainsFunc(elems, func(e string) bool { return int64(len(e)) > c.to.maxArg }) {
 		return errTooLong
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/client"
 	"phonond/redisproto/externalredis"
 )
 
@@ -43,13 +44,10 @@ func bySession(holders any) bool {
 	return slices.ContainsFunc(list, func(h any) bool { s, _ := record(h)["session"].(string); return s != "" })
 }
 
-// phonondDatabases is the number of databases in every cluster.
-const phonondDatabases = 16
-
 // countKeys sets databases from DBSIZE. The INFO of a cluster omits the keys of groups that are slow or down.
 func (m *endpoint) countKeys(ctx context.Context) error {
 	m.databases = map[int]int64{}
-	for db := range phonondDatabases {
+	for db := range client.Databases {
 		n, err := m.db(db).DBSize(ctx).Result()
 		if err != nil {
 			return err

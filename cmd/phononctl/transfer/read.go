@@ -227,20 +227,18 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 	cursor := uint64(0)
 	for at := int64(0); ; {
 		var elems []string
-		switch {
-		case it.kind == "string":
+		switch it.kind {
+		case "string":
 			text := ""
 			if text, err = c.GetRange(ctx, it.key, at, at+count-1).Result(); text != "" {
-				elems, at = []string{text}, at+int64(len(text))
+				elems = []string{text}
 			}
-		case it.kind == "list":
+		case "list":
 			elems, err = c.LRange(ctx, it.key, at, at+count-1).Result()
-			at += int64(len(elems))
 		default:
 			scan := redis.NewScanCmd(ctx, nil, how.Scan, it.key, cursor, "count", count)
 			c.Process(ctx, scan)
 			elems, cursor, err = scan.Result()
-			at += int64(len(elems))
 		}
 		if it.kind == "zset" {
 			externalredis.TidyScores(elems)
@@ -252,26 +250,19 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 			return err
 		}
 		if len(elems) > 0 {
-			size := int64(len(elems))
-			if it.kind == "string" {
-				size = int64(len(elems[0]))
-			}
-			if err := take(at-size, elems); err != nil {
+			if err := take(at, elems); err != nil {
 				return err
+			}
+			if it.kind == "string" {
+				at += int64(len(elems[0]))
+			} else {
+				at += int64(len(elems))
 			}
 		}
 		if how.Scan != "" && cursor == 0 || how.Scan == "" && (len(elems) == 0 || at >= length) {
 			return ctx.Err()
 		}
 	}
-}
-
-// longest returns the length of the longest element.
-func longest(elems []string) (n int64) {
-	for _, e := range elems {
-		n = max(n, int64(len(e)))
-	}
-	return n
 }
 
 // value is the value of a key.

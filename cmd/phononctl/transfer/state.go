@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"phonond/cluster/storage/atomicfile"
+	"phonond/cluster/tasks"
 )
 
 // scanPosition is a position in the source: a database, and a SCAN cursor or an offset in a file.
@@ -166,20 +167,12 @@ func (c *Copier) write() error {
 // took returns the duration of the copy in ms, earlier runs included.
 func (c *Copier) took() int64 { return c.before + time.Since(c.began).Milliseconds() }
 
-// checkpointLoop saves the state periodically until stop is closed, and then once more.
-func (c *Copier) checkpointLoop(stop <-chan struct{}, cancel context.CancelCauseFunc) {
-	for {
-		end := false
-		select {
-		case <-time.After(checkpointInterval):
-		case <-stop:
-			end = true
-		}
+// checkpointLoop saves the state periodically until ctx is done, and then once more.
+func (c *Copier) checkpointLoop(ctx context.Context, fail func(error)) {
+	for more := true; more; {
+		more = tasks.Sleep(ctx, checkpointInterval)
 		if err := c.save(); err != nil {
-			cancel(err)
-		}
-		if end {
-			return
+			fail(err)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/cluster/tasks"
 )
 
 // page is the result of one SCAN, or a range of a file.
@@ -44,14 +45,14 @@ func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Ta
 			}
 		})
 	}
-	stop := make(chan struct{})
-	checkpointer.Go(func() { c.checkpointLoop(stop, cancel) })
+	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // the last checkpoint must follow the last page
+	checkpointer.Go(func() { c.checkpointLoop(working, cancel) })
 	if err := c.scan(ctx, pages); err != nil {
 		cancel(err)
 	}
 	close(pages)
 	workers.Wait()
-	close(stop)
+	stop()
 	checkpointer.Wait()
 	return context.Cause(ctx)
 }
@@ -115,9 +116,7 @@ func (c *Copier) retry(ctx context.Context, try func() error) error {
 		if end.Sub(now) < c.o.RetryTimeout-quietRetries {
 			c.reportRetry(now, err)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, wait) {
 			return context.Cause(ctx)
 		}
 	}

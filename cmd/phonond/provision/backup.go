@@ -21,8 +21,6 @@ const (
 	backupTimer   = "phonond-backup.timer"
 )
 
-func isBackupSetting(key, _ string) bool { return strings.HasPrefix(key, backupPrefix) }
-
 // setBackup applies --set backup.NAME=VALUE.
 func (p *plan) setBackup(name, value string) error {
 	name, err := new(backupconf.Settings).Set(name, value)

@@ -41,7 +41,7 @@ func (p *plan) nodeConfig(n node) []byte {
 		"http.listen":        "0.0.0.0:8379",
 	}
 	maps.Copy(settings, p.Settings)
-	maps.DeleteFunc(settings, isBackupSetting)
+	maps.DeleteFunc(settings, func(key, _ string) bool { return strings.HasPrefix(key, backupPrefix) })
 	for key, addr := range map[string]string{"resp.advertise": n.ClientAddress, sentinelAdvertise: n.SentinelAddress} {
 		if addr != "" {
 			settings[key] = addr
