@@ -34,7 +34,7 @@ func (c *Cluster) caching(node string, options ...string) *cachingClient {
 	k.done.Go(k.read)
 	c.Wait("tracking at "+node, func() bool {
 		v := k.call("", append([]string{"CLIENT", "TRACKING", "ON"}, options...)...)
-		if v.IsError() && !strings.Contains(v.Str, "needs the present release on all nodes") {
+		if v.IsError() && !strings.Contains(v.Str, "CLIENT TRACKING needs") {
 			c.t.Fatalf("CLIENT TRACKING at %s: %+v", node, v)
 		}
 		return v.Str == "OK"
