@@ -32,7 +32,7 @@ type applier struct {
 	locks      *lockstats.Tracker
 	waiters    *waiters.Service
 	renewLease func()
-	fail       func() (first bool) // see [Group.fail]
+	abort      func(error) // see [Group.abort]
 
 	feed  changeBatch             // guarded by the state's lock
 	watch atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
@@ -76,8 +76,9 @@ func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
 		}
 	}
 	if err != nil {
-		if a.fail() { // Config.Fatal may block, so call it outside the lock and off raft's goroutine
-			go a.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", a.cfg.Name, l.Index, a.cfg.Storage.Path, err))
+		if a.state.Fail() {
+			a.lead.Abandon() // before the lock is released, so that no new request sees a partly applied entry
+			go a.abort(fmt.Errorf("entry %d in %s: %w", l.Index, a.cfg.Storage.Path, err))
 		}
 		return result, groupapi.ErrStopped
 	}

@@ -25,17 +25,16 @@
 // A goroutine takes locks only in the order of this list, and never two of one level.
 //
 //  1. membership.slot admits one membership change or leadership transfer. It alone is held while waiting for the network.
-//  2. applied.State's lock guards the state machine. The applier holds it for writing, and so does the proposer while it
-//     copies the state for a preview. It is not reentrant, not even for reading.
+//  2. applied.State's lock guards the state machine. It is held for writing to apply an entry, to restore a snapshot,
+//     and to copy the state for a snapshot or for the proposer's preview. It is not reentrant, not even for reading.
 //  3. waiters' table.mu guards the blocked calls. Taking it under the state's lock makes "check the state, then wait"
 //     atomic with respect to Apply.
 //  4. Every other lock is a leaf, which guards the fields of its own type: proposer.Queue, scripts.Runner, a batch of
 //     scripts, the running scripts, sessions.Expirer, the ReadIndex rounds, reads.Lease, admission.Controller,
-//     lockstats.Tracker, its listeners, the callbacks of applied.State.WhenApplied, and the ledger and the lease of
-//     package everywhere.
+//     lockstats.Tracker, its listeners, the callbacks of applied.State.WhenApplied, the ledger and the lease of
+//     package everywhere, and [logEnds]. The locks of raftshim and hashicorp/raft lie below all of these.
 //
 // The current leadership, the next deadline and the everywhere keys are atomic, and can be read under any lock.
 //
-// A request's callback may submit another request, so components call it after they have released their locks. The one
-// exception is a replica that fails while it applies an entry: see [Group.fail].
+// A request's callback may submit another request, so components call it after they have released their locks.
 package group

@@ -21,12 +21,11 @@ import (
 	"phonond/cluster/tasks"
 )
 
-// Group is one replica of a Raft group. It has no lock of its own: see the package comment.
+// Group is one replica of a Raft group. The package comment describes its components and their locks.
 type Group struct {
 	cfg   Config
 	log   *slog.Logger
 	tasks tasks.Tasks // the goroutines of all components
-	stop  context.CancelFunc
 
 	raft  *raftshim.Raft
 	state applied.State
@@ -59,14 +58,14 @@ type Group struct {
 // storage unchanged.
 func Open(cfg Config) (*Group, error) {
 	g := &Group{cfg: cfg.withDefaults(), log: cfg.Log.With("group", cfg.Name)}
-	g.tasks.Ctx, g.stop = context.WithCancel(context.Background())
+	g.tasks.Ctx, g.tasks.Cancel = context.WithCancel(context.Background())
 	ctx := g.tasks.Ctx
 	if cfg.OpenContext != nil {
-		defer context.AfterFunc(cfg.OpenContext, g.stop)()
+		defer context.AfterFunc(cfg.OpenContext, g.tasks.Cancel)()
 	}
 	g.wire()
 	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier); err != nil {
-		g.stop()
+		g.tasks.Cancel()
 		g.raft.Close()
 		return nil, fmt.Errorf("group %s: %w", cfg.Name, err)
 	}
@@ -88,27 +87,26 @@ func (g *Group) Name() string { return g.cfg.Name }
 // Replica returns the name of this replica.
 func (g *Group) Replica() string { return g.cfg.Replica }
 
-// fatal reports an unrecoverable error to Config.Fatal, unless the replica has already failed.
+// fatal stops the replica after an unrecoverable error, unless it has already failed.
 func (g *Group) fatal(err error) {
-	if g.fail() {
-		g.cfg.Fatal(fmt.Errorf("group %s: %w", g.cfg.Name, err))
+	if g.state.Fail() {
+		g.abort(err)
 	}
 }
 
-// fail stops the replica from applying entries and serving requests. It returns false if the replica had
-// already failed. The state's lock may be held, so it fails only requests whose callbacks do not take that.
-func (g *Group) fail() bool {
-	first := g.state.Fail()
+// abort fails the requests of a replica whose state is marked as failed, and calls Config.Fatal. It may block, and no
+// lock may be held.
+func (g *Group) abort(err error) {
 	g.lead.Abandon() // a period that begins after this line finds the state failed, and ends itself
 	g.sessions.End(nil)
 	g.waiters.FailAll()
 	g.state.End(groupapi.ErrStopped)
-	return first
+	g.cfg.Fatal(fmt.Errorf("group %s: %w", g.cfg.Name, err))
 }
 
 // Drain rejects new requests and waits for those in flight.
 func (g *Group) Drain() {
-	g.stop()
+	g.tasks.Cancel()
 	g.queue.Close(groupapi.ErrStopped)
 	g.scripts.Close(groupapi.ErrStopped)
 	g.waiters.FailAll()

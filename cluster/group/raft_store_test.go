@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group/applied"
+	"phonond/cluster/groupapi"
 	"phonond/cluster/storage"
 	"phonond/fsm/oplog"
 )
@@ -271,4 +272,22 @@ func TestOpenFailsOnUnreadableLog(t *testing.T) {
 			}, "v")
 		})
 	}
+}
+
+// The no-op waits for the corrupt entry, and its callback reads the state.
+func TestReplicaThatFailsInApplyAnswersPendingReads(t *testing.T) {
+	runScripted(t, func(r *harness) {
+		n := r.leader()
+		n.must("SET", "k", "v")
+		r.disks[n.name].stall()
+		n.raft.ApplyLog(raft.Log{Data: []byte("corrupt")}, 0)
+		r.wait("the followers to commit the entry", func() bool { return n.raft.CommitIndex() > n.Status().Applied })
+		noOp := n.send(n.request(call("SET", "k", "x", "NX")), false)
+		time.Sleep(50 * time.Millisecond) // for its ReadIndex round
+		r.disks[n.name].repair()
+		if out := <-noOp; !errors.Is(out.err, groupapi.ErrStopped) {
+			t.Errorf("SET NX = %+v, want ErrStopped", out)
+		}
+		r.wait("the call of Fatal", func() bool { return len(n.failures()) == 1 })
+	})
 }

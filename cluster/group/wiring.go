@@ -115,7 +115,7 @@ func (g *Group) wireLeadership() {
 func (g *Group) wireState() {
 	g.applier = &applier{
 		cfg: &g.cfg, log: g.log, stopped: g.tasks.Ctx, raft: g.raft, state: &g.state, lead: &g.lead, locks: g.locks, waiters: g.waiters,
-		renewLease: g.everywhere.Renew, fail: g.fail,
+		renewLease: g.everywhere.Renew, abort: g.abort,
 	}
 	g.snapshots = &snapshotter{cfg: &g.cfg, log: g.log, tasks: &g.tasks, raft: g.raft, stats: &g.applier.stats}
 	m := &g.cfg.Machine
@@ -130,5 +130,5 @@ func (g *Group) wireState() {
 	m.Hottest = func(n int) []resp.Value {
 		return g.locks.Hottest(n, func(k applied.Key) int { return len(g.waiters.InQueue(k.DB, k.Name)) })
 	}
-	g.state.Replace(fsm.New(*m))
+	g.state.Replace(fsm.New(*m)) // an empty machine that nothing uses yet
 }

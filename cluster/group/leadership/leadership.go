@@ -85,7 +85,7 @@ func (t *Tracker) End(p *Period) {
 	t.signal()
 }
 
-// Abandon ends the current period without calling back. It is for a replica that fails while it holds a lock.
+// Abandon ends the current period without calling back. It is for a replica that has failed, and may hold a lock.
 func (t *Tracker) Abandon() { t.current.Store(nil) }
 
 func call(f func(*Period), p *Period) {
