@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/group/admission"
+	"phonond/cluster/group/answer"
 	"phonond/cluster/group/applied"
 	"phonond/cluster/group/leadership"
 	"phonond/cluster/group/pacer"
@@ -87,5 +88,5 @@ func (r *confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
 	if r.clock {
 		replies = r.cfg.Lead.ExactTimes(calls, replies, false)
 	}
-	return replies, nil
+	return answer.Confirm(nil).Replies(replies...).Unpack()
 }

@@ -198,7 +198,11 @@ func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 			text += fmt.Sprintf("DEL k%d\n", i)
 		}
 		r.Do("MSET first v last v")
-		done := r.submit(r.request(oplog.Exec, "DEL first", text, "DEL last"))
+		version := func() uint64 {
+			defer r.State.RUnlock()
+			return r.State.RLock().StateVersion()
+		}
+		before, done := version(), r.submit(r.request(oplog.Exec, "DEL first", text, "DEL last"))
 		var keys []int
 		for _, c := range r.commit()[0].Calls {
 			if c.Spec.Name == "del" {
@@ -208,8 +212,8 @@ func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 		if want := []int{1, maxMergedDelKeys, maxMergedDelKeys, 20 - 2*maxMergedDelKeys, 1}; !slices.Equal(keys, want) {
 			t.Errorf("the logged DELs have %v keys, want %v", keys, want)
 		}
-		if a := <-done; a.Status() != fsm.Applied || r.Do("DBSIZE").Int != 0 {
-			t.Errorf("the transaction = %+v, and left %d keys", a, r.Do("DBSIZE").Int)
+		if a := <-done; a.Status() != fsm.Applied || version() != before+22 {
+			t.Errorf("deleting 22 keys = %+v, and advanced the state version by %d", a, version()-before)
 		}
 	})
 }

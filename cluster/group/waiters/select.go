@@ -114,8 +114,9 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 
 // selection collects the waiters for one entry. t.mu must be held until it is complete.
 type selection struct {
-	// timestamp is the entry's. Scripts may have run since it was read. A waiter that has arrived meanwhile is late, and
-	// is left for the next entry, because the TTL of its lock would start before its client asked for it.
+	// timestamp is the entry's. Scripts may have run since it was read. A call for a lock that has arrived meanwhile is
+	// late: its TTL would start before its client asked. So the entry takes place without it, as it would have at its
+	// timestamp, even if the call has an earlier queue position than a waiter that the entry serves.
 	timestamp int64
 	late      bool
 
@@ -168,7 +169,7 @@ func (c *selection) add(queue []*waiter, n int) {
 			return
 		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
 			continue
-		case w.arrived > c.timestamp:
+		case w.call.Queued && w.arrived > c.timestamp:
 			c.late = true
 			continue
 		}

@@ -221,6 +221,9 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 			t.Errorf("an entry with %d writes has %d waiters, want %d", len(step.writes), got, step.want)
 		}
 	}
+	if !slices.IsSortedFunc(r.table.pops[applied.Key{Name: "k"}], func(a, b *waiter) int { return a.wait.Since.Compare(b.wait.Since) }) {
+		t.Error("the queue is not ordered by age")
+	}
 }
 
 func BenchmarkSelectWithManyUnrelatedWaiters(b *testing.B) {
@@ -234,16 +237,19 @@ func BenchmarkSelectWithManyUnrelatedWaiters(b *testing.B) {
 	}
 }
 
-func TestWaiterThatArrivesAfterEntrysTimestampGoesIntoNextEntry(t *testing.T) {
+func TestLockWaiterThatArrivesAfterEntrysTimestampGoesIntoNextEntry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.Do("RPUSH k a")
+		r.Do("LOCK.ACQUIRE k holder 60000")
 		timestamp := r.Service.Lead.Now()
 		time.Sleep(time.Millisecond)
-		late := r.submit(newCall(1, "BLPOP k 0"))
-		if selected := r.Select(nil, nil, timestamp); len(selected) > 0 {
-			t.Fatal("the waiter is in an entry that is older than it")
-		}
+		lock, pop := r.submit(newCall(1, "LOCK.ACQUIRE k me 1000 WAIT 0")), r.submit(newCall(2, "BLPOP list 0"))
+		r.Do("DEL k")
+		r.ServeReadyKeys()
+		push := writes("RPUSH list a")
+		r.commit(append(r.Select(push, nil, timestamp), push...))
+		pop.want(t, "a") // it has no TTL
+		lock.want(t)
 		r.commit(r.build())
-		late.want(t, "a")
+		lock.want(t, "granted")
 	})
 }

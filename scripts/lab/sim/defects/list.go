@@ -107,7 +107,7 @@ var typical = []Defect{
 		File: "cluster/group/leadership/terms.go",
 		Edits: []Edit{
 			{"if !t.Lead.sawOtherLeader.Load() && t.Raft.Barrier(0).Error() != nil {", "if false {"},
-			{"first, ok := t.commit(term)\n", "first, ok := uint64(0), true\nt.Tasks.Go(func() { t.commit(term) })\n"},
+			{"	if f.Error() != nil {\n", "	if len(requests) == 0 {\nreturn 0, true\n}\nif f.Error() != nil {\n"},
 		},
 		Faults: "crash-all,disk-slow,crash",
 	},
