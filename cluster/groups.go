@@ -61,9 +61,6 @@ func (n *Node) limits(groups int) group.Limits {
 		limits.TrailingBytes, limits.SnapshotBytes = min(limits.TrailingBytes, share), min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
 	}
-	if hook := hooks.Of(n.cfg.Network).Limits; hook != nil {
-		hook(&limits)
-	}
 	return limits
 }
 

@@ -38,7 +38,7 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
 		switch q.Do {
 		case "resync":
-			_ = m.Resync("") // fails only if this node has no replica to copy from
+			m.Resync()
 		case "verify":
 			m.Verify()
 		}

@@ -189,9 +189,6 @@ func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 	for _, prefix := range s.Everywhere {
 		rules = append(rules, resp.Fields("prefix", prefix, "region", placement.Everywhere))
 	}
-	where := home(p.Slots[0].Region)
-	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != p.Slots[0].Region }) {
-		where = string(config.PlacementSpread)
-	}
+	where := home(metadata.SoleOwner(p))
 	return resp.List(append(rules, resp.Fields("prefix", "", "region", where))...)
 }

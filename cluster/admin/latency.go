@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 )
 
@@ -64,28 +64,21 @@ func (c *Commands) roundTripsTo(nodes []string) map[string]time.Duration {
 	state := c.State.Load()
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout/2)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
 	to := map[string]time.Duration{}
-	for _, id := range nodes {
-		if node := state.Node(id); node == nil || node.Region == c.Region {
-			continue
-		}
-		wg.Go(func() {
-			for range probeAttempts {
-				began := time.Now()
-				if _, err := c.Peers.Call(ctx, id, "features", nil); err != nil {
-					return
-				}
-				mu.Lock()
-				if best, known := to[id]; !known || time.Since(began) < best {
-					to[id] = time.Since(began)
-				}
-				mu.Unlock()
+	for i, trips := range tasks.Map(nodes, func(id string) (trips []time.Duration) {
+		for node := state.Node(id); node != nil && node.Region != c.Region && len(trips) < probeAttempts; {
+			began := time.Now()
+			if _, err := c.Peers.Call(ctx, id, "features", nil); err != nil {
+				break
 			}
-		})
+			trips = append(trips, time.Since(began))
+		}
+		return trips
+	}) {
+		if len(trips) > 0 {
+			to[nodes[i]] = slices.Min(trips)
+		}
 	}
-	wg.Wait()
 	return to
 }
 

@@ -42,7 +42,7 @@ func simulate(state *system.State, groups []health.GroupView, change func(*syste
 // group and, for a restore into an empty cluster, in every group.
 func restoreWarning(state *system.State, groups []health.GroupView) string {
 	text := backup.RestoreAdvice(state.Settings)
-	if !systemHasLeader(groups) || state.Settings[backup.RestoreSetting] != "" && !allHaveLeaders(groups) {
+	if !systemHasLeader(groups) || state.Settings[metadata.RestoreSetting] != "" && !allHaveLeaders(groups) {
 		return strings.Replace(text, backup.IfInterrupted, "when all groups have leaders, and "+backup.IfInterrupted, 1)
 	}
 	return text

@@ -320,16 +320,6 @@ func anyHost(host string) bool {
 	return host == "" || ip != nil && ip.IsUnspecified()
 }
 
-// loopback reports whether only this machine can reach a listener on addr.
-func loopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
-
 // LogStoreAuto is the value of [Config.LogStore] that selects the data directory's existing store, or wal for a
 // new directory.
 const LogStoreAuto = "auto"

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/config/input"
 	"phonond/cluster/placement"
 )
 
@@ -148,7 +149,7 @@ func overlap(a, b string) bool {
 func (c *Config) checkSecurity(v *Problems) {
 	tls := c.Cluster.TLS
 	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
-	case given == 0 && !loopback(c.Cluster.Listen):
+	case given == 0 && !input.Loopback(c.Cluster.Listen):
 		v.fail("cluster.tls", "is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1", c.Cluster.Listen)
 	case given != 0 && given != 3:
 		v.fail("cluster.tls", "is incomplete: set cert, key and ca")
@@ -161,13 +162,13 @@ func (c *Config) checkSecurity(v *Problems) {
 	case r.ClientCA != "" && r.Cert == "":
 		v.fail("resp.tls.client_ca", "needs resp.tls.cert and resp.tls.key")
 	}
-	if len(c.Gossip.Keys) == 0 && c.Gossip.KeysFile == "" && !loopback(c.Gossip.Listen) {
+	if len(c.Gossip.Keys) == 0 && c.Gossip.KeysFile == "" && !input.Loopback(c.Gossip.Listen) {
 		v.fail("gossip.keys", "is not set, and %s can be reached from other machines: generate a key for all nodes with \"openssl rand -base64 32\", or listen on 127.0.0.1",
 			c.Gossip.Listen)
 	}
 	own := c.Mirror[c.Region]
 	for _, a := range own.hosts() {
-		if a == c.RESP.Listen || a == c.RESPAddr() || loopback(a) && overlap(a, c.RESP.Listen) {
+		if a == c.RESP.Listen || a == c.RESPAddr() || input.Loopback(a) && overlap(a, c.RESP.Listen) {
 			v.fail("mirror."+c.Region+".addresses", "%s is this node's own client address: specify the address of the Redis", a)
 		}
 	}
@@ -216,14 +217,14 @@ func (c *Config) Warnings() []string {
 	}
 	for _, port := range [][2]string{{"resp.listen", c.RESP.Listen}, {"resp.replica_listen", c.RESP.ReplicaListen}} {
 		switch key, addr := port[0], port[1]; {
-		case addr == "", loopback(addr):
+		case addr == "", input.Loopback(addr):
 		case c.RESP.Password == "" && c.RESP.TLS.ClientCA == "":
 			warn("%s is %s, but resp.password is not set: remote clients are rejected", key, addr)
 		case c.RESP.TLS.Cert == "":
 			warn("%s is %s without resp.tls: passwords and data cross the network in the clear", key, addr)
 		}
 	}
-	if s := c.Sentinel; s.Listen != Off && !loopback(s.Listen) && loopback(c.RESPAddr()) {
+	if s := c.Sentinel; s.Listen != Off && !input.Loopback(s.Listen) && input.Loopback(c.RESPAddr()) {
 		warn("sentinel.listen is %s, but it would send remote clients to %s: set resp.listen or resp.advertise", s.Listen, c.RESPAddr())
 	}
 	if c.Sentinel.Auth == AuthRequired && c.RESP.Password == "" && c.RESP.UsersFile == "" {
@@ -236,7 +237,7 @@ func (c *Config) Warnings() []string {
 	}
 	for _, r := range c.Mirror.Regions() {
 		m := c.Mirror[r]
-		far := slices.IndexFunc(m.hosts(), func(a string) bool { return !loopback(a) })
+		far := slices.IndexFunc(m.hosts(), func(a string) bool { return !input.Loopback(a) })
 		if far >= 0 && !m.TLS.Enabled && (m.Password != "" || m.PasswordFile != "") {
 			warn("mirror.%s has a password, which crosses the network to %s in the clear: set tls.enabled", r, m.hosts()[far])
 		}

@@ -94,12 +94,7 @@ func address(p *string) scalar[string] {
 }
 
 func target(p *string) value {
-	return scalar[string]{p, verbatim, strings.Clone, func(s string) error {
-		if s == "" {
-			return nil
-		}
-		return checkHost(s)
-	}, "host or host:port"}
+	return optional(scalar[string]{p, verbatim, strings.Clone, checkHost, "host or host:port"})
 }
 
 func addressOrOff(p *string) value {

@@ -86,16 +86,6 @@ func (b *AddressBook) Learn(m Member) (changed bool) {
 	return true
 }
 
-// Forget removes a node that has left the cluster.
-func (b *AddressBook) Forget(id string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if _, known := b.members[id]; known {
-		delete(b.members, id)
-		b.save()
-	}
-}
-
 // Addr returns a node's cluster address.
 func (b *AddressBook) Addr(id string) (addr string, ok bool) {
 	b.mu.Lock()

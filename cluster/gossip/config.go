@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"phonond/cluster/config/input"
 )
 
 // ErrKeyRequired is returned when gossip is configured on a non-loopback address without a key. Anyone who can
@@ -103,16 +105,10 @@ func (c *Config) check() error {
 			return fmt.Errorf("%w: key %d has %d bytes", ErrKey, i+1, n)
 		}
 	}
-	if c.Transport == nil && len(c.Keys) == 0 && !(loopback(c.BindAddr) && (c.AdvertiseAddr == "" || loopback(c.AdvertiseAddr))) {
+	if c.Transport == nil && len(c.Keys) == 0 && !(input.Loopback(c.BindAddr) && (c.AdvertiseAddr == "" || input.Loopback(c.AdvertiseAddr))) {
 		return fmt.Errorf("%w: bound to %q, advertised as %q", ErrKeyRequired, c.BindAddr, c.AdvertiseAddr)
 	}
 	return nil
-}
-
-func loopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	ip, _ := netip.ParseAddr(host)
-	return err == nil && (host == "localhost" || ip.Unmap().IsLoopback())
 }
 
 // resolve returns the addresses of "host:port"; host may be a name.
@@ -219,7 +215,7 @@ func (c *Config) advertised() (netip.AddrPort, error) {
 		return netip.AddrPort{}, err
 	}
 	for _, a := range found {
-		if !a.Addr().IsLoopback() || loopback(c.AdvertiseAddr) {
+		if !a.Addr().IsLoopback() || input.Loopback(c.AdvertiseAddr) {
 			return a, nil
 		}
 	}

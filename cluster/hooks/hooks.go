@@ -16,7 +16,6 @@ type Hooks struct {
 	Storage func(group string) (*storage.Storage, error)
 	// Group changes the configuration of a replica just before it is opened.
 	Group     func(*group.Config)
-	Limits    func(*group.Limits)
 	Migration func(*migration.Limits)
 }
 

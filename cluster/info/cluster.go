@@ -54,7 +54,7 @@ func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(a
 // clusterInfo implements CLUSTER INFO.
 func (c *Commands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
-		return verbatim(Lines(c.infoCluster()))
+		return verbatim(lines(c.infoCluster()))
 	}
 	var ok, size, nodes int
 	var currentEpoch, myEpoch uint64
@@ -73,7 +73,7 @@ func (c *Commands) clusterInfo([][]byte) resp.Value {
 	if ok < assigned {
 		state = "fail"
 	}
-	return verbatim(Lines([]redisproto.Field{
+	return verbatim(lines([]redisproto.Field{
 		field("cluster_enabled", 1), field("cluster_state", state), field("cluster_slots_assigned", assigned), field("cluster_slots_ok", ok),
 		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", nodes),
 		field("cluster_size", size), field("cluster_current_epoch", currentEpoch), field("cluster_my_epoch", myEpoch),
@@ -87,8 +87,8 @@ func countSlots(ranges []system.Slots) (count int) {
 	return count
 }
 
-// Lines formats fields as INFO does, one per line.
-func Lines(fields []redisproto.Field) string {
+// lines formats fields as INFO does, one per line.
+func lines(fields []redisproto.Field) string {
 	var b strings.Builder
 	for _, f := range fields {
 		fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)

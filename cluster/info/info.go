@@ -23,57 +23,48 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// section is a section of INFO.
-type section struct {
-	name   string
-	extra  bool // the section appears only in INFO all and INFO everything
-	fields func(c *Commands) []redisproto.Field
-}
-
-// infoSections are the sections of INFO, in Redis's order.
-var infoSections = []section{
-	{"server", false, (*Commands).infoServer},
-	{"clients", false, func(c *Commands) []redisproto.Field { return c.Source.Server().InfoClients() }},
-	{"memory", false, (*Commands).infoMemory},
-	{"persistence", false, (*Commands).infoPersistence},
-	{"stats", false, (*Commands).infoStats},
-	{"replication", false, (*Commands).infoReplication},
-	{"CPU", false, func(*Commands) []redisproto.Field { return CPU() }},
-	{"modules", false, func(*Commands) []redisproto.Field { return nil }},
-	{"commandstats", true, func(c *Commands) []redisproto.Field { return c.Source.Server().InfoCommandStats() }},
-	{"errorstats", false, func(c *Commands) []redisproto.Field { return c.Source.Server().InfoErrorStats() }},
-	{"latencystats", true, func(c *Commands) []redisproto.Field { return c.Source.Server().InfoLatencyStats() }},
-	{"cluster", false, (*Commands).infoCluster},
-	{"phonond", false, (*Commands).infoPhonond},
-	{"locks", false, (*Commands).infoLocks},
-	{"mirror", false, (*Commands).infoMirror},
-	{"keyspace", false, (*Commands).infoKeyspace},
-}
-
 // info implements INFO [section [section ...]].
 func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
-	wanted := map[string]bool{}
-	for _, a := range args[1:] {
-		wanted[strings.ToLower(string(a))] = true
+	server := c.Source.Server()
+	return Reply(args, []Section{ // in Redis's order
+		{"Server", false, c.infoServer},
+		{"Clients", false, server.InfoClients},
+		{"Memory", false, c.infoMemory},
+		{"Persistence", false, c.infoPersistence},
+		{"Stats", false, c.infoStats},
+		{"Replication", false, func() []redisproto.Field { return append(roleFields(client), c.infoReplication()...) }},
+		{"CPU", false, CPU},
+		{"Modules", false, func() []redisproto.Field { return nil }},
+		{"Commandstats", true, server.InfoCommandStats},
+		{"Errorstats", false, server.InfoErrorStats},
+		{"Latencystats", true, server.InfoLatencyStats},
+		{"Cluster", false, c.infoCluster},
+		{"Phonond", false, c.infoPhonond},
+		{"Locks", false, c.infoLocks},
+		{"Mirror", false, c.infoMirror},
+		{"Keyspace", false, c.infoKeyspace},
+	})
+}
+
+// Section is a section of a reply to INFO.
+type Section struct {
+	Name   string
+	Extra  bool // the section appears only if it is named, or in INFO all and INFO everything
+	Fields func() []redisproto.Field
+}
+
+// Reply formats the sections that the INFO command in args selects.
+func Reply(args [][]byte, sections []Section) resp.Value {
+	wants := func(name string) bool {
+		return slices.ContainsFunc(args[1:], func(a []byte) bool { return strings.EqualFold(string(a), name) })
 	}
-	all := wanted["all"] || wanted["everything"]
-	usual := all || len(wanted) == 0 || wanted["default"]
-	var b strings.Builder
-	for _, s := range infoSections {
-		if !all && !(usual && !s.extra) && !wanted[strings.ToLower(s.name)] {
-			continue
+	var texts []string
+	for _, s := range sections {
+		if wants(s.Name) || wants("all") || wants("everything") || !s.Extra && (len(args) == 1 || wants("default")) {
+			texts = append(texts, "# "+s.Name+"\r\n"+lines(s.Fields()))
 		}
-		if b.Len() > 0 {
-			b.WriteString("\r\n")
-		}
-		fmt.Fprintf(&b, "# %s%s\r\n", strings.ToUpper(s.name[:1]), s.name[1:])
-		fields := s.fields(c)
-		if s.name == "replication" {
-			fields = append(roleFields(client), fields...)
-		}
-		b.WriteString(Lines(fields))
 	}
-	return verbatim(b.String())
+	return verbatim(strings.Join(texts, "\r\n"))
 }
 
 func field[T int | int64 | uint64 | string](name string, v T) redisproto.Field {

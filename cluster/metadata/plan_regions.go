@@ -128,7 +128,7 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	if s.Migration != nil { // keys without a rule must end up in the new primary region after the migration
 		to = s.Migration.KeyPlacement
 	}
-	if owner := defaultOwner(to); owner != "" {
+	if owner := SoleOwner(to); owner != "" {
 		s.Group(owner).Home = name
 	}
 	return plan(s, mirrors)
@@ -136,9 +136,10 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 
 // DefaultOwner returns the group that owns all keys matching no placement rule, or "" if those keys are spread.
 // Like the system group, it is led from the primary region.
-func DefaultOwner(s *system.State) string { return defaultOwner(s.KeyPlacement()) }
+func DefaultOwner(s *system.State) string { return SoleOwner(s.KeyPlacement()) }
 
-func defaultOwner(p system.KeyPlacement) string {
+// SoleOwner is [DefaultOwner] for any placement.
+func SoleOwner(p system.KeyPlacement) string {
 	owner := p.Slots[0].Region
 	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != owner }) {
 		return ""

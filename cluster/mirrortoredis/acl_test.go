@@ -55,9 +55,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 		r.follow(0)
 	}
 	expectEqual(t, r, addr, "live:")
-	if err := m.Resync(""); err != nil { // a full resync makes the mirror SCAN the target Redis
-		t.Fatal(err)
-	}
+	m.Resync() // a full resync makes the mirror SCAN the target Redis
 	expectEqual(t, r, addr, "live:")
 	verified(t, m)
 

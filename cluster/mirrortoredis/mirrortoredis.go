@@ -168,7 +168,7 @@ type Mirror interface {
 	//
 	// It also permits the mirror to replace and delete keys that were in the target before the first copy, and a
 	// restored cluster to take over a target that it would not take over unasked.
-	Resync(group string) error
+	Resync()
 	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
 	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
 	// the results.
@@ -274,22 +274,14 @@ func (m *mirror) Status() (list []Status) {
 	return list
 }
 
-func (m *mirror) Resync(group string) error {
-	found := false
+func (m *mirror) Resync() {
 	for _, c := range m.all() {
-		if group == "" || c.group == group {
-			found = true
-			if c.isWriterOrVacant() {
-				c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
-				c.resync.Store(true)
-				c.wake()
-			}
+		if c.isWriterOrVacant() {
+			c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
+			c.resync.Store(true)
+			c.wake()
 		}
 	}
-	if !found {
-		return fmt.Errorf("mirror: this node has no replica of group %s", group)
-	}
-	return nil
 }
 
 func (m *mirror) cursorKey(group string) string { return m.cfg.Target.Prefix + cursorKey + group }

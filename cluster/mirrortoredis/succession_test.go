@@ -97,7 +97,7 @@ func TestPracticeRestoreLeavesTargetToLiveCluster(t *testing.T) {
 	s.follow(0)
 	s.completeRestore(fromC1)
 	s.awaitState(Refused, refusal)
-	s.Resync("")
+	s.Resync()
 	s.awaitState(Refused, refusal)
 
 	// The live cluster has an outage, during which the practice cluster restarts.
@@ -108,7 +108,7 @@ func TestPracticeRestoreLeavesTargetToLiveCluster(t *testing.T) {
 	restarted.awaitState(Refused, refusal)
 	r.expectUntouched()
 
-	restarted.Resync("")
+	restarted.Resync()
 	expectEqual(t, restarted.replica, r.addr, "")
 }
 
@@ -117,12 +117,12 @@ func TestPartialRestoreLeavesTargetAloneUntilResync(t *testing.T) {
 	r := newRegion(t)
 	r.mirror.Close()
 	s := startSuccessor(t, r.addr, "c2", "east")
-	s.Resync("") // a request from before the restore does not count
+	s.Resync() // a request from before the restore does not count
 	s.follow(0)
 	s.completeRestore(Restore{Cluster: "c1", Origin: "c1", Partial: true})
 	s.awaitState(Refused, "backup is partial")
 	r.expectUntouched()
-	s.Resync("")
+	s.Resync()
 	expectEqual(t, s.replica, r.addr, "")
 }
 
@@ -153,7 +153,7 @@ func TestResyncBeforeRestoreLeavesTargetAlone(t *testing.T) {
 	r := newRegion(t)
 	r.mirror.Close()
 	s := startSuccessor(t, r.addr, "c2", "north")
-	s.Resync("")
+	s.Resync()
 	for range 2 { // the first attempt may have begun before the request
 		s.awaitState(Refused, "")
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/changefeed"
 	"phonond/redisproto/command"
@@ -169,10 +170,8 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		if time.Since(began) > catchUpTime {
 			return fmt.Errorf("timed out waiting for the mirror to catch up: see \"phononctl mirror status\"")
 		}
-		select { // do not use copier.wait, which would consume the copier's wake-up signal
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, heartbeatInterval/4) { // do not use copier.wait, which would consume the copier's wake-up signal
 			return ctx.Err()
-		case <-time.After(heartbeatInterval / 4):
 		}
 	}
 }

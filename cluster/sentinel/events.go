@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"phonond/cluster/info"
 	"phonond/redisproto"
 )
 
@@ -11,7 +12,7 @@ import (
 //
 // node-redis suspends its commands for a rediscovery at each +slave, sdown and odown, whatever their name. So a new
 // master gets +slave only under its group's first name, and another sentinel is mentioned only under the first of all.
-func events(old, next *view, runID func(node string) string) (list []redisproto.Message) {
+func events(old, next *view) (list []redisproto.Message) {
 	add := func(channel, payload string) {
 		list = append(list, redisproto.Message{Channel: channel, Payload: payload})
 	}
@@ -44,7 +45,7 @@ func events(old, next *view, runID func(node string) string) (list []redisproto.
 		}
 		if i == 0 {
 			for _, s := range changed(old.sentinels, next.sentinels) {
-				add(sdown(s.down), "sentinel "+runID(s.node)+" "+s.hostPort()+suffix)
+				add(sdown(s.down), "sentinel "+info.RedisID(s.node)+" "+s.hostPort()+suffix)
 			}
 		}
 	}

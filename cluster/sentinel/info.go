@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"phonond/cluster/info"
@@ -17,21 +15,10 @@ import (
 //
 // It has the sections of a Redis Sentinel. Clients and Stats describe the Sentinel port, and CPU the whole process.
 func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
-	var sections []string
-	add := func(name string, fields func() []redisproto.Field) {
-		if len(args) > 1 && !slices.ContainsFunc(args[1:], func(arg []byte) bool {
-			return slices.Contains([]string{strings.ToLower(name), "default", "all", "everything"}, strings.ToLower(string(arg)))
-		}) {
-			return
-		}
-		sections = append(sections, "# "+name+"\r\n"+info.Lines(fields()))
-	}
-	add("Server", s.infoServer)
-	add("Clients", s.port.InfoClients)
-	add("Stats", s.port.InfoStats)
-	add("CPU", info.CPU)
-	add("Sentinel", v.infoSentinel)
-	return resp.Value{Kind: resp.Verbatim, Str: strings.Join(sections, "\r\n")}
+	return info.Reply(args, []info.Section{
+		{Name: "Server", Fields: s.infoServer}, {Name: "Clients", Fields: s.port.InfoClients}, {Name: "Stats", Fields: s.port.InfoStats},
+		{Name: "CPU", Fields: info.CPU}, {Name: "Sentinel", Fields: v.infoSentinel},
+	})
 }
 
 func field(name string, value any) redisproto.Field {

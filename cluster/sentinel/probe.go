@@ -2,10 +2,10 @@ package sentinel
 
 import (
 	"context"
-	"net"
 	"sync"
 	"time"
 
+	"phonond/cluster/config/input"
 	"phonond/fsm/system"
 )
 
@@ -130,15 +130,10 @@ func (ps *probes) skip(p *probe) {
 // worthProbing reports whether a probe would tell anything about a node's client port. Another machine's loopback
 // address would lead to this one, and a node in protected mode rejects other machines.
 func worthProbing(n system.Node, protected bool) bool {
-	if loopback(n.RESPAddr) {
-		return loopback(n.ClusterAddr)
+	if input.Loopback(n.RESPAddr) {
+		return input.Loopback(n.ClusterAddr)
 	}
 	return !protected
-}
-
-func loopback(addr string) bool {
-	host, _, _ := net.SplitHostPort(addr)
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 func (s *Sentinel) connects(ctx context.Context, addr string) bool {

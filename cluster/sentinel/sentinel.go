@@ -15,7 +15,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/info"
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
@@ -127,7 +126,7 @@ func (s *Sentinel) downAfter() time.Duration {
 // by asking for it.
 func (s *Sentinel) apply(next *view) {
 	old := s.view.Swap(next)
-	if list := events(old, next, info.RedisID); len(list) > 0 {
+	if list := events(old, next); len(list) > 0 {
 		s.port.Deliver(list)
 	}
 	for _, m := range next.masters {

@@ -58,7 +58,7 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
-	if s.Migration != nil && s.Settings[RestoreSetting] == "" { // an interrupted restore may still be adding its rules
+	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" { // an interrupted restore may still be adding its rules
 		return errReply(errMoving)
 	}
 	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
@@ -87,7 +87,7 @@ func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 }
 
 // currentRestore returns the id of the restore that is shutting clients out, or "".
-func (c *Commands) currentRestore() string { return c.State.Load().Settings[RestoreSetting] }
+func (c *Commands) currentRestore() string { return c.State.Load().Settings[metadata.RestoreSetting] }
 
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
@@ -128,14 +128,14 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
-		case s.Settings[RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
+		case s.Settings[metadata.RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
 			return errEnded
 		case id != "" && s.Migration != nil:
 			return errMoving
 		case id == "":
-			delete(s.Settings, RestoreSetting)
+			delete(s.Settings, metadata.RestoreSetting)
 		default:
-			settingsOf(s)[RestoreSetting] = id
+			settingsOf(s)[metadata.RestoreSetting] = id
 		}
 		return nil
 	})
@@ -162,7 +162,7 @@ func (c *Commands) requireEmpty() resp.Value {
 
 // loading reports whether nodes accept the blocks of the restore with this id.
 func loading(s *system.State, id string) bool {
-	return s.Settings[RestoreSetting] == id && s.Settings[stoppedSetting] != id
+	return s.Settings[metadata.RestoreSetting] == id && s.Settings[stoppedSetting] != id
 }
 
 // checkLoading replies with an error unless the restore with this id is in progress. phononctl matches on the
@@ -251,7 +251,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 		if !loading(s, id) {
 			return errEnded
 		}
-		delete(s.Settings, RestoreSetting)
+		delete(s.Settings, metadata.RestoreSetting)
 		return c.recordSource(s, id)
 	})
 	if err != nil {
@@ -267,7 +267,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if err != nil {
 		return errReply(err)
 	}
-	id, inPlace, named := s.Settings[RestoreSetting], inPlaceOf(s.Settings).ID, ""
+	id, inPlace, named := s.Settings[metadata.RestoreSetting], inPlaceOf(s.Settings).ID, ""
 	if len(args) > 2 {
 		named = string(args[2])
 	}

@@ -61,7 +61,7 @@ func (c *Commands) state([][]byte) resp.Value {
 	if err != nil {
 		return errReply(err)
 	}
-	id := s.Settings[RestoreSetting]
+	id := s.Settings[metadata.RestoreSetting]
 	if id == "" {
 		id = s.Settings[inPlaceSetting]
 	}

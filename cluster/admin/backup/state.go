@@ -9,10 +9,6 @@ import (
 	"phonond/cluster/metadata"
 )
 
-// RestoreSetting names the cluster setting that records a restore which shuts clients out (a [gatedRestore]).
-// While it is not "", every node rejects data commands: see [Gate].
-const RestoreSetting = metadata.RestoreSetting
-
 // phase is the progress of a restore that shuts clients out ([gatedRestore]).
 type restorePhase int
 
@@ -31,7 +27,7 @@ type gatedRestore struct {
 	prefix string
 }
 
-// parseGated decodes the value of [RestoreSetting]. In phaseLoading, the value is just the restore id.
+// parseGated decodes the value of [metadata.RestoreSetting]. In phaseLoading, the value is just the restore id.
 func parseGated(text string) gatedRestore {
 	words := strings.SplitN(text, " ", 3)
 	phase := map[string]restorePhase{"held": phaseHeld, "replacing": phaseReplacing}[words[0]]
@@ -48,7 +44,7 @@ func parseGated(text string) gatedRestore {
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
 // are safe only when restoring into an empty cluster.
 func checkNoInPlace(settings map[string]string) error {
-	if p := parseGated(settings[RestoreSetting]).phase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
+	if p := parseGated(settings[metadata.RestoreSetting]).phase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
 		return errors.New(RestoreAdvice(settings))
 	}
 	return nil
@@ -61,7 +57,7 @@ const IfInterrupted = "if phononctl restore was interrupted"
 // there is no restore.
 func RestoreAdvice(settings map[string]string) string {
 	const closed = "a backup is being restored, and clients get the error LOADING; " + IfInterrupted + ", run "
-	switch s := parseGated(settings[RestoreSetting]); {
+	switch s := parseGated(settings[metadata.RestoreSetting]); {
 	case settings[inPlaceSetting] != "":
 		return inPlaceOf(settings).advice()
 	case s.phase == phaseNone:

@@ -78,7 +78,7 @@ func parseRestoreID(arg string) string {
 
 // startInPlace records a new in-place restore, superseding any uncommitted one.
 func startInPlace(settings map[string]string, r inPlaceRestore) error {
-	now, closed := inPlaceOf(settings), parseGated(settings[RestoreSetting])
+	now, closed := inPlaceOf(settings), parseGated(settings[metadata.RestoreSetting])
 	switch {
 	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
 		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
@@ -146,8 +146,8 @@ func clearInPlace(settings map[string]string, recovery uint64) {
 	if r.Step == stepCommitted && r.Outdated(recovery) {
 		settings[doubtfulSetting] = r.ID
 	}
-	if r.Step == stepCommitted || parseGated(settings[RestoreSetting]).phase == phaseHeld {
-		delete(settings, RestoreSetting)
+	if r.Step == stepCommitted || parseGated(settings[metadata.RestoreSetting]).phase == phaseHeld {
+		delete(settings, metadata.RestoreSetting)
 	}
 	delete(settings, inPlaceSetting)
 }

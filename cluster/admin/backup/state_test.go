@@ -38,7 +38,7 @@ func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 		{partial, "user:", true, partial}, {partial, "", true, partial}, {partial, "user:1", false, ""}, {partial, "other:", false, ""},
 	} {
 		for _, commit := range []bool{false, true} {
-			settings := map[string]string{RestoreSetting: tt.before}
+			settings := map[string]string{metadata.RestoreSetting: tt.before}
 			if err := startInPlace(settings, inPlaceRestore{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
 				t.Errorf("startInPlace(prefix %q) after %q = %v, want success %v", tt.prefix, tt.before, err, tt.begins)
 			} else if err != nil {
@@ -49,13 +49,13 @@ func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 				markCommitted(settings, "new", 0)
 				want = ""
 			}
-			if clearInPlace(settings, 0); settings[RestoreSetting] != want || settings[inPlaceSetting] != "" {
+			if clearInPlace(settings, 0); settings[metadata.RestoreSetting] != want || settings[inPlaceSetting] != "" {
 				t.Errorf("after %q, prefix %q, committed %v: settings = %v, want restore %q", tt.before, tt.prefix, commit, settings, want)
 			}
 		}
 	}
 	for text, refused := range map[string]bool{"": false, "id": false, `held old ""`: true, partial: true} {
-		if err := checkNoInPlace(map[string]string{RestoreSetting: text}); (err != nil) != refused {
+		if err := checkNoInPlace(map[string]string{metadata.RestoreSetting: text}); (err != nil) != refused {
 			t.Errorf("checkNoInPlace(%q) = %v, want error %v", text, err, refused)
 		}
 	}

@@ -108,3 +108,9 @@ func WithPort(addr, port string) string {
 	}
 	return net.JoinHostPort(addr, port)
 }
+
+// Loopback reports whether only this machine can reach addr, which has the form host:port.
+func Loopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}

@@ -235,7 +235,7 @@ func (c *Cluster) TryStart(name string) error {
 		Config: conf, Version: "test", Log: c.log, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
 		Network: hooks.Network{Network: ports, Hooks: hooks.Hooks{
 			Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
-			Group:   c.Instrument, Limits: c.Limits, Migration: c.Migration,
+			Group:   c.adjustGroup, Migration: c.Migration,
 		}},
 		Space:  c.space(n),
 		Memory: n.memory.Load,
@@ -254,6 +254,15 @@ func (c *Cluster) TryStart(name string) error {
 	n.gossip = gossip
 	n.running.Store(running)
 	return nil
+}
+
+func (c *Cluster) adjustGroup(conf *group.Config) {
+	if c.Limits != nil {
+		c.Limits(&conf.Limits)
+	}
+	if c.Instrument != nil {
+		c.Instrument(conf)
+	}
 }
 
 func (c *Cluster) space(n *node) func() (free, total uint64, err error) {
