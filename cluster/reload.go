@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 )
 
@@ -31,7 +30,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	if !n.isRunning() {
 		return metadata.ErrStarting
 	}
-	next := &secrets{health.NewTLSConfigs(conf, nodes, clients, mirrorTLS), &conf.RESP, keys}
+	next := &secrets{nodes, clients, conf.Certificates(nodes, clients, mirrorTLS), &conf.RESP, keys}
 	if err := n.credentials.checkRenewal(next); err != nil {
 		return err
 	}
@@ -57,7 +56,7 @@ func (n *Node) Renew(conf *config.Config) error {
 
 // fileWarnings reports the certificates that are due for replacement, and the settings that await a restart.
 func (n *Node) fileWarnings() []string {
-	list := n.credentials.Load().ExpiryWarnings(n.cfg.Wall())
+	list := n.credentials.Load().expiryWarnings(n.cfg.Wall())
 	if keys := n.awaitingRestart(); len(keys) > 0 {
 		list = append(list, "changed settings await a restart: "+strings.Join(keys, ", "))
 	}

@@ -79,7 +79,7 @@ func (n *Node) openResp() error {
 	}
 	n.clients.openHTTP(n.cfg.Config.HTTP.Listen, httpserver.Config{
 		TLS: n.credentials.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.telemetry.metrics.Handler(n.log),
-		NeedsCertificate: func() bool { c := n.credentials.Load().Clients; return c != nil && c.ClientCAs != nil },
+		NeedsCertificate: func() bool { c := n.credentials.Load().clients; return c != nil && c.ClientCAs != nil },
 	})
 	return n.clients.openSentinel(n.sentinel, &n.cfg.Config.Sentinel, n.credentials.clientTLS())
 }

@@ -12,7 +12,6 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
-	"phonond/cluster/health"
 	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/mirrortoredis"
@@ -91,7 +90,8 @@ func (n *Node) load() error {
 	if err != nil {
 		return err
 	}
-	n.credentials.Store(&secrets{health.NewTLSConfigs(conf, n.cfg.ClusterTLS, n.cfg.ClientTLS, mirrorTLS), &conf.RESP, n.cfg.GossipKeys})
+	nodes, clients := n.cfg.ClusterTLS, n.cfg.ClientTLS
+	n.credentials.Store(&secrets{nodes, clients, conf.Certificates(nodes, clients, mirrorTLS), &conf.RESP, n.cfg.GossipKeys})
 	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
 		return err
 	}

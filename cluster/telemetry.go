@@ -88,7 +88,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Disk:          func() (status.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
 		Memory:        func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
 		MemoryFull:    n.memory.Full,
-		Certificates:  func() map[string]time.Time { return n.credentials.Load().Expiry() },
+		Certificates:  func() map[string]time.Time { return n.credentials.Load().expiry() },
 		Backup:        func() time.Time { return backup.LastBackup(n.state.Load()) },
 		Clocks:        n.controllers.clock.Clocks.Comparison,
 		Deadlocks:     n.countDeadlocks,

@@ -27,7 +27,7 @@ func MigrationRateLimit(s *system.State) int64 {
 }
 
 // These settings, while not empty, record a restore into an empty cluster and an in-place restore. Package backup
-// defines their values.
+// defines their values. During the first, every node rejects data commands.
 const (
 	RestoreSetting        = "restore"
 	InPlaceRestoreSetting = "restore-in-place"

@@ -298,13 +298,6 @@ func (c *copier) wait(ctx context.Context, d time.Duration, changed <-chan struc
 	return nil
 }
 
-func (c *copier) wake() {
-	select {
-	case c.woken <- struct{}{}:
-	default:
-	}
-}
-
 // checkKeys returns an error if the target holds keys that the mirror does not seem to have written. It is
 // called before this group's first copy, and inspects the keys of all groups. If another group of this cluster
 // has a cursor (progress hash) in the target, the keys are the mirror's.

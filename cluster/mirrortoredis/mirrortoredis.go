@@ -53,6 +53,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/changefeed"
 	"phonond/redisproto/command"
@@ -163,8 +164,7 @@ type Mirror interface {
 	Remove(group string)
 	// Status returns the state of each group's copy.
 	Status() (list []Status)
-	// Resync requests a full resync of one group, or of all groups if group is "". It takes effect only on the
-	// writer, or on a node that sees no writer.
+	// Resync requests a full resync of each group for which this node is the writer, or sees no writer.
 	//
 	// It also permits the mirror to replace and delete keys that were in the target before the first copy, and a
 	// restored cluster to take over a target that it would not take over unasked.
@@ -279,7 +279,7 @@ func (m *mirror) Resync() {
 		if c.isWriterOrVacant() {
 			c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
 			c.resync.Store(true)
-			c.wake()
+			tasks.Wake(c.woken)
 		}
 	}
 }
