@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
-	"phonond/fsm/expiry"
 	"phonond/fsm/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -124,13 +123,6 @@ func imagesOf(m *machine) func() string {
 		}
 		return b.String()
 	}
-}
-
-func elementsOf(e *record) (list []string) {
-	for element, value := range changefeed.NewImage(e.Value, changefeed.Key{}, expiry.Instant{}).Elements() {
-		list = append(list, element, value)
-	}
-	return list
 }
 
 // kept is a retained copy of the state that must not change, and its original contents.

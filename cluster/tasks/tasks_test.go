@@ -33,6 +33,6 @@ func TestRaceDeliversTheFastestFirstAndLeavesNothingBlocked(t *testing.T) {
 		if first := <-results; first != 1 {
 			t.Errorf("first result = %v, want 1ns", first)
 		}
-		time.Sleep(3) // synctest fails the test if a call stays blocked on its result
+		time.Sleep(time.Second) // synctest fails the test if a call stays blocked on its result
 	})
 }
