@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -36,9 +37,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if cfg.Uptime == nil {
 		cfg.Uptime = clocksync.Uptime
 	}
-	if cfg.Settle == 0 {
-		cfg.Settle = 30 * time.Second
-	}
+	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
 	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
 	n.ports.cfg = &n.cfg
 	n.memory.Measure = cfg.Memory

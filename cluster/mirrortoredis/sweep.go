@@ -43,7 +43,8 @@ type sweep struct {
 // including after an error, and after a recovery or restore of the group.
 func (c *copier) resume() {
 	at, generation := c.conn.cursor, c.replicaGeneration()
-	if at == c.progress.written && at.selection == c.conn.selection && generation == c.progress.generation { // no other node has written, and the settings are unchanged
+	if at == c.progress.written && at.selection == c.conn.selection && generation == c.progress.generation {
+		// No other node has written, and the settings are unchanged.
 		for _, s := range c.progress.sweeps {
 			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
 		}
