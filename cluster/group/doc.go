@@ -17,8 +17,8 @@
 //	applied     holds the state machine, and the lock that guards it
 //	raftshim    wraps hashicorp/raft
 //
-// This package itself applies entries ([applier]), takes snapshots ([snapshotter]) and changes the group's members
-// ([membership]).
+// The packages answer, everywhere and pacer hold types that the components share. This package itself applies entries
+// ([applier]), takes snapshots ([snapshotter]) and changes the group's members ([membership]).
 //
 // # Lock order
 //
