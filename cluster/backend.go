@@ -163,8 +163,8 @@ func (b *backend) Replicas() int {
 	return fewest
 }
 
-// Undo pushes back an element that a blocking command popped for a client that has disconnected. The push goes
-// through the Raft log, so without a leader the element is lost.
+// Undo reverses a blocking command whose client has disconnected: it pushes back what was popped, or releases what was
+// granted. This goes through the Raft log, so without a leader the elements are lost and the grant stays until it expires.
 func (b *backend) Undo(call command.Call, reply resp.Value) {
 	b.restoreGate.Enter()
 	defer b.restoreGate.Exit()
@@ -175,7 +175,7 @@ func (b *backend) Undo(call command.Call, reply resp.Value) {
 	}
 	undo := command.Call{Spec: dataCommands.Lookup(args), DB: call.DB, Args: args}
 	if reply := r.Undo(r.Detached(), undo); reply.IsError() {
-		b.log.Warn("failed to undo a blocking command for a disconnected client; the popped element is lost",
+		b.log.Warn("failed to undo a blocking command for a disconnected client; what it popped is lost, or what it acquired stays held",
 			"command", call.Spec.Name, "error", reply.Str)
 	}
 }

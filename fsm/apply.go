@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -28,9 +29,6 @@ const (
 	// forward, and their elements would be lost.
 	writeReplyFactor = 64
 )
-
-// errExecReplyTooLong is the reply to a read that exceeds maxExecReplyBytes.
-var errExecReplyTooLong = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 
 // applying is the machine plus the temporary state of the entry being applied.
 type applying struct {
@@ -171,7 +169,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 				if r.Kind == oplog.Run {
 					break
 				}
-				reply = errExecReplyTooLong
+				reply = errtext.ReplyDropped
 			}
 		}
 		replies[i] = reply

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -102,7 +103,7 @@ func TestExecLimitsReplySize(t *testing.T) {
 	for _, v := range replies {
 		size += v.Size()
 	}
-	if size > maxExecReplyBytes+1<<20 || !equal(replies[39], errExecReplyTooLong) || !equal(replies[40], resp.OK) {
+	if size > maxExecReplyBytes+1<<20 || !equal(replies[39], errtext.ReplyDropped) || !equal(replies[40], resp.OK) {
 		t.Errorf("replies take %d bytes and end with %s, %s; want a size error, then OK", size, show(replies[39]), show(replies[40]))
 	}
 }

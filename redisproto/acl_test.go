@@ -95,7 +95,8 @@ func TestACLChangesApplyToOpenConnections(t *testing.T) {
 	listener.exchange(lines("AUTH bob pw", "PSUBSCRIBE news:*"), "+OK\r\n*3\r\n$10\r\npsubscribe\r\n$6\r\nnews:*\r\n:1\r\n")
 	converse(t, addr, lines("ACL SETUSER bob -get resetchannels"))
 	listener.wantEnd()
-	user.exchange(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments\r\n")
+	user.exchange(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments, "+
+		"so the transaction did not run\r\n")
 	user.exchange(lines("GET a"), "-NOPERM this user has no permissions to run the 'get' command\r\n")
 	if got := converse(t, addr, lines("ACL LOG")); !strings.Contains(got, "\r\nbob\r\n") || !strings.Contains(got, "\r\nget\r\n") {
 		t.Errorf("ACL LOG = %q, want bob's denied GET", got)

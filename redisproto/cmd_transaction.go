@@ -178,7 +178,8 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		for _, cmd := range queue {
 			if why, _ := c.srv.table.check(u, cmd.entry, cmd.args); why != acl.Allowed {
 				c.auditDenied(cmd.spec, cmd.args)
-				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" + cmd.spec.Name + "' with these arguments")
+				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" + cmd.spec.Name +
+					"' with these arguments, so the transaction did not run")
 			}
 		}
 	}

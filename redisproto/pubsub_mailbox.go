@@ -34,7 +34,7 @@ type mailbox struct {
 	redirects  atomic.Bool // the client is or was another client's tracking REDIRECT target
 
 	mu      sync.Mutex
-	held    bool    // messages are being held back; only the client's goroutine writes this, and reads it without mu
+	held    bool    // messages are being held back; only the client's owner writes this, and reads it without mu
 	blocked bool    // a command of the client is blocked
 	queue   []frame // the messages held back
 	bytes   int64   // size of the queued messages, as encoded in RESP2

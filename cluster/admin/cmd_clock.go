@@ -62,7 +62,8 @@ func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
 			return route.ErrorReply(err)
 		}
 		if (by + g.Ahead).Abs() > clocksync.MaxSkew {
-			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or its time was just set: check phononctl clock again", g.Name))
+			return resp.Err(fmt.Sprintf("ERR the time of group %s may not have been set as planned: its leader or its time changed meanwhile; "+
+				"check it with phononctl clock", g.Name))
 		}
 		c.Log.Info("an operator set the cluster wall time", "group", g.Name, "by", by)
 	}

@@ -520,7 +520,7 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 		long := strings.Repeat("GET KEYS[1]\nRPUSH other $\n", 65)
 		for text, want := range map[string]string{
 			long + "GET none": "ERR script wrote more than 64 MiB and was rolled back; split it into smaller scripts",
-			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): "ERR the script's reply exceeds 16 MiB, so nothing was applied; return less data",
+			"SET other x\nMGET" + strings.Repeat(" KEYS[1]", 17): "ERR the script's reply exceeds 16 MiB, so the script was rolled back; return less data",
 		} {
 			for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
 				before := n.must("INCR", "n").Int

@@ -44,7 +44,7 @@ func (c *Commands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply r
 		case name != "COUNT" && name != "BLOCK":
 			return q, resp.ErrSyntax
 		case err != nil || v < 0 || name == "COUNT" && (v < 1 || v > maxEventsRead):
-			return q, resp.Err("ERR COUNT must be from 1 to " + strconv.Itoa(maxEventsRead) + ", and BLOCK in milliseconds (0 blocks forever)")
+			return q, resp.Err("ERR COUNT must be from 1 to " + strconv.Itoa(maxEventsRead) + ", and BLOCK must be 0 (forever) or more, in ms")
 		case name == "COUNT":
 			q.count = int(v)
 		default:

@@ -42,7 +42,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 		}
 	}
 	if len(ready) <= len(g.Voters)/2 {
-		return reject("a quorum of the new group's voters must be up: %s", strings.Join(g.Voters, ", "))
+		return reject("a majority of the nodes that would store the new region's keys must be up: %s", strings.Join(g.Voters, ", "))
 	}
 	return nil
 }

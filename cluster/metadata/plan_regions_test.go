@@ -60,7 +60,7 @@ func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 		says string
 	}{
 		{AddRegion(s, "c", up, noMirrors), "region c already exists"},
-		{AddRegion(newState(t, "a1"), "d", nil, noMirrors), "a quorum of the new group's voters must be up"},
+		{AddRegion(newState(t, "a1"), "d", nil, noMirrors), "a majority of the nodes that would store"},
 		{RemoveRegion(s, "c", noMirrors), "region c is the primary region: choose another one first"},
 		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1, which must leave first"},
 		{RemoveRegion(s, "x", noMirrors), `there is no region "x"; the regions are b, c, a`},

@@ -43,6 +43,7 @@ func TestDigestsBelowLevel6AreThoseOfTheReleases(t *testing.T) {
 	unprovoked := []string{
 		"TRYAGAIN the command changes a key that is read in every region, and was not applied",
 		"ERR the lock was taken too often",
+		"ERR the replies of this transaction are longer than 16 MiB",
 		"TRYAGAIN the region has only a part of its keys, because a backup is being restored",
 	}
 	for _, d := range errtext.Declarations() {

@@ -1,5 +1,9 @@
 package errtext
 
+// ReplyDropped replaces the reply to a read once the replies of its transaction are too long.
+var ReplyDropped = reply("ERR the transaction ran, but this read's reply was dropped: the replies exceed 16 MiB; repeat the read alone",
+	"ERR the replies of this transaction are longer than 16 MiB")
+
 // Locks and semaphores.
 var (
 	Upgrade = reply("UPGRADE cannot upgrade a shared lock; release it first",
@@ -26,7 +30,7 @@ var (
 		"ERR ${1} hold it already")
 	PartlyHeld = reply("ERR this owner already holds some of these locks but not all; release those first",
 		"ERR the owner has some of the locks, and not the others")
-	HoldCount = reply("ERR the hold count of this reentrant lock would overflow",
+	HoldCount = reply("ERR this owner has acquired the reentrant lock too many times without releasing it",
 		"ERR the lock was taken too often")
 	Limit = format("ERR LIMIT and PERMITS must be integers from 1 to %v",
 		"ERR LIMIT and PERMITS are numbers from 1 to ${1}")
@@ -71,7 +75,7 @@ var (
 
 // Replicated reads, migrations and restores.
 var (
-	NoIntent = reply("TRYAGAIN the command was not applied: it changes a key that all regions serve locally, and they were not notified in time",
+	NoIntent = reply("TRYAGAIN the command was not applied: its key is read in every region, and some were not notified in time; retry",
 		"TRYAGAIN the command changes a key that is read in every region, and was not applied")
 	Migration = reply("ERR key migration step rejected: another migration is in progress, or the arguments are invalid",
 		"ERR another move of keys is under way, or the arguments are wrong")
@@ -93,7 +97,7 @@ var (
 		"ERR not a setting, or one too many")
 	NotMember = format("ERR node %v is not a member of this cluster",
 		"ERR node ${1} has no seat in this cluster")
-	OtherIdentity = format("ERR node %v is already a member in region %v, with a different data directory or region",
+	OtherIdentity = format("ERR the node ID %v is taken by a member in region %v; use that member's data directory and region, or another ID",
 		"ERR node ${1} has its seat in region ${2}, with another data directory")
 	Restarted = format("ERR this update is stale: node %v has restarted since it was sent",
 		"ERR node ${1} has been started again since")

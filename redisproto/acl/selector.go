@@ -35,7 +35,7 @@ const every = "*"
 var (
 	errSyntax       = redisError("Syntax error")
 	errUnknown      = redisError("Unknown command or category name in ACL")
-	errFirstArg     = redisError("allowing a command by its first argument is supported only for subcommands")
+	errFirstArg     = redisError("only a subcommand may follow |; rules for other first arguments are not supported")
 	errKeysClosed   = redisError("Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns")
 	errTopicsClosed = redisError("Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels")
 )

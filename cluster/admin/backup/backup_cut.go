@@ -26,7 +26,7 @@ const (
 var (
 	// phononctl matches on the first words of errOlderLeader.
 	errOlderLeader = resp.Err("ERR a leader runs an older release; back up each group separately with PHONON.BACKUP OPEN")
-	errNoCut       = resp.Err("TRYAGAIN cannot take a consistent backup: keys moved between regions during every attempt")
+	errNoCut       = resp.Err("TRYAGAIN cannot take a consistent backup: keys kept moving between regions; retry after the migration")
 	errStale       = resp.Err("TRYAGAIN this node has not learned the latest key placement yet; retry shortly")
 	errAllDown     = resp.Err("ERR this node cannot reach the leader of any group: try another node, and see phononctl status")
 )

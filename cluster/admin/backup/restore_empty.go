@@ -103,7 +103,7 @@ func (c *Commands) stopRestore(id string) resp.Value {
 		}
 	}
 	if c.currentRestore() != id {
-		return resp.Err("ERR the previous restore has just completed: the cluster holds the keys of its backup")
+		return resp.Err("ERR the previous restore completed before it could be stopped: the cluster holds the keys of its backup")
 	}
 	return resp.OK
 }
@@ -283,7 +283,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	case phase == phaseHeld:
 		return c.setRestore(id, "")
 	case phase == phaseReplacing:
-		return resp.Err("ERR some keys are missing: " + RestoreAdvice(s.Settings))
+		return resp.Err("ERR it is too late to cancel, because keys are already being replaced: " + RestoreAdvice(s.Settings))
 	}
 	if reply := c.stopRestore(id); reply.IsError() {
 		return reply

@@ -116,7 +116,7 @@ func (c *Commands) checkInPlace(id string) resp.Value {
 	case id == "" || inPlaceOf(s.Settings).ID != id:
 		return errReply(errEnded)
 	}
-	return resp.Err("TRYAGAIN this node has not learned of the restore yet")
+	return resp.Err("TRYAGAIN this node has not learned of the restore yet; retry shortly")
 }
 
 // fence implements PHONON.RESTORE FENCE id.

@@ -21,7 +21,7 @@ var (
 	errScriptReadOnly  = resp.Err("ERR Write commands are not allowed from read-only scripts.")
 	errScriptWrites    = resp.Err("ERR Can not execute a script with write flag using *_ro command.")
 	errScriptFenced    = errors.New(fsm.ErrRestoring.Str)
-	errScriptMoving    = errors.New("TRYAGAIN the script accessed a key that is not in KEYS and is being moved to another region")
+	errScriptMoving    = errors.New("TRYAGAIN the script was rolled back: it used a key that is not in KEYS and is moving to another region")
 	errScriptForeign   = "ERR Script attempted to access a non local key in a cluster node: "
 )
 

@@ -47,8 +47,8 @@ const (
 
 var (
 	errEffectsTooLarge = errors.New("script wrote more than 64 MiB and was rolled back; split it into smaller scripts")
-	errLongReply       = resp.Err("ERR the script's reply exceeds 16 MiB, so nothing was applied; return less data")
-	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
+	errLongReply       = resp.Err("ERR the script's reply exceeds 16 MiB, so the script was rolled back; return less data")
+	errLongReplies     = resp.Err("ERR this reply was dropped: the replies exceed 16 MiB; other commands ran, so repeat only this one")
 )
 
 // executeAll executes calls and returns their replies. inTx is true for MULTI/EXEC, whose calls must share one entry.
