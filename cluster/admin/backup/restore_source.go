@@ -25,7 +25,7 @@ func (c *Commands) source(args [][]byte) resp.Value {
 	case len(args) > 6 || r.Partial && !strings.EqualFold(string(args[5]), "PARTIAL"):
 		return resp.ErrSyntax
 	case r.Cluster == "" || r.Origin == "" || max(len(r.Cluster), len(r.Origin)) > maxClusterID:
-		return resp.Err("ERR the backup's cluster ID or origin ID is empty or too long")
+		return resp.Err("ERR invalid backup: the IDs of the clusters that it comes from must be 1 to 64 bytes long")
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		if r.ID == "" || !loading(s, r.ID) && inPlaceOf(s.Settings).ID != r.ID {
