@@ -179,7 +179,7 @@ compat: tools lab ## Compares replies with a real redis-server, and replays reco
 # Examples: CLIENTS="-only ioredis", CLIENTS="-only failover", CLIENTS=-short on a loaded machine, or
 # CLIENTS=-redis to validate the checks against redis-server.
 .PHONY: clients
-clients: client-tools lab ## Runs real client libraries and job queues against a cluster.
+clients: client-tools build lab ## Runs real client libraries and job queues against a cluster.
 	exec bin/lab clients $(CLIENTS)
 
 .PHONY: client-tools
