@@ -85,6 +85,7 @@ func (s *Sentinel) servePoll(p poll) (report, error) {
 // updateSubstitute takes a sentinel's probes into account, and releases the held polls if the substitute changes.
 func (s *Sentinel) updateSubstitute(p poll) {
 	chosen, changed := s.substitution.update(s.State.Load(), s.Peers.Self, p.From, p.Reached, time.Now())
+	s.probes.setOwnPort(s.Peers.Self, s.substitution.blockedSince())
 	switch {
 	case !changed:
 		return

@@ -27,38 +27,68 @@ type probes struct {
 }
 
 type probe struct {
-	began         time.Time // zero if the next one is due
+	began         time.Time // when the last one began
+	due           bool      // the next one need not wait for its interval
 	running       bool
-	done, reached bool // the result of the last one that ended
+	done, reached bool      // the result of the last one that ended
+	reachedAt     time.Time // when the last successful one began
+	blockedSince  time.Time // since when the port is known to be unreachable, or zero
+}
+
+// of returns a node's record. The caller must hold mu.
+func (ps *probes) of(node string) *probe {
+	if ps.byNode[node] == nil {
+		ps.byNode[node] = &probe{}
+	}
+	return ps.byNode[node]
 }
 
 // begin returns the node's record if a probe is due. The caller must then call end.
 func (ps *probes) begin(node string, interval time.Duration, now time.Time) *probe {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p := ps.byNode[node]
-	if p == nil {
-		p = &probe{}
-		ps.byNode[node] = p
-	}
-	if p.running || now.Sub(p.began) < interval {
+	p := ps.of(node)
+	if p.running || !p.due && now.Sub(p.began) < interval {
 		return nil
 	}
-	p.began, p.running = now, true
+	p.began, p.running, p.due = now, true, false
 	return p
 }
 
-// end records a result. If a port has become unreachable, the others may have too, and must not be chosen as its
-// substitute on an old result.
+// end records a result.
 func (ps *probes) end(p *probe, reached bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if p.reached && !reached {
-		for _, other := range ps.byNode {
-			other.began = time.Time{}
-		}
-	}
 	p.running, p.done, p.reached = false, true, reached
+	if reached {
+		p.reachedAt, p.blockedSince = p.began, time.Time{}
+	} else {
+		ps.markBlocked(p, p.began)
+	}
+}
+
+// setOwnPort records since when the other sentinels cannot reach this node, which does not probe itself. The time is
+// zero if they can.
+func (ps *probes) setOwnPort(self string, blockedSince time.Time) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if blockedSince.IsZero() {
+		delete(ps.byNode, self)
+	} else {
+		ps.markBlocked(ps.of(self), blockedSince)
+	}
+}
+
+// markBlocked records that a port is unreachable. If that is news, the other ports may be blocked too, so their probes
+// become due. The caller must hold mu.
+func (ps *probes) markBlocked(p *probe, since time.Time) {
+	if !p.blockedSince.IsZero() {
+		return
+	}
+	p.blockedSince = since
+	for _, other := range ps.byNode {
+		other.due = true
+	}
 }
 
 // forget discards the results for a node that does not respond, including that of a running probe.
@@ -69,15 +99,22 @@ func (ps *probes) forget(node string) {
 }
 
 // resultsFor returns the results that a node needs: only its own, unless it may have to choose a substitute.
+// A success from before the node's port was blocked must not lead to a substitute, because one firewall rule may have
+// blocked both ports.
 func (ps *probes) resultsFor(node string, substituted bool) map[string]bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if p := ps.byNode[node]; p != nil && p.reached && !substituted {
-		return map[string]bool{node: true}
+	var blockedSince time.Time
+	if p := ps.byNode[node]; p != nil && !substituted {
+		if p.reached {
+			return map[string]bool{node: true}
+		}
+		blockedSince = p.blockedSince
 	}
 	results := map[string]bool{}
 	for id, p := range ps.byNode {
-		if p.done {
+		outdated := p.reached && p.reachedAt.Before(blockedSince)
+		if p.done && !outdated {
 			results[id] = p.reached
 		}
 	}
@@ -124,7 +161,7 @@ func (s *Sentinel) probeIfDue(ctx context.Context, node string) {
 func (ps *probes) skip(p *probe) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p.running, p.done, p.reached = false, false, false
+	p.running, p.done, p.reached, p.blockedSince = false, false, false, time.Time{}
 }
 
 // worthProbing reports whether a probe would tell anything about a node's client port. Another machine's loopback

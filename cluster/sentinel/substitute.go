@@ -11,7 +11,7 @@ import (
 
 const (
 	// blockedAfter is how long all probes of this node's client port must fail before it names a substitute. Within
-	// that time, the sentinels have probed all other ports again.
+	// that time, the sentinels can probe all other ports again, so that the first choice is the best one.
 	blockedAfter = 3 * time.Second
 	// unblockedAfter is how long the port must work before the substitute is withdrawn, so that a flapping port does
 	// not move clients back and forth.
@@ -70,6 +70,16 @@ func (s *substitution) current() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.chosen
+}
+
+// blockedSince returns since when all probes of this node's client port have failed, or zero.
+func (s *substitution) blockedSince() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.blocked {
+		return time.Time{}
+	}
+	return s.since
 }
 
 // choose returns the best reachable node: in this region, or else outside the witness regions. Among equals it keeps
