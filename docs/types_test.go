@@ -11,11 +11,6 @@ import (
 	"testing"
 )
 
-// publicPackages are the Go API: see ADR 54.
-var publicPackages = []string{
-	"client", "client/clienttest", "client/sqlguard", "cluster", "cluster/config", "cluster/identity", "cluster/status",
-}
-
 const maxFields, maxMethods = 25, 80
 
 // oversized lists the types that may exceed maxFields or maxMethods, with the reasons.
@@ -33,6 +28,7 @@ func TestTypes(t *testing.T) {
 }
 
 func checkPublic(t *testing.T, module string, declared map[string]types.Object) {
+	publicPackages := strings.Fields(read(t, "public-packages.txt")) // the Go API: see ADR 54
 	for name, obj := range declared {
 		if !obj.Exported() || !slices.Contains(publicPackages, strings.TrimPrefix(obj.Pkg().Path(), module)) {
 			continue

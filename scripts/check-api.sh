@@ -1,0 +1,37 @@
+#!/bin/bash
+# Usage: check-api.sh
+#
+# Fails if a package that was public in the last release has changed incompatibly, as apidiff sees it. The last release
+# is the last commit that changed the constant Last in cmd/release.
+set -euo pipefail
+
+apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
+list=docs/public-packages.txt
+export GOWORK=off
+
+if [ "$(git rev-parse --is-shallow-repository 2>/dev/null)" != false ]; then
+	echo "not a full git clone: the Go API is not compared with the last release"
+	exit 0
+fi
+release=$(git log -1 --format=%h -G'^const Last = ' -- cmd/release/release.go)
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/release"
+git archive "$release" | tar -x -C "$work/release"
+${GO:-go} run -exec cp "$apidiff" "$work/apidiff"
+
+# Removing a package from the list does not exempt it.
+packages=$(cat "$work/release/$list" 2>/dev/null || cat "$list")
+status=0
+for package in $packages; do
+	[ -d "$work/release/$package" ] || continue
+	(cd "$work/release" && "$work/apidiff" -w "$work/api" "./$package")
+	changes=$("$work/apidiff" -incompatible "$work/api" "./$package" 2>&1) || changes+=$'\n'"apidiff failed"
+	if [ -n "$changes" ]; then
+		echo "package $package breaks programs that were written for the last release ($release):"
+		echo "$changes"
+		status=1
+	fi
+done
+exit $status
