@@ -32,14 +32,15 @@ PHONOND_VECTORS ?= $(wildcard $(abspath ../shared/vectors))
 export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
-# "make test" runs all other packages except PLANTED and PUBLISHED, which have their own targets.
+# "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
 PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples/aggregator
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
 # The module of "make bench", which is outside the workspace.
 COMPARE = ./scripts/lab/bench/compare
-TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
+ALL = $(or $(shell $(GO_ALL) list work),$(error go list found no packages))
+TESTED = $(LONGEST) $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(ALL))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cmd/phononctl ./scripts/integration ./cluster/mirrortoredis ./fsm ./cluster/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
@@ -85,37 +86,42 @@ demo: build ## Runs a local cluster of two regions with two nodes each, until Ct
 	$(BIN)/phonond dev $(DEMO)
 
 .PHONY: test
-test: tools linked ## Runs the unit and in-process cluster tests. Installs redis-server if it is missing.
-	$(GO_ALL) test $(TESTFLAGS) $(LONGEST) $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(TESTED))
+test: linked ## Runs the unit and in-process cluster tests. Needs only Go, and skips a test that lacks a tool.
+	@$(GO_ALL) run ./scripts/runtests $(TESTED) -- $(TESTFLAGS)
+
+.PHONY: test-long
+test-long: linked ## Runs the long scenarios of the same packages, which "make test" leaves out.
+	@$(GO_ALL) run ./scripts/runtests -long $(TESTED) -- $(TESTFLAGS)
 
 .PHONY: quick
-quick: tools ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.
+quick: ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.
 	$(if $(filter unknown,$(PACKAGES)),$(error git cannot tell what has changed: name the packages, as in PACKAGES=./fsm))
 	$(if $(filter $(COMPARE),$(PACKAGES)),GOWORK=off $(GO) test -C $(COMPARE) .)
 	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
 	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/integration $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
-test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
+test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
 	$(GO_ALL) test $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks file and archive sizes, import layers and generated docs.
+lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archive sizes, import layers and generated docs.
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
 	GO='$(GO)' GOWORK='$(CURDIR)/scripts/go.work' scripts/check-archives.sh work
+	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
 	cd $(COMPARE) && export GOWORK=off && $(GO) vet . && GOGC=400 GOMEMLIMIT=6GiB $(GO) run $(STATICCHECK) .
 	$(GO) test -count=1 -short $(GENERATE)
 
 .PHONY: race
-race: tools ## Runs the shorter concurrent tests under the race detector.
+race: ## Runs the shorter concurrent tests under the race detector.
 	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
 	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
 
 .PHONY: check
-check: lint tools ## Runs lint, then all concurrent tests under the race detector.
+check: lint ## Runs lint, then all concurrent tests under the race detector.
 	$(GO) test -race -timeout 7m $(RACE)
 	GOGC=100 $(GO) test -race -timeout 15m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
 
@@ -139,12 +145,13 @@ help-lab: ## Lists the other targets: simulation, chaos tests, compatibility, be
 	@$(LIST_TARGETS) scripts/lab/lab.mk
 
 .PHONY: tools
-tools:
+tools: ## Installs redis-server and the other tools that tests need, with apt-get and, unless you are root, sudo.
 	@scripts/install-tools.sh
 
 # Links the binaries that tests start into the build cache, so that packages that start together do not each do it.
 .PHONY: linked
 linked:
+	@echo "Compiling. The first time, this takes about two minutes on two CPUs."
 	@$(GO_ALL) run -exec true ./cmd/phonond && $(GO_ALL) run -exec true ./cmd/phononctl
 
 include scripts/lab/lab.mk

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 )
 
 // TestDocumentedCommandsPrintShownOutput runs the commands of the README and the tutorial, each page against its own
@@ -30,9 +31,7 @@ func TestDocumentedCommandsPrintShownOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
 	}
-	if _, err := exec.LookPath("redis-cli"); err != nil {
-		t.Skip("redis-cli is not installed")
-	}
+	testtool.Need(t, "bash", "redis-cli")
 	dir := t.TempDir()
 	if _, err := proctest.Build(t.Context(), filepath.Join(dir, "bin")); err != nil {
 		t.Fatal(err)

@@ -71,6 +71,8 @@ func (e *geoGenerator) options() []string {
 
 // The test searches areas of all sizes across the globe, and expects results in Redis's order. Stored distances
 // may differ in their last digits, because Redis's sine is not always correctly rounded.
+//
+//test:long
 func TestGeoSearchMatchesRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

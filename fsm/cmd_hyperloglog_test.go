@@ -12,6 +12,8 @@ import (
 
 // The test compares the stored strings byte for byte while random elements grow them from empty to dense.
 // Single-key PFCOUNT comes last, because it modifies the string in Redis.
+//
+//test:long
 func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

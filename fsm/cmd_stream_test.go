@@ -111,6 +111,8 @@ func without(v resp.Value, names ...string) resp.Value {
 }
 
 // The memory comparison with Redis uses small entries, which are typical for streams.
+//
+//test:long
 func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -25,6 +25,8 @@ var rareEdits = []string{"XTRIM s MINID {n}", "XTRIM s MAXLEN 0", "XGROUP DESTRO
 
 // The test runs the commands from Build and Patch on a real redis-server, which must have the machine's
 // entries, groups and pending entries after each change.
+//
+//test:long
 func TestMirrorCommandsReproduceStreamsInRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -43,6 +43,8 @@ func randomEdit(rnd *rand.Rand, key, form string) []string {
 
 // The test runs the commands from Build and Patch on a real redis-server, which must match the machine after
 // each of many changes to large values.
+//
+//test:long
 func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -105,6 +105,8 @@ func TestMemoryAccountingMatchesRecount(t *testing.T) {
 }
 
 // The test compares the size constants with the measured growth of the heap.
+//
+//test:long
 func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

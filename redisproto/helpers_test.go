@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -186,7 +187,7 @@ func startOn(t testing.TB, cfg Config, backend Backend, ln net.Listener) *Server
 		if err := srv.Close(); err != nil {
 			t.Errorf("Close: %v", err)
 		}
-		if err := <-done; err != nil {
+		if err := <-done; err != nil && !errors.Is(err, ErrServerClosed) { // a test can end before Serve has begun
 			t.Errorf("Serve: %v", err)
 		}
 		if n := srv.ClientCount(); n != 0 {

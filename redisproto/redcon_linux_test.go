@@ -66,6 +66,8 @@ go mod edit -replace github.com/tidwall/redcon="$DIR" "$DIR/module/go.mod"`
 
 // TestAllConnectionTypesUseRedcon reruns TestAllConnectionTypesServeCommands with a deliberately broken redcon.
 // A client that still gets normal replies has bypassed redcon.
+//
+//test:long
 func TestAllConnectionTypesUseRedcon(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -6,7 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtool"
 )
+
+const commit = "git add -A; git -c user.name=test -c user.email=test@example.invalid commit -qm change"
 
 // writeFiles creates files below dir, from their paths and contents.
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -36,6 +40,7 @@ func shell(t *testing.T, dir, line string) (string, error) {
 }
 
 func TestArchiveCheckNamesPackagesAboveTheirLimit(t *testing.T) {
+	testtool.Need(t, "bash")
 	const embeds = "package p\n\nimport _ \"embed\"\n\n//go:embed data\nvar Data string\n"
 	dir, data := t.TempDir(), strings.Repeat("x", 11_000_000)
 	writeFiles(t, dir, map[string]string{
@@ -55,9 +60,9 @@ func TestArchiveCheckNamesPackagesAboveTheirLimit(t *testing.T) {
 }
 
 func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
+	testtool.Need(t, "bash", "git")
 	dir := t.TempDir()
 	writeFiles(t, dir, map[string]string{"README.md": "", "a/a.go": "", "a/testdata/x/x.go": "", "b/b.go": "", "b/c/c.go": "", "gone/gone.go": ""})
-	const commit = "git add -A; git -c user.name=test -c user.email=test@example.invalid commit -qm change"
 	for _, step := range []struct{ change, want string }{
 		{"git init -q 2>/dev/null; " + commit + "; echo >>b/c/c.go", "./b/c\n"},
 		{commit, "./b/c\n"},
@@ -66,6 +71,28 @@ func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
 	} {
 		if out, err := shell(t, dir, step.change+`; "$SCRIPTS/changed-packages.sh"`); err != nil || out != step.want {
 			t.Fatalf("after %q: got %q, %v; want %q", step.change, out, err, step.want)
+		}
+	}
+}
+
+//test:long
+func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
+	testtool.Need(t, "bash", "git", "tar")
+	dir := t.TempDir()
+	const declares = "package p\n\nfunc F() {}\n"
+	writeFiles(t, dir, map[string]string{
+		"go.mod": "module m\n\ngo 1.26\n", "docs/public-packages.txt": "public\n", "public/p.go": declares, "private/p.go": declares,
+		"cmd/release/release.go": "package release\n\nconst Last = \"1.0.0\"\n",
+	})
+	for _, step := range []struct{ change, complaint string }{
+		{"git init -q 2>/dev/null; " + commit + "; echo 'func G() {}' >>public/p.go; echo 'package p' >private/p.go; " + commit, ""},
+		{"echo 'package p; func F() {}' >public/p.go", ""}, // G was never released
+		{"echo 'package p; func F(int) {}' >public/p.go; " + commit, "F: changed from func() to func(int)"},
+		{"echo >docs/public-packages.txt; rm -r public", "package public breaks"},
+	} {
+		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
+		if (err != nil) != (step.complaint != "") || !strings.Contains(out, step.complaint) {
+			t.Errorf("after %q: got %v, want the complaint %q:\n%s", step.change, err, step.complaint, out)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 # Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
 # its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
 # deploy, image, lint-packages, packages, python, try-packages or updates) adds the packages for the make target of that name.
-# It does nothing if all tools are already installed.
+# It does nothing if all tools are already installed. "make test" never calls it.
 set -eu
 
 packages=
@@ -17,6 +17,7 @@ need() {
 		fi
 	done
 }
+need git git
 need redis-server redis-server
 need redis-tools redis-cli redis-benchmark
 if [ "$(uname)" = Linux ]; then
@@ -109,7 +110,14 @@ if [ "${1-}" = clients ]; then
 	need mypy mypy
 	module redis celery rq flake8 gevent
 fi
+# A distribution has only one version of Redis, and it may be another.
+check_redis() {
+	if ! redis-server --version | grep -q ' v=7\.0\.'; then
+		echo "install-tools: the tests that use Redis need redis-server 7.0: build that version, and put it first in your PATH" >&2
+	fi
+}
 if [ -z "$packages" ]; then
+	check_redis
 	exit 0
 fi
 if ! command -v apt-get >/dev/null; then
@@ -135,3 +143,4 @@ fi
 $root apt-get update -q
 # shellcheck disable=SC2086 # a list
 $root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $packages </dev/null
+check_redis

@@ -21,6 +21,7 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
+//test:long
 func TestMakeInstallHonorsPrefixAndDestdir(t *testing.T) {
 	destdir := filepath.Join(t.TempDir(), "staging area")
 	run(t, "make", "install", "VERSION=1.2.3", "PREFIX=/opt/phonond", "DESTDIR="+destdir, "BIN="+t.TempDir())

@@ -309,6 +309,7 @@ func TestLeavingNodeIsMarkedDeadImmediately(t *testing.T) {
 	})
 }
 
+//test:long
 func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 	for name, incarnation := range map[string]uint64{"same incarnation": 1, "another incarnation": 2} {
 		t.Run(name, func(t *testing.T) {

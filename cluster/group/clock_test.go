@@ -18,6 +18,8 @@ import (
 // share one wall clock, which every entry records. If a lock is granted at real time g with timestamp c(g), and
 // a later entry has timestamp c(x) at real time x, then c(x)-c(g) <= x-g must hold, or the lock would expire
 // early.
+//
+//test:long
 func TestClusterClockNeverOutrunsRealTime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -26,6 +26,8 @@ import (
 // The test writes increasing numbers under delays and partitions, including one-way partitions, and reads from
 // every replica that believes it is the leader. No read may return less than the last value acknowledged before
 // it began.
+//
+//test:long
 func TestReadsAreLinearizable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -80,6 +80,8 @@ func (n *replica) writeSteadily() (stop func() (acked int64, worst time.Duration
 
 // With the library's pipeline, the first burst of failed appends leaves the follower behind forever
 // (hashicorp/raft#612).
+//
+//test:long
 func TestPipelinedFollowerCatchesUpAfterEveryFault(t *testing.T) {
 	var full atomic.Value // the name of the replica whose disk is full
 	fill := func(d time.Duration) func(*harness, string) {

@@ -24,6 +24,8 @@ func onFiles(t *testing.T, kind, dir string) func(*Config) {
 
 // A replica that was down receives a snapshot. That would leave a gap in its log, which not every log store
 // accepts.
+//
+//test:long
 func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()

@@ -61,6 +61,8 @@ func (s serialScripts) Function(name string) (scripts.Function, bool) {
 // Every command runs behind a slow script, while another client changes the coordination state. Its arguments come
 // from its syntax. The replies and the final state must be those of a state machine that runs the same commands one
 // at a time, with the other client's before, between or after the two.
+//
+//test:long
 func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -33,6 +33,8 @@ func (n *replica) keepAlive(id string) (resp.Value, error) {
 }
 
 // Keep-alives cost no log entries. Sessions expire one TTL after their keep-alives stop, and not earlier.
+//
+//test:long
 func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -119,6 +119,8 @@ func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
 }
 
 // Replicas take snapshots at different times, although they apply the same entries simultaneously.
+//
+//test:long
 func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

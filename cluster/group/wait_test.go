@@ -98,6 +98,7 @@ func runWaitTest(t *testing.T, test func(r *harness, n *replica)) {
 	})
 }
 
+//test:long
 func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

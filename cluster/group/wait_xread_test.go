@@ -43,6 +43,8 @@ func (w *blockedCall) wantEntries(t *testing.T, want string) {
 }
 
 // XREAD costs no log entries, whether it blocks or is served, and one XADD serves all readers.
+//
+//test:long
 func TestOneXAddServesAllBlockedXReads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

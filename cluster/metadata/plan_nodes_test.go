@@ -132,6 +132,8 @@ func TestInvalidNodeChangesAreRejected(t *testing.T) {
 
 // Adding or removing one node in a random cluster replaces at most one voter per group, unless the number of
 // voters changes.
+//
+//test:long
 func TestAddingOrRemovingNodeReplacesAtMostOneVoter(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 2))

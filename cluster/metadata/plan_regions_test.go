@@ -157,6 +157,8 @@ func TestPlacementRulesFollowRegionChanges(t *testing.T) {
 
 // Every accepted random change must yield valid metadata in which each group has voters and a preferred leader
 // on nodes that are not leaving.
+//
+//test:long
 func TestRandomRegionChangesKeepMetadataValid(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 7))

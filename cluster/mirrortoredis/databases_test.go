@@ -11,11 +11,7 @@ import (
 func TestMirrorSkipsDatabaseMissingFromTarget(t *testing.T) {
 	t.Parallel()
 	kept := []string{"--appendonly", "yes", "--appendfsync", "always"}
-	target, err := proctest.StartRedis(t.Context(), t.TempDir(), append(kept, "--databases", "2")...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { target.Kill() }()
+	target := proctest.RedisFor(t, append(kept, "--databases", "2")...)
 	c := newCluster(t)
 	c.do(0, "SET", "n.1", "1")
 	c.do(5, "SET", "old.1", "1")

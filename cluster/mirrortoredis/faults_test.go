@@ -101,15 +101,13 @@ func TestDelayedTransactionOfReplacedMirrorWriterHasNoEffect(t *testing.T) {
 }
 
 // The target is flushed, runs out of memory, turns read-only, and restarts with older data.
+//
+//test:long
 func TestMirrorRecoversFromTargetFailures(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
-	server, err := proctest.StartRedis(ctx, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { server.Kill() })
+	server := proctest.RedisFor(t)
 	target := connect(t, server.Addr)
 	c := newCluster(t)
 	fill := func(round string) {

@@ -20,6 +20,8 @@ import (
 )
 
 // Runs random commands in several databases and checks that the target converges.
+//
+//test:long
 func TestMirrorMatchesClusterAfterRandomCommands(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

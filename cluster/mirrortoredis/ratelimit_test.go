@@ -45,6 +45,8 @@ func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
 }
 
 // The rate-limit pause after a transaction may exceed the takeover timeout.
+//
+//test:long
 func TestStandbyDoesNotReplaceMirrorWriterPausedByRateLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -33,6 +33,7 @@ func (r *region) awaitHeartbeat(of *replica) {
 	await(r.t, "two transactions", func() bool { return beat() >= first+2 })
 }
 
+//test:long
 func TestReadersMissNoKeyDuringInPlaceRestore(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -25,6 +25,8 @@ var (
 
 // Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
 // in the target may ever revert to an older value, and the target must converge in the end.
+//
+//test:long
 func TestMirroredValuesNeverGoBackInTimeUnderRandomFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
@@ -63,6 +65,7 @@ type stressNode struct {
 }
 
 func newStressTest(t *testing.T, seed uint64) *stressTest {
+	proctest.NeedRedis(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()

@@ -99,6 +99,7 @@ func TestFlappingLinkStaysRelayed(t *testing.T) {
 	})
 }
 
+//test:long
 func TestWorkingConnectionsAreNotClosed(t *testing.T) {
 	for name, disturb := range map[string]func(*mesh){
 		"paused peer": func(m *mesh) {

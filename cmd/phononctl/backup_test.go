@@ -31,6 +31,8 @@ type backupHarness struct {
 const backupPassword = "secret"
 
 // Each failure must explain itself and lose neither keys nor files.
+//
+//test:long
 func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

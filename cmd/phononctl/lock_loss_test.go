@@ -51,6 +51,8 @@ func newTCPProxy(t *testing.T, node string) *tcpProxy {
 
 // If phononctl is partitioned from the cluster, the command gets SIGTERM early enough to exit before the lock
 // has a new holder.
+//
+//test:long
 func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -78,6 +78,7 @@ func alive(pid int) bool {
 	return err == nil && len(line) > 0
 }
 
+//test:long
 func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

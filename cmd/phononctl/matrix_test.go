@@ -33,6 +33,8 @@ type tally struct {
 // runs the advice that status prints. See [matrixHarness.runCase] for what is checked.
 //
 // By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the fault.
+//
+//test:long
 func TestLongOperationsSurviveFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -100,6 +100,7 @@ func TestMirrorKeepsKeysDuringInPlaceRestore(t *testing.T) {
 	check()
 }
 
+//test:long
 func TestMirrorFollowsRestoreIntoNewCluster(t *testing.T) {
 	t.Parallel()
 	target := proctest.RunRedis(t)

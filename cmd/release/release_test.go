@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtool"
 )
 
 // The newest release in the changelog must be [Last].
@@ -92,6 +94,7 @@ func TestGitArchiveEmbedsVersion(t *testing.T) {
 	if strings.Fields(archive)[0] != "$Format:%H" {
 		t.Skip("this is a source archive: archive.txt has no placeholder to expand")
 	}
+	testtool.Need(t, "git", "tar")
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-ec", `
 		unset $(git rev-parse --local-env-vars) # a hook sets them to the repository of the project

@@ -24,6 +24,8 @@ func (echo) Allowed(args [][]byte) (allowed, known bool) { return true, true }
 func (echo) Log(int, string)                             {}
 
 // Each script would use unbounded memory or time, and must fail quickly with bounded memory.
+//
+//test:long
 func TestRunawayScriptsHitLimits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -8,6 +8,8 @@ import (
 )
 
 // TestRandomScriptsMatchRedis compares the results of random scripts.
+//
+//test:long
 func TestRandomScriptsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})

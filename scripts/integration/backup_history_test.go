@@ -62,6 +62,8 @@ func (c *Cluster) restoreInto(what, via string, spread bool, regions ...Region) 
 
 // TestRestoreAfterRecoveryAndMigration restores a backup into a new cluster after each kind of operation that
 // changes a group's fencing tokens or the placement of keys.
+//
+//test:long
 func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -155,6 +155,8 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 
 // TestInterruptedRestoreInPlaceIsAtomic injects a fault at each request. Without intervention, the cluster must
 // end up with either the old keys or the new ones, and the command must report which.
+//
+//test:long
 func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
@@ -236,6 +238,8 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 
 // TestRestoreInPlaceIsRejectedWithoutCapacity checks that the restore is rejected up front, even as a dry run. If
 // capacity runs out later, it is rolled back or completed.
+//
+//test:long
 func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 	t.Parallel()
 	const limit = 100 << 20
@@ -322,6 +326,8 @@ func westPrefix(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "w:
 
 // TestRecoveryDuringRestoreFailsRestore recovers group west from a replica that missed the end of a restore.
 // The group keeps its keys, and the restore fails.
+//
+//test:long
 func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 	t.Parallel()
 	outcomes := map[string]int{}

@@ -209,6 +209,8 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 
 // TestCacheReportsFlushOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
 // outcome if the server still remembers the merge, and otherwise reports it as unknown.
+//
+//test:long
 func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -27,6 +27,8 @@ func (l laggingLog) StoreLogs(entries []*raft.Log) error {
 
 // A partition heals link by link: the old leader hears of its successor before it reaches the distant voter again.
 // A replica that diverges exits, which fails the test. The test sets a global, so it is not parallel.
+//
+//test:long
 func TestDeposedLeaderCannotCorruptVoterLog(t *testing.T) {
 	defer func() { raftshim.SkipTermCheck = false }()
 	prepare := func(c *Cluster) {

@@ -11,6 +11,8 @@ import (
 
 // TestWritesRejectedByPartitionedNodeNeverTakeEffect partitions each node in turn while its clients increment counters in
 // different ways. A write rejected as not applied must never take effect, and the node must soon fail fast.
+//
+//test:long
 func TestWritesRejectedByPartitionedNodeNeverTakeEffect(t *testing.T) {
 	t.Parallel()
 	ways := map[string][][]string{ // command sequences by key; the last command of each increments that key

@@ -166,6 +166,8 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 
 // TestLeadershipDoesNotFlapWithSlowDisk slows the home voter's disk repeatedly. Leadership must move away only
 // once.
+//
+//test:long
 func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {

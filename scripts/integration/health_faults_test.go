@@ -85,6 +85,8 @@ func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
 
 // TestHealthReportsAgreeWithWriteOutcomes compares status, the console, the probes and the metrics with the reply to
 // a real write, during each fault and after it.
+//
+//test:long
 func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, test := range faultCases {

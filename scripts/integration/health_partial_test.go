@@ -64,6 +64,8 @@ func (r faultCluster) expectPage(node, path string, patterns ...string) {
 }
 
 // A dead voter leaves group a with two voters in region b and one each in a and c, so it depends on region b.
+//
+//test:long
 func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 3, 2, 1, func(conf *config.Config) { conf.RepairAfter = time.Minute }, func(r faultCluster) {

@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/placement"
 )
 
+//test:long
 func TestOperatorsTransferHolds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

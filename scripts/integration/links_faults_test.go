@@ -37,6 +37,7 @@ func TestIdleLinkIsFoundToHaveFailed(t *testing.T) {
 	})
 }
 
+//test:long
 func TestNodesRestartAndJoinWhileALinkFails(t *testing.T) {
 	t.Parallel()
 	withThreeRegions(t, [3]int{2, 2, 1}, placement.GoalRegion, func(t *testing.T, c *Cluster) {
@@ -86,6 +87,8 @@ func TestServiceSurvivesTheLossOfARelay(t *testing.T) {
 }
 
 // Heartbeats are small, so they alone would keep such a leader in office.
+//
+//test:long
 func TestLeadersLeaveARegionThatDropsLargePackets(t *testing.T) {
 	t.Parallel()
 	withThreeRegions(t, [3]int{2, 2, 1}, placement.GoalRegion, func(t *testing.T, c *Cluster) {

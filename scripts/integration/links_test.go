@@ -67,6 +67,8 @@ func (c *Cluster) allElections() (counts []int64) {
 }
 
 // "make links" runs this test for every link.
+//
+//test:long
 func TestEveryNodeServesEveryGroupWhileALinkFails(t *testing.T) {
 	t.Parallel()
 	cases := sampledLinks

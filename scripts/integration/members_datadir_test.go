@@ -15,6 +15,8 @@ import (
 
 // TestCurrentDataDirIsNeverRejectedAsStale restarts nodes from their current data directories after various
 // faults. [Cluster.Close] fails the test if one exits.
+//
+//test:long
 func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 	t.Parallel()
 	const victim = "east-1"

@@ -81,6 +81,8 @@ func (c *Cluster) voters(name string) []string {
 // TestRestartDoesNotReopenDeletedReplica restarts a node, which at first has only the metadata that it joined
 // with. It must not open a replica that it has deleted since: an empty replica would vote as if it had never
 // voted.
+//
+//test:long
 func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	t.Parallel()
 	var deleted sync.Map // the set of deleted replicas, as node/directory

@@ -45,6 +45,8 @@ func (c *Cluster) waitBalanced(client *Client) {
 
 // TestReplacingPrimaryRegionLosesNothing adds a region, makes it primary and removes the original region, while
 // a client writes. No key changes its group, and no lock is lost.
+//
+//test:long
 func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

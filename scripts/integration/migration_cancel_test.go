@@ -48,6 +48,8 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 
 // TestCancelMigrationUnderFaults injects a fault at each step of a rollback. The rollback must finish during
 // any fault but a partition.
+//
+//test:long
 func TestCancelMigrationUnderFaults(t *testing.T) {
 	t.Parallel()
 	crash := func(node string) func(*migrationCluster) func() {

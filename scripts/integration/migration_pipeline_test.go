@@ -135,6 +135,8 @@ func TestMigrationSendsOneChunkAtATimeWhileClientsAreBusy(t *testing.T) {
 
 // TestPipelinedMigrationSurvivesFaults injects a fault at several phases of the chunks in flight. Values in several
 // parts are among them, which a deposed leader and its successor then both send.
+//
+//test:long
 func TestPipelinedMigrationSurvivesFaults(t *testing.T) {
 	t.Parallel()
 	crash := func(r *bulkCluster, node string) {
@@ -201,6 +203,8 @@ func TestPipelinedMigrationSurvivesFaults(t *testing.T) {
 }
 
 // TestBackupAndFlushInterruptPipelinedMigration checks the two operations that need an instant with no key in transit.
+//
+//test:long
 func TestBackupAndFlushInterruptPipelinedMigration(t *testing.T) {
 	t.Parallel()
 	narrow := func(c *Cluster) { // so that the migration outlasts the operations' timeouts
@@ -224,6 +228,7 @@ func TestBackupAndFlushInterruptPipelinedMigration(t *testing.T) {
 	})
 }
 
+//test:long
 func TestMigrationKeepsItsRateLimit(t *testing.T) {
 	t.Parallel()
 	const total = 2 * smallWindow
@@ -264,6 +269,7 @@ func TestMigrationKeepsItsRateLimit(t *testing.T) {
 	})
 }
 
+//test:long
 func TestRateLimitCountsKeysWrittenDuringTheMigration(t *testing.T) {
 	t.Parallel()
 	const rate, added = 8 << 10, smallWindow
@@ -280,6 +286,8 @@ func TestRateLimitCountsKeysWrittenDuringTheMigration(t *testing.T) {
 }
 
 // TestNodeResumesOneSourceWhileItMigratesAnother gives a busy leader a second group.
+//
+//test:long
 func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 	t.Parallel()
 	withBulkCluster(t, smallWindow, false, nil, func(t *testing.T, r *bulkCluster) {

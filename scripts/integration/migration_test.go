@@ -201,6 +201,8 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 
 // TestMigratedKeysSurviveRegionLoss checks that keys migrate to a region only while another region replicates
 // them, so that they survive the region's loss.
+//
+//test:long
 func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

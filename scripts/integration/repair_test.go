@@ -124,6 +124,8 @@ func (c *Cluster) goalUnmet(node string) bool {
 
 // TestRegionMayFailAfterAnyNodeHasDied kills a node for each kind of repair, and then partitions each region. Package
 // metadata checks the plans for every node of every shape.
+//
+//test:long
 func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

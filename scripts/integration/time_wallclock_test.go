@@ -43,6 +43,8 @@ func (c *Cluster) warns(name, text string) bool {
 
 // TestOneWrongClockDoesNotShiftClusterTime sets each node's wall clock an hour ahead, then an hour behind,
 // while that node leads each group.
+//
+//test:long
 func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

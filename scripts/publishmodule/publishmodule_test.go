@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtool"
 )
 
 func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
@@ -91,6 +93,7 @@ func TestMainModuleHasNoReplaceOrExclude(t *testing.T) {
 }
 
 func TestPublishBranchNameIsValidGitRef(t *testing.T) {
+	testtool.Need(t, "git")
 	for _, name := range []string{"git.example.org/x.lock", "git.example.org/x.lock/y", "git.example.org/a..b", "git.example.org/a.~.b", "git.example.org/-x~", "git.example.org/~me/_"} {
 		if _, err := check(name); err != nil {
 			t.Error(err)
@@ -329,6 +332,7 @@ type user struct {
 }
 
 func newUser(t *testing.T) user {
+	testtool.Need(t, "git")
 	config := filepath.Join(t.TempDir(), "gitconfig")
 	// Settings that would change merges and hooks if the command did not override them.
 	err := os.WriteFile(config, []byte("[user]\nname = User\nemail = user@example.org\n[merge]\nff = false\n[core]\nhooksPath = /nowhere\n"), 0o600)

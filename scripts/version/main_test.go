@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"phonond/cmd/release"
+	"phonond/scripts/harness/testtool"
 )
 
 // TestVersionsIncreaseAcrossCommits creates a series of commits, and checks that dpkg orders their versions
@@ -57,9 +58,7 @@ func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	}
 
 	t.Run("dpkg", func(t *testing.T) {
-		if _, err := exec.LookPath("dpkg"); err != nil {
-			t.Skip("dpkg is not installed")
-		}
+		testtool.Need(t, "dpkg")
 		// Older packages had versions of this form.
 		last := "0+ffffff9"
 		for _, v := range r.order {
@@ -169,6 +168,7 @@ type repo struct {
 }
 
 func newRepo(t *testing.T) *repo {
+	testtool.Need(t, "git")
 	r := &repo{t: t, dir: t.TempDir()}
 	t.Chdir(r.dir)
 	for _, variable := range os.Environ() {

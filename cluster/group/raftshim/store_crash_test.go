@@ -260,6 +260,8 @@ func TestWALWriteIsAtomicAtEveryCrashPoint(t *testing.T) {
 
 // The test tears two appends after every byte: the one that seals a segment, and the first one in the next
 // segment.
+//
+//test:long
 func TestWALRecoversFromAppendTornAtAnyByte(t *testing.T) {
 	t.Parallel()
 	every := 0
@@ -305,6 +307,8 @@ func fakeFrames() (b []byte) {
 
 // Corruption of a batch is reported if other batches follow. Corruption of the last batch is indistinguishable
 // from a torn write, so only that batch is dropped.
+//
+//test:long
 func TestWALDetectsFlippedBits(t *testing.T) {
 	for _, n := range []int{2, 4} {
 		t.Run(fmt.Sprint(n, " batches"), func(t *testing.T) {

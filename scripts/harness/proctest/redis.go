@@ -7,7 +7,10 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
+
+	"phonond/scripts/harness/testtool"
 )
 
 // Redis is a redis-server child process, used as a reference or as a mirror's target.
@@ -64,9 +67,16 @@ func (r *Redis) Start(ctx context.Context, flags ...string) error {
 	return nil
 }
 
-// RunRedis runs a redis-server until the test ends, and returns its address. See [StartRedis].
+// RunRedis runs a redis-server until the test ends, and returns its address. See [RedisFor].
 func RunRedis(t testing.TB, flags ...string) string {
 	t.Helper()
+	return RedisFor(t, flags...).Addr
+}
+
+// RedisFor is [StartRedis] for a test, which it skips if Redis 7.0 is not installed. The server ends with the test.
+func RedisFor(t testing.TB, flags ...string) *Redis {
+	t.Helper()
+	NeedRedis(t)
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	r, err := StartRedis(ctx, t.TempDir(), flags...)
@@ -74,5 +84,18 @@ func RunRedis(t testing.TB, flags ...string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.Kill() })
-	return r.Addr
+	return r
 }
+
+// NeedRedis skips a test unless redis-server is installed in version 7.0. Other versions have other replies and formats.
+func NeedRedis(t testing.TB) {
+	t.Helper()
+	if !hasRedis() {
+		testtool.Missing(t, "redis-server 7.0")
+	}
+}
+
+var hasRedis = sync.OnceValue(func() bool {
+	version, _ := exec.Command("redis-server", "--version").Output() // empty if it is missing
+	return strings.Contains(string(version), " v=7.0.")
+})

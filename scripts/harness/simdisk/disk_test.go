@@ -266,6 +266,8 @@ func order(id string) []byte {
 }
 
 // The power repeatedly fails during or between random writes, or the process exits.
+//
+//test:long
 func TestAcknowledgedWritesSurvivePowerFailure(t *testing.T) {
 	seeds := 30
 	if testing.Short() {

@@ -29,7 +29,7 @@ var errNotReady = errors.New("the node is not ready")
 func (r *harness) runRounds(ctx context.Context, s *schedule) error {
 	for _, tool := range tools(s.list) {
 		if _, err := exec.LookPath(tool); err != nil {
-			return fmt.Errorf("%w: scripts/install-tools.sh installs it", err)
+			return fmt.Errorf("%w: \"make tools\" installs it", err)
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 )
 
 // tool runs a Redis command-line tool against a node, and returns its output.
@@ -31,13 +32,10 @@ func tool(t *testing.T, node *proctest.Node, stdin, name string, args ...string)
 
 func command(t *testing.T, ctx context.Context, node *proctest.Node, name string, args ...string) *exec.Cmd {
 	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Fatalf("this test needs Redis 7.0's %s in PATH (make test installs it): %v", name, err)
-	}
+	testtool.Need(t, name)
 	host, port, err := net.SplitHostPort(node.RESP)
 	must(t, err)
-	return exec.CommandContext(ctx, path, append([]string{"-h", host, "-p", port}, args...)...)
+	return exec.CommandContext(ctx, name, append([]string{"-h", host, "-p", port}, args...)...)
 }
 
 // TestRedisCLIWorksAgainstCluster runs redis-cli with piped commands, with arguments, and in its special modes.

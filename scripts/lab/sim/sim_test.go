@@ -70,6 +70,9 @@ func TestSeeds(t *testing.T) {
 		report(Run(t, options(*first), func(res Result) { report(res); os.Exit(1) }))
 		return
 	}
+	if !replay.Exact && !seedsRequested() {
+		t.Skip(`without exact replay, a failure could not be repeated: run "make sim"`)
+	}
 	if _, err := makePlan(options(*first)); err != nil {
 		t.Fatal(err)
 	} else if flag.NArg() > 0 || !regexp.MustCompile(`^([cf]\d+(,|$))*$`).MatchString(*keep) {
@@ -122,6 +125,12 @@ func TestSeeds(t *testing.T) {
 	} else if total.runs >= manySeeds && *workload+*keep == "" {
 		checkExercised(t, total.sum)
 	}
+}
+
+// seedsRequested reports whether the command line says which seeds to run.
+func seedsRequested() (requested bool) {
+	flag.Visit(func(f *flag.Flag) { requested = requested || f.Name == "seeds" || f.Name == "first" || f.Name == "for" })
+	return requested
 }
 
 // manySeeds is the number of seeds among which every workload runs.

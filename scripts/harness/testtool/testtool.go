@@ -1,0 +1,40 @@
+// Package testtool decides what becomes of a test that needs a program which is not installed: it is skipped, or
+// fails if the environment variable REQUIRE_TOOLS is 1, as it is in CI.
+package testtool
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"testing"
+)
+
+// Need ends the test unless all programs are in the PATH.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			Missing(t, program)
+		}
+	}
+}
+
+// Missing ends a test that lacks a tool, such as "redis-server 7.0".
+func Missing(t testing.TB, tool string) {
+	t.Helper()
+	reason := "missing tool: " + tool + `; "make tools" installs it`
+	if os.Getenv("REQUIRE_TOOLS") == "1" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}
+
+var reason = regexp.MustCompile(`missing tool: ([^;\n]+);`)
+
+// Named returns the tool that [Missing] has named in a test's output, or "".
+func Named(output string) string {
+	if m := reason.FindStringSubmatch(output); m != nil {
+		return m[1]
+	}
+	return ""
+}
