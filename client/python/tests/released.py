@@ -17,7 +17,7 @@ class Failure(NamedTuple):
 
 
 # The releases that have a Python package, and their commits.
-COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7"}
+COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231"}
 
 # The tests of each release that must fail.
 FAILURES: Dict[str, Dict[str, Failure]] = {

@@ -1,7 +1,6 @@
 package proctest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +12,25 @@ import (
 	"strings"
 )
 
-// releases maps the number of each release to its commit, because a checkout need not have tags.
-var releases = map[string]string{"0.1.0": "64484a1", "0.2.0": "1ff3b98", "0.2.1": "b77a793", "0.3.0": "8da3d6e7"}
+// releases lists the releases, the oldest first. It has their commits, because a checkout need not have tags.
+var releases = []struct{ number, commit string }{
+	{"0.1.0", "64484a1"}, {"0.2.0", "1ff3b98"}, {"0.2.1", "b77a793"}, {"0.3.0", "8da3d6e7"}, {"0.4.0", "ddc11231"},
+}
+
+// Releases returns the numbers of the releases, the oldest first.
+func Releases() (numbers []string) {
+	for _, r := range releases {
+		numbers = append(numbers, r.number)
+	}
+	return numbers
+}
 
 // Export writes the files of a release, such as 0.3.0, or of any commit to dir, which it creates.
 func Export(ctx context.Context, version, dir string) error {
-	commit := cmp.Or(releases[strings.TrimPrefix(version, "v")], version)
+	commit := version
+	if i := slices.Index(Releases(), strings.TrimPrefix(version, "v")); i >= 0 {
+		commit = releases[i].commit
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}

@@ -20,13 +20,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// releases lists the releases, the oldest first. [proctest.Export] knows their commits.
-const releases = "0.1.0,0.2.0,0.2.1,0.3.0"
-
 // Run runs the subcommand "upgrade" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
-	from := fs.String("from", releases, "comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
+	from := fs.String("from", strings.Join(proctest.Releases(), ","), "comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
 	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
 	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")
 	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the upgrades from one release, excluding builds")
