@@ -38,7 +38,8 @@ type Region struct {
 	// Home is the region whose nodes should lead the group. It differs from Name if the region was removed or
 	// has ceased to be the primary region.
 	Home string `json:"home,omitempty"`
-	// Witness is true for a region that only votes: it has no group and no keys.
+	// Witness is true for a region that only votes: this entry describes no group. If the region had a group
+	// before it became a witness, and that group still owns keys, it has a second entry with the same name.
 	Witness bool `json:"witness,omitempty"`
 	// RoundTrips lists the round-trip times to the other regions, such as "us-west-1=70ms,eu-west-1=81ms".
 	RoundTrips string `json:"round_trips,omitempty"`

@@ -13,10 +13,6 @@ var errMoving = errors.New("keys are being moved between regions, so the backup 
 // the other, so it needs all of them, and no key may move meanwhile. why tells why BEGIN is unavailable.
 func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string) error {
 	admin := j.Client.Admin()
-	regions, err := admin.Regions(ctx)
-	if err != nil {
-		return err
-	}
 	places, err := admin.Places(ctx)
 	switch {
 	case err != nil:
@@ -26,15 +22,19 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 	case !places.Still:
 		return errMoving
 	}
+	groups, err := j.groups(ctx) // only after places: a migration that ended before it may have filled a new group
+	if err != nil {
+		return err
+	}
 	s.Warnings = []string{"the backup has no users, settings or placement rules, because " + why}
 	return j.write(ctx, w, 1, s, func(out *writer) error {
-		for _, r := range regions {
-			v, err := j.Client.Do(ctx, j.backupCommand("OPEN", r.Name)...)
+		for _, name := range groups {
+			v, err := j.Client.Do(ctx, j.backupCommand("OPEN", name)...)
 			if err != nil {
-				return fmt.Errorf("region %s: %w", r.Name, err)
+				return fmt.Errorf("region %s: %w", name, err)
 			}
 			g := parseReader(v)
-			g.Group.Group = r.Name
+			g.Group.Group = name
 			err = j.copyGroup(ctx, out, s, g, func() {})
 			if j.close(ctx, g); err != nil {
 				return err

@@ -72,19 +72,19 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 
 // compare counts the cluster's existing keys.
 func (p *plan) compare(ctx context.Context) error {
-	regions, err := p.Client.Admin().Regions(ctx)
+	groups, err := p.groups(ctx)
 	if err != nil {
 		return err
 	}
-	for _, region := range regions {
+	for _, group := range groups {
 		for cursor, more := "", true; more; more = cursor != "" {
-			v, err := p.step(ctx, "COMPARE", region.Name, p.prefix, cursor)
+			v, err := p.step(ctx, "COMPARE", group, p.prefix, cursor)
 			if err != nil {
-				return fmt.Errorf("region %s: %w", region.Name, err)
+				return fmt.Errorf("region %s: %w", group, err)
 			}
 			page := replyMap(v)
 			cursor, _ = page["cursor"].(string)
-			p.addPresent(region.Name, page)
+			p.addPresent(group, page)
 		}
 	}
 	return nil
@@ -236,11 +236,11 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 }
 
 // checkAnyPlacement fails only if total bytes cannot fit under any placement rules, since a restore may change them.
-// Some region gets at least an equal share.
+// Some group gets at least an equal share.
 func (p *plan) checkAnyPlacement(ctx context.Context, total int64) error {
-	regions, err := p.Client.Admin().Regions(ctx)
-	for _, r := range regions {
-		if _, err = p.step(ctx, "CAPACITY", r.Name, total/int64(len(regions))); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+	groups, err := p.groups(ctx)
+	for _, group := range groups {
+		if _, err = p.step(ctx, "CAPACITY", group, total/int64(len(groups))); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
 			break
 		}
 	}

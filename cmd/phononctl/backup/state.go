@@ -51,6 +51,20 @@ func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 // unknownCommand reports whether err means that the node's release lacks a subcommand.
 func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown subcommand") }
 
+// groups returns the names of the groups that can own keys, including those of removed regions. A region that has
+// become a witness is listed both for its group and as a witness, so skipping witnesses omits no group.
+//
+// PHONON.GROUPS would need a permission that the manual does not grant to the user who makes backups.
+func (j *Job) groups(ctx context.Context) (names []string, err error) {
+	regions, err := j.Client.Admin().Regions(ctx)
+	for _, r := range regions {
+		if !r.Witness {
+			names = append(names, r.Name)
+		}
+	}
+	return names, err
+}
+
 // State describes the cluster's running or interrupted restore.
 type State struct {
 	ID       string // id of the restore that shuts clients out; empty if there is none
