@@ -117,7 +117,7 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{
 		"SESSION.OPEN":   clienttest.Error("CLUSTERDOWN group a has no leader that can be reached, the request was not applied"),
-		"PHONON.REGIONS": l{m{"name", "a", "leader", ""}, m{"name", "b", "leader", "b1"}},
+		"PHONON.REGIONS": l{m{"name", "w", "witness", true}, m{"name", "a", "leader", ""}, m{"name", "b", "leader", "b1"}},
 	})
 	program := linkPhononctl(t)
 	for _, tt := range []struct {

@@ -241,7 +241,7 @@ func (j *lockJob) requestError(err error, within time.Duration) error {
 	}
 	text := fmt.Sprintf("the command was not run: the cluster did not reply within %v", within)
 	for _, r := range regions {
-		if r.Leader == "" {
+		if r.Leader == "" && !r.Witness {
 			text += "; region " + sanitize(r.Name) + " has no leader"
 		}
 	}

@@ -160,6 +160,9 @@ func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 	}
 	for _, r := range regions {
 		region := record(r)
+		if _, witness := region["witness"]; witness { // it has no group, and so no tokens
+			continue
+		}
 		token, ok := region["token"].(int64)
 		if !ok {
 			slots, _ := region["slots"].(string)

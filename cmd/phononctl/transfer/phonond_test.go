@@ -13,7 +13,8 @@ import (
 // After an import from another phonond cluster, the target's fencing tokens must exceed the source's.
 // Session-held locks and references are not copied, because nothing would release them in the target.
 func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
-	source := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[0].RESP
+	regions := []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}, {Name: "w", Nodes: 1}}
+	source := startWith(t, []string{"--witness-regions=w"}, regions...).Nodes()[0].RESP // a witness has no tokens to report
 	target := startCluster(t, proctest.Region{Name: "c", Nodes: 1}).Nodes()[0].RESP
 	from, to := dial(t, source), dial(t, target)
 	lock := func(c *proctest.Conn, name string) int64 {
