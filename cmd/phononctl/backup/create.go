@@ -108,6 +108,8 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	switch {
 	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
 		err = j.createV1(ctx, w, &s, "a node ran an older release")
+	case redis.HasErrorPrefix(err, "unknown command"):
+		err = errors.New("the node runs release 0.1.0, which has no backups; upgrade the cluster first")
 	case denied(err):
 		err = j.createV1(ctx, w, &s, "the user lacked the permission +phonon.backup|begin")
 	case err == nil:
