@@ -17,7 +17,9 @@ import (
 // rolling is the rolling upgrade of one cluster.
 type rolling struct {
 	from, to      string // the old and the new binary
-	hold          bool   // delay the new feature level (PHONON.UPGRADE HOLD), and downgrade a node after all are upgraded
+	ctl           string // the new phononctl
+	topology      topology
+	hold          bool // the topology asks for a hold, and there is a new feature level to delay
 	commands      []string
 	rounds        int // how many rounds of commands were sent
 	collections   *collections.Workload
@@ -26,12 +28,11 @@ type rolling struct {
 	events        *events
 	serial        *serializable
 	openResources openResources
-	oldLevel      int64 // the feature level of the old release; 0 if it has none
-	ended         bool  // the upgrade has finished, so the cluster may use the new feature level
+	token         string   // the fencing token of a lock that is held during the whole upgrade
+	markers       []string // keys that were written for the backups; the value of each is its name
+	oldLevel      int64    // the feature level of the old release; 0 if it has none
+	ended         bool     // the upgrade has finished, so the cluster may use the new feature level
 }
-
-// Snapshots are frequent, so that nodes of both versions write and read some.
-const settings = "snapshot:\n  entries: 1000\n"
 
 // stepTime bounds a node's restart, until its replicas have converged. It is how the test notices a node that
 // has exited.
@@ -46,12 +47,12 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	token := strconv.FormatInt(v.Elems[0].Int, 10) // fencing token of a lock that is held during the whole upgrade
+	r.token = strconv.FormatInt(v.Elems[0].Int, 10)
 	if v, err = r.cluster.Nodes()[0].Call("PHONON.UPGRADE", "STATUS"); err != nil && !strings.Contains(v.Str, "unknown command") {
 		return err
 	}
 	r.oldLevel = v.Field("features").Int
-	r.hold = r.hold && r.oldLevel < system.Features
+	r.hold = r.topology.hold && r.oldLevel < system.Features
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
@@ -59,11 +60,11 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	defer r.events.close()
-	r.serial = &serializable{cluster: r.cluster, old: r.from, began: time.Now()}
+	r.serial = &serializable{cluster: r.cluster, old: r.from, staleOld: r.oldLevel == system.FeatureChunks, witness: r.topology.witness, began: time.Now()}
 	if err := r.serial.place(ctx); err != nil {
 		return err
 	}
-	if err := r.rotateLeaders(ctx); err != nil {
+	if err := r.rotateLeaders(ctx, "before the upgrade"); err != nil {
 		return fmt.Errorf("before upgrading the first node: %w", err)
 	}
 	nodes := r.cluster.Nodes()
@@ -86,7 +87,11 @@ func (r *rolling) upgrade(ctx context.Context) error {
 			what = "downgraded"
 		}
 		r.ended = !r.hold && i == len(steps)-1
-		if err := r.step(ctx, s.node, s.to); err != nil {
+		backup := noBackup
+		if i == 0 {
+			backup = "in the mixed cluster"
+		}
+		if err := r.step(ctx, s.node, s.to, backup); err != nil {
 			return fmt.Errorf("node %s %s: %w", s.node.ID, what, err)
 		}
 		fmt.Printf("%d nodes: %s %s, %v\n", len(nodes), s.node.ID, what, time.Since(began).Round(time.Millisecond))
@@ -102,26 +107,37 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		}
 	}
 	for _, n := range nodes {
-		for _, load := range r.loads {
-			if err := load.Check(n.RESP); err != nil {
-				return fmt.Errorf("check counters through node %s: %w", n.ID, err)
-			}
-		}
-		v, err := proctest.Call(n.RESP, "LOCK.CHECK", "held", token)
-		if err != nil || v.Int != 1 {
-			return fmt.Errorf("node %s reports that the lock with token %s was lost (%v)", n.ID, token, err)
+		if err := r.checkCountersAndLock(n); err != nil {
+			return err
 		}
 	}
 	if err := r.finish(ctx); err != nil {
+		return err
+	}
+	if err := r.checkBackups(ctx, "after the upgrade"); err != nil {
 		return err
 	}
 	if r.oldLevel == system.Features { // no format has changed, so a node can still be downgraded
 		if err := r.restart(ctx, nodes[0], r.from, func() {}); err != nil {
 			return err
 		}
-		return r.rotateLeaders(ctx)
+		fmt.Printf("%d nodes: %s downgraded after the upgrade, which has no new feature level\n", len(nodes), nodes[0].ID)
+		return r.rotateLeaders(ctx, noBackup)
 	}
 	return r.checkDowngradeFails(ctx, nodes[0])
+}
+
+// checkCountersAndLock checks that a node has every acknowledged increment, and that the lock is still held.
+func (r *rolling) checkCountersAndLock(n *proctest.Node) error {
+	for _, load := range r.loads {
+		if err := load.Check(n.RESP); err != nil {
+			return fmt.Errorf("check counters through node %s: %w", n.ID, err)
+		}
+	}
+	if v, err := proctest.Call(n.RESP, "LOCK.CHECK", "held", r.token); err != nil || v.Int != 1 {
+		return fmt.Errorf("node %s reports that the lock with token %s was lost (%v)", n.ID, r.token, err)
+	}
+	return nil
 }
 
 // finish finishes the upgrade, and completes the work that clients started under the old release.
@@ -217,8 +233,8 @@ func (r *rolling) checkDowngradeFails(ctx context.Context, n *proctest.Node) err
 	return err
 }
 
-// step restarts a node with the given binary, and then lets both versions lead.
-func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) error {
+// step restarts a node with the given binary, and then lets both versions lead. backup is as for rotateLeaders.
+func (r *rolling) step(ctx context.Context, n *proctest.Node, program, backup string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	err := r.underLoad(ctx, func(switched func()) error {
@@ -230,7 +246,7 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 	if err != nil {
 		return err
 	}
-	return r.rotateLeaders(ctx)
+	return r.rotateLeaders(ctx, backup)
 }
 
 // restart stops a node and starts it with another binary, under a counter workload on the other nodes. The
@@ -259,17 +275,24 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 	return errors.Join(err, load.Stop())
 }
 
+const noBackup = ""
+
 // rotateLeaders lets a node of each version lead each group, and sends commands of all kinds. The replicas must
-// converge after each change.
-func (r *rolling) rotateLeaders(ctx context.Context) error {
+// converge after each change. Unless backup is noBackup, it names the stage of the upgrade, and backups are checked
+// under the leaders of each version.
+func (r *rolling) rotateLeaders(ctx context.Context, backup string) error {
 	groups, err := r.cluster.Nodes()[0].Groups()
 	if err != nil {
 		return err
 	}
 	for _, program := range []string{r.from, r.to} {
 		leaders := map[string]*proctest.Node{}
+		mayLead := func(id string) bool {
+			n := r.cluster.Node(id)
+			return n.Program == program && n.Region != r.topology.witness
+		}
 		for _, g := range groups {
-			if i := slices.IndexFunc(g.Voters, func(id string) bool { return r.cluster.Node(id).Program == program }); i >= 0 {
+			if i := slices.IndexFunc(g.Voters, mayLead); i >= 0 {
 				leaders[g.Name] = r.cluster.Node(g.Voters[i])
 			}
 		}
@@ -278,6 +301,11 @@ func (r *rolling) rotateLeaders(ctx context.Context) error {
 		}
 		if err := r.serial.during(ctx, func(func()) error { return transferLeadership(ctx, leaders) }); err != nil {
 			return err
+		}
+		if backup != noBackup {
+			if err := r.checkBackups(ctx, backup); err != nil {
+				return err
+			}
 		}
 		for _, n := range []*proctest.Node{r.cluster.Nodes()[0], r.cluster.Nodes()[len(r.cluster.Nodes())-1]} {
 			if err := r.sendCommands(n); err != nil {

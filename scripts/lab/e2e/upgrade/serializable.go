@@ -29,16 +29,16 @@ const (
 	localWithin = 15 * time.Second
 )
 
-// serializable checks that reads through upgraded nodes are strictly serializable, including reads of
-// everywhere keys. Reads through old nodes are exempt: release 0.2.1 exposes a write before all its replicas
-// have it.
+// serializable checks that reads are strictly serializable, including reads of everywhere keys.
 //
 // Replicas can only be compared while idle, so each disruption has its own workload and history.
 type serializable struct {
-	cluster *proctest.Cluster
-	old     string // path of the old release's binary
-	placed  bool   // the read-everywhere rule has been set for the workload's keys
-	began   time.Time
+	cluster  *proctest.Cluster
+	old      string // path of the old release's binary
+	staleOld bool   // the old release is 0.2.1, which exposes a write before all replicas have it, so its reads are exempt
+	witness  string // the witness region, which does not report its local reads
+	placed   bool   // the read-everywhere rule has been set for the workload's keys
+	began    time.Time
 
 	histories int
 	total     appendworkload.Report // totals over the histories recorded while some node ran the old release
@@ -84,7 +84,7 @@ func (s *serializable) awaitLocalReads(ctx context.Context) error {
 		}
 		after, err := nodes[0].LocalReads()
 		for _, n := range nodes {
-			if err == nil && after[n.Region] <= before[n.Region] {
+			if err == nil && n.Region != s.witness && after[n.Region] <= before[n.Region] {
 				err = fmt.Errorf("region %s answers no read of an everywhere key locally within %v", n.Region, localWithin)
 			}
 		}
@@ -160,7 +160,7 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 	}
 
 	report := w.Check(appendworkload.CheckOptions{SkipReads: func(node string, call, ret time.Duration) bool {
-		return wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt
+		return s.staleOld && (wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt)
 	}})
 	if len(report.Violations) > 0 {
 		return fmt.Errorf("history is not strictly serializable (nodes that started on the old release: %v):\n%s", wasOld, strings.Join(report.Violations, "\n"))
@@ -177,7 +177,7 @@ func (s *serializable) summarize() error {
 	if s.total.Writes == 0 || s.total.EverywhereReads == 0 {
 		return fmt.Errorf("in the mixed-version cluster, the check for strict serializability saw %d writes and %d reads of the prefix", s.total.Writes, s.total.EverywhereReads)
 	}
-	fmt.Printf("%d nodes: %d histories are strictly serializable; in the mixed-version cluster: %d writes, %d reads of the prefix through upgraded nodes\n",
+	fmt.Printf("%d nodes: %d histories are strictly serializable; in the mixed-version cluster: %d writes, %d reads of the prefix\n",
 		len(s.cluster.Nodes()), s.histories, s.total.Writes, s.total.EverywhereReads)
 	return nil
 }

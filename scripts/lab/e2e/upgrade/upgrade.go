@@ -1,10 +1,13 @@
 // Package upgrade runs a rolling upgrade from each release to the current version, under load. Nodes of both
 // versions lead each group in turn, and execute commands of all kinds. One upgrade is held open, so that a node
-// can be downgraded after all are upgraded.
+// can be downgraded after all are upgraded. The clusters have 3, 2+2 and 2+2+1 nodes, the last with a witness.
 //
 // In the end all replicas must have equal digests, no acknowledged write may be missing, and Go caches must
-// have stored each event exactly once. Reads through upgraded nodes must be strictly serializable, including
-// those of everywhere keys. The releases are built from git history. "make upgrade" runs it.
+// have stored each event exactly once. Reads must be strictly serializable, including those of everywhere keys,
+// unless they go through a node of 0.2.1. The current phononctl takes backups before, during and after the
+// upgrade, and each is restored into a new cluster and checked there.
+//
+// The releases are built from git history. "make upgrade" runs it.
 package upgrade
 
 import (
@@ -25,9 +28,14 @@ func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
 	from := fs.String("from", strings.Join(proctest.Releases(), ","), "comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
 	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
+	only := fs.String("topology", "", "upgrade only the cluster with these `nodes`: 3, 2+2 or 2+2+1")
 	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")
 	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the upgrades from one release, excluding builds")
 	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	selected, err := selectTopologies(*only)
+	if err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "phonond-upgrade-")
@@ -56,13 +64,17 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	ctl, err := proctest.BuildPhononctl(ctx, dir)
+	if err != nil {
+		return err
+	}
 	for _, commit := range commits {
 		old, err := build(commit)
 		if err != nil {
 			return err
 		}
 		began := time.Now()
-		if err := upgradeFrom(ctx, old, current, *timeout); err != nil {
+		if err := upgradeFrom(ctx, old, current, ctl, selected, *timeout); err != nil {
 			return fmt.Errorf("from %s: %w", commit, err)
 		}
 		fmt.Printf("from %s: passed in %v\n", commit, time.Since(began).Round(time.Second))
@@ -70,21 +82,19 @@ func Run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// upgradeFrom upgrades two clusters: one with PHONON.UPGRADE HOLD, and one that finishes automatically.
-func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration) error {
+// upgradeFrom upgrades one cluster of each topology.
+func upgradeFrom(ctx context.Context, old, current, ctl string, topologies []topology, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// With a single region all keys are in one group, so that commands on several keys can be
-	// executed.
-	for i, regions := range [][]proctest.Region{{{Name: "east", Nodes: 3}}, {{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}} {
-		r := &rolling{from: old, to: current, commands: commands, collections: collections.New("{resized}:", uint64(i)), hold: i == 0}
-		o := proctest.Options{Program: old, Regions: regions, Config: settings}
+	for i, t := range topologies {
+		r := &rolling{from: old, to: current, ctl: ctl, topology: t, commands: commands, collections: collections.New("{resized}:", uint64(i))}
+		o := proctest.Options{Program: old, Regions: t.regions, Config: t.config()}
 		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error { r.cluster = c; return r.upgrade(ctx) }); err != nil {
-			return fmt.Errorf("%v: %w", regions, err)
+			return fmt.Errorf("%s nodes: %w", t.name, err)
 		}
 	}
 	return nil
