@@ -154,4 +154,7 @@ linked:
 	@echo "Compiling. The first time, this takes about two minutes on two CPUs."
 	@$(GO_ALL) run -exec true ./cmd/phonond && $(GO_ALL) run -exec true ./cmd/phononctl
 
+# These targets install their tools first, so a tool that is still missing is an error.
+test-processes compat import import-versions: export REQUIRE_TOOLS = 1
+
 include scripts/lab/lab.mk

@@ -20,6 +20,11 @@ import (
 	"phonond/scripts/harness/testtool"
 )
 
+func TestMain(m *testing.M) {
+	testtool.Isolate()
+	m.Run()
+}
+
 // TestDocumentedCommandsPrintShownOutput runs the commands of the README and the tutorial, each page against its own
 // "phonond dev".
 //
@@ -143,7 +148,7 @@ func (r *pageRunner) shell(command string) *exec.Cmd {
 	prelude := fmt.Sprintf(`PATH=$PWD/bin:$PATH; redis-cli() { command redis-cli --no-raw -p %d "$@"; }; `, r.port)
 	cmd := exec.CommandContext(r.ctx, "bash", "-c", prelude+command)
 	cmd.Dir = r.dir
-	cmd.Env = append(os.Environ(), "PHONONCTL_CONFIG=none", fmt.Sprint("PHONONCTL_ADDR=127.0.0.1:", r.port))
+	cmd.Env = append(os.Environ(), fmt.Sprint("PHONONCTL_ADDR=127.0.0.1:", r.port))
 	return cmd
 }
 

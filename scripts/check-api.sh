@@ -9,11 +9,11 @@ apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 list=docs/public-packages.txt
 export GOWORK=off
 
-if [ "$(git rev-parse --is-shallow-repository 2>/dev/null)" != false ]; then
+release=$(git log -1 --format=%h -G'^const Last = ' -- cmd/release/release.go 2>/dev/null) || true
+if [ -z "$release" ] || [ "$(git rev-parse --is-shallow-repository)" = true ]; then
 	echo "not a full git clone: the Go API is not compared with the last release"
 	exit 0
 fi
-release=$(git log -1 --format=%h -G'^const Last = ' -- cmd/release/release.go)
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

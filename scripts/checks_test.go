@@ -10,6 +10,11 @@ import (
 	"phonond/scripts/harness/testtool"
 )
 
+func TestMain(m *testing.M) {
+	testtool.Isolate()
+	m.Run()
+}
+
 const commit = "git add -A; git -c user.name=test -c user.email=test@example.invalid commit -qm change"
 
 // writeFiles creates files below dir, from their paths and contents.
@@ -34,7 +39,7 @@ func shell(t *testing.T, dir, line string) (string, error) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", line)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off", "SCRIPTS="+scripts, "GIT_CONFIG_GLOBAL="+os.DevNull)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off", "SCRIPTS="+scripts)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -18,6 +18,7 @@ import (
 
 	"phonond/client"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 	"phonond/scripts/harness/testtune"
 )
 
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) {
 	case "phononctl", supervisorName:
 		main()
 	}
+	testtool.Isolate()
 	proctest.UnignoreInterrupts()
 	testtune.GC()
 	code := m.Run()

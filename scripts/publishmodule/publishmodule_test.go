@@ -303,6 +303,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	testtool.Isolate()
 	os.Exit(m.Run())
 }
 
@@ -340,7 +341,6 @@ func newUser(t *testing.T) user {
 		t.Fatal(err)
 	}
 	t.Setenv("GIT_CONFIG_GLOBAL", config)
-	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
 	u := user{repository{t.Context(), t.TempDir()}, t}
 	u.do("init", "-q", "--initial-branch=main")
 	for file, text := range before {

@@ -2,7 +2,8 @@
 //
 //	runtests [-long] PACKAGES... -- FLAGS...
 //
-// It runs either the long tests or all others. A test is long if its doc comment has the line "//test:long".
+// It runs either the long tests or all others. A test is long if its doc comment has the line "//test:long". If FLAGS
+// has -run or -skip, that selects among all tests instead.
 //
 // Unlike "go test", it reports each package as soon as it ends, and finally says which tools the skipped tests lack.
 package main
@@ -14,6 +15,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +31,7 @@ func main() {
 	if i := slices.Index(patterns, "--"); i >= 0 {
 		patterns, flags = patterns[:i], patterns[i+1:]
 	}
+	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // Ctrl-C also reaches "go test": outlive it, to report what failed
 	if err := run(os.Stdout, *long, patterns, flags); err != nil {
 		if !errors.Is(err, errFailed) {
 			fmt.Fprintln(os.Stderr, "runtests:", err)
@@ -46,6 +49,9 @@ func run(out io.Writer, long bool, patterns, flags []string) error {
 		return err
 	}
 	filter, packages := s.choose(long)
+	if hasFlag(flags, "-run", "-skip") { // the user chooses, among all tests
+		filter, packages = nil, s.packages
+	}
 	if len(packages) == 0 {
 		return fmt.Errorf("no tests in %s", strings.Join(patterns, " "))
 	}
@@ -58,7 +64,7 @@ func run(out io.Writer, long bool, patterns, flags []string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	r := newReport(out, len(packages), slices.Contains(flags, "-v"))
+	r := newReport(out, len(packages), hasFlag(flags, "-v", "-bench"))
 	readErr := r.follow(stdout, progressInterval)
 	testErr := cmd.Wait()
 	r.summarize()
@@ -66,4 +72,12 @@ func run(out io.Writer, long bool, patterns, flags []string) error {
 		return errFailed
 	}
 	return errors.Join(readErr, testErr)
+}
+
+// hasFlag reports whether flags has one of the given ones.
+func hasFlag(flags []string, names ...string) bool {
+	return slices.ContainsFunc(flags, func(arg string) bool {
+		name, _, _ := strings.Cut(arg, "=")
+		return slices.Contains(names, name)
+	})
 }

@@ -141,9 +141,7 @@ func (r *report) endPackage(p *packageRun, e event) {
 	result := "ok  "
 	if e.Action == "fail" {
 		result = "FAIL"
-		for _, test := range slices.Sorted(maps.Keys(p.output)) { // after a crash or a timeout, some have not ended
-			r.printOutput(p, test)
-		}
+		r.printRemaining(p)
 		if !p.failed {
 			r.failed++
 			r.failures = append(r.failures, e.Package)
@@ -160,6 +158,13 @@ func (r *report) printOutput(p *packageRun, test string) {
 	}
 }
 
+// printRemaining prints the output of the tests that a crash, a timeout or an interrupt has kept from ending.
+func (r *report) printRemaining(p *packageRun) {
+	for _, test := range slices.Sorted(maps.Keys(p.output)) {
+		r.printOutput(p, test)
+	}
+}
+
 func (r *report) printRunning() {
 	var running []string
 	for _, name := range slices.Sorted(maps.Keys(r.running)) {
@@ -173,12 +178,16 @@ func (r *report) printRunning() {
 
 // summarize prints the failures, the totals and, last, the missing tools.
 func (r *report) summarize() {
+	for _, name := range slices.Sorted(maps.Keys(r.running)) {
+		r.printRemaining(r.running[name])
+		fmt.Fprintln(r.out, "interrupted:", name)
+	}
 	for _, name := range r.failures {
 		fmt.Fprintln(r.out, "failed:", name)
 	}
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
 	if r.lacking > 0 {
 		tools := strings.Join(slices.Sorted(maps.Keys(r.missing)), ", ")
-		fmt.Fprintf(r.out, "Skipped %d tests and subtests for missing tools (%s): \"make tools\" installs them.\n", r.lacking, tools)
+		fmt.Fprintf(r.out, "Skipped %d tests and subtests for missing tools (%s): \"make tools\" installs them on Debian 12; elsewhere, see docs/contributing.md.\n", r.lacking, tools)
 	}
 }

@@ -11,6 +11,12 @@ import (
 	"phonond/scripts/harness/testtool"
 )
 
+func TestMain(m *testing.M) {
+	testtool.Isolate()
+	os.Unsetenv("VERSION")
+	m.Run()
+}
+
 // TestVersionsIncreaseAcrossCommits creates a series of commits, and checks that dpkg orders their versions
 // accordingly.
 func TestVersionsIncreaseAcrossCommits(t *testing.T) {
@@ -171,16 +177,6 @@ func newRepo(t *testing.T) *repo {
 	testtool.Need(t, "git")
 	r := &repo{t: t, dir: t.TempDir()}
 	t.Chdir(r.dir)
-	for _, variable := range os.Environ() {
-		// When run from a git hook, git's variables point to the project's repository.
-		if name, _, _ := strings.Cut(variable, "="); name == "VERSION" || strings.HasPrefix(name, "GIT_") {
-			t.Setenv(name, "") // Setenv makes the test restore the variable when it ends
-			os.Unsetenv(name)
-		}
-	}
-	for _, name := range []string{"GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM"} {
-		t.Setenv(name, os.DevNull)
-	}
 	for _, who := range []string{"AUTHOR", "COMMITTER"} {
 		t.Setenv("GIT_"+who+"_NAME", "somebody")
 		t.Setenv("GIT_"+who+"_EMAIL", "somebody@localhost")

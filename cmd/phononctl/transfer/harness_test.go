@@ -18,6 +18,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 )
 
 // The paths of phonond and phononctl, which are built once for all tests.
@@ -26,6 +27,7 @@ var server, phononctl string
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
+	testtool.Isolate()
 	proctest.UnignoreInterrupts()
 	dir, err := os.MkdirTemp("", "phonond-transfer-")
 	if err == nil {

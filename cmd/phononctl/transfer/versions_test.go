@@ -169,7 +169,10 @@ func TestImportFromServerVersions(t *testing.T) {
 			bin := t.TempDir()
 			must(t, os.Symlink(program, filepath.Join(bin, "redis-server")))
 			t.Setenv("PATH", bin)
-			server := proctest.RunRedis(t)
+			redis, err := proctest.StartRedis(t.Context(), t.TempDir()) // RunRedis accepts only 7.0
+			must(t, err)
+			t.Cleanup(func() { redis.Kill() })
+			server := redis.Addr
 			c := dial(t, server)
 			for line := range strings.Lines(strings.TrimSpace(everyEncoding)) {
 				command, optional := strings.CutPrefix(line, "? ")

@@ -1,5 +1,5 @@
-// Package testtool decides what becomes of a test that needs a program which is not installed: it is skipped, or
-// fails if the environment variable REQUIRE_TOOLS is 1, as it is in CI.
+// Package testtool lets tests run other programs on any developer's machine. A test that needs a program which is not
+// installed is skipped, or fails if the environment variable REQUIRE_TOOLS is 1, as it is in CI.
 package testtool
 
 import (
