@@ -49,7 +49,7 @@ def number(name: str) -> str:
 
 def export(release: str, directory: Path) -> Path:
     """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
-    command = ["git", "archive", COMMITS[release], "client/python/tests", "docs/python.md", "README.md"]
+    command = ["git", "archive", COMMITS[release], "client/python/tests", "docs", "README.md"]
     try:
         archive = subprocess.run(command, cwd=CHECKOUT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
@@ -58,6 +58,7 @@ def export(release: str, directory: Path) -> Path:
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     package = directory / "client" / "python"
     (package / "tests" / "test_style.py").unlink()  # it runs the linters, not the package
+    (package / "tests" / "test_package.py").unlink(missing_ok=True)  # it checks the metadata of its own checkout
     for path in package.glob("tests/**/*.py"):
         lines = path.read_text().splitlines(keepends=True)
         path.write_text("".join(IMPORTS.get(line, line) for line in lines))
