@@ -17,8 +17,9 @@ import (
 // leader can have sent (see [checkTerms]).
 //
 // The inbox also rejects candidates while a lease grant is in force (see [leaseGrants]), lets raft vote for a
-// newly promoted voter (see [inbox.disguiseAsVoter]), and drops log entries that conflict with an installed
-// snapshot (hashicorp/raft#697).
+// newly promoted voter (see [inbox.disguiseAsVoter]), keeps a candidate from rejecting others for the sake of a
+// leader that it will never forget (see [inbox.forgetLeaderIfCandidate]), and drops log entries that conflict with
+// an installed snapshot (hashicorp/raft#697).
 type inbox struct {
 	in            <-chan raft.RPC
 	out           chan raft.RPC
@@ -147,6 +148,9 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.skipSnapshot(snapshot, rpc)
 		return
 	}
+	if snapshot != nil { // raft would stay a candidate if the snapshot comes in its current term
+		b.deliver(heartbeatFor(snapshot), nil)
+	}
 	// rejection is the response to a candidate while this replica has promised not to vote. Denying a vote is always
 	// safe, and so is ignoring the candidate's term, as if its request had been lost.
 	var rejection any
@@ -157,6 +161,9 @@ func (b *inbox) handle(rpc raft.RPC) {
 	case *raft.RequestPreVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
 		rejection = &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
+	}
+	if rejection != nil {
+		b.forgetLeaderIfCandidate()
 	}
 	var response raft.RPCResponse
 	pass := func() { response = b.deliver(rpc.Command, rpc.Reader) }
@@ -169,6 +176,24 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.installed(snapshot)
 	}
 	rpc.Respond(response.Response, response.Error)
+}
+
+// forgetLeaderIfCandidate must precede a request for a vote or pre-vote. Raft rejects those while it knows a leader,
+// and only a follower forgets its leader after a timeout. But raft can learn of a leader and remain a candidate: from
+// a snapshot in its current term, and from any message of that term during a leadership transfer or an early campaign.
+// If that leader is then lost, a candidate with a short log would block all elections.
+//
+// To a candidate, TimeoutNow does not start an election, but clears the leader. If raft has just changed its state,
+// the message does start one, which is safe at any time.
+func (b *inbox) forgetLeaderIfCandidate() {
+	if leader, _ := b.raft.LeaderWithID(); leader != "" && b.raft.State() == raft.Candidate {
+		b.deliver(&raft.TimeoutNowRequest{RPCHeader: b.header}, nil)
+	}
+}
+
+// heartbeatFor returns a heartbeat from the sender of a snapshot.
+func heartbeatFor(req *raft.InstallSnapshotRequest) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
 }
 
 // disguiseAsVoter makes raft evaluate a candidate by its term and log alone. Raft would also reject a candidate
@@ -244,7 +269,7 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 // instead, from which it learns the leader and the term. The acknowledgement is true: a snapshot holds only committed
 // entries, and this replica has applied them.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
-	response := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
+	response := b.deliver(heartbeatFor(req), nil)
 	if beat, ok := response.Response.(*raft.AppendEntriesResponse); ok {
 		response.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
 	}
