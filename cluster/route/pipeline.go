@@ -273,8 +273,10 @@ func (p *pipeline) deliverAll() {
 // handleResult processes the outcome of q. Afterwards each of its calls has a final reply or is in p.retry.
 func (p *pipeline) handleResult(q *request) {
 	p.router.usage.record(q.group, q.calls)
-	for n, reply := range q.replies {
-		p.handleReply(q.at[n], reply)
+	overtaken := false // a later call of the request has its final reply
+	for n, reply := range slices.Backward(q.replies) {
+		resent := p.handleReply(q.at[n], reply, overtaken)
+		overtaken = overtaken || !resent
 	}
 	rest := q.at[len(q.replies):]
 	if len(rest) == 0 {
@@ -300,18 +302,29 @@ func (p *pipeline) handleResult(q *request) {
 	}
 }
 
-// handleReply records the group's reply to call i. Some error replies cause one retry.
-func (p *pipeline) handleReply(i int, reply resp.Value) {
+// handleReply records the group's reply to call i, and reports whether the call will be resent. An overtaken call
+// never is, because it would run after calls that the client has sent behind it.
+func (p *pipeline) handleReply(i int, reply resp.Value, overtaken bool) (resent bool) {
 	p.replies[i] = reply
 	switch {
 	case !reply.IsError():
 	case p.replaced(i):
 		p.replies[i] = p.router.ownError(p.original[i], reply)
-	case p.lostSubsession(i, p.calls[i], reply):
+	case !p.lostSubsession(i, p.calls[i], reply):
+	case overtaken:
+		p.replies[i] = errSessionReopened
+		if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+			p.replies[i] = errReply
+		}
+	default:
 		p.reopened = append(p.reopened, i)
 		p.retry = append(p.retry, i)
+		return true
 	}
+	return false
 }
+
+var errSessionReopened = resp.Err("TRYAGAIN the session was not open in this key's group; this command was not applied, but later ones of the pipeline were")
 
 // lostSubsession reports whether a call failed because its session is not open in the key's group, although
 // this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
