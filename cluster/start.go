@@ -215,6 +215,7 @@ func (n *Node) run(r *route.Router) {
 	n.following.Unlock()
 	links := n.ports.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
+	n.tasks.Go(func() { r.KeepWaitsRegistered(n.tasks.Ctx) })
 	n.backend.broker.Start()
 	n.controllers.start(&n.tasks)
 	reads := &n.backend.everywhere

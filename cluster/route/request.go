@@ -107,7 +107,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		}
 		defer q.ids.finish(q.decoded.Seq)
 	}
-	backoff := minBackoff
+	firstSent, backoff := time.Now(), minBackoff
 	registered := false // whether the previous attempt ended by registering the proposer id
 	for {
 		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
@@ -151,6 +151,10 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			q.err = q.failure(ctx, err)
 			return
 		}
+		if q.mayRepeatEffect() && !q.ids.deduplicates(firstSent, time.Now()) {
+			q.err = &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}
+			return
+		}
 		if q.wait != nil {
 			q.wait.Ended = q.wait.client.Err() != nil
 		}
@@ -181,6 +185,11 @@ func (q *request) recordFailure(is outcome) {
 	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
 		q.maybeApplied = false // if an earlier attempt had been applied, the group would have returned its cached replies
 	}
+}
+
+// mayRepeatEffect reports whether only the group's deduplication keeps another attempt from being applied twice.
+func (q *request) mayRepeatEffect() bool {
+	return q.maybeApplied && (q.wait == nil || !q.wait.Call.Reads)
 }
 
 // failure returns the final error of a request that gets no replies.

@@ -23,7 +23,15 @@ type requestIDs struct {
 	freed        chan struct{}       // closed when a full window gets a free slot
 	registering  chan struct{}       // semaphore, held while the proposer id is being registered
 	registeredAt time.Time           // time of the last registration; guarded by registering
+	kept         period              // while the group certainly keeps the proposer id, by its registrations alone
 }
+
+// period is an interval of this node's time.
+type period struct{ from, until time.Time }
+
+// keptFor is how long a group certainly keeps a proposer id and its cached replies after a request with that id was sent
+// and applied. The cluster clock never outruns real time, and the margin covers a retry's way into the log.
+const keptFor = fsm.ProposerIdleTimeout*time.Millisecond - 2*time.Minute
 
 func newRequestIDs(proposer uint64) *requestIDs {
 	return &requestIDs{proposer: proposer, acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1)}
@@ -79,6 +87,33 @@ func (o *requestIDs) ack() uint64 {
 	return o.acked
 }
 
+// deduplicates reports whether the group would still recognize a retry of a request that was first sent at the given
+// time. If not, the group may have applied the request and then dropped the proposer id, which any other request can
+// have registered anew.
+func (o *requestIDs) deduplicates(firstSent, now time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	expires := firstSent.Add(keptFor)
+	return now.Before(expires) || o.kept.from.Before(expires) && now.Before(o.kept.until)
+}
+
+// noteRegistration records a registration that was applied between two times.
+func (o *requestIDs) noteRegistration(sent, answered time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !answered.Before(o.kept.until) {
+		o.kept.from = answered
+	}
+	o.kept.until = sent.Add(keptFor)
+}
+
+// everRegistered reports whether a registration has succeeded.
+func (o *requestIDs) everRegistered() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.kept.until.IsZero()
+}
+
 // registerProposer registers this node's proposer id with a group, unless that was done after the time began.
 // So when many requests find the id unknown together, only the first registers it.
 func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name string, began time.Time) {
@@ -93,15 +128,22 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	}
 	req := oplog.Request{Kind: oplog.RegisterProposer, ProposerID: ids.proposer, Node: r.peers.Self}
 	q := &request{group: name, body: req.Append(nil)}
-	if _, err := r.await(ctx, q, r.try(q)); err == nil {
+	a := r.try(q)
+	if _, err := r.await(ctx, q, a); err == nil {
 		ids.registeredAt = time.Now()
+		ids.noteRegistration(a.began, ids.registeredAt)
 	}
 }
 
 // KeepRegistered refreshes the registration of slowProposer with a group. It is used only for the rare writes
 // to read-everywhere keys, most of which would otherwise find the id expired and pay extra round trips.
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
+	r.refreshRegistration(ctx, r.requestIDs(group, r.slowProposer), group, fsm.ProposerIdleTimeout*time.Millisecond/2)
+}
+
+// refreshRegistration registers a proposer id again, if the last registration is older than maxAge.
+func (r *Router) refreshRegistration(ctx context.Context, ids *requestIDs, group string, maxAge time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	r.registerProposer(ctx, r.requestIDs(group, r.slowProposer), group, time.Now().Add(-fsm.ProposerIdleTimeout*time.Millisecond/2))
+	r.registerProposer(ctx, ids, group, time.Now().Add(-maxAge))
 }

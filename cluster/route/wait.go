@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/groupapi"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -106,11 +107,41 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	}
 }
 
+const (
+	// waitRefreshInterval is how often a node registers the proposer id of its blocking calls again.
+	waitRefreshInterval = 2 * time.Minute
+	// waitRefreshCheck is how soon it retries that.
+	waitRefreshCheck = 10 * time.Second
+)
+
+// KeepWaitsRegistered keeps the proposer id of blocking calls registered with each group that has had one, until ctx is
+// done. A waiter writes no log entry, so the id would expire under it: the waiter would lose its turn, and could not be
+// resent to a new leader. That also holds for a call that arrives just before the id expires, which is why the id is
+// kept while no call waits.
+func (r *Router) KeepWaitsRegistered(ctx context.Context) {
+	for range tasks.Ticks(ctx, waitRefreshCheck) {
+		var refreshing sync.WaitGroup
+		for _, name := range r.cfg.Regions() {
+			if ids := r.waitIDs.idsOf(name); ids.everRegistered() {
+				refreshing.Go(func() { r.refreshRegistration(ctx, ids, name, waitRefreshInterval) })
+			}
+		}
+		refreshing.Wait()
+	}
+}
+
+func (ws *waitIDs) idsOf(name string) *requestIDs {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return ws.of(name).requestIDs
+}
+
 // Wait executes a blocking call. ctx is canceled when the client stops waiting; ok is then false unless the
 // call was served.
 //
-// A call that has reached a replica may have been served, so it outwaits the loss of the quorum. Meanwhile, Wait
-// calls stalled after each attempt, on the caller's goroutine, with the reply that giving up would yield.
+// A call that has reached a replica may have been served, so it outwaits the loss of the quorum, for as long as
+// the group would recognize it: see [requestIDs.deduplicates]. Meanwhile, Wait calls stalled after each attempt, on the
+// caller's goroutine, with the reply that giving up would yield.
 func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Value)) (reply resp.Value, ok bool) {
 	since := time.Now()
 	withGrace, cancel := r.withGrace(ctx)
