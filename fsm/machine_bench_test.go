@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"strconv"
@@ -256,11 +257,19 @@ func BenchmarkMemory(b *testing.B) {
 	}
 }
 
+// heapBytes returns the size of the live heap once it has stopped shrinking. One collection is not enough: pools,
+// finalizers and goroutines that are about to exit can keep an earlier test's garbage alive through it.
 func heapBytes() uint64 {
-	runtime.GC()
-	var s runtime.MemStats
-	runtime.ReadMemStats(&s)
-	return s.HeapAlloc
+	const noise = 10 << 10
+	for last := uint64(math.MaxUint64); ; {
+		runtime.GC()
+		var s runtime.MemStats
+		runtime.ReadMemStats(&s)
+		if s.HeapAlloc+noise > last {
+			return s.HeapAlloc
+		}
+		last = s.HeapAlloc
+	}
 }
 
 func BenchmarkLookup(b *testing.B) {
