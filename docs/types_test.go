@@ -20,6 +20,7 @@ var oversized = map[string]string{
 	"cluster/config.Config": "one field for each of the 25 top-level keys of the configuration file, and the warnings from loading it",
 }
 
+//test:long
 func TestTypes(t *testing.T) {
 	module := strings.TrimSpace(goList(t, "..", "-m")) + "/"
 	declared := declarations(t, module, "./client/...", "./cluster/...")

@@ -332,6 +332,7 @@ func randomArgs(rnd chooser, form string) []string {
 	return args
 }
 
+//test:long
 func TestRandomCommandRepliesMatchRedis(t *testing.T) {
 	for proto, seed := range map[int]uint64{2: 1, 3: 2} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {

@@ -90,6 +90,7 @@ func BenchmarkHolders(b *testing.B) {
 	}
 }
 
+//test:long
 func TestHolderChangeDoesNotCopyOtherHolders(t *testing.T) {
 	for kind, c := range holderCycles {
 		var bytes [2]uint64

@@ -235,6 +235,8 @@ func TestEventLoopRemovesClosedConnections(t *testing.T) {
 }
 
 // Clients mix simple commands with ones that need a goroutine, and must always get the right replies.
+//
+//test:long
 func TestClientsSwitchBetweenEventLoopAndGoroutines(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.loops = 3

@@ -18,6 +18,8 @@ import (
 // The network loses replies and delivers requests late and twice. Increments must have no gaps or repeats, a
 // retry must not be blocked by the lock that its own earlier attempt acquired, and a released lock must stay
 // released.
+//
+//test:long
 func TestRequestsApplyExactlyOnceOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 20, 3, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "w", "x")

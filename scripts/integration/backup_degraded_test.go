@@ -36,6 +36,8 @@ func keysOf(t *testing.T, file []byte) map[string]int {
 
 // TestBackupDuringMigrationHasEachKeyOnce takes backups in both regions without a break, while migrations start, pause,
 // roll back and end.
+//
+//test:long
 func TestBackupDuringMigrationHasEachKeyOnce(t *testing.T) {
 	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {

@@ -437,6 +437,8 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 }
 
 // TestConcurrentRestoresInPlace checks that at least one restore succeeds and leaves the backup's keys.
+//
+//test:long
 func TestConcurrentRestoresInPlace(t *testing.T) {
 	t.Parallel()
 	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {

@@ -255,6 +255,8 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 }
 
 // TestOnlyOneConcurrentRestoreSucceeds checks that one of several restores wins and no key is restored twice.
+//
+//test:long
 func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {

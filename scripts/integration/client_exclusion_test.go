@@ -95,6 +95,8 @@ func (r *exclusionChecker) hold(ctx context.Context, rnd *rand.Rand, kind, key s
 // TestLocksAreMutuallyExclusiveUnderFaults acquires locks, read-write locks and permits with the Go client
 // while processes die, leaders crash and nodes are partitioned. Two clients must never both believe that they
 // hold an exclusive lock, and fencing tokens must increase.
+//
+//test:long
 func TestLocksAreMutuallyExclusiveUnderFaults(t *testing.T) {
 	t.Parallel()
 	for seed := range *holdersSeeds {

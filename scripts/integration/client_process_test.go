@@ -323,6 +323,8 @@ var merging = client.Update[record]{Merge: func(before, from record) record { re
 
 // TestCacheStoresEachUpdateOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update that
 // the cluster confirmed must reach the database, and no update or record version may reach it twice.
+//
+//test:long
 func TestCacheStoresEachUpdateOnceDespiteCrashes(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

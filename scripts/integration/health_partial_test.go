@@ -139,6 +139,7 @@ func TestStatusSaysWhyRepairWillNotHelp(t *testing.T) {
 	}
 }
 
+//test:long
 func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
@@ -160,6 +161,8 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 }
 
 // A node that is down, or was a moment ago, is no failed link.
+//
+//test:long
 func TestRestartIsNotReportedAsFailedLink(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
@@ -179,6 +182,8 @@ func TestRestartIsNotReportedAsFailedLink(t *testing.T) {
 
 // Without relays, region b reaches no leader in region a, while c-1 follows those leaders. In the second case b-1 reaches
 // no quorum of voters either.
+//
+//test:long
 func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 	t.Parallel()
 	for _, cut := range [][]string{{"a"}, {"a", "b-2"}} {

@@ -70,6 +70,8 @@ func TestNodesRestartAndJoinWhileALinkFails(t *testing.T) {
 
 // With the goal node, each region keeps the quorum of its own group. A node that loses that disconnects its clients, so
 // that they ask a sentinel for another node.
+//
+//test:long
 func TestServiceSurvivesTheLossOfARelay(t *testing.T) {
 	t.Parallel()
 	withThreeRegions(t, [3]int{2, 2, 2}, placement.GoalNode, func(t *testing.T, c *Cluster) {

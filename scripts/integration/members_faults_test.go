@@ -31,6 +31,8 @@ func (c *Cluster) members(name string) []string {
 
 // TestNodeRemovalCanBeCancelled checks that after PHONON.NODE STAY a node keeps its replica and vote if they were
 // not removed yet, and otherwise gets new ones.
+//
+//test:long
 func TestNodeRemovalCanBeCancelled(t *testing.T) {
 	t.Parallel()
 	for after, left := time.Duration(0), false; !left; after += 500 * time.Millisecond {

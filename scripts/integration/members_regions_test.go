@@ -129,6 +129,8 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 
 // TestSurvivalGoalChangesOnline changes the survival goal of a running cluster to "region", and then crashes
 // whole regions.
+//
+//test:long
 func TestSurvivalGoalChangesOnline(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -173,6 +175,8 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 
 // TestWitnessTransfersLeadershipAway checks that a witness that is elected after the loss of a group's home
 // region transfers leadership to the remaining region, although the home region stays down.
+//
+//test:long
 func TestWitnessTransfersLeadershipAway(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -16,6 +16,8 @@ var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their roll
 // TestCancelMigrationAtEachStep cancels a key migration after each log entry of the target group in turn, to
 // catch keys in transit. The rollback is paused before keys move back; by then each key must be served, and
 // stored exactly once.
+//
+//test:long
 func TestCancelMigrationAtEachStep(t *testing.T) {
 	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {

@@ -27,6 +27,8 @@ func (c *Cluster) recover(client *Client, group string) {
 // TestRecoverAfterLossOfPrimaryRegion loses the first region, and with it the quorums of its own group and the
 // system group. Both are recovered in the other region. The lost nodes then rejoin one at a time, with or
 // without their disks.
+//
+//test:long
 func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 	t.Parallel()
 	for _, wiped := range [][]string{nil, {"east-1"}, {"east-2"}, {"east-1", "east-2"}} {
@@ -203,6 +205,8 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 
 // TestRecoveryResumesAfterCrash kills the surviving nodes at various times after PHONON.RECOVER. They must
 // resume the recovery without losing data.
+//
+//test:long
 func TestRecoveryResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {

@@ -89,6 +89,8 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 // TestSessionWithManyLocksIsReleasedOverSeveralLogEntries ends a session with many locks in each possible way, in its own
 // group and in another. Other clients must be served between the log entries that release the locks, the
 // session must stay closed, and a waiter must get its last lock.
+//
+//test:long
 func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ node, end string }{
@@ -132,6 +134,7 @@ func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 	}
 }
 
+//test:long
 func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 	t.Parallel()
 	for name, disturb := range map[string]func(s largeSession){

@@ -233,6 +233,8 @@ const maxStale = 4 * time.Second
 
 // TestTrackingBoundsStalenessUnderFaults reads from caches on all nodes during writes, leader restarts and
 // partitions. Values only increase, so a cached value below one written more than maxStale ago is too stale.
+//
+//test:long
 func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
