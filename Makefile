@@ -151,7 +151,7 @@ tools: ## Installs redis-server and the other tools that tests need, with apt-ge
 # Links the binaries that tests start into the build cache, so that packages that start together do not each do it.
 .PHONY: linked
 linked:
-	@echo "Compiling. The first time, this takes about two minutes on two CPUs."
+	@echo "Compiling. The first time, this takes several minutes."
 	@$(GO_ALL) run -exec true ./cmd/phonond && $(GO_ALL) run -exec true ./cmd/phononctl
 
 # These targets install their tools first, so a tool that is still missing is an error.
