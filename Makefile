@@ -39,8 +39,11 @@ PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
 # The module of "make bench", which is outside the workspace.
 COMPARE = ./scripts/lab/bench/compare
-ALL = $(or $(shell $(GO_ALL) list work),$(error go list found no packages))
-TESTED = $(LONGEST) $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(ALL))
+# Lists those other packages that match a pattern.
+OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(or $(shell $(GO_ALL) list $(1)),$(error go list found no packages)))
+# The lab's own tests are left to "make test-long", which saves "make test" from compiling the lab.
+LAB_TESTED = $(call OTHERS,./scripts/lab/...)
+TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cmd/phononctl ./scripts/integration ./cluster/mirrortoredis ./fsm ./cluster/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
@@ -90,8 +93,9 @@ test: linked ## Runs the unit and in-process cluster tests. Needs only Go, and s
 	@$(GO_ALL) run ./scripts/runtests $(TESTED) -- $(TESTFLAGS)
 
 .PHONY: test-long
-test-long: linked ## Runs the long scenarios of the same packages, which "make test" leaves out.
+test-long: linked ## Runs what "make test" leaves out: the long scenarios, and the tests of the lab's tools.
 	@$(GO_ALL) run ./scripts/runtests -long $(TESTED) -- $(TESTFLAGS)
+	@$(GO_ALL) test $(TESTFLAGS) $(LAB_TESTED)
 
 .PHONY: quick
 quick: ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.

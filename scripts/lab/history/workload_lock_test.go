@@ -128,8 +128,6 @@ func recordLocks(t *testing.T, seed uint64, steps int, d defect) (ops []Op, heal
 }
 
 // A correct server causes no violations, and the search needs few steps.
-//
-//test:long
 func TestLockCheckerAcceptsCorrectServer(t *testing.T) {
 	kinds := map[string]Count{}
 	for seed := range uint64(6) {
@@ -156,8 +154,6 @@ func TestLockCheckerAcceptsCorrectServer(t *testing.T) {
 }
 
 // The lock checker must detect each defect of the fake server within a few seeds.
-//
-//test:long
 func TestLockCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{releasesAny, endsEarly, endsInParts, keepsForDead, waitsForNothing, expiresEarly} {
 		t.Run(string(d), func(t *testing.T) {

@@ -13,8 +13,6 @@ import (
 
 // TestMirrorComparisonDetectsPlantedDifferences fills a redis-server with the chaos workload, copies it as a
 // mirror would, and then corrupts the copy in one way at a time.
-//
-//test:long
 func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 	source := proctest.RunRedis(t)
 	copies := &target{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 5: 0}, redis: &proctest.Redis{Addr: proctest.RunRedis(t)}}
