@@ -28,8 +28,8 @@ import (
 const (
 	suiteTimeout = 90 * time.Second
 	checkTimeout = 30 * time.Second
-	// pythonTimeout is for the hundred tests of the Python package, which take two minutes on an idle machine.
-	pythonTimeout = 8 * time.Minute
+	// pythonTimeout is for the two hundred tests of the Python package, which take up to eight minutes beside the other suites.
+	pythonTimeout = 16 * time.Minute
 )
 
 // suites lists the suites in starting order.
