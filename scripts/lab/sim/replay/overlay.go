@@ -46,6 +46,10 @@ var edits = []struct {
 	// Nothing depends on real time, addresses or the garbage collector.
 	{"runtime/sema.go", 1, "func internal_sync_nanotime() int64 {", "@ if b := getg().bubble; b != nil { return b.now }"},
 	{"runtime/mgc.go", 1, "if poolcleanup != nil", "@ && false"},
+	// select visits its channels by address, and draws a random number for each timer among them as it does.
+	{"runtime/chan.go", 1, "bubble   *synctestBubble", "@; replaySerial uintptr"},
+	{"runtime/chan.go", 1, "c.elemtype = elem", "@; c.replaySerial = replay.channels.Add(1)"},
+	{"runtime/select.go", 1, "return uintptr(unsafe.Pointer(c))", "return c.replaySerial"},
 	{"unique/handle.go", 1, "func Make[T comparable](value T) Handle[T] {", "var kept sync.Map; @ h, _ := kept.LoadOrStore(value, intern(value)); return h.(Handle[T]) }; func intern[T comparable](value T) Handle[T] {"},
 	{"unique/handle.go", 1, "import (", `@ "sync"`},
 	{"internal/runtime/maps/map.go", 5, "typ.Hasher(", "m.replayHash(typ, "},
