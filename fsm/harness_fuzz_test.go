@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"math/rand/v2"
-	"runtime/metrics"
+	"runtime"
 	"testing"
 )
 
@@ -66,9 +66,10 @@ func boundedAlloc(t *testing.T, n int, f func()) {
 	}
 }
 
-// allocated returns the number of bytes that this process has allocated so far.
+// allocated returns the number of bytes that this process has allocated so far. Package runtime/metrics would be
+// cheaper, but counts small objects only when their span is full or a collection begins.
 func allocated() uint64 {
-	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	metrics.Read(s)
-	return s[0].Value.Uint64()
+	var s runtime.MemStats
+	runtime.ReadMemStats(&s)
+	return s.TotalAlloc
 }
