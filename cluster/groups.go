@@ -77,6 +77,7 @@ func (n *Node) scriptHost(name string, publish func([]scripts.Message)) scripts.
 	return scripts.Host{
 		Engine: n.backend.scripts, Publish: publish, Subscribers: n.backend.broker.Subscribers, CheckFeatureLevel: n.backend.checkFeatureLevel,
 		WrongGroup: func(c *command.Call) string { return n.backend.table.Load().WrongGroup(name, c) },
+		Stamp:      func(c command.Call) command.Call { return n.backend.table.Load().Stamp(c) },
 		CheckACL:   func(user string, args [][]byte) resp.Value { return n.clients.server.CheckScriptCall(user, args) },
 		Audit:      func(c command.Call, reply resp.Value, denied bool) { n.clients.server.AuditScript(c, reply, denied) },
 	}

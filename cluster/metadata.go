@@ -82,7 +82,11 @@ func (n *Node) invalidateReplicas(s *system.State) {
 
 // setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
-	table, err := migration.RoutingTable(s, n.backend.table.Load())
+	previous, recovered := n.backend.table.Load(), metadata.HasNewRecovery(n.state.Load(), s)
+	if recovered { // a recovered source may serve slots again that it had closed
+		previous = nil
+	}
+	table, err := migration.RoutingTable(s, previous)
 	if err != nil {
 		return err
 	}
@@ -99,7 +103,6 @@ func (n *Node) setState(s *system.State) error {
 	n.membership.Positions.Forget(s.Revoked)
 	n.controllers.clock.Clocks.SetNodes(s.NodeIDs())
 	n.backend.broker.SetNodes(s.NodeIDs())
-	recovered := metadata.HasNewRecovery(n.state.Load(), s)
 	if recovered { // before any frame that depends on s is sent
 		n.peers.AnnounceRecovery([]byte(s.Encode()))
 	}

@@ -148,6 +148,9 @@ func (m *machine) expireHolders(db int, key string) {
 		m.expireKey(db, key)
 		return
 	}
+	// A key in transit only has its timer postponed, or loses grants that its source loses too. It keeps its version,
+	// by which a migration tells that no other sender has replaced it: see [movePartCmd].
+	t.keepVersions = m.level >= command.LevelAttempts && !t.owns([]byte(key))
 	if timer := e.lock().timer(); timer != nil {
 		m.expireTimer(key, e, timer)
 		return

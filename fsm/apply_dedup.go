@@ -13,7 +13,7 @@ const (
 	// requests, so proposers must throttle themselves.
 	MaxUnacked = 1 << 16
 	// ProposerIdleTimeout is how long a machine keeps a proposer after its last request, in cluster clock ms.
-	// Nodes give up on most requests much sooner, but retry a blocking call for as long as its client waits.
+	// Nodes give up on most requests much sooner, and keep the proposer of their blocking calls registered.
 	ProposerIdleTimeout = 10 * 60 * 1000
 )
 
@@ -103,15 +103,15 @@ func (m *machine) registerProposer(r *oplog.Request) {
 	m.proposers[r.ProposerID].seen = m.clock
 }
 
-// expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most once per
-// minute of the cluster clock.
+// expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most ten times
+// in that period.
 func (m *machine) expireIdleProposers() {
 	if m.clock < m.sweepAt {
 		return
 	}
-	m.sweepAt = m.clock + 60_000
+	m.sweepAt = m.clock + m.cfg.ProposerIdle/10
 	for id, o := range m.proposers {
-		if o.seen+ProposerIdleTimeout < m.clock {
+		if o.seen+m.cfg.ProposerIdle < m.clock {
 			delete(m.proposers, id)
 		}
 	}

@@ -185,6 +185,9 @@ type unversionedChanges struct {
 	quiet      bool           // suppress change notifications for deleted keys
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
+	droppedReceipts []*receipt
+	keepVersions    bool // the stored keys keep their versions: see [machine.expireHolders]
+
 	settingTime bool // on commit, set the machine's wall time to the entry's
 	level       int  // on commit, raise the machine's feature level to this
 
@@ -410,7 +413,8 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	t.db = back
 }
 
-// flush deletes every key of database db.
+// flush deletes every key of database db, except those that a migration has loaded and not opened yet. They still
+// belong to their source, and a resource among them may be incomplete.
 func (t *txn) flush(db int) {
 	t.flushed[db] = true
 	t.database(db).sessionKeys.sessions(t.countLoss)
@@ -423,6 +427,14 @@ func (t *txn) flush(db int) {
 	t.keys = kept
 	t.index = nil
 	t.seen.valid = false
+	if !t.receiving() {
+		return
+	}
+	for key, e := range t.database(db).keys.Each {
+		if !t.owns([]byte(key)) {
+			t.stage(db, []byte(key), false, e)
+		}
+	}
 }
 
 // loadScript stages adding a script to the cache.
@@ -441,7 +453,7 @@ func (t *txn) keepScripts() {
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [command.Databases]bool{}, 0, nil
 	t.sessions, t.drained, t.lockEvents, t.audits, t.migration = stagedSessions{}, nil, nil, nil, nil
-	t.receipts, t.evicted = nil, 0
+	t.receipts, t.droppedReceipts, t.evicted = nil, nil, 0
 }
 
 // commit applies the staged changes to the state and adds them to the digest.
@@ -473,7 +485,9 @@ func (t *txn) commit() {
 			}
 			continue
 		}
-		c.record.revision = c.record.revision.at(m.version)
+		if !t.keepVersions {
+			c.record.revision = c.record.revision.at(m.version)
+		}
 		c.record.Value = c.record.Compact(m.cfg.PackedElements)
 		shared = shared || !c.record.IsString() && t.shares(c)
 		d.put(c.key, c.old, c.record)
@@ -489,7 +503,7 @@ func (t *txn) commit() {
 	if len(t.sessions.list) > 0 {
 		t.commitSessions()
 	}
-	if len(t.receipts) > 0 || t.evicted != 0 {
+	if len(t.receipts)+len(t.droppedReceipts) > 0 || t.evicted != 0 {
 		t.commitReceipts()
 	}
 	if t.migration != nil {

@@ -11,18 +11,18 @@ import (
 )
 
 var hashCommands = group("hash",
-	write("hset", -4, 1, hsetCmd, "key field value [field value ...]", "Sets fields of a hash, and returns the number of new fields.").
+	write("hset", -4, 1, sparingJobs(2, hsetCmd), "key field value [field value ...]", "Sets fields of a hash, and returns the number of new fields.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
-	write("hmset", -4, 1, hmsetCmd, "key field value [field value ...]", "Sets fields of a hash.").
+	write("hmset", -4, 1, sparingJobs(2, hmsetCmd), "key field value [field value ...]", "Sets fields of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
-	write("hsetnx", 4, 1, withTx(hsetnxCmd), "key field value", "Sets a field of a hash if it does not exist.").
+	write("hsetnx", 4, 1, sparingJobs(2, withTx(hsetnxCmd)), "key field value", "Sets a field of a hash if it does not exist.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW insert").complexity("O(log(N))"),
 	read("hget", 3, 1, with(hgetCmd), "key field", "Returns the value of a field of a hash, or nil.").
 		flags(command.Fast).since("2.0.0").complexity("O(log(N))"),
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "Returns the values of several fields of a hash.").
 		flags(command.Fast).since("2.0.0").complexity("O(M*log(N))"),
 	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").since("2.0.0").complexity("O(N)"),
-	write("hdel", -3, 1, removeElementsCmd[object.Hash]("hdel"), "key field [field ...]", "Deletes fields of a hash, and returns the number deleted.").
+	write("hdel", -3, 1, sparingJobs(1, removeElementsCmd[object.Hash]("hdel")), "key field [field ...]", "Deletes fields of a hash, and returns the number deleted.").
 		flags(command.Fast).since("2.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("hexists", 3, 1, with(hexistsCmd), "key field", "Reports whether a hash has a field.").
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(log(N))"),
@@ -30,9 +30,9 @@ var hashCommands = group("hash",
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(1)"),
 	read("hkeys", 2, 1, with(hkeysCmd), "key", "Returns the names of all fields of a hash.").since("2.0.0").complexity("O(N)"),
 	read("hvals", 2, 1, with(hvalsCmd), "key", "Returns the values of all fields of a hash.").since("2.0.0").complexity("O(N)"),
-	write("hincrby", 4, 1, hincrbyCmd, "key field increment", "Increments an integer field of a hash.").
+	write("hincrby", 4, 1, sparingJobs(2, hincrbyCmd), "key field increment", "Increments an integer field of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").complexity("O(log(N))"),
-	write("hincrbyfloat", 4, 1, hincrbyfloatCmd, "key field increment", "Increments a floating-point field of a hash.").
+	write("hincrbyfloat", 4, 1, sparingJobs(2, hincrbyfloatCmd), "key field increment", "Increments a floating-point field of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.6.0").complexity("O(log(N))"),
 	read("hstrlen", 3, 1, with(hstrlenCmd), "key field", "Returns the length of the value of a field of a hash.").
 		flags(command.Fast).since("3.2.0").access("RO").complexity("O(log(N))"),

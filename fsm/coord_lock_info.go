@@ -13,6 +13,8 @@ import (
 type QueuedCall struct {
 	Call BlockingCall
 	Age  int64 // ms since the client sent the call
+	// Ending is set if the client has stopped waiting, or its session has ended. Such a call holds up no other.
+	Ending bool
 }
 
 // wants returns a waiter's owner, its session, and a description of the grant that it requests.

@@ -17,7 +17,7 @@ func TestTopLocksRanksByHoldTimeWaitTimeAndWaiters(t *testing.T) {
 	r.m.cfg.Queue = func(_ int, key string) (list []QueuedCall) {
 		for range map[string]int{"lock:1": 1, "lock:3": 3, "free": 2}[key] {
 			call := callOf(0, "LOCK.ACQUIRE", key, "waiter", "1000", "WAIT", "0")
-			list = append(list, QueuedCall{*ParseBlocking(call), map[string]int64{"lock:1": 900, "lock:3": 50}[key]})
+			list = append(list, QueuedCall{Call: *ParseBlocking(call), Age: map[string]int64{"lock:1": 900, "lock:3": 50}[key]})
 		}
 		return list
 	}

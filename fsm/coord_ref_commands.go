@@ -104,7 +104,7 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	r := resource(args[1])
 	waiting, _ := get[object.Hash](v, r.completions())
 	_, _, has, _ := v.references(r, args[2])
-	return errtext.QueueFull, !has && queueFull(waiting)
+	return errtext.QueueFull, !has && v.queueFull(waiting)
 }
 
 // references returns the hash of a resource's reference holders, its generation id, and whether the given
@@ -183,7 +183,7 @@ func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
 // payload, no older one is pending, and claim is set, the process also gets the right to store it.
 func (t *txn) releaseReference(r resource, process string, how releaseMode, claim bool) (releaseResult, resp.Value) {
-	if waiting, _ := get[object.Hash](&t.view, r.completions()); how == releaseComplete && queueFull(waiting) {
+	if waiting, _ := get[object.Hash](&t.view, r.completions()); how == releaseComplete && t.queueFull(waiting) {
 		how = releasePlain
 	}
 	d, _ := t.dereference(r, process, "", how)

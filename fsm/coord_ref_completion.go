@@ -53,12 +53,12 @@ func (t *txn) complete(r resource, process string, d releaseResult) {
 		c.payload, c.recordType, c.typed = resp.Str(e.Str()), recordType, typed
 		t.delete([]byte(r))
 	}
-	addCompletion(h, c)
+	t.addCompletion(h, c)
 	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
 }
 
 // addCompletion adds a pending completion to h, a phonon_R.completions hash that is being edited.
-func addCompletion(h object.Hash, c completion) {
+func (t *txn) addCompletion(h object.Hash, c completion) {
 	g := strconv.FormatUint(c.generation, 10)
 	h.Set(g+pendingSuffix, strconv.FormatInt(c.modifications, 10))
 	h.Set(g+".last", c.last)
@@ -71,15 +71,18 @@ func addCompletion(h object.Hash, c completion) {
 	if c.tracked {
 		h.Set(g+jobSuffix, c.job.encode())
 	}
-	setQueued(h, g, true)
+	t.setQueued(h, g, true)
 }
 
 // deleteGeneration deletes the fields of a completion from h, which is being edited.
-func deleteGeneration(h object.Hash, prefix string) {
-	for _, suffix := range [...]string{pendingSuffix, ".last", ".payload", ".type", jobSuffix} {
+func (t *txn) deleteGeneration(h object.Hash, prefix string) {
+	for _, suffix := range [...]string{pendingSuffix, ".last", ".payload", ".type"} {
 		h.Delete([]byte(prefix + suffix))
 	}
-	setQueued(h, prefix, false)
+	if t.keepsJobs() {
+		h.Delete([]byte(prefix + jobSuffix))
+	}
+	t.setQueued(h, prefix, false)
 }
 
 // maxCompletions limits the fields of the hash of a resource's pending payloads (two to five fields each),
@@ -105,7 +108,16 @@ func (c *completion) hasPayload() bool { return c.payload.Kind != resp.Null.Kind
 
 // eachGeneration calls f for each pending payload in h, a phonon_R.completions hash, until f returns false.
 // prefix is the common prefix of that payload's field names.
-func eachGeneration(h object.Hash, f func(generation uint64, prefix string) bool) {
+func (v *view) eachGeneration(h object.Hash, f func(generation uint64, prefix string) bool) {
+	if v.keepsJobs() {
+		eachQueued(h, f)
+	} else {
+		eachWithSuffix(h, pendingSuffix, f)
+	}
+}
+
+// eachQueued is [view.eachGeneration] from feature level 6.
+func eachQueued(h object.Hash, f func(generation uint64, prefix string) bool) {
 	queue, indexed := h.Get([]byte(queueField))
 	if !indexed {
 		eachWithSuffix(h, pendingSuffix, f)
@@ -129,7 +141,7 @@ func eachWithSuffix(h object.Hash, suffix string, f func(generation uint64, pref
 	}
 }
 
-func readCompletion(h object.Hash, generation uint64, prefix string) completion {
+func (v *view) readCompletion(h object.Hash, generation uint64, prefix string) completion {
 	c := completion{generation: generation, prefix: prefix, payload: fieldReply(h, []byte(prefix+".payload"))}
 	modified, pending := h.Get([]byte(prefix + pendingSuffix))
 	if !pending {
@@ -138,13 +150,15 @@ func readCompletion(h object.Hash, generation uint64, prefix string) completion 
 	c.modifications, _ = numeric.ParseInt([]byte(modified))
 	c.last, _ = h.Get([]byte(prefix + ".last"))
 	c.recordType, c.typed = h.Get([]byte(prefix + ".type"))
-	c.job, c.tracked = jobOf(h, prefix)
+	if v.keepsJobs() {
+		c.job, c.tracked = jobOf(h, prefix)
+	}
 	return c
 }
 
 func (v *view) hasCompletion(r resource) (found bool) {
 	h, _ := get[object.Hash](v, r.completions())
-	eachGeneration(h, func(uint64, string) bool {
+	v.eachGeneration(h, func(uint64, string) bool {
 		found = true
 		return false
 	})
@@ -155,7 +169,7 @@ func (v *view) hasCompletion(r resource) (found bool) {
 func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 	h, _ := get[object.Hash](v, r.completions())
 	oldest, prefix, tie := uint64(0), "", false
-	eachGeneration(h, func(n uint64, p string) bool {
+	v.eachGeneration(h, func(n uint64, p string) bool {
 		if tie = tie || prefix != "" && n == oldest; prefix == "" || n < oldest {
 			oldest, prefix = n, p
 		}
@@ -167,14 +181,14 @@ func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 	case tie: // a client has stored fields such as 1.* and 01.*; break the tie by sorting, as older releases do
 		return v.completions(r)[0], true
 	}
-	return readCompletion(h, oldest, prefix), true
+	return v.readCompletion(h, oldest, prefix), true
 }
 
 // completions returns the final payloads of a resource that wait to be stored, oldest first.
 func (v *view) completions(r resource) (list []completion) {
 	h, _ := get[object.Hash](v, r.completions())
-	eachGeneration(h, func(generation uint64, prefix string) bool {
-		list = append(list, readCompletion(h, generation, prefix))
+	v.eachGeneration(h, func(generation uint64, prefix string) bool {
+		list = append(list, v.readCompletion(h, generation, prefix))
 		return true
 	})
 	slices.SortFunc(list, func(a, b completion) int {
@@ -217,7 +231,7 @@ func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
 func (t *txn) putCompletions(r resource, h object.Hash, l lock, event string) {
-	if queue, indexed := h.Get([]byte(queueField)); indexed && queue == "" || h.Len() == 1 && h.Has([]byte(typeField)) {
+	if queue, indexed := t.queueOf(h); indexed && queue == "" || h.Len() == 1 && h.Has([]byte(typeField)) {
 		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
 	}
 	t.putLockedHash(r.completions(), h, l, event)
@@ -242,7 +256,7 @@ func (t *txn) setRecordType(r resource, recordType string) {
 func (t *txn) dropCompletion(r resource, generation string, l lock) {
 	h, _ := get[object.Hash](&t.view, r.completions())
 	h = edit(t, h)
-	deleteGeneration(h, generation)
+	t.deleteGeneration(h, generation)
 	t.putCompletions(r, h, l, "hdel")
 }
 
@@ -308,7 +322,7 @@ func (t *txn) resume(r resource) {
 // old and new nodes would treat those fields differently. A resource with jobs or a timer keeps its types, because
 // restoring it needs level 6 anyway: see [BackupItem.Level].
 func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
-	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
+	if !isCompletionsKey(key) {
 		return e
 	}
 	h, ok := e.Object().(object.Hash)

@@ -6,13 +6,16 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/holder"
 	"phonond/fsm/object"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
 )
 
 // From feature level 6, a completion is a job: it has an age and a history of attempts, backs off after a failure,
-// and may end as a dead letter. These fields of phonon_R.completions hold that state. Only commands of that level
-// create them, so a hash without them is treated as in older releases.
+// and may end as a dead letter. These fields of phonon_R.completions hold that state. A client can write fields
+// with these names too, so below that level they have no meaning, as in older releases: see [view.keepsJobs].
 const (
 	// jobSuffix ends the name of the field that holds a generation's encoded [job].
 	jobSuffix = ".job"
@@ -38,6 +41,32 @@ const (
 	// that use REF.WAITLAST, and its expiry wakes them.
 	backoffOwner = "(backoff)"
 )
+
+// keepsJobs reports whether the fields of jobs have a meaning.
+func (v *view) keepsJobs() bool { return v.hasLevel(command.LevelJobs) }
+
+// sparingJobs makes a hash command reject the fields of jobs, from feature level 7. The command's fields are the
+// arguments 2, 2+step, and so on.
+func sparingJobs(step int, f writeFunc) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(command.LevelAttempts) {
+			for i := 2; i < len(args); i += step {
+				if isJobField(string(args[i])) {
+					return errtext.JobField
+				}
+			}
+		}
+		return f(t, args)
+	}
+}
+
+func isCompletionsKey(key string) bool {
+	return strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix)
+}
+
+func isJobField(name string) bool {
+	return name == queueField || name == deadField || strings.HasSuffix(name, jobSuffix) || strings.HasSuffix(name, deadSuffix)
+}
 
 // job is the history of a completion. Its times are wall times in Unix ms, which remain valid in another group or
 // cluster, and serve only for reports. The zero value means that the completion is not tracked.
@@ -85,17 +114,25 @@ func hasJobs(h object.Hash) bool {
 	return false
 }
 
+// queueOf returns the field queueField of a phonon_R.completions hash, if it has one.
+func (v *view) queueOf(h object.Hash) (queue string, indexed bool) {
+	if !v.keepsJobs() {
+		return "", false
+	}
+	return h.Get([]byte(queueField))
+}
+
 // queueFull reports whether a phonon_R.completions hash may take no more generations.
-func queueFull(h object.Hash) bool {
-	if queue, ok := h.Get([]byte(queueField)); ok {
+func (v *view) queueFull(h object.Hash) bool {
+	if queue, ok := v.queueOf(h); ok {
 		return strings.Count(queue, " ")+1 >= maxQueued
 	}
 	return h.Len() >= maxCompletions
 }
 
 // setQueued adds a generation to queueField, or removes it, if h has that field.
-func setQueued(h object.Hash, generation string, queued bool) {
-	queue, ok := h.Get([]byte(queueField))
+func (v *view) setQueued(h object.Hash, generation string, queued bool) {
+	queue, ok := v.queueOf(h)
 	if !ok {
 		return
 	}
@@ -122,7 +159,7 @@ func countDeadLetters(h object.Hash, n int) {
 	}
 	if !h.Has([]byte(queueField)) {
 		var queue []string
-		eachGeneration(h, func(_ uint64, prefix string) bool {
+		eachWithSuffix(h, pendingSuffix, func(_ uint64, prefix string) bool {
 			queue = append(queue, prefix)
 			return true
 		})
@@ -150,8 +187,8 @@ func (l *lock) claimedWith(token uint64) *holder.Holder {
 
 // backoff returns the delay in ms after a job's latest failure. The jitter spreads the retries of jobs that failed
 // together; it derives from the claim's token, so all replicas agree.
-func (j job) backoff(token uint64) int64 {
-	delay := int64(minBackoff)
+func (j job) backoff(first int64, token uint64) int64 {
+	delay := first
 	for n := j.attempts; n > 1 && delay < maxBackoff; n-- {
 		delay = min(3*delay, maxBackoff)
 	}
@@ -186,10 +223,10 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	case dead:
 		h.Delete([]byte(c.prefix + pendingSuffix))
 		h.Set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))
-		setQueued(h, c.prefix, false)
+		t.setQueued(h, c.prefix, false)
 		countDeadLetters(h, 1)
 	case !a.crashed:
-		delay = j.backoff(a.executor.Token)
+		delay = j.backoff(t.machine().cfg.MinBackoff, a.executor.Token)
 		l.holders = holder.SetOf(&holder.Holder{Owner: backoffOwner, Token: t.newToken(), Holds: 1, Since: t.now(), Until: t.now() + delay})
 	}
 	t.addLockEvent(lockReleased, key, a.executor, "failed")
@@ -222,8 +259,8 @@ func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 }
 
 // removeDeadLetter deletes a dead letter from h, which is being edited.
-func removeDeadLetter(h object.Hash, prefix string) {
-	deleteGeneration(h, prefix)
+func (t *txn) removeDeadLetter(h object.Hash, prefix string) {
+	t.deleteGeneration(h, prefix)
 	h.Delete([]byte(prefix + deadSuffix))
 	countDeadLetters(h, -1)
 }
@@ -238,10 +275,10 @@ func (t *txn) requeue(r resource, letter completion) (generation uint64) {
 	h, _ := get[object.Hash](&t.view, key)
 	l := t.lockOfMode(key, completions)
 	h = edit(t, h)
-	removeDeadLetter(h, letter.prefix)
+	t.removeDeadLetter(h, letter.prefix)
 	letter.generation = t.newToken()
 	letter.job, letter.tracked = job{merged: letter.job.merged, ended: t.wallNow()}, true
-	addCompletion(h, letter)
+	t.addCompletion(h, letter)
 	t.putCompletions(r, h, l, "hset")
 	t.renumber(r)
 	return letter.generation

@@ -90,7 +90,7 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 	}
 	c, found := v.oldestCompletion(q.resource)
 	if !found || c.generation > q.until {
-		if letter, dead := deadLetter(h, q.until); dead {
+		if letter, dead := v.deadLetter(h, q.until); dead {
 			return resp.List(resp.Str("dead"), resp.Int64(int64(q.until)), resp.Str(letter.job.err)), true
 		}
 		return resp.List(resp.Str("none")), true
@@ -198,7 +198,7 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	case row.state == "":
 		return resp.Null
-	case (row.state == stateDead || row.state == stateOpen) && queueFull(h):
+	case (row.state == stateDead || row.state == stateOpen) && t.queueFull(h):
 		return errtext.QueueFull
 	case row.state == stateDead:
 		row.generation = t.requeue(r, row.completion)
@@ -234,7 +234,7 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 	switch row.state {
 	case stateDead:
 		h = edit(t, h)
-		removeDeadLetter(h, row.prefix)
+		t.removeDeadLetter(h, row.prefix)
 		t.putCompletions(r, h, l, "hdel")
 	case stateQueued:
 		t.dropCompletion(r, row.prefix, l)
@@ -245,10 +245,10 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // deadLetter returns the dead letter of a generation in h, a phonon_R.completions hash.
-func deadLetter(h object.Hash, generation uint64) (c completion, ok bool) {
+func (v *view) deadLetter(h object.Hash, generation uint64) (c completion, ok bool) {
 	prefix := strconv.FormatUint(generation, 10)
 	if _, ok := h.Get([]byte(prefix + deadSuffix)); !ok {
 		return c, false
 	}
-	return readCompletion(h, generation, prefix), true
+	return v.readCompletion(h, generation, prefix), true
 }

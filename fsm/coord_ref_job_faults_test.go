@@ -34,7 +34,7 @@ func TestTimerPostponedDuringMigrationKeepsNodeListValid(t *testing.T) {
 }
 
 func TestProcessNamedLikeTheTimerDoesNotRemoveIt(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "1000")
 	r.do("REF.ACQUIRE", "doc", timerOwner)
@@ -50,7 +50,7 @@ func TestInPlaceRestoreKeepsDeadLetters(t *testing.T) {
 		"ready in the backup":     func(r *harness) { r.track("page", "1", "NOCLAIM") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, d := newHarness(t), &viewsDatabase{}
+			r, d := jobsHarness(t), &viewsDatabase{}
 			beforeBackup(r)
 			blocks := blocksOf(t, r.m, 1)
 			if r.m.Stats().Completions == 0 {
@@ -73,7 +73,7 @@ func TestInPlaceRestoreKeepsDeadLetters(t *testing.T) {
 
 // A worker that dies before it has merged leaves a completion that has no age.
 func TestJobBehindUntrackedCompletionIsReportedAsLate(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("doc", "dies")
 	r.do("SESSION.END", "dies@eu", "its time is over")
 	r.track("doc", "1")
@@ -88,7 +88,7 @@ func TestJobBehindUntrackedCompletionIsReportedAsLate(t *testing.T) {
 
 // A read that follows a write in a pipeline shares its log entry, and its reply is part of the replicated state.
 func TestLoggedRefInspectIgnoresTheLocalClock(t *testing.T) {
-	leader, follower := newHarness(t), newHarness(t)
+	leader, follower := jobsHarness(t), jobsHarness(t)
 	leader.m.cfg.Now = func() int64 { return leader.clock + 7 }
 	for _, r := range []*harness{leader, follower} {
 		r.track("doc", "1")
@@ -100,7 +100,7 @@ func TestLoggedRefInspectIgnoresTheLocalClock(t *testing.T) {
 }
 
 func TestLongListOfRecordsDoesNotBlockApply(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	for i := range longReadElements + 2 {
 		if _, cloned := r.m.Reader(parseCalls("REF.RECORDS TYPE other")); cloned != (i > longReadElements) {
 			t.Fatalf("%d records: cloned = %t", i, cloned)
@@ -126,7 +126,7 @@ func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
 	keys := []string{"doc", "doc.lock", "phonon_doc.nodelist", "phonon_doc.completions", "phonon_doc.refcount", "phonon_doc.times_modified", "phonon_b.nodelist", "phonon_b.completions"}
 	fields := []string{"stays", "phonon", timerOwner, deadField, queueField, typeField, deferredField, "1.dead", "1.job", "1.times_modified"}
 	for seed := range uint64(100) {
-		rnd, r := rand.New(rand.NewPCG(seed, 72)), newHarness(t)
+		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)
 		r.m.cfg.OnPanic = func(name string, p any) { t.Errorf("seed %d: %s panics: %v", seed, name, p) }
 		pick := func(list ...string) string { return list[rnd.IntN(len(list))] }
 		for i := range 100 {

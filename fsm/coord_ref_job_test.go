@@ -8,8 +8,16 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
+
+// jobsHarness returns a group whose log has reached feature level 6.
+func jobsHarness(t *testing.T) *harness {
+	r := newHarness(t)
+	r.m.level = command.LevelJobs
+	return r
+}
 
 // track merges a payload into a resource that has none, with options of feature level 6, and returns the reply.
 func (r *harness) track(resource, payload string, options ...string) resp.Value {
@@ -56,7 +64,7 @@ func (r *harness) wantRecords(resource, want string) (generations []string) {
 
 // machineWithJobs has a record in every state.
 func machineWithJobs(t *testing.T) *machine {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.track("doc", "1", "NOCLAIM")
 	r.failOldest("doc", "MAXATTEMPTS", "1")
 	r.track("doc", "2", "NOCLAIM")
@@ -68,11 +76,12 @@ func machineWithJobs(t *testing.T) *machine {
 	r.track("third", "6", "NOCLAIM")
 	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1000})
 	r.track("doc", "7", "MAXAGE", "60000")
+	r.m.level = 0 // a leader of 0.4.0 can log a job before it logs the level
 	return r.m
 }
 
 func TestOptionsOfLevelSixAreLoggedUnderAnotherName(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("doc", "a")
 	spec := DataCommands().Call("REF.MERGE").Spec
 	for options, level := range map[string]int{"TYPE split": 5, "COMPLETE": 5, "maxage 1": 6, "TYPE t NOCLAIM": 6, "SPLIT": 6} {
@@ -87,7 +96,7 @@ func TestOptionsOfLevelSixAreLoggedUnderAnotherName(t *testing.T) {
 }
 
 func TestFailedJobBacksOffForAllClients(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.track("doc", "1", "NOCLAIM")
 	began, inFirstMinute := r.clock, 0
 	for i, least := range []int64{1000, 3000, 9000, 27_000, 30_000, 30_000} {
@@ -116,7 +125,7 @@ func TestFailedJobBacksOffForAllClients(t *testing.T) {
 }
 
 func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
-	r, d := newHarness(t), &viewsDatabase{}
+	r, d := jobsHarness(t), &viewsDatabase{}
 	letter := fmt.Sprint(r.track("page", "1", "NOCLAIM").Elems[4].Int)
 	r.track("page", "10")
 	wantOutcome(t, r.failOldest("page", "MAXATTEMPTS", "1"), "dead")
@@ -140,7 +149,7 @@ func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
 }
 
 func TestDeadLettersDoNotFillTheQueue(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	for range maxQueued + 1 {
 		r.track("doc", "1", "NOCLAIM")
 		r.failOldest("doc", "MAXATTEMPTS", "1")
@@ -157,7 +166,7 @@ func TestDeadLettersDoNotFillTheQueue(t *testing.T) {
 }
 
 func TestRecordThatKillsItsExecutorsBecomesDeadLetter(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.track("doc", "1", "NOCLAIM")
 	r.claim("doc")
 	r.do("SESSION.END", "x@eu", "") // a clean shutdown is not the record's fault
@@ -171,14 +180,14 @@ func TestRecordThatKillsItsExecutorsBecomesDeadLetter(t *testing.T) {
 }
 
 func TestJobErrorIsTruncatedBetweenCharacters(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	token := r.track("doc", "1").Elems[5].Int
 	r.do("REF.FAIL", "doc", fmt.Sprint(token), strings.Repeat("€", 1000))
 	wantReply(t, r.do("REF.INSPECT", "doc").Elems[0].Field("error"), resp.Str(strings.Repeat("€", maxJobError/3)))
 }
 
 func TestClaimChecksTypeAndGeneration(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	wantOutcome(t, r.claim("doc"), "none")
 	r.join("doc", "dies")
 	r.do("SESSION.END", "dies@eu", "its time is over") // leaves a completion without a payload or type
@@ -199,7 +208,7 @@ func TestClaimChecksTypeAndGeneration(t *testing.T) {
 }
 
 func TestMaxAgeEndsGenerationWithoutAnotherMerge(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	first := r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "5000")
 	r.idle(100)
@@ -236,7 +245,7 @@ func TestMaxAgeSurvivesOtherChangesOfTheResource(t *testing.T) {
 		"backup": func(r *harness) { *r = *loaded(t, r.m, 1, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newHarness(t)
+			r := jobsHarness(t)
 			r.join("doc", "stays")
 			r.track("doc", "1", "MAXAGE", "1000")
 			meanwhile(r)
@@ -248,7 +257,7 @@ func TestMaxAgeSurvivesOtherChangesOfTheResource(t *testing.T) {
 }
 
 func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "10")
 	r.do("SET", "doc.lock", "phonon")
@@ -264,6 +273,7 @@ func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
 func TestMaxAgeWaitsUntilMigratedKeysAreComplete(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock, to.clock = 1000, 50
+	from.m.level, to.m.level = command.LevelJobs, command.LevelJobs
 	from.m.migration = nil // the test's plan separates a resource's keys, so they are written before it applies
 	from.do("REF.ACQUIRE", "mine", "phonon")
 	from.track("mine", "1", "MAXAGE", "1000")
@@ -287,7 +297,7 @@ type everyKeyMoves struct{}
 func (everyKeyMoves) Of([]byte) (from, to string, slot int) { return "eu", "us", 1 }
 
 func TestResourceWithTimerIsNotReadLocally(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("c:doc", "stays")
 	r.track("c:doc", "1", "MAXAGE", "1000")
 	r.do(GuardEverywhere, "c:", "phonon_c:")
@@ -308,14 +318,14 @@ func TestReferencesThatPhononLeftBehindExpire(t *testing.T) {
 		r.do("INCR", "phonon_doc.refcount")
 	}
 	t.Run("at a merge", func(t *testing.T) {
-		r := newHarness(t)
+		r := jobsHarness(t)
 		leave(r)
 		r.idle(staleReferenceAge)
 		r.track("doc", "1")
 		r.wantRecords("doc", "executing:1")
 	})
 	t.Run("without another merge", func(t *testing.T) {
-		r := newHarness(t)
+		r := jobsHarness(t)
 		leave(r)
 		r.track("doc", "1", "MAXAGE", "1000")
 		r.idle(1001)
@@ -331,7 +341,7 @@ func TestReferencesThatPhononLeftBehindExpire(t *testing.T) {
 }
 
 func TestSplitQueuesStoredPayloadUnchanged(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "new fields", "MAXAGE", "1000")
 	r.track("doc", "old fields", "SPLIT", "MAXAGE", "2000")
@@ -340,7 +350,7 @@ func TestSplitQueuesStoredPayloadUnchanged(t *testing.T) {
 }
 
 func TestDropRemovesRecordInEveryStateButExecuting(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.m, r.seq = machineWithJobs(t), 1000
 	generations := r.wantRecords("doc", "backoff:2 queued:3 queued:4 open:7 dead:1")
 	wantReply(t, r.do("REF.DROP", "doc", generations[1]), resp.Int(1))
@@ -383,7 +393,7 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 		"empty":    func(*harness) {},
 		"deferred": func(r *harness) { r.do("SET", "page", "1"); r.do("REF.DEFER", "page", "stays") },
 	} {
-		r, d := newHarness(t), &viewsDatabase{}
+		r, d := jobsHarness(t), &viewsDatabase{}
 		r.join("page", "stays")
 		before(r)
 		survivor := restored(t, r.m)
@@ -405,7 +415,7 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 }
 
 func TestRecoveryDoesNotVouchForLostMerges(t *testing.T) {
-	r := newHarness(t)
+	r := jobsHarness(t)
 	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1000})
 	r.idle(100)
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(99))
@@ -415,7 +425,7 @@ func TestRecoveryDoesNotVouchForLostMerges(t *testing.T) {
 // unless the operator has dropped it.
 func TestEveryEventIsStoredOnceOrDropped(t *testing.T) {
 	for seed := range uint64(30) {
-		rnd, r := rand.New(rand.NewPCG(seed, 72)), newHarness(t)
+		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)
 		settled, guard, events := map[string]int{}, int64(0), 0
 		settle := func(payload string) {
 			for event := range strings.FieldsSeq(payload) {

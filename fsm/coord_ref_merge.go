@@ -125,7 +125,7 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		recordType, _ := waiting.Get([]byte(typeField))
 		return changedReply(resp.Str(stored.Str()), recordType), true
 	}
-	return errtext.QueueFull, q.split && queueFull(waiting)
+	return errtext.QueueFull, q.split && v.queueFull(waiting)
 }
 
 func mergedReply(release resp.Value) resp.Value {
@@ -170,6 +170,9 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 		how = releaseComplete
 	}
 	d, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
+	if q.tracked && !d.last && t.hasLevel(command.LevelAttempts) {
+		t.ensureTimer(r, q.maxAge)
+	}
 	t.receipts = append(t.receipts, &receipt{
 		db: t.db, resource: r, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
 	})

@@ -51,8 +51,9 @@ func (a *receipt) bytes() int64 {
 }
 
 // receipts holds a group's records of applied REF.MERGE calls. They are replicated state, but not keys:
-// FLUSHALL, backups and the mirror do not see them. The zero value is empty.
+// FLUSHALL, backups and the mirror do not see them.
 type receipts struct {
+	ttl           int64                   // see receiptTTL
 	byName, byAge *btree.BTreeG[*receipt] // two indexes of the receipts; nil while there are none
 	bytes         int64
 	// evicted is the cluster clock time up to which unexpired receipts may have been evicted, or 0.
@@ -99,21 +100,26 @@ func (s *receipts) add(r *receipt) {
 func (s *receipts) evictUpTo(at int64) { s.evicted = max(s.evicted, at, 1) }
 
 func (s *receipts) dropOldest() *receipt {
-	r, _ := s.byAge.PopMin()
+	r, _ := s.byAge.Min()
+	s.drop(r)
+	return r
+}
+
+func (s *receipts) drop(r *receipt) {
+	s.byAge.Delete(r)
 	s.byName.Delete(r)
 	if s.bytes -= r.bytes(); s.byName.Len() == 0 {
 		s.byName, s.byAge = nil, nil
 	}
-	return r
 }
 
 // expire deletes expired receipts.
 func (s *receipts) expire(now int64) {
-	if s.evicted+receiptTTL < now {
+	if s.evicted+s.ttl < now {
 		s.evicted = 0
 	}
 	for n := 0; n < maxReceiptExpiries && s.byAge != nil; n++ {
-		if oldest, _ := s.byAge.Min(); oldest.at+receiptTTL >= now {
+		if oldest, _ := s.byAge.Min(); oldest.at+s.ttl >= now {
 			return
 		}
 		s.dropOldest()
@@ -124,9 +130,9 @@ func (s *receipts) expire(now int64) {
 // cluster clock never runs faster than real time, so a client may compare the result with its own clock.
 func (s *receipts) window(now int64) int64 {
 	if s.evicted == 0 {
-		return receiptTTL
+		return s.ttl
 	}
-	return min(max(now-s.evicted-1, 0), receiptTTL)
+	return min(max(now-s.evicted-1, 0), s.ttl)
 }
 
 // all yields the receipts, sorted by database, resource and owner.
@@ -146,7 +152,7 @@ func (v *view) receipt(r resource, owner string) *receipt {
 	if s.byName == nil {
 		return nil
 	}
-	if found, ok := s.byName.Get(&receipt{db: v.db, resource: r, owner: owner}); ok && found.at+receiptTTL >= v.now() {
+	if found, ok := s.byName.Get(&receipt{db: v.db, resource: r, owner: owner}); ok && found.at+s.ttl >= v.now() {
 		return found
 	}
 	return nil
@@ -155,6 +161,9 @@ func (v *view) receipt(r resource, owner string) *receipt {
 func (t *txn) commitReceipts() {
 	if t.evicted != 0 {
 		t.machine().receipts.evictUpTo(t.evicted)
+	}
+	for _, r := range t.droppedReceipts {
+		t.machine().receipts.drop(r)
 	}
 	for _, r := range t.receipts {
 		t.machine().receipts.add(r)
@@ -221,7 +230,7 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		s, now := &b.m.receipts, b.m.clock
 		var chunk bytes.Buffer
-		e, pending := codec.NewEncoder(&chunk), s.window(now) < receiptTTL
+		e, pending := codec.NewEncoder(&chunk), s.window(now) < s.ttl
 		e.Varint(s.window(now))
 		for _, k := range keys {
 			name, ok := resourceOfNodelist(k.Key)
@@ -257,7 +266,7 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 		return errtext.Migration
 	}
 	d := codec.NewBytesDecoder(args[2])
-	if window := d.Varint(); window < receiptTTL {
+	if window := d.Varint(); window < t.machine().receipts.ttl {
 		t.evicted = max(t.now()-window-1, 1)
 	}
 	for d.Err == nil && d.More() {

@@ -75,7 +75,7 @@ func (v *view) openRow(r resource) (row recordRow, ok bool) {
 // findRecord returns the record of a generation. Its state is "" if there is none.
 func (v *view) findRecord(r resource, generation uint64) recordRow {
 	h, _ := get[object.Hash](v, r.completions())
-	if c, ok := deadLetter(h, generation); ok {
+	if c, ok := v.deadLetter(h, generation); ok {
 		return recordRow{completion: c, resource: r, state: stateDead}
 	}
 	var found recordRow
@@ -119,7 +119,7 @@ func (v *view) eachRecord(r resource, wanted func(state string) bool, f func(rec
 	})
 	slices.Sort(generations)
 	for _, n := range generations {
-		if c, ok := deadLetter(h, n); ok && !f(recordRow{completion: c, resource: r, state: stateDead}) {
+		if c, ok := v.deadLetter(h, n); ok && !f(recordRow{completion: c, resource: r, state: stateDead}) {
 			return false
 		}
 	}

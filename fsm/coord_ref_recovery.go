@@ -4,37 +4,90 @@ import (
 	"strings"
 
 	"phonond/fsm/object"
+	"phonond/redisproto/command"
 )
 
-// endOpenGenerations ends every open generation of a database after a recovery.
+// endOpenGenerations ends the open generations of a database after a recovery. The keys of a resource that the group
+// does not serve may be incomplete: see [txn.invalidateKeys].
+func (m *machine) endOpenGenerations(db int) {
+	for _, r := range m.ks[db].resources() {
+		if m.Serves(r.nodelist()) {
+			m.tx.reset(m, db)
+			m.tx.endOpenGeneration(r)
+			m.tx.commit()
+		}
+	}
+}
+
+// endOpenGeneration ends the open generation of a resource after a recovery.
 //
-// The lost replicas may have ended such a generation, and a worker may have stored it. Updates merged into it from now
+// The lost replicas may have ended that generation, and a worker may have stored it. Updates merged into it from now
 // on would then be skipped by the worker's guard. So its payload is queued as it is, under the id that the guard may
 // have seen, and later updates get a new id. For the same reason, a deferred completion is no longer folded back.
-func (m *machine) endOpenGenerations(db int) {
-	var resources []resource
-	for key := range m.ks[db].keys.Each {
+func (t *txn) endOpenGeneration(r resource) {
+	waiting, isHash := get[object.Hash](&t.view, r.completions())
+	if !isHash {
+		return
+	}
+	if deferred, _ := waiting.Get([]byte(deferredField)); waiting.Has([]byte(deferred + ".payload")) {
+		t.undefer(r)
+		waiting, _ = get[object.Hash](&t.view, r.completions())
+	}
+	// A payload that only phonon's programs have written stays where they expect it: they use no guard.
+	if t.openPayload(r) != nil && (t.find(r.nodelist()).lock() != nil || waiting.Has([]byte(typeField))) {
+		t.endGeneration(r)
+	} else {
+		t.renumber(r)
+	}
+}
+
+// invalidateKeys does for the selected keys what a recovery does for those that its group serves. It is for keys that
+// were in transit then, and visits all keys.
+func (t *txn) invalidateKeys(selected func(key []byte) bool) {
+	defer func(db int) { t.db = db }(t.db)
+	for db := range command.Databases {
+		t.db = db
+		for _, name := range t.database(db).lockKeys() {
+			if key := []byte(name); selected(key) {
+				t.revoke(key)
+			}
+		}
+		for _, r := range t.database(db).resources() {
+			if selected(r.nodelist()) {
+				t.endOpenGeneration(r)
+			}
+		}
+	}
+	t.evicted = max(t.now(), 1) // the receipts of lost merges are lost too
+}
+
+// revoke invalidates the grants of a lock, and tells their sessions.
+func (t *txn) revoke(key []byte) {
+	if e := t.find(key); e != nil && e.lock() != nil {
+		for h := range e.lock().holders.All {
+			t.countLoss(h.Session)
+		}
+	}
+	t.reissueTokens(key)
+}
+
+// lockKeys returns the keys that hold a lock or semaphore of any kind.
+func (d *database) lockKeys() (keys []string) {
+	for key, e := range d.keys.Each {
+		if e.plain() != nil || e.lock() != nil && e.IsString() {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// resources returns the resources that have references or completions.
+func (d *database) resources() (list []resource) {
+	for key := range d.keys.Each {
 		name, ok := ResourceOf(key)
-		if ok && (strings.HasSuffix(key, nodelistSuffix) || strings.HasSuffix(key, completionsSuffix) && !m.ks[db].keys.Has(resource(name).nodelist())) {
-			resources = append(resources, resource(name))
+		if ok && (strings.HasSuffix(key, nodelistSuffix) || strings.HasSuffix(key, completionsSuffix) && !d.keys.Has(resource(name).nodelist())) {
+			list = append(list, resource(name))
 		}
 	}
-	t := &m.tx
-	for _, r := range resources {
-		t.reset(m, db)
-		waiting, isHash := get[object.Hash](&t.view, r.completions())
-		if !isHash || !t.owns(r.nodelist()) {
-			continue
-		}
-		if deferred, _ := waiting.Get([]byte(deferredField)); waiting.Has([]byte(deferred + ".payload")) {
-			t.undefer(r)
-		}
-		// A payload that only phonon's programs have written stays where they expect it: they use no guard.
-		if t.openPayload(r) != nil && (t.find(r.nodelist()).lock() != nil || waiting.Has([]byte(typeField))) {
-			t.endGeneration(r)
-		} else {
-			t.renumber(r)
-		}
-		t.commit()
-	}
+	return list
 }

@@ -97,6 +97,17 @@ func (t *txn) limitAge(r resource, maxAge int64) {
 	}
 }
 
+// ensureTimer repeats [txn.limitAge] for a node list that had no room for the timer. If the merge has not made room by
+// releasing its reference, the generation ends at once.
+func (t *txn) ensureTimer(r resource, maxAge int64) {
+	if t.timerOf(r) == nil {
+		t.limitAge(r, maxAge)
+	}
+	if t.timerOf(r) == nil {
+		t.endGeneration(r)
+	}
+}
+
 // resetTimer is called when no merged update is left in the open generation. The timer remains only to expire
 // references without a session.
 func (t *txn) resetTimer(r resource) {
@@ -154,7 +165,7 @@ func (v *view) openPayload(r resource) *record {
 func (t *txn) fireTimer(r resource, timer *holder.Holder) {
 	m := t.machine()
 	waiting, ok := get[object.Hash](&t.view, r.completions())
-	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || queueFull(waiting) {
+	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || t.queueFull(waiting) {
 		t.setTimer(r, timer.Since, t.now()+timerRetry)
 		return
 	}

@@ -127,6 +127,9 @@ func (t *txn) endOrphans() {
 	}
 }
 
+// ReleasedPanic is the only panic that a log below feature level 7 is known to cause.
+const ReleasedPanic = "fsm: session holds a reference whose node list was deleted"
+
 // releaseAll releases grants of one session, which are in the order of their keys.
 func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 	defer func(db int) { t.db = db }(t.db)
@@ -137,10 +140,10 @@ func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 		t.db = g.db
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
-		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil {
+		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(command.LevelAttempts) {
 			// A client deleted this reference's hash field, and the previous release then deleted the hash.
-			// Released versions panic here, and replaying their logs must have the same effect.
-			panic("fsm: session holds a reference whose node list was deleted")
+			// Releases up to 0.4.0 panic here, and replaying their logs must have the same effect.
+			panic(ReleasedPanic)
 		}
 		t.releaseGrant(key, g.token, reason, releasePlain)
 	}

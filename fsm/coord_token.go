@@ -141,6 +141,9 @@ type Recovery struct {
 	// Wall is the wall time in Unix ms. It must be 0 below feature level 6: older releases cannot raise a counter that
 	// has wrapped around.
 	Wall int64
+	// Generation is the group's new recovery generation. It must be 0 below feature level 7.
+	Generation uint64
+	Migration  LatestMigration
 }
 
 // tokenAfter returns a token above all that the lost replicas may have issued after state m. Without a plausible wall
@@ -160,10 +163,12 @@ func (m *machine) tokenAfter(r Recovery) uint64 {
 }
 
 func (m *machine) BeginEpoch(r Recovery) {
+	m.joinMigration(r.Migration)
 	m.invalidateGrants(r)
 	for db := range m.ks {
 		m.endOpenGenerations(db)
 	}
+	m.fenceMigration(r)
 }
 
 // invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
@@ -178,13 +183,7 @@ func (m *machine) invalidateGrants(r Recovery) {
 		m.restoring = nil
 	}
 	for db := range m.ks {
-		var locks []string
-		for key, e := range m.ks[db].keys.Each {
-			if e.plain() != nil || e.lock() != nil && e.IsString() {
-				locks = append(locks, key)
-			}
-		}
-		for _, key := range locks {
+		for _, key := range m.ks[db].lockKeys() {
 			m.tx.reset(m, db)
 			m.tx.reissueTokens([]byte(key))
 			m.tx.commit()

@@ -58,6 +58,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 
 		"snapshot-v4-jobs.hex": snapshotBytes(t, machineWithJobs(t)),
 		"snapshot-v5.hex":      snapshotBytes(t, machineWithAbsoluteDeadline(t)),
+		"snapshot-v6.hex":      snapshotBytes(t, machineWithAttempts(t)),
 	} {
 		path := filepath.Join("testdata", name)
 		if *update {
@@ -74,7 +75,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		}
 	}
 	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t),
-		"snapshot-v5.hex": machineWithAbsoluteDeadline(t)} {
+		"snapshot-v5.hex": machineWithAbsoluteDeadline(t), "snapshot-v6.hex": machineWithAttempts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
 		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {

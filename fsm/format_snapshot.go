@@ -17,7 +17,7 @@ import (
 
 // SnapshotVersion is the latest snapshot format: see docs/formats.md. Each version appends fields, and
 // [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
-const SnapshotVersion = 5
+const SnapshotVersion = 6
 
 const snapshotMagic = "PHSN"
 
@@ -94,6 +94,9 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.m.snapshotVersion() > 4 {
 		e.Uvarint(uint64(s.m.level))
 	}
+	if s.m.snapshotVersion() > 5 {
+		encodeAttempts(e, s.m.migration)
+	}
 	return e.Close()
 }
 
@@ -165,6 +168,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	if version > 4 {
 		m.level = int(d.Uvarint())
 	}
+	if version > 5 && m.migration != nil {
+		decodeAttempts(d, m.migration)
+	}
 	if d.Err == nil && version != m.snapshotVersion() {
 		d.Failf("format version %d does not match the contents", version)
 	}
@@ -179,6 +185,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 
 // snapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) snapshotVersion() byte {
+	if s := m.migration; s != nil && (s.recovered() || len(s.attempts) > 0) {
+		return 6
+	}
 	if m.level != 0 {
 		return 5
 	}
@@ -325,6 +334,25 @@ func decodeMigration(d *codec.Decoder, m *machine) *migration {
 		d.Failf("parse migration plan: %v", err)
 	}
 	return s
+}
+
+func encodeAttempts(e *codec.Encoder, s *migration) {
+	e.Uvarint(s.recovery)
+	e.Byte(byte(resp.Flag(s.unconfirmed).Int))
+	e.Uvarint(uint64(len(s.attempts)))
+	for _, a := range s.attempts {
+		e.Text(a.from)
+		e.Uvarint(a.source)
+		e.Uvarint(a.target)
+		e.Uvarint(uint64(a.doubtful))
+	}
+}
+
+func decodeAttempts(d *codec.Decoder, s *migration) {
+	s.recovery, s.unconfirmed = d.Uvarint(), d.Byte() == 1
+	for range d.Repeat {
+		s.attempts = append(s.attempts, admitted{d.Text(), d.Uvarint(), d.Uvarint(), int(d.Uvarint())})
+	}
 }
 
 func decodeDeletions(d *codec.Decoder, g *deletions) {

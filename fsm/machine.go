@@ -88,6 +88,9 @@ type Config struct {
 	// replicas.
 	Expiries       int
 	ReadReplyBytes int64
+	// ProposerIdle, ReceiptTTL and MinBackoff, unless 0, replace [ProposerIdleTimeout], receiptTTL and minBackoff. They
+	// too must be the same on all replicas.
+	ProposerIdle, ReceiptTTL, MinBackoff int64
 	// PackedElements, unless 0, lowers the number of elements up to which a collection is packed. If it is negative,
 	// none is. Replicas may differ in it.
 	PackedElements int
@@ -169,9 +172,12 @@ func newMachine(cfg Config) *machine {
 	h := dict.Hasher{K0: cfg.Seed[0], K1: cfg.Seed[1]}
 	cfg.Expiries, cfg.ReadReplyBytes = cmp.Or(cfg.Expiries, maxExpiries), cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
 	cfg.PackedElements = cmp.Or(cfg.PackedElements, packed.MaxEntries)
+	cfg.ProposerIdle = cmp.Or(cfg.ProposerIdle, ProposerIdleTimeout)
+	cfg.ReceiptTTL = cmp.Or(cfg.ReceiptTTL, receiptTTL)
+	cfg.MinBackoff = cmp.Or(cfg.MinBackoff, minBackoff)
 	return &machine{
 		cfg: cfg, table: cfg.Table.(*table), ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
-		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
+		receipts: receipts{ttl: cfg.ReceiptTTL}, epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
 	}
 }
 
@@ -238,7 +244,7 @@ func (m *machine) read(v *view, c command.Call) (reply resp.Value) {
 		return resp.ErrInternal
 	case !cmd.ArityOK(len(c.Args)):
 		return resp.ErrArity(cmd.Name)
-	case m.misrouted(cmd, c.Args):
+	case m.misrouted(cmd, &c):
 		return m.wrongGroup().Reply()
 	case m.fenced(cmd, &c):
 		return ErrRestoring
@@ -249,7 +255,7 @@ func (m *machine) read(v *view, c command.Call) (reply resp.Value) {
 
 func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	cmd := m.table.lookup(c.Args)
-	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, c.Args) {
+	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, &c) {
 		return reply, false
 	}
 	ok = true

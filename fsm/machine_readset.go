@@ -144,6 +144,13 @@ func (t *txn) extend(s string, more []byte) string { return t.untracked.extend(s
 // caller that gets false must consult [view.machine].
 func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
 
+// receiving matters only for loaded keys, and a load changes the state version.
+func (v *view) receiving() bool { return v.untracked.migration.receiving() }
+
+// hasLevel reports whether the log has reached a feature level. Only the entry that raises the level can have another
+// than its fork.
+func (v *view) hasLevel(level int) bool { return v.untracked.level >= level }
+
 // cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
 // cannot change its result. The reply NOSCRIPT needs [view.pin].
 func (v *view) cachedScripts() *scripts { return v.untracked.scripts }

@@ -1,16 +1,12 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/errtext"
-	"phonond/fsm/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -33,6 +29,12 @@ type migration struct {
 	// Slot bounds for outgoing keys: slots < closed are no longer served, slots < cleared are deleted.
 	closed, cleared int
 	opened          []opened // progress of incoming keys, sorted by source group
+
+	// The remaining fields need feature level 7: see migration_recovery.go.
+
+	recovery    uint64     // the group's recovery generation if it was recovered during this migration, else 0
+	unconfirmed bool       // since that recovery, no outgoing key is served, because its target may have opened it
+	attempts    []admitted // the latest attempt of each source group, sorted by that group
 }
 
 // opened records that this group serves the keys migrating from a source group in all slots below a bound.
@@ -49,7 +51,7 @@ func (s *migration) has(group string, key []byte) bool {
 	from, to, slot := s.plan.Of(key)
 	switch group {
 	case from:
-		return to == group || slot >= s.closed
+		return to == group || slot >= s.closed && !s.unconfirmed
 	case to:
 		return slot < s.openedFrom(from)
 	}
@@ -108,23 +110,26 @@ func (v *view) isListed(key string) bool {
 	return v.owns([]byte(key)) || v.machine().migratedOut([]byte(key))
 }
 
-// misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
-// misrouted while any keys are in transit.
-func (m *machine) misrouted(cmd *commandDef, args [][]byte) bool {
+// misrouted reports whether a call needs a key that this group does not own. A call for all groups is misrouted if
+// its sender did not know of the latest migration, and a whole-database write also while outgoing keys are in transit.
+func (m *machine) misrouted(cmd *commandDef, c *command.Call) bool {
 	s := m.migration
 	if s == nil {
 		return false
 	}
 	if cmd.Scatter == command.AllGroups {
-		return cmd.Has(command.Write|command.EveryKey) && s.closed != s.cleared
+		if known, ok := c.Migration(); ok && known < s.number {
+			return true
+		}
+		return cmd.Has(command.Write|command.EveryKey) && (s.closed != s.cleared || s.awaitsAttempt())
 	}
 	var buf [8][]byte
-	keys, _ := cmd.Keys(buf[:0], args)
+	keys, _ := cmd.Keys(buf[:0], c.Args)
 	return slices.ContainsFunc(keys, func(key []byte) bool { return !s.has(m.cfg.Group, key) })
 }
 
 func (m *machine) Misrouted(calls []command.Call) *WrongGroup {
-	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.table.lookup(c.Args), c.Args) }) {
+	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.table.lookup(c.Args), &c) }) {
 		return nil
 	}
 	return m.wrongGroup()
@@ -139,8 +144,8 @@ func (m *machine) migratedOut(key []byte) bool {
 	if m.migration == nil {
 		return false
 	}
-	from, to, slot := m.migration.plan.Of(key)
-	return from == m.cfg.Group && to != from && slot < m.migration.closed
+	from, _, _ := m.migration.plan.Of(key)
+	return from == m.cfg.Group && !m.Serves(key)
 }
 
 // MigrationState is a group's progress in a migration.
@@ -244,231 +249,6 @@ func (b *backup) OrphanedKeys(limit int) (list []KeyName) {
 	return list
 }
 
-// MoveLoad is the command that loads a block from [Backup.MigrationBlocks].
-const MoveLoad = "move.load"
-
-// MovePart is [MoveLoad] for a value that spans several blocks. It requires feature level 6.
-const MovePart = "move.part"
-
-// The migration commands are version-gated: the first release does not support them.
-var migrationCommands = group("server",
-	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
-	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
-		flags(command.Internal),
-	write("move.room", 1, 0, func(*txn, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
-		flags(command.Internal|command.DenyOOM),
-	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys migrated from another group.").flags(command.Internal),
-	write(MovePart, -5, 0, movePartCmd, "number database key block [version]", "Stores a part of a migrated key, unless the key has changed since the previous part. Replies with its new version.").
-		flags(command.Internal),
-	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores REF.MERGE receipts migrated from another group.").flags(command.Internal),
-	write("move.open", -4, 0, moveOpenCmd, "number group slot [database key version ...]", "Opens the keys incoming from a group, in all slots below the given one, unless a listed key has changed.").
-		flags(command.Internal),
-	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]", "Deletes migrated keys. A nonzero slot declares that none remain in the slots below it.").
-		flags(command.Internal),
-	write("move.settle", 3, 0, moveSettleCmd, "number places", "Finishes a migration in a group that missed part of it. Keys owned by other groups must then be deleted.").flags(command.Internal),
-	write(MoveHalt, 3, 0, moveHaltCmd, "number places", "Halts the previous migration. Replies with each source group and the slot below which its keys are open here.").
-		flags(command.Internal),
-	read("move.state", 1, 0, moveStateCmd, "", "Returns the number of the latest migration, and the slots below which outgoing keys are closed and deleted.").
-		flags(command.Internal),
-)
-
-// currentMigration returns the current migration, if its number matches the call's first argument.
-func (t *txn) currentMigration(args [][]byte) (s migration, ok bool) {
-	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if t.machine().migration == nil || err != nil || t.machine().migration.number != n {
-		return s, false
-	}
-	return *t.machine().migration, true
-}
-
-func (m *machine) parsePlan(text string) (MigrationPlan, error) {
-	if m.cfg.ParsePlan == nil {
-		return nil, errors.New("this group does not support migration")
-	}
-	return m.cfg.ParsePlan(text)
-}
-
-func parseSlot(arg []byte) (slot int, ok bool) {
-	n, ok := numeric.ParseInt(arg)
-	return int(n), ok && n >= 0 && n <= AllSlots
-}
-
-func parseDatabase(arg []byte) (db int, ok bool) {
-	n, ok := numeric.ParseInt(arg)
-	return int(n), ok && n >= 0 && n < command.Databases
-}
-
-// AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
-const AllSlots = 1 << 14
-
-func moveBeginCmd(t *txn, args [][]byte) resp.Value {
-	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if old := t.machine().migration; old != nil && old.number >= n {
-		return resp.OK // this migration has already started
-	}
-	s := migration{number: n, text: string(args[2])}
-	if err == nil {
-		s.plan, err = t.machine().parsePlan(s.text)
-	}
-	if err != nil {
-		return errtext.Migration
-	}
-	t.migration = &s
-	return resp.OK
-}
-
-// moveSettleCmd sets a group's key ownership after a migration that it did not complete, because the migration
-// was halted or the group was recovered from an earlier state. The plan in the argument moves no keys.
-func moveSettleCmd(t *txn, args [][]byte) resp.Value {
-	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s := migration{number: n, text: string(args[2]), closed: AllSlots}
-	if err == nil {
-		s.plan, err = t.machine().parsePlan(s.text)
-	}
-	old := t.machine().migration
-	if err != nil || old != nil && old.number > n {
-		return errtext.Migration
-	}
-	if old == nil || old.number != n || old.text != s.text {
-		t.migration = &s
-		t.endOrphans()
-	}
-	return resp.OK
-}
-
-// MoveHalt is the command that starts the cancellation of a migration. It requires feature level 5.
-const MoveHalt = "move.halt"
-
-// moveHaltCmd increments the migration's number and changes nothing else. This fences leaders that are still
-// working on the migration: the group rejects their commands, so the progress that it reports here is final.
-func moveHaltCmd(t *txn, args [][]byte) resp.Value {
-	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s, old := migration{text: string(args[2])}, t.machine().migration
-	switch {
-	case err != nil, old != nil && old.number > n:
-		return errtext.Migration
-	case old != nil && old.number+1 >= n:
-		s = *old
-	default: // the migration never started in this group
-		if s.plan, err = t.machine().parsePlan(s.text); err != nil {
-			return errtext.Migration
-		}
-	}
-	if s.number != n {
-		s.number = n
-		t.migration = &s
-	}
-	var list []resp.Value
-	for _, o := range s.opened {
-		list = append(list, resp.Str(o.from), resp.Int(o.slot))
-	}
-	return resp.List(list...)
-}
-
-func moveCloseCmd(t *txn, args [][]byte) resp.Value {
-	s, ok := t.currentMigration(args)
-	slot, valid := parseSlot(args[2])
-	if !ok || !valid {
-		return errtext.Migration
-	}
-	if slot > s.closed {
-		s.closed = slot
-		t.migration = &s
-	}
-	return resp.Int64(int64(t.machine().LastToken()))
-}
-
-func moveOpenCmd(t *txn, args [][]byte) resp.Value {
-	s, ok := t.currentMigration(args)
-	slot, valid := parseSlot(args[3])
-	if !ok || !valid || (len(args)-4)%3 != 0 {
-		return errtext.Migration
-	}
-	for last := range slices.Chunk(args[4:], 3) {
-		if db, known := parseDatabase(last[0]); !known {
-			return errtext.Migration
-		} else if t.overwritten(&s, db, last[1], last[2]) {
-			return errtext.Overwritten
-		}
-	}
-	from := string(args[2])
-	if slot > s.openedFrom(from) {
-		s.opened = slices.DeleteFunc(slices.Clone(s.opened), func(o opened) bool { return o.from == from })
-		s.opened = append(s.opened, opened{from, slot})
-		slices.SortFunc(s.opened, func(a, b opened) int { return strings.Compare(a.from, b.from) })
-		t.migration = &s
-		t.endOrphans()
-	}
-	return resp.OK
-}
-
-// moveLoadCmd skips keys that this group already serves. They are sent again if the source group changes its
-// leader, and may have been written here meanwhile.
-func moveLoadCmd(t *txn, args [][]byte) resp.Value {
-	s, ok := t.currentMigration(args)
-	if !ok {
-		return errtext.Migration
-	}
-	items, err := Block(args[2]).content()
-	if err != nil {
-		return errtext.BackupItem
-	}
-	return t.load(items, func(key string) bool { return !s.has(t.machine().cfg.Group, []byte(key)) }, true)
-}
-
-// movePartCmd keeps the parts of a deposed leader and those of its successor apart. Both may be sending the same
-// value, and a first part replaces it while later parts append to it. So each later part, and finally move.open,
-// names the version that its sender's previous part has left.
-func movePartCmd(t *txn, args [][]byte) resp.Value {
-	s, ok := t.currentMigration(args)
-	db, known := parseDatabase(args[2])
-	if !ok || !known || len(args) > 6 {
-		return errtext.Migration
-	}
-	if len(args) == 6 && t.overwritten(&s, db, args[3], args[5]) {
-		return errtext.Overwritten
-	}
-	if reply := moveLoadCmd(t, [][]byte{args[0], args[1], args[4]}); reply.IsError() {
-		return reply
-	}
-	return resp.Int64(int64(t.machine().version) + int64(len(t.keys))) // each staged key takes the next version
-}
-
-// overwritten reports whether an incoming key that is not open yet has another version than the given one. A
-// missing key has expired or been flushed, and later parts do not bring it back.
-func (t *txn) overwritten(s *migration, db int, key, version []byte) bool {
-	e := t.findIn(db, key)
-	return e != nil && !s.has(t.machine().cfg.Group, key) && strconv.FormatUint(e.revision.version(), 10) != string(version)
-}
-
-// moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
-// group.
-func moveClearCmd(t *txn, args [][]byte) resp.Value {
-	s, ok := t.currentMigration(args)
-	slot, valid := parseSlot(args[2])
-	db, known := parseDatabase(args[3])
-	if !ok || !valid || slot > s.closed || !known {
-		return errtext.Migration
-	}
-	t.quiet = true
-	t.expect(len(args) - 4)
-	for _, key := range args[4:] {
-		if !s.has(t.machine().cfg.Group, key) && t.findIn(db, key) != nil {
-			t.stage(db, key, true, record{})
-		}
-	}
-	if slot > s.cleared {
-		s.cleared = slot
-		t.migration = &s
-	}
-	return resp.OK
-}
-
-func moveStateCmd(v *view, _ [][]byte) resp.Value {
-	s := v.machine().Migration()
-	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
-}
-
 // begins reports whether s belongs to a different migration than the earlier state.
 func (s *migration) begins(before *migration) bool { return before == nil || s.number != before.number }
 
@@ -511,5 +291,9 @@ func (m *machine) Ownership() string {
 	if s == nil {
 		return ""
 	}
-	return fmt.Sprintf("%016x", xxhash.Sum64String(fmt.Sprint(s.number, xxhash.Sum64String(s.text), s.closed, s.opened)))
+	closed := s.closed
+	if s.unconfirmed {
+		closed = AllSlots
+	}
+	return fmt.Sprintf("%016x", xxhash.Sum64String(fmt.Sprint(s.number, xxhash.Sum64String(s.text), closed, s.opened)))
 }

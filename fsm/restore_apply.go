@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/object"
@@ -42,7 +41,7 @@ func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 // restoreKeeps reports whether an in-place restore leaves a key untouched: it is held, has dead letters, or
 // belongs to a resource that a session has a reference to. e is the key's record, or nil.
 func (v *view) restoreKeeps(db int, key string, e *record) bool {
-	if e != nil && e.outlivesRestore(key) {
+	if e != nil && v.outlivesRestore(key, e) {
 		return true
 	}
 	if v.machine().ks[db].locks.Len() == 0 {
@@ -57,9 +56,9 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 
 // outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
 // backup's copy of its generation, which a guard skips once it has stored a later one.
-func (e *record) outlivesRestore(key string) bool {
+func (v *view) outlivesRestore(key string, e *record) bool {
 	h, isHash := e.Object().(object.Hash)
-	return e.held() || isHash && strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) && deadLetters(h) > 0
+	return e.held() || isHash && isCompletionsKey(key) && v.keepsJobs() && deadLetters(h) > 0
 }
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
@@ -76,7 +75,7 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
-		case e.outlivesRestore(key) && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
+		case v.outlivesRestore(key, e) && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.footprint(key)
@@ -204,7 +203,7 @@ func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
 		found = found || n >= generation
 		return !found
 	}
-	if eachGeneration(h, check); deadLetters(h) > 0 {
+	if v.eachGeneration(h, check); v.keepsJobs() && deadLetters(h) > 0 {
 		eachWithSuffix(h, deadSuffix, check)
 	}
 	return found

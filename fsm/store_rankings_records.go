@@ -82,7 +82,7 @@ func backlogOf(e *record) (b backlog) {
 		return b
 	}
 	oldest, prefix := uint64(math.MaxUint64), ""
-	eachGeneration(h, func(n uint64, p string) bool {
+	eachQueued(h, func(n uint64, p string) bool {
 		if b.pending++; n <= oldest {
 			oldest, prefix = n, p
 		}
@@ -102,7 +102,7 @@ func backlogOf(e *record) (b backlog) {
 // oldestJob returns the job of the oldest pending completion that has one.
 func oldestJob(h object.Hash) (j job, ok bool) {
 	oldest, prefix := uint64(math.MaxUint64), ""
-	eachGeneration(h, func(n uint64, p string) bool {
+	eachQueued(h, func(n uint64, p string) bool {
 		if n <= oldest && h.Has([]byte(p+jobSuffix)) {
 			oldest, prefix = n, p
 		}

@@ -266,6 +266,6 @@ func (t *txn) isReserved(keys [][]byte) bool {
 		return m.reserved.any(t.db, keys)
 	}
 	return slices.ContainsFunc(keys, func(key []byte) bool {
-		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool { return !t.holdsClaim(&w.Call) })
+		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool { return !w.Ending && !t.holdsClaim(&w.Call) })
 	})
 }

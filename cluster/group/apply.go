@@ -131,6 +131,14 @@ func (a *applier) changed(db int, key string, by string) {
 	}
 }
 
+// swapped implements [fsm.Config.Swapped].
+func (a *applier) swapped(one, other int) {
+	a.waiters.Swapped(one, other)
+	if w := a.watch.Load(); w != nil && one != other {
+		w.replaced()
+	}
+}
+
 // StoreConfiguration is called for membership changes. The state machine does not store the
 // members. But without this method, raft could not take a snapshot right after such a change.
 func (a *applier) StoreConfiguration(index uint64, _ raft.Configuration) {

@@ -58,8 +58,8 @@ func (g *Group) View(f func(m fsm.State)) {
 	f(m)
 }
 
-// Watch calls changed for every key that changes until stop is called. It calls replaced when a snapshot
-// replaces the state, in which case any key may have changed. Both callbacks block Apply and must be fast.
+// Watch calls changed for every key that changes until stop is called. It calls replaced after a snapshot
+// or SWAPDB, which may change any key. Both callbacks block Apply and must be fast.
 // There can be only one watcher at a time.
 func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop func()) {
 	g.applier.watch.Store(&watcher{changed, replaced})

@@ -18,7 +18,7 @@ type RecoveryTarget struct {
 	Replica string           // name of the new replica
 	Storage *storage.Storage // the new replica's storage, which must be empty
 	Calls   []command.Call   // if not nil, commands applied to the recovered state in one extra entry
-	Tokens  fsm.Recovery     // what bounds the fencing tokens that the lost replicas have issued
+	Facts   fsm.Recovery     // what the cluster knows and the recovered state may lack
 }
 
 // Recover closes this replica and seeds a new one with its state, as the group's only voter. It is meant for a
@@ -74,7 +74,7 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 			}
 		}
 	}
-	m.BeginEpoch(to.Tokens)
+	m.BeginEpoch(to.Facts)
 	if g.cfg.Tracer != nil {
 		g.cfg.Tracer.Recovered(m.Snapshot())
 	}

@@ -120,7 +120,7 @@ func (g *Group) wireState() {
 	g.snapshots = &snapshotter{cfg: &g.cfg, log: g.log, tasks: &g.tasks, raft: g.raft, stats: &g.applier.stats}
 	m := &g.cfg.Machine
 	m.Changed, m.Replaced, m.Now = g.applier.changed, g.applier.feed.replaced, g.lead.Now
-	m.Swapped, m.Queue, m.Contended = g.waiters.Swapped, g.waiters.InQueue, g.waiters.Contended
+	m.Swapped, m.Queue, m.Contended = g.applier.swapped, g.waiters.InQueue, g.waiters.Contended
 	m.SessionChanged = func(s fsm.Session, ended bool) {
 		g.sessions.Changed(s, ended)
 		if ended {

@@ -4,19 +4,23 @@
 package hooks
 
 import (
+	"time"
+
 	"phonond/cluster/group"
 	"phonond/cluster/migration"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 )
 
-// Hooks replace or adjust the parts of a node. Each may be nil.
+// Hooks replace or adjust the parts of a node. Each may be zero.
 type Hooks struct {
 	// Storage opens the storage of a group. The disk is then unlimited, unless cluster.Config.Space is set.
 	Storage func(group string) (*storage.Storage, error)
 	// Group changes the configuration of a replica just before it is opened.
 	Group     func(*group.Config)
 	Migration func(*migration.Limits)
+	// ProposerIdle is the router's ProposerIdle. The hook Group must set the same in the state machines.
+	ProposerIdle time.Duration
 }
 
 // Network is a network that carries hooks.

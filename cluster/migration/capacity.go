@@ -94,7 +94,7 @@ const largeChunk = 1 << 20
 // disk and exceed max_memory, but must not fill the disk.
 func (m *migration) checkCapacity(name string, size int64) error {
 	if size == 0 {
-		_, err := m.probe(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
+		_, err := m.probe(name, "move.open", m.attempt(name), m.from.Name(), "0") // a no-op write, to check that the group is writable
 		return err
 	}
 	_, err := m.probe(name, "move.room")

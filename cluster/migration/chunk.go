@@ -97,7 +97,7 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 		return errStopped
 	}
 	began := time.Now()
-	token, err := m.probe(m.from.Name(), "move.close", m.number(), strconv.Itoa(c.end))
+	token, err := m.probe(m.from.Name(), "move.close", m.attempt(m.from.Name()), strconv.Itoa(c.end))
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	}
 	leaving, ok := m.keys.complete(c.keys, c.from, c.end)
 	if !ok {
-		return errDeposed
+		return errStopped
 	}
 	c.closed.end(nil)
 
@@ -172,7 +172,7 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 		c.loaded.end(nil)
 	}
 	if err := forEach(others, func(name string) error {
-		return m.exec(name, append([]string{"move.open", m.number(), m.from.Name(), strconv.Itoa(c.end)}, loads[name].versions...)...)
+		return m.exec(name, append([]string{"move.open", m.attempt(name), m.from.Name(), strconv.Itoa(c.end)}, loads[name].versions...)...)
 	}); err != nil {
 		return err
 	}
@@ -191,12 +191,13 @@ func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
 		byDB[k.DB] = append(byDB[k.DB], k.Key)
 	}
 	var calls [][]string
+	attempt := m.attempt(m.from.Name())
 	for db, keys := range byDB {
 		for part := range slices.Chunk(keys, clearBatch) {
-			calls = append(calls, append([]string{"move.clear", m.number(), "0", strconv.Itoa(db)}, part...))
+			calls = append(calls, append([]string{"move.clear", attempt, "0", strconv.Itoa(db)}, part...))
 		}
 	}
-	last := []string{"move.clear", m.number(), "0", "0"}
+	last := []string{"move.clear", attempt, "0", "0"}
 	if n := len(calls) - 1; n >= 0 {
 		calls, last = calls[:n], calls[n]
 	}

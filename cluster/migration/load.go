@@ -86,9 +86,9 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 // sendKeys sends one batch, block by block.
 func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 	size, first := partFactor*l.m.Limits.Chunk, batch[0]
-	args, inParts := []string{fsm.MoveLoad, l.m.number()}, l.state.Size(first) > size && l.m.State.Supports(system.FeatureJobs)
+	args, inParts := []string{fsm.MoveLoad, l.m.attempt(l.to)}, l.state.Size(first) > size && l.m.State.Supports(system.FeatureJobs)
 	if inParts {
-		args = []string{fsm.MovePart, l.m.number(), strconv.Itoa(first.DB), first.Key}
+		args = []string{fsm.MovePart, l.m.attempt(l.to), strconv.Itoa(first.DB), first.Key}
 	}
 	var version []string
 	for block := range l.state.MigrationBlocks(int(size), batch) {
@@ -113,7 +113,7 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 
 func (l *load) sendReceipts(keys []fsm.KeyName) (requests int, err error) {
 	for chunk := range l.state.ReceiptChunks(fsm.BackupBlock/4, keys) {
-		if err := l.m.exec(l.to, fsm.MoveReceipts, l.m.number(), chunk); err != nil {
+		if err := l.m.exec(l.to, fsm.MoveReceipts, l.m.attempt(l.to), chunk); err != nil {
 			return requests, err
 		}
 		requests++

@@ -20,6 +20,8 @@ type migration struct {
 	from *group.Group
 	move uint64 // the migration's number
 	text string // the encoded migrationPlan
+	// generations holds the groups' recovery generations, which name this attempt. It is nil if attempts have no names.
+	generations map[string]uint64
 	// returning is set while a cancelled migration moves keys back. That waits neither for capacity nor for
 	// copies in other regions, or a migration stuck on either could not be cancelled.
 	returning   bool
@@ -33,7 +35,7 @@ type migration struct {
 // or loses leadership, or on an error such as an unreachable or full destination. [Migrator.Run] then calls it again,
 // on whichever node leads.
 func (m *migration) run() error {
-	if m.progress().Cleared == fsm.AllSlots {
+	if m.progress().Cleared == fsm.AllSlots && !m.anyRecovered() { // a recovered target may need to hear of that
 		return nil
 	}
 	plan, err := ParsePlan(m.text)
@@ -47,8 +49,11 @@ func (m *migration) run() error {
 	}); err != nil {
 		return err
 	}
+	if err := m.beginAttempt(); err != nil {
+		return err
+	}
 	m.keys = newOutgoingKeys(m.from.Name(), plan)
-	defer m.from.Watch(m.keys.onChange, m.keys.onSnapshot)()
+	defer m.from.Watch(m.keys.onChange, m.keys.onReplace)()
 	defer m.estimates.Delete(m.from.Name())
 	return m.migrateChunks()
 }

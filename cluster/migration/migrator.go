@@ -95,6 +95,7 @@ func (m *Migrator) work(s *system.State, g *group.Group) error {
 	case system.RollbackReturn:
 		one.returning = true
 	}
+	one.generations = recoveryGenerations(s)
 	return one.run()
 }
 
@@ -116,6 +117,7 @@ func (m *Migrator) advance(s *system.State) (err error) {
 	if _, err := m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
 		switch ended = false; {
 		case now.Migration == nil || now.Migration.Number != s.Migration.Number:
+		case metadata.HasNewRecovery(s, now): // a group may have lost the progress that it has reported
 		case next != nil:
 			now.StartMigration(now.KeyPlacement(), next)
 		default:
@@ -156,24 +158,4 @@ func (m *Migrator) send(name string, args ...string) (resp.Value, error) {
 // forEach calls f concurrently for each group, and joins the errors.
 func forEach(names []string, f func(name string) error) error {
 	return errors.Join(tasks.Map(names, f)...)
-}
-
-// resolveRecovered reapplies the outcome of the last migration to locally led groups that lost it when they
-// were recovered from an older replica.
-func (m *Migrator) resolveRecovered(s *system.State) {
-	if s.LastMigration == 0 {
-		return
-	}
-	final := *s
-	final.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
-	text := encodePlan(&final)
-	for name, g := range m.Groups() {
-		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
-			continue
-		}
-		one := migration{Migrator: m, from: g, move: s.LastMigration, text: text}
-		if err := one.resolve(); err != nil && m.Tasks.Ctx.Err() == nil {
-			m.Log.Warn("failed to update key ownership in a recovered group", "group", name, "error", err)
-		}
-	}
 }

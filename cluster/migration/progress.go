@@ -31,16 +31,16 @@ func (m *Migrator) Progress(move uint64) Progress {
 
 func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 	names := m.State.Load().RegionNames()
-	states := tasks.Map(names, func(name string) resp.Value { return m.Router().RunOne(ctx, 0, name, "move.state") })
+	replies := tasks.Map(names, func(name string) resp.Value { return m.Router().RunOne(ctx, 0, name, "move.state") })
 	p := Progress{Least: fsm.AllSlots, Idle: true}
-	for i, v := range states {
+	for i, reply := range replies {
 		done := 0
-		switch {
-		case len(v.Elems) != 3:
+		switch at := parseState(reply); {
+		case reply.IsError():
 			p.Idle, p.Unreachable = false, append(p.Unreachable, names[i])
-		case uint64(v.Elems[0].Int) == move:
-			done = int(v.Elems[2].Int)
-			p.Idle = p.Idle && v.Elems[1].Int == v.Elems[2].Int
+		case at.Number == move:
+			done = at.Cleared
+			p.Idle = p.Idle && at.Closed == at.Cleared
 		}
 		if done < fsm.AllSlots {
 			p.Unfinished = append(p.Unfinished, names[i])
@@ -48,6 +48,27 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 		p.Slots, p.Least = p.Slots+done, min(p.Least, done)
 	}
 	return p
+}
+
+// groupState is a reply to move.state.
+type groupState struct {
+	fsm.MigrationState        // without the plan
+	token              uint64 // the group's last fencing token if it was recovered during the migration, else 0
+}
+
+func parseState(reply resp.Value) (s groupState) {
+	var fields [4]int64
+	for i := range min(len(reply.Elems), len(fields)) {
+		fields[i] = reply.Elems[i].Int
+	}
+	s.Number, s.Closed, s.Cleared, s.token = uint64(fields[0]), int(fields[1]), int(fields[2]), uint64(fields[3])
+	return s
+}
+
+// stateOf reads a group's progress from its leader.
+func (m *Migrator) stateOf(name string) (groupState, error) {
+	reply, err := m.send(name, "move.state")
+	return parseState(reply), err
 }
 
 // Handlers returns the RPC handlers for migrations by method name.
@@ -78,9 +99,10 @@ func (m *Migrator) followProgress() {
 			m.Tasks.Go(func() { // an unreachable node must not delay the next poll
 				ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 				defer cancel()
+				progress := m.Table.Load().Progress() // a recovery replaces it, and voids this reply
 				closed, _ := rpc.CallJSON[[]fsm.WrongGroup](ctx, m.Peers, node, "move-closed", nil)
 				for i := range closed {
-					m.Table.Load().Progress().Record(&closed[i])
+					progress.Record(&closed[i])
 				}
 			})
 		}

@@ -18,22 +18,29 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 		return nil, err
 	}
 	var mu sync.Mutex
-	moved := map[string]map[string]int{}
+	next := &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: map[string]map[string]int{}}
+	owners := table.Owners(s.RegionNames())
 	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), encodePlan(s)}
-	err = forEach(table.Owners(s.RegionNames()), func(to string) error {
+	err = forEach(owners, func(to string) error {
 		opened, err := m.send(to, call...)
 		mu.Lock()
 		defer mu.Unlock()
 		for pair := range slices.Chunk(opened.Elems, 2) {
-			from := pair[0].Str
-			if moved[from] == nil {
-				moved[from] = map[string]int{}
-			}
-			moved[from][to] = int(pair[1].Int)
+			setMoved(next, pair[0].Str, to, int(pair[1].Int))
 		}
 		return err
 	})
-	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: moved}, err
+	if err != nil {
+		return nil, err
+	}
+	return next, m.accountForRecoveries(next, owners)
+}
+
+func setMoved(r *system.Rollback, from, to string, slot int) {
+	if r.Moved[from] == nil {
+		r.Moved[from] = map[string]int{}
+	}
+	r.Moved[from][to] = slot
 }
 
 // resolveHalted ends a cancelled migration in the source group, which resumes serving the keys that no
@@ -48,16 +55,23 @@ func (m *migration) resolveHalted(r *system.Rollback) error {
 			}
 		}
 		m.awaitOffsite(opened)
+		if r.Token != 0 {
+			if err := m.exec(m.from.Name(), fsm.RaiseTokens, strconv.FormatUint(r.Token, 10)); err != nil {
+				return err
+			}
+			return m.resolve("RECOVERED")
+		}
 	}
 	return m.resolve()
 }
 
 // resolve gives the group the final placement, and deletes the keys that it stores but does not own.
-func (m *migration) resolve() error {
+// options are those of move.settle.
+func (m *migration) resolve(options ...string) error {
 	if at := m.latest(); at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
 		return nil
 	}
-	if err := m.exec(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
+	if err := m.exec(m.from.Name(), append([]string{"move.settle", m.number(), m.text}, options...)...); err != nil {
 		return err
 	}
 	if at := m.latest(); at.Number != m.move || at.Text != m.text {

@@ -10,7 +10,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// RoutingTable builds the routing table for s. now is the current table, or nil.
+// RoutingTable builds the routing table for s. It keeps the progress in the table now, which may be nil.
 func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	table, err := placesOf(s, now)
 	if err != nil {
@@ -19,6 +19,9 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	homes := map[string]string{}
 	for _, g := range s.Groups {
 		homes[g.Name] = g.Home
+	}
+	if s.Features >= system.FeatureAttempts {
+		table = table.WithStamps()
 	}
 	return table.WithHomes(homes), nil
 }

@@ -38,22 +38,26 @@ func TestMirrorRepairsMigratedKeysOverwrittenByPartitionedLeader(t *testing.T) {
 	}
 }
 
-// The source group's replica applies a write after the destination's newer value was copied.
+// The source group's replica applies a write or a deletion after the destination's newer value was copied.
 func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 	t.Parallel()
-	r := newRegion(t)
-	leader := r.east.c.newReplica(r.mirror)
-	write(leader, "SET", "moves.1", "old")
-	old := len(leader.c.entries)
-	migrate("1", leader, r.west, fsm.AllSlots)
-	write(r.west, "SET", "moves.1", "new")
-	r.layout.moved.Store(true)
-	r.awaitResyncOfWest()
+	for _, stale := range []string{"old", ""} {
+		r := newRegion(t)
+		leader := r.east.c.newReplica(r.mirror)
+		if write(leader, "SET", "moves.1", "old"); stale == "" {
+			write(leader, "DEL", "moves.1")
+		}
+		old := len(leader.c.entries)
+		migrate("1", leader, r.west, fsm.AllSlots)
+		write(r.west, "SET", "moves.1", "new")
+		r.layout.moved.Store(true)
+		r.awaitResyncOfWest()
 
-	r.east.follow(old)
-	r.awaitValue("moves.1", "old")
-	r.east.follow(0)
-	r.expectEqual()
+		r.east.follow(old)
+		r.awaitValue("moves.1", stale)
+		r.east.follow(0)
+		r.expectEqual()
+	}
 }
 
 // The mirror must not delete another group's keys, even if a stale routing table assigns them to this group.

@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
+	"phonond/cluster/migration"
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
 	"phonond/fsm"
@@ -89,22 +90,18 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Group, []command.Call, error)) error {
 	var spec *system.Group
 	var dir string
-	var tokens fsm.Recovery
-	if old.Name() != placement.System { // the system group issues no fencing tokens
-		tokens.Known = m.Survey.LastToken()
-		if m.State.Load().Features >= system.FeatureJobs {
-			tokens.Wall = time.Now().UnixMilli()
-		}
-	}
-	err := old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
-		if spec, to.Calls, err = plan(machine); err != nil {
+	facts, err := m.recoveryFacts(old.Name())
+	if err == nil {
+		err = old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
+			if spec, to.Calls, err = plan(machine); err != nil {
+				return to, err
+			}
+			to.Replica, to.Facts = placement.ReplicaName(m.node, spec.Numbers[m.node]), facts
+			dir = placement.ReplicaDir(old.Name(), to.Replica)
+			to.Storage, err = m.openStorage(dir)
 			return to, err
-		}
-		to.Replica, to.Tokens = placement.ReplicaName(m.node, spec.Numbers[m.node]), tokens
-		dir = placement.ReplicaDir(old.Name(), to.Replica)
-		to.Storage, err = m.openStorage(dir)
-		return to, err
-	})
+		})
+	}
 	if err == nil {
 		m.identity.Add(dir)
 		err = m.dropRetired(old)
@@ -117,6 +114,23 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Gr
 		m.Fatal(err) // the node retries the recovery at its next start
 	}
 	return err
+}
+
+// recoveryFacts returns what the cluster knows of a group's fencing tokens and keys. The system group has neither.
+func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
+	if name == placement.System {
+		return facts, nil
+	}
+	facts.Known = m.Survey.LastToken()
+	s := m.State.Load()
+	if s.Features >= system.FeatureJobs {
+		facts.Wall = time.Now().UnixMilli()
+	}
+	if s.Features >= system.FeatureAttempts {
+		facts.Generation = s.Group(name).RecoveryGen
+	}
+	facts.Migration, err = migration.Latest(s)
+	return facts, err
 }
 
 // dropRetired records that a retired replica is closed and must never be reopened. Its data is kept: see

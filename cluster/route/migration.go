@@ -1,6 +1,7 @@
 package route
 
 import (
+	"context"
 	"maps"
 	"sync/atomic"
 	"time"
@@ -154,6 +155,44 @@ func (t *Table) Region(key []byte) string {
 		return to
 	}
 	return from
+}
+
+// WithStamps returns a copy of t whose [Table.Stamp] has an effect. That needs feature level 7.
+func (t *Table) WithStamps() *Table {
+	next := *t
+	next.stamps = true
+	return &next
+}
+
+// Stamp returns c with the number of the latest migration, if t decides which groups get c. A group that knows of a
+// later migration redirects the call.
+func (t *Table) Stamp(c command.Call) command.Call {
+	if !t.stamps || !spansKeyspace(c) {
+		return c
+	}
+	return c.RoutedAfter(t.latest)
+}
+
+// spansKeyspace reports whether c is about the keys of all groups, as KEYS and FLUSHALL are.
+func spansKeyspace(c command.Call) bool {
+	return c.Spec.Scatter == command.AllGroups && c.Spec.Group != "scripting"
+}
+
+// outdated reports whether a call was redirected because this node had not learned of a migration.
+func outdated(c command.Call, redirect *fsm.WrongGroup) bool {
+	known, ok := c.Migration()
+	return ok && known < redirect.Move
+}
+
+// awaitTable returns this node's table once it includes the given migration, or nil if ctx is done first.
+func (r *Router) awaitTable(ctx context.Context, migration uint64) *Table {
+	for ctx.Err() == nil {
+		if table := r.cfg.Table(); table.latest >= migration {
+			return table
+		}
+		tasks.Sleep(ctx, maxRedirectDelay)
+	}
+	return nil
 }
 
 // Bounds of the backoff after a redirect. A migrating key is unavailable for a few round trips.

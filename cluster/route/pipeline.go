@@ -155,7 +155,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	c := &p.calls[i]
 	first := len(p.requests) == 0 && len(p.retry) == 0 // all earlier calls have their replies
 	if p.fixedGroups != nil {
-		p.add(p.fixedGroups[i], i)
+		p.add(p.fixedGroups[i], i, *c)
 		return true
 	}
 	if c.Spec.Scripting != command.NoScripting {
@@ -177,7 +177,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 				return true
 			}
 		}
-		p.add(name, i)
+		p.add(name, i, table.Stamp(*c))
 		return true
 	case c.Spec.Scatter == command.OneGroup:
 		if p.splitByMigration(table, nil, p.calls[i:i+1]) {
@@ -195,11 +195,10 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	return true
 }
 
-// add appends call i to the request for a group. If it cannot join that request, it and all later calls for the
+// add appends c, which is call i, to the request for a group. If it cannot join that request, it and all later calls for the
 // group wait for the next round. Leading reads get a request of their own, because they need no log entry.
 // Reads after a write share the write's request, as long as their replies fit.
-func (p *pipeline) add(name string, i int) {
-	c := p.calls[i]
+func (p *pipeline) add(name string, i int, c command.Call) {
 	if c.Spec.ReadOnlyVariant != "" {
 		c = p.router.asRead(c)
 	}
@@ -283,6 +282,10 @@ func (p *pipeline) handleResult(q *request) {
 		return
 	}
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
+		if p.fixedGroups != nil && outdated(q.calls[0], redirect) { // the caller must choose the groups again
+			p.fail(rest[0], &Error{Group: q.group, Cause: redirect})
+			return
+		}
 		p.redirects.note(p.router.cfg.Table(), redirect)
 		p.retry = append(p.retry, rest...)
 		return

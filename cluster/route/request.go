@@ -108,6 +108,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		defer q.ids.finish(q.decoded.Seq)
 	}
 	firstSent, backoff := time.Now(), minBackoff
+	generation := r.cfg.Generation(q.group)
 	registered := false // whether the previous attempt ended by registering the proposer id
 	for {
 		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
@@ -117,6 +118,11 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		is := completed
 		if err != nil {
 			is = classify(err)
+		}
+		if is == completed && err != nil && q.mayRepeatEffect() && a.generation != generation {
+			// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
+			q.replies, q.err = nil, &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: groupapi.ErrUncertain}
+			return
 		}
 		if is == completed {
 			if q.err = err; q.wait != nil {

@@ -15,7 +15,10 @@ const maxInFlight = fsm.MaxUnacked / 2
 
 // requestIDs assigns sequence numbers to one proposer's requests to one group, and tracks which are in flight.
 type requestIDs struct {
-	proposer     uint64 // the proposer id
+	proposer uint64 // the proposer id
+	// keptFor is how long the group certainly keeps the proposer id and its cached replies after a request with that id
+	// was sent and applied. The cluster clock never outruns real time, and a margin covers a retry's way into the log.
+	keptFor      time.Duration
 	mu           sync.Mutex
 	next         uint64              // the last sequence number assigned
 	acked        uint64              // all requests with lower sequence numbers are finished
@@ -29,12 +32,12 @@ type requestIDs struct {
 // period is an interval of this node's time.
 type period struct{ from, until time.Time }
 
-// keptFor is how long a group certainly keeps a proposer id and its cached replies after a request with that id was sent
-// and applied. The cluster clock never outruns real time, and the margin covers a retry's way into the log.
-const keptFor = fsm.ProposerIdleTimeout*time.Millisecond - 2*time.Minute
-
-func newRequestIDs(proposer uint64) *requestIDs {
-	return &requestIDs{proposer: proposer, acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1)}
+// newRequestIDs returns the ids of a proposer. idle is [Config.ProposerIdle].
+func newRequestIDs(proposer uint64, idle time.Duration) *requestIDs {
+	return &requestIDs{
+		proposer: proposer, keptFor: idle - idle/5,
+		acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1),
+	}
 }
 
 // begin returns the next sequence number. It blocks while maxInFlight requests are in flight.
@@ -93,7 +96,7 @@ func (o *requestIDs) ack() uint64 {
 func (o *requestIDs) deduplicates(firstSent, now time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	expires := firstSent.Add(keptFor)
+	expires := firstSent.Add(o.keptFor)
 	return now.Before(expires) || o.kept.from.Before(expires) && now.Before(o.kept.until)
 }
 
@@ -104,7 +107,7 @@ func (o *requestIDs) noteRegistration(sent, answered time.Time) {
 	if !answered.Before(o.kept.until) {
 		o.kept.from = answered
 	}
-	o.kept.until = sent.Add(keptFor)
+	o.kept.until = sent.Add(o.keptFor)
 }
 
 // everRegistered reports whether a registration has succeeded.
@@ -138,7 +141,7 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 // KeepRegistered refreshes the registration of slowProposer with a group. It is used only for the rare writes
 // to read-everywhere keys, most of which would otherwise find the id expired and pay extra round trips.
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
-	r.refreshRegistration(ctx, r.requestIDs(group, r.slowProposer), group, fsm.ProposerIdleTimeout*time.Millisecond/2)
+	r.refreshRegistration(ctx, r.requestIDs(group, r.slowProposer), group, r.cfg.ProposerIdle/2)
 }
 
 // refreshRegistration registers a proposer id again, if the last registration is older than maxAge.

@@ -22,7 +22,7 @@ func TestRetryIsDeduplicatedOnlyIfTheProposerIDWasKeptThroughout(t *testing.T) {
 		{"a registration was delayed", [][2]int{{0, 0}, {7, 12}}, 0, 12, false},
 		{"the gap was before the request", [][2]int{{0, 0}, {20, 20}, {26, 26}}, 15, 30, true},
 	} {
-		ids := newRequestIDs(1)
+		ids := newRequestIDs(1, 10*time.Minute)
 		for _, r := range tt.registrations {
 			ids.noteRegistration(minute(r[0]), minute(r[1]))
 		}

@@ -10,7 +10,7 @@ import (
 
 func TestRequestsAreAcknowledgedUpToFirstUnfinishedOne(t *testing.T) {
 	ctx := context.Background()
-	o := newRequestIDs(1)
+	o := newRequestIDs(1, 10*time.Minute)
 	for want := uint64(1); want <= 4; want++ {
 		if seq, err := o.begin(ctx); seq != want || err != nil {
 			t.Fatalf("begin number %d = %d, %v", want, seq, err)
@@ -29,7 +29,7 @@ func TestRequestsAreAcknowledgedUpToFirstUnfinishedOne(t *testing.T) {
 // TestRequestIDsNeverAcknowledgeInFlightRequests finishes requests in random order.
 func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
-	o := newRequestIDs(1)
+	o := newRequestIDs(1, 10*time.Minute)
 	var under []uint64
 	for range 20000 {
 		if len(under) == 0 || len(under) < 50 && rnd.IntN(2) == 0 {
@@ -55,7 +55,7 @@ func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 
 func TestNewRequestWaitsWhileTooManyAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newRequestIDs(1)
+		o := newRequestIDs(1, 10*time.Minute)
 		for range maxInFlight {
 			if _, err := o.begin(context.Background()); err != nil {
 				t.Fatal(err)

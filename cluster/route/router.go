@@ -7,6 +7,7 @@
 package route
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -50,6 +51,8 @@ type Config struct {
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration
+	// ProposerIdle, unless 0, replaces [fsm.ProposerIdleTimeout], and must match the groups'. Only the simulation sets it.
+	ProposerIdle time.Duration
 }
 
 // Router routes the commands of one node.
@@ -86,8 +89,10 @@ type Router struct {
 
 // New returns a router and registers its RPC handlers.
 func New(cfg Config) *Router {
+	cfg.ProposerIdle = cmp.Or(cfg.ProposerIdle, fsm.ProposerIdleTimeout*time.Millisecond)
 	r := &Router{
-		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64(), byGroup: map[string]*groupWaitIDs{}},
+		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(),
+		waitIDs:    waitIDs{proposer: rand.Uint64(), idle: cfg.ProposerIdle, byGroup: map[string]*groupWaitIDs{}},
 		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{}, terms: map[string]uint64{},
 	}
 	r.runAs = map[command.Scripting]command.Call{command.RunText: cfg.Commands.Call(fsm.EvalAs), command.RunSHA: cfg.Commands.Call(fsm.EvalSHAAs)}
@@ -110,7 +115,7 @@ func (r *Router) requestIDs(group string, proposer uint64) *requestIDs {
 	defer r.mu.Unlock()
 	o := r.idsByGroup[idSpace{group, proposer}]
 	if o == nil {
-		o = newRequestIDs(proposer)
+		o = newRequestIDs(proposer, r.cfg.ProposerIdle)
 		r.idsByGroup[idSpace{group, proposer}] = o
 	}
 	return o

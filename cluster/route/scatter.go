@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -20,33 +21,75 @@ func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (res
 		return r.scan(ctx, c), nil
 	case c.Spec.Scatter == command.SplitKeys:
 		return r.split(ctx, table, c)
+	case c.Spec.Scripting == command.ForgetScripts:
+		defer r.scripts.Store(nil)
 	}
-	if table.Migrating() && c.Spec.Name == "swapdb" {
-		return errSwapMigrating, nil
-	}
-	flushing := table.Migrating() && c.Spec.Has(command.Write|command.EveryKey)
-	if flushing { // a group rejects the command while any of its keys are in transit
-		defer table.progress.Hold()()
-	}
-	replies, err := r.sendToAll(ctx, c)
-	if flushing && err == nil {
-		replies, err = r.sendToAll(ctx, c) // a key may have migrated to a group that had already run the command
-	}
-	if c.Spec.Scripting == command.ForgetScripts {
-		r.scripts.Store(nil)
-	}
-	if err != nil {
-		return resp.Value{}, err
-	}
-	return join(c.Spec, replies), nil
+	return r.broadcast(ctx, table, c)
 }
 
 var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB is unavailable while keys migrate; phononctl place --list shows the progress")
 
+// broadcast executes c on all groups that can own keys. If a group knows of a migration that table lacks, it starts
+// over with a later table.
+func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+	swaps, applied := c.Spec.Name == "swapdb", false
+	for {
+		if swaps && table.Migrating() {
+			return errSwapMigrating, nil
+		}
+		reply, err := r.sendPasses(ctx, table, c)
+		if err == nil {
+			return reply, nil
+		}
+		applied = applied || err.Maybe
+		err.Maybe = applied
+		redirect, ok := errors.AsType[*fsm.WrongGroup](err.Cause)
+		if !ok || redirect.Move <= table.latest || swaps && applied { // only SWAPDB is not idempotent
+			return resp.Value{}, err
+		}
+		if table = r.awaitTable(ctx, redirect.Move); table == nil {
+			return resp.Value{}, err
+		}
+	}
+}
+
+// sendPasses sends c to all groups that can own keys. During a migration, a flush and KEYS take a second pass, because
+// a key may have migrated to a group that had already run the command.
+func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+	flushes, lists := c.Spec.Has(command.Write|command.EveryKey), c.Spec.Name == "keys"
+	if flushes && table.Migrating() { // a group rejects the command while any of its keys are in transit
+		defer table.progress.Hold()()
+	}
+	first, err := r.sendToAll(ctx, table, c)
+	if err != nil {
+		return resp.Value{}, err
+	}
+	if !table.Migrating() || !flushes && !lists {
+		return join(c.Spec, first), nil
+	}
+	second, err := r.sendToAll(ctx, table, c)
+	if err != nil {
+		err.Maybe = flushes
+		return resp.Value{}, err
+	}
+	return withoutDuplicates(join(c.Spec, append(first, second...))), nil
+}
+
+// withoutDuplicates removes the repetitions from an array of strings.
+func withoutDuplicates(reply resp.Value) resp.Value {
+	seen := make(map[string]bool, len(reply.Elems))
+	reply.Elems = slices.DeleteFunc(reply.Elems, func(v resp.Value) bool {
+		repeated := seen[v.Str]
+		seen[v.Str] = true
+		return repeated
+	})
+	return reply
+}
+
 // sendToAll sends c concurrently to all groups that can own keys.
-func (r *Router) sendToAll(ctx context.Context, c command.Call) ([]resp.Value, *Error) {
-	groups := r.cfg.Table().Owners(r.cfg.Regions())
-	p := pipeline{router: r, ctx: ctx, calls: slices.Repeat([]command.Call{c}, len(groups)), fixedGroups: groups}
+func (r *Router) sendToAll(ctx context.Context, table *Table, c command.Call) ([]resp.Value, *Error) {
+	groups := table.Owners(r.cfg.Regions())
+	p := pipeline{router: r, ctx: ctx, calls: slices.Repeat([]command.Call{table.Stamp(c)}, len(groups)), fixedGroups: groups}
 	return p.run(), p.combinedError(c)
 }
 
@@ -229,11 +272,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 	}
 	args := append([][]byte{}, c.Args...)
 	args[1] = strconv.AppendUint(nil, cursor&(1<<fsm.CursorBits-1), 10)
-	replies, runErr := r.runOnce(ctx, &request{group: regions[at.group], readOnly: true, calls: []command.Call{{Spec: c.Spec, DB: c.DB, Args: args}}})
-	if runErr != nil {
-		return ErrorReply(runErr)
-	}
-	page := replies[0]
+	page := r.readPage(ctx, regions[at.group], command.Call{Spec: c.Spec, DB: c.DB, Args: args})
 	if page.Kind != resp.Array || len(page.Elems) != 2 {
 		return page
 	}
@@ -244,6 +283,23 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 		next = at.cursor(0)
 	}
 	return resp.List(resp.Str(strconv.FormatUint(next, 10)), page.Elems[1])
+}
+
+// readPage executes one step of a scan in a group. It returns only when this node knows of the group's latest
+// migration, on which the further steps depend.
+func (r *Router) readPage(ctx context.Context, group string, c command.Call) resp.Value {
+	for table := r.cfg.Table(); table != nil; {
+		replies, err := r.runOnce(ctx, &request{group: group, readOnly: true, calls: []command.Call{table.Stamp(c)}})
+		if err == nil {
+			return replies[0]
+		}
+		redirect, ok := errors.AsType[*fsm.WrongGroup](err)
+		if !ok {
+			return ErrorReply(err)
+		}
+		table = r.awaitTable(ctx, redirect.Move)
+	}
+	return errMigrating
 }
 
 // nextGroup returns where a scan continues after it has finished a group.

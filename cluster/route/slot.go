@@ -116,6 +116,7 @@ type Table struct {
 	migration *Places   // the tables before and after the running migration, if any; ranges, spread and rules are then empty
 	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
+	stamps    bool      // see [Table.Stamp]
 
 	homes map[string]string // by group: the region where its leader should run, for error messages; defaults to its name
 }

@@ -43,6 +43,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	switch {
 	case whole:
 		if u.sent, p.replies[0] = u.request(name); p.replies[0].Kind == resp.None {
+			u.sent.calls = table.stampAll(u.sent.calls)
 			p.requests = append(p.requests, u.sent)
 		}
 	case p.splitByMigration(table, u.watched, u.calls):
@@ -50,6 +51,18 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	default:
 		p.replies[0] = table.crossSlot(u.watched, u.calls)
 	}
+}
+
+// stampAll applies [Table.Stamp] to calls, without modifying them.
+func (t *Table) stampAll(calls []command.Call) []command.Call {
+	if !slices.ContainsFunc(calls, spansKeyspace) {
+		return calls
+	}
+	stamped := make([]command.Call, len(calls))
+	for i, c := range calls {
+		stamped[i] = t.Stamp(c)
+	}
+	return stamped
 }
 
 // handleUnitResult processes the outcome of a transaction or other [unit], like handleResult for plain calls.

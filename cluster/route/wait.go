@@ -37,6 +37,7 @@ func (w *wait) stopped() <-chan struct{} {
 // [requestIDs] the group would have to keep all replies since.
 type waitIDs struct {
 	proposer uint64
+	idle     time.Duration // see [Config.ProposerIdle]
 	mu       sync.Mutex
 	next     uint64 // counts calls that are sent for the first time
 	repeated uint64 // counts the others
@@ -54,7 +55,7 @@ const maxDone = 128
 func (ws *waitIDs) of(name string) *groupWaitIDs {
 	b := ws.byGroup[name]
 	if b == nil {
-		b = &groupWaitIDs{requestIDs: newRequestIDs(ws.proposer)}
+		b = &groupWaitIDs{requestIDs: newRequestIDs(ws.proposer, ws.idle)}
 		ws.byGroup[name] = b
 	}
 	return b
@@ -107,23 +108,17 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	}
 }
 
-const (
-	// waitRefreshInterval is how often a node registers the proposer id of its blocking calls again.
-	waitRefreshInterval = 2 * time.Minute
-	// waitRefreshCheck is how soon it retries that.
-	waitRefreshCheck = 10 * time.Second
-)
-
 // KeepWaitsRegistered keeps the proposer id of blocking calls registered with each group that has had one, until ctx is
 // done. A waiter writes no log entry, so the id would expire under it: the waiter would lose its turn, and could not be
 // resent to a new leader. That also holds for a call that arrives just before the id expires, which is why the id is
 // kept while no call waits.
 func (r *Router) KeepWaitsRegistered(ctx context.Context) {
-	for range tasks.Ticks(ctx, waitRefreshCheck) {
+	interval := r.cfg.ProposerIdle / 5
+	for range tasks.Ticks(ctx, interval/12) { // a failed registration is retried at the next tick
 		var refreshing sync.WaitGroup
 		for _, name := range r.cfg.Regions() {
 			if ids := r.waitIDs.idsOf(name); ids.everRegistered() {
-				refreshing.Go(func() { r.refreshRegistration(ctx, ids, name, waitRefreshInterval) })
+				refreshing.Go(func() { r.refreshRegistration(ctx, ids, name, interval) })
 			}
 		}
 		refreshing.Wait()

@@ -111,5 +111,6 @@ var (
 	RecordState = format("ERR STATE must be one of %v", "ERR")
 	Executing   = reply("BUSY a worker is processing this record; retry when its attempt has ended", "BUSY")
 	Locked      = reply("BUSY a process holds the lock of this resource; retry when it is released", "BUSY")
+	JobField    = reply("ERR this field holds the state of a job; use REF.RETRY or REF.DROP", "ERR")
 	Overwritten = reply("ERR key migration step rejected: another leader is sending the same key", "ERR")
 )

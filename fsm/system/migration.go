@@ -24,6 +24,9 @@ type Rollback struct {
 	// Moved[from][to] is the slot below which keys had already migrated from one group to the other. It is set
 	// after [RollbackHalt].
 	Moved map[string]map[string]int `json:"moved,omitempty"`
+	// Token is set for [RollbackSettle] if a group was recovered during the migration. It is above the fencing tokens
+	// of the lost replicas, which may have served the keys in transit. It requires [FeatureAttempts].
+	Token uint64 `json:"token,omitempty"`
 }
 
 // RollbackStep is the progress of a rollback.

@@ -21,7 +21,7 @@ import (
 
 // Features is the highest feature level that this release supports. A cluster runs at the level in its state,
 // which is raised only when all nodes support the new level.
-const Features = FeatureJobs
+const Features = FeatureAttempts
 
 // The feature levels. A new cluster starts at the highest level that all of its nodes support.
 const (
@@ -41,6 +41,9 @@ const (
 	FeatureJobs = command.LevelJobs
 	// FeatureRepair enables dead nodes and pinned leaders. It is the same level as FeatureJobs.
 	FeatureRepair = FeatureJobs
+	// FeatureAttempts enables the named attempts that make a migration safe beside a recovery, and the other log and
+	// state formats that release 0.4.0 does not support.
+	FeatureAttempts = command.LevelAttempts
 )
 
 // State is the state of the system group.

@@ -3,7 +3,11 @@
 // other package of this module.
 package command
 
-import "strings"
+import (
+	"cmp"
+	"strconv"
+	"strings"
+)
 
 // Flags are the properties of a command, named as in COMMAND INFO.
 type Flags uint32
@@ -184,6 +188,7 @@ const (
 	LevelChunks       = 4
 	LevelMerge        = 5
 	LevelJobs         = 6
+	LevelAttempts     = 7
 )
 
 // Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the
@@ -327,10 +332,21 @@ func WithAccount(signature, user string) string {
 
 // Account returns the user who sent a script, restricted or not, or "" if the call does not name one.
 func (c *Call) Account() string {
-	if user := c.User(); user != "" || c.Client == nil || strings.Count(*c.Client, "\x00") < 3 {
-		return user
-	}
-	return (*c.Client)[strings.LastIndexByte(*c.Client, 0)+1:]
+	return cmp.Or(c.User(), c.signed(3))
+}
+
+// RoutedAfter returns c with the number of the latest migration that its sender knows of. A call without keys needs
+// that, because only its sender knows to which other groups it goes. It requires feature level [LevelAttempts].
+func (c Call) RoutedAfter(migration uint64) Call {
+	fields := []string{c.Sender(), c.User(), c.TrackingID(), c.signed(3), strconv.FormatUint(migration, 10)}
+	c.Client = new(strings.Join(fields, "\x00"))
+	return c
+}
+
+// Migration returns the argument of [Call.RoutedAfter]. ok is false if the call has none.
+func (c *Call) Migration() (number uint64, ok bool) {
+	number, err := strconv.ParseUint(c.signed(4), 10, 64)
+	return number, err == nil
 }
 
 // KeyChange is a key that was stored or deleted, in any database.

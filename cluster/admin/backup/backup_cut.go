@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -56,7 +57,7 @@ func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
 	for deadline := time.Now().Add(cutTimeout); !reply.IsError(); {
 		var later []snapshot
 		later, reply = c.round(ctx)
-		if !reply.IsError() && reflect.DeepEqual(ownerships(earlier), ownerships(later)) {
+		if !reply.IsError() && slices.EqualFunc(earlier, later, sameOwnership) {
 			c.release(later)
 			reply = c.accept(earlier)
 			break
@@ -129,6 +130,27 @@ func (c *cut) release(snapshots []snapshot) {
 	}
 }
 
+func sameOwnership(a, b snapshot) bool {
+	a.Cleared = b.Cleared
+	return reflect.DeepEqual(a.Ownership, b.Ownership)
+}
+
+// withClearedOpen returns the ownerships of a cut in which each group has opened the slots that a source has cleared.
+// A recovered target may have lost that step, and its copies of the keys are the only ones.
+func withClearedOpen(cut []fsm.Ownership) []fsm.Ownership {
+	cut = slices.Clone(cut)
+	for i, target := range cut {
+		cut[i].Opened = map[string]int{}
+		maps.Copy(cut[i].Opened, target.Opened)
+		for _, source := range cut {
+			if source.Plan == target.Plan && source.Move == target.Move {
+				cut[i].Opened[source.Group] = max(target.Opened[source.Group], source.Cleared)
+			}
+		}
+	}
+	return cut
+}
+
 func ownerships(snapshots []snapshot) (list []fsm.Ownership) {
 	for _, s := range snapshots {
 		list = append(list, s.Ownership)
@@ -141,6 +163,7 @@ func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, er
 	if !slices.ContainsFunc(cut, func(o fsm.Ownership) bool { return o.Move > 0 }) {
 		return nil, nil
 	}
+	cut = withClearedOpen(cut)
 	plans := make([]fsm.MigrationPlan, len(cut))
 	for i, o := range cut {
 		if o.Move > 0 {

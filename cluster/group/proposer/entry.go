@@ -130,7 +130,11 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 // addLeaderCommands puts the leader's own commands first in an entry. logged is the feature level in the applied state.
 func (p *Proposer) addLeaderCommands(e *proposed, logged int) {
 	// Every entry raises the level until one is applied, so no command runs at the old level in the meantime.
-	if level := p.FeatureLevel(); level >= fsm.FirstLoggedLevel && level > logged {
+	level := p.FeatureLevel()
+	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
+		level = max(level, neededLevel(e.calls))
+	}
+	if level >= fsm.FirstLoggedLevel && level > logged {
 		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
 	}
 	if p.State.Guarded() { // older releases cannot decode an entry that declares write intents
@@ -140,6 +144,16 @@ func (p *Proposer) addLeaderCommands(e *proposed, logged int) {
 		declare := command.Call{Args: [][]byte{[]byte(fsm.DeclareIntents), e.intents.Append(nil)}}
 		e.calls = slices.Insert(e.calls, 0, leaderProposal([]command.Call{declare}))
 	}
+}
+
+// neededLevel returns the highest feature level that any of the calls requires.
+func neededLevel(requests []*Proposal) (level int) {
+	for _, r := range requests {
+		for _, c := range r.Calls {
+			level = max(level, c.Spec.Level(c.Args))
+		}
+	}
+	return level
 }
 
 // encode returns a log entry that contains the given requests.

@@ -91,6 +91,9 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	if ms, errReply := waitTime(cmd, args); !errReply.IsError() && ms >= 0 {
 		return resp.Err("ERR " + string(args[0]) + " command is not allowed with BLOCK option from scripts")
 	}
+	if s.runner.cfg.Host.Stamp != nil {
+		c = s.runner.cfg.Host.Stamp(c)
+	}
 	if errReply := s.checkOwnership(c); errReply.IsError() {
 		return errReply
 	}

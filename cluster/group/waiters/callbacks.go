@@ -43,7 +43,7 @@ func (s *Service) InQueue(db int, key string) (list []fsm.QueuedCall) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	for _, w := range s.table.queued[applied.Key{DB: db, Name: key}] {
-		list = append(list, fsm.QueuedCall{Call: *w.call, Age: time.Since(w.wait.Since).Milliseconds()})
+		list = append(list, fsm.QueuedCall{Call: *w.call, Age: time.Since(w.wait.Since).Milliseconds(), Ending: w.wait.Ended || w.failing})
 	}
 	return list
 }

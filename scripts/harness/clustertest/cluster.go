@@ -82,7 +82,9 @@ type Cluster struct {
 	Limits     func(*group.Limits)
 	Instrument func(*group.Config)
 	Migration  func(*migration.Limits)
-	Fatal      func(node string, err error)
+	// ProposerIdle, unless 0, replaces the time after which groups forget an idle proposer.
+	ProposerIdle time.Duration
+	Fatal        func(node string, err error)
 }
 
 // Network is the network as seen by one node.
@@ -235,7 +237,7 @@ func (c *Cluster) TryStart(name string) error {
 		Config: conf, Version: "test", Log: c.log, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
 		Network: hooks.Network{Network: ports, Hooks: hooks.Hooks{
 			Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
-			Group:   c.adjustGroup, Migration: c.Migration,
+			Group:   c.adjustGroup, Migration: c.Migration, ProposerIdle: c.ProposerIdle,
 		}},
 		Space:  c.space(n),
 		Memory: n.memory.Load,
@@ -260,6 +262,7 @@ func (c *Cluster) adjustGroup(conf *group.Config) {
 	if c.Limits != nil {
 		c.Limits(&conf.Limits)
 	}
+	conf.Machine.ProposerIdle = c.ProposerIdle.Milliseconds()
 	if c.Instrument != nil {
 		c.Instrument(conf)
 	}

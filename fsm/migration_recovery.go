@@ -1,0 +1,229 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/errtext"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// A recovery takes one group back to an earlier state, while the other side of a migration keeps its own (ADR 26).
+//
+// A recovered source cannot tell which slots its targets have opened, so it serves no outgoing key until they have
+// told it. It may then change keys that its lost replicas have sent, so the targets drop those that are not open.
+//
+// A recovered target cannot tell which slots its lost replicas have served. So the keys in all slots that the source
+// had closed are doubtful: whichever group serves them next invalidates them, as the recovery did with its own keys.
+
+// Attempt is the work of a source group on a migration, from one recovery of that group or the target to the next.
+// The migration commands name theirs, so that none takes effect in a state that its sender has not seen.
+type Attempt struct {
+	Number uint64 // of the migration
+	From   string // the source group; "" below feature level 7, where attempts have no names
+	// The recovery generations of the source, and of the group that gets the command.
+	Source, Target uint64
+}
+
+// String returns the first argument of the attempt's commands.
+func (a Attempt) String() string {
+	if a.From == "" {
+		return strconv.FormatUint(a.Number, 10)
+	}
+	return fmt.Sprintf("%d %d %d %s", a.Number, a.Source, a.Target, a.From)
+}
+
+func parseAttempt(arg []byte) (a Attempt, ok bool) {
+	fields := strings.SplitN(string(arg), " ", 4)
+	numbers := []*uint64{&a.Number}
+	if len(fields) == 4 {
+		numbers, a.From = append(numbers, &a.Source, &a.Target), fields[3]
+	} else if len(fields) != 1 {
+		return a, false
+	}
+	for i, n := range numbers {
+		var err error
+		if *n, err = strconv.ParseUint(fields[i], 10, 64); err != nil {
+			return a, false
+		}
+	}
+	return a, true
+}
+
+// admitted is an [Attempt] that a target has admitted.
+type admitted struct {
+	from           string
+	source, target uint64
+	doubtful       int // the lost replicas of this group may have served the source's keys in slots below this one
+}
+
+// attemptOf returns the latest attempt of a source, or the zero value.
+func (s *migration) attemptOf(from string) admitted {
+	if i := slices.IndexFunc(s.attempts, func(a admitted) bool { return a.from == from }); i >= 0 {
+		return s.attempts[i]
+	}
+	return admitted{}
+}
+
+// recovered reports whether the group was recovered during the migration. s may be nil.
+func (s *migration) recovered() bool { return s != nil && s.recovery != 0 }
+
+// admits reports whether a group may execute the commands of an attempt.
+func (s *migration) admits(group string, a Attempt) bool {
+	switch {
+	case a.Number != s.number || a.Target < s.recovery:
+		return false
+	case a.From == "": // its sender has not learned of level 7 yet
+		return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
+	case a.From == group:
+		return true
+	}
+	known := s.attemptOf(a.From)
+	return known.from == a.From && known.source == a.Source && known.target == a.Target
+}
+
+// incoming returns a filter for the keys that migrate from a source to group, in the slots [start, end).
+func (s *migration) incoming(group, source string, start, end int) func(key []byte) bool {
+	return func(key []byte) bool {
+		from, to, slot := s.plan.Of(key)
+		return from == source && to == group && start <= slot && slot < end
+	}
+}
+
+// receiving reports whether the group may have loaded keys that it does not serve yet. s may be nil. Below feature
+// level 7 it cannot tell, and reports false.
+func (s *migration) receiving() bool {
+	return s != nil && slices.ContainsFunc(s.attempts, func(a admitted) bool { return s.openedFrom(a.from) < AllSlots })
+}
+
+// awaitsAttempt reports whether a recovered group has yet to learn who serves some of the keys that it stores.
+func (s *migration) awaitsAttempt() bool {
+	return s.unconfirmed || slices.ContainsFunc(s.attempts, func(a admitted) bool { return a.target < s.recovery && s.openedFrom(a.from) < AllSlots })
+}
+
+// MoveAttempt is the command with which a source's leader begins its work in each target, and MoveConfirm the one that
+// reports the targets' replies to the source. Both require feature level 7.
+const (
+	MoveAttempt = "move.attempt"
+	MoveConfirm = "move.confirm"
+)
+
+func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
+	m := t.machine()
+	a, named := parseAttempt(args[1])
+	cleared, validCleared := parseSlot(args[2])
+	closed, validClosed := parseSlot(args[3])
+	if !named || a.From == "" || !validCleared || !validClosed || m.migration == nil {
+		return errtext.Migration
+	}
+	s, earlier := *m.migration, m.migration.attemptOf(a.From)
+	if a.Number != s.number || a.Source < earlier.source || a.Target < max(s.recovery, earlier.target) {
+		return errtext.Migration
+	}
+	next := admitted{a.From, a.Source, a.Target, earlier.doubtful}
+	if earlier.target < s.recovery { // the source's first attempt since this group's recovery
+		next.doubtful = max(next.doubtful, closed)
+	}
+	if next != earlier {
+		s.attempts = slices.DeleteFunc(slices.Clone(s.attempts), func(old admitted) bool { return old.from == a.From })
+		s.attempts = append(s.attempts, next)
+		slices.SortFunc(s.attempts, func(a, b admitted) int { return strings.Compare(a.from, b.from) })
+		t.migration = &s
+	}
+	// A source clears only slots that are open, but a recovery of this group may have lost that step.
+	t.openSlots(&s, a.From, cleared)
+	if earlier.from != "" && earlier.source < a.Source {
+		t.dropKeys(s.incoming(m.cfg.Group, a.From, s.openedFrom(a.From), AllSlots))
+	}
+	return resp.Int(s.openedFrom(a.From))
+}
+
+func moveConfirmCmd(t *txn, args [][]byte) resp.Value {
+	s, ok := t.currentMigration(args)
+	opened, valid := parseSlot(args[2])
+	if !ok || !valid {
+		return errtext.Migration
+	}
+	if s.unconfirmed {
+		s.closed, s.unconfirmed = max(s.closed, opened), false
+		t.migration = &s
+		t.endOrphans()
+	}
+	return resp.OK
+}
+
+// replaceMigration ends the current migration. If a recovery has kept this group or a target from finishing it, the
+// keys are brought in line with the next one: doubtful ones are invalidated, and those of other groups deleted.
+func (t *txn) replaceMigration(next *migration, targetRecovered bool) {
+	old, group := t.machine().migration, t.machine().cfg.Group
+	if old.recovered() || targetRecovered {
+		t.invalidateKeys(func(key []byte) bool { return next.has(group, key) && !old.has(group, key) })
+	}
+	if old.recovered() {
+		t.dropKeys(func(key []byte) bool { return !next.has(group, key) })
+	}
+	t.migration = next
+}
+
+// dropKeys deletes keys that the group does not serve, with the receipts of their resources. It visits all keys, which
+// is acceptable only after a recovery.
+func (t *txn) dropKeys(selected func(key []byte) bool) {
+	m := t.machine()
+	t.quiet = true
+	for db := range command.Databases {
+		for key := range m.ks[db].keys.Each {
+			if selected([]byte(key)) {
+				t.stage(db, []byte(key), true, record{})
+			}
+		}
+	}
+	for r := range m.receipts.all() {
+		if selected(r.resource.nodelist()) {
+			t.droppedReceipts = append(t.droppedReceipts, r)
+		}
+	}
+}
+
+// LatestMigration is the cluster's latest migration at the time of a recovery.
+type LatestMigration struct {
+	Number uint64 // 0 if there has been none
+	Began  uint64 // the number under which it began, which differs while it is being halted
+	Text   string
+	Plan   MigrationPlan
+	Moving bool // keys may still change groups; if not, Plan moves none
+}
+
+// joinMigration brings a recovered state up to the cluster's latest migration, which it may have missed. Otherwise the
+// group would serve keys that have left it, or take its old copies for current when they migrate back.
+func (m *machine) joinMigration(latest LatestMigration) {
+	next := &migration{number: latest.Number, text: latest.Text, plan: latest.Plan}
+	switch own := m.Migration().Number; {
+	case latest.Number == 0, own > latest.Number:
+		return
+	case !latest.Moving:
+		next.closed, next.cleared = AllSlots, AllSlots
+	case own >= latest.Began:
+		same := *m.migration
+		same.unconfirmed = false // the lost replicas may have served the outgoing keys, so these are invalidated too
+		m.migration = &same
+		return
+	}
+	t := &m.tx
+	t.reset(m, 0)
+	t.dropKeys(func(key []byte) bool { return !next.has(m.cfg.Group, key) })
+	t.migration = next
+	t.endOrphans()
+	t.commit()
+}
+
+// fenceMigration makes a recovered group reject the commands of earlier attempts, and withhold its outgoing keys.
+func (m *machine) fenceMigration(r Recovery) {
+	if r.Generation != 0 && r.Migration.Moving && m.migration.number <= r.Migration.Number {
+		s := *m.migration
+		s.recovery, s.unconfirmed = r.Generation, true
+		m.migration = &s
+	}
+}
