@@ -28,6 +28,26 @@ sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their
 		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./scripts/lab/sim
 	exec bin/sim -test.run TestSeeds $(SIMFLAGS)
 
+# Example: SEARCH="-search.faults 1 -search.clients 3"
+SEARCH ?= -search.faults 2
+
+.PHONY: search
+search: ## Tries every interleaving of a small migration with clients' commands, cancellations and recoveries.
+	$(GO) test -count=1 -vet=off -timeout 4h -v ./fsm -run InEveryInterleaving $(SEARCH)
+
+# Example: MIXED="-first 7 -logs 1"
+MIXED ?= -logs 2000
+
+.PHONY: mixed
+mixed: ## Applies generated logs with the state machines of releases and with today's, and compares them. Needs git history.
+	$(GO_ALL) test -count=1 -vet=off -timeout 1h -v ./scripts/lab/sim/mixedreleases $(MIXED)
+
+# The first seeds have passed many times, so they find only regressions. The others start at the current time.
+.PHONY: sim-release
+sim-release: search mixed ## Runs the usual seeds and 2,000 new ones, after "make search" and "make mixed".
+	$(MAKE) sim
+	$(MAKE) sim FIRST=$$(date +%s) SEEDS=2000
+
 # A regular expression that selects cases of "make links", such as 2-2-1/region/both.
 LINKS ?= .
 

@@ -47,9 +47,6 @@ func (c *conn) hold() {
 
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.in.Read(b)
-	if n > 0 && c.peer.host.region != "" {
-		c.host.lastHeard.Store(time.Now().UnixNano())
-	}
 	return n, c.opError("read", err)
 }
 

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,8 +25,6 @@ type Host struct {
 	net    *Network
 	name   string
 	region string
-
-	lastHeard atomic.Int64 // in Unix nanoseconds: see [Network.Silence]
 
 	// The following fields are guarded by net.mu.
 	ip        netip.Addr

@@ -69,14 +69,6 @@ func (n *Network) Host(name, region string) *Host {
 	return h
 }
 
-// Silence returns the time since a host last read from a stream whose other end is in a region. Nodes have a
-// region, and clients do not.
-func (n *Network) Silence(name string) time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return time.Since(time.Unix(0, n.hosts[name].lastHeard.Load()))
-}
-
 // Move gives a crashed host a new address. Until the host is started again, its name cannot be
 // resolved.
 func (n *Network) Move(name string) {

@@ -87,31 +87,6 @@ func TestLatencyDelaysDialAndData(t *testing.T) {
 	})
 }
 
-func TestSilenceEndsWithDataFromANodeButNotFromAClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newPair(t)
-		send(t, p.dialer, "node")
-		receive(t, p.server, "node", 50*ms)
-		heard := time.Now()
-		time.Sleep(time.Second)
-		client, err := p.net.Host("client", "").Dial(t.Context(), "eu-1:7379")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		server, err := p.ln.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer server.Close()
-		send(t, client, "client")
-		receive(t, server, "client", 0)
-		if got, want := p.net.Silence("eu-1"), time.Since(heard); got != want {
-			t.Errorf("Silence = %v, want %v", got, want)
-		}
-	})
-}
-
 func TestPartitionHoldsStreamDataUntilHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)

@@ -18,6 +18,7 @@ import (
 //   - No event is in two payloads, or twice in one, except that REF.RETRY gives a payload a new generation.
 //   - An acknowledged event is in a payload for which a client has sent REF.DONE, or in the final reads.
 //   - An event merged after a recovery is in no generation that a client may have stored before.
+//   - No generation is claimed after a later one, which would make the database's guard skip it.
 //   - An event is in no payload if all of its merges are known to have had no effect.
 //   - A retried merge gets the first reply again.
 //
@@ -30,6 +31,7 @@ type mergeChecker struct {
 	generations map[int64]payloadRead
 	lost        map[int64]payloadRead  // payloads of generations that ended in state that a recovery may have lost
 	claims      map[string]payloadRead // the payload that each token has claimed
+	offers      []offer                // the claims that were answered, in call order
 	finished    []string               // the tokens of all REF.DONE calls
 	retried     map[string]bool        // the generations of all REF.RETRY calls
 	open        []payloadRead          // values of the resource that were read while it was still referenced
@@ -42,6 +44,12 @@ type mergeChecker struct {
 type payloadRead struct {
 	payload string
 	op      *Op
+}
+
+// offer is the claim of a generation.
+type offer struct {
+	generation int64
+	op         *Op
 }
 
 func (p payloadRead) events() []string {
@@ -184,6 +192,15 @@ func (m *mergeChecker) see(p payloadRead) {
 func (m *mergeChecker) claimed(generation, token int64, p payloadRead) {
 	m.claims[strconv.FormatInt(token, 10)] = p
 	m.ended(generation, p)
+	if p.op.Outcome != Answered {
+		return
+	}
+	for _, earlier := range m.offers {
+		if earlier.generation > generation && earlier.op.Return < p.op.Call {
+			m.fail(fmt.Sprintf("generation %d was overtaken by generation %d", generation, earlier.generation), earlier.op, p.op)
+		}
+	}
+	m.offers = append(m.offers, offer{generation, p.op})
 }
 
 func (m *mergeChecker) ended(generation int64, p payloadRead) {

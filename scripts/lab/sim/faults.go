@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/config"
 	"phonond/cluster/placement"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
@@ -42,6 +41,9 @@ func (r *run) some(rng *rand.Rand, max int) []string {
 
 // target returns a random node, usually a leader, because leaders do most of the work.
 func (r *run) target(rng *rand.Rand) string {
+	if node := r.triggered.Swap(nil); node != nil && rng.IntN(2) == 0 {
+		return *node
+	}
 	groups := r.groups()
 	if busiest := r.witness.Owners[generator.Tags[0]]; busiest != "" && rng.IntN(2) == 0 {
 		groups = []string{busiest}
@@ -497,44 +499,6 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 		}[rng.IntN(5)]
 		_, err := r.operator(r.anyNode(rng))("PHONON.REGION", change[0], change[1], "FORCE")
 		done = done || err == nil
-		r.nemesis.pause(between(rng, 0, 10*time.Second))
-	}
-	return done
-}
-
-// migrateKeys migrates the keys of some workloads to other groups a few times, and cancels some of the
-// migrations.
-func migrateKeys(r *run, rng *rand.Rand) bool {
-	regions := r.groups()[1:]
-	done := false
-	for range 1 + rng.IntN(4) {
-		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
-		changes := [][]string{
-			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where},
-			{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
-			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
-			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
-		}
-		if r.runs(commandsWorkload) {
-			tag := generator.Tags[rng.IntN(len(generator.Tags))]
-			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
-		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
-			changes = [][]string{
-				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
-				{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
-				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
-				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
-			}
-		}
-		if rng.IntN(4) == 0 {
-			r.operator(r.anyNode(rng))("PHONON.PLACE", "RATE", []string{"2kb", "16kb", "unlimited"}[rng.IntN(3)])
-		}
-		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
-		done = done || err == nil
-		if rng.IntN(3) == 0 { // the cancellation can arrive in time: even a small migration takes a few round trips
-			r.nemesis.pause(between(rng, 0, time.Second))
-			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
-		}
 		r.nemesis.pause(between(rng, 0, 10*time.Second))
 	}
 	return done

@@ -32,17 +32,27 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	}
 	defer done()
 	if !r.nemesis.await(func() bool {
-		return r.allReady() == nil && r.caughtUp() && r.operator(r.cluster.Names()[0]).NoMigration() == nil
+		return r.allReady() == nil && r.caughtUp() && (r.upgraded() || r.operator(r.cluster.Names()[0]).NoMigration() == nil)
 	}) {
 		return false
 	}
 	region := r.plan.regions[rng.IntN(len(r.plan.regions))].Name
 	in := r.inRegion(region)
 	out := r.others(in...)
+	before, complete := r.monitor.repairs.state(), r.monitor.now()
+	laggards := r.beforeLoss(rng, out)
 	r.monitor.regionLost(in)
 	back := r.loseRegion(region, in, rng)
 	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
-	lost, marked := r.recoverGroups(out[0], split.Partitioned)
+	r.release(laggards)
+	migrates := before.Migration != nil || r.monitor.repairs.state().LastMigration != before.LastMigration
+	lost, marked := r.recoverGroups(out[0], complete)
+	if migrates {
+		r.nemesis.note(recoveredInMigration)
+		if rng.IntN(4) == 0 {
+			_, _ = r.operator(out[0])("PHONON.PLACE", "CANCEL") // the migration may have finished
+		}
+	}
 	r.nemesis.pause(between(rng, 0, 20*time.Second))
 	r.checkFencing(out[0], in[0])
 	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
@@ -59,15 +69,40 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	}
 	returning.Wait()
 	recovered := r.monitor.regionRejoined()
-	r.until(func() (err error) {
-		split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), recovered)
-		return err
-	})
+	if !migrates { // otherwise any key may have been in a recovered group
+		r.until(func() (err error) {
+			split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), recovered)
+			return err
+		})
+	}
 	r.nemesis.await(r.redundant)
 	if lost != history.Never { // lost is Never if every group still had a quorum, so that none was recovered
 		r.recoveries = append(r.recoveries, split)
 	}
 	return true
+}
+
+// recoveredInMigration counts, among the faults, the losses of a region during a migration.
+const recoveredInMigration = "recover-in-migration"
+
+// maxSurvivorLag is how long a survivor may be down before the loss of a region. A migration waits longer for a
+// replica outside its target's region.
+const maxSurvivorLag = 4 * time.Second
+
+// beforeLoss leads up to the loss of a region. It may crash a survivor, which the caller must release, and often stops
+// at a step of a migration.
+func (r *run) beforeLoss(rng *rand.Rand, survivors []string) (laggards []string) {
+	if rng.IntN(3) == 0 {
+		laggards = []string{pick(rng, survivors)}
+		r.hold(laggards)
+		r.endAll(laggards, r.crash)
+	}
+	if r.upgraded() && rng.IntN(3) > 0 {
+		r.migrateUntilStep(rng, maxSurvivorLag)
+	} else if laggards != nil {
+		r.nemesis.pause(between(rng, 0, maxSurvivorLag))
+	}
+	return laggards
 }
 
 // checkFencing checks that a recovered group issues higher fencing tokens than the partitioned region that
@@ -199,7 +234,7 @@ func (r *run) loseRegion(region string, in []string, rng *rand.Rand) (back func(
 
 // recoverGroups force-recovers every group without a quorum, the system group first, until all groups accept
 // writes. It returns the earliest time from which the nodes say that writes may be lost, and a function that
-// waits until a node has the recovered state and returns that time.
+// waits until a node has the recovered state and returns that time. Until cut, the survivors received all entries.
 func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
 	writes, _ := markers(r.monitor.now())

@@ -35,6 +35,7 @@ type restoreScenario struct {
 	damaged string // the keys and values after the damage, or "" if unknown
 	token   int64  // the highest fencing token issued so far
 	held    int64  // the token of a lock acquired after the backup, or 0 if uncertain
+	record  restoredRecord
 }
 
 // restoreKeys runs a restoreScenario, one at a time. Once the keys are damaged, the operator retries until the
@@ -55,9 +56,11 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	}
 	r.nemesis.pause(between(rng, 0, 20*time.Second))
 	m.damage()
+	m.storeRecord()
 	if m.restore() {
 		m.checkEveryNode()
 		m.check()
+		m.checkRecord()
 	}
 	return true
 }
@@ -76,6 +79,7 @@ func (m *restoreScenario) fill() error {
 		return err
 	}
 	m.token = replies[0].Elems[0].Int
+	m.openRecord()
 	m.saved, err = m.content()
 	return err
 }

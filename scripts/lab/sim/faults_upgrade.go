@@ -18,8 +18,11 @@ type upgrade struct {
 	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0, 0.2.1 and 0.3.0.
-var heldLevels = []int{system.FeatureMembers, system.FeatureChunks, system.FeatureMerge}
+// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 to 0.4.0.
+var heldLevels = []int{system.FeatureMembers, system.FeatureChunks, system.FeatureMerge, system.FeatureJobs}
+
+// upgraded reports whether the cluster has this release's feature level.
+func (r *run) upgraded() bool { return !r.upgrade.held.Load() || r.upgrade.done.Load() }
 
 // holdUpgrade pins the cluster at its old feature level, unless the upgrade has already finished.
 func (r *run) holdUpgrade() {
@@ -38,7 +41,7 @@ func (r *run) finishUpgrade() {
 	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
-	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1"); err == nil && !v.IsError() {
+	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1"); err == nil && !v.IsError() && r.plan.heldLevel < system.FeatureJobs {
 		r.monitor.violation("REF.MERGE with MAXAGE was accepted during a held upgrade: %+v", v)
 	}
 	err := r.retry(rng, func() error {

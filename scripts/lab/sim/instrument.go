@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/config"
 	"phonond/cluster/group"
 	"phonond/cluster/group/scripts"
 	"phonond/cluster/groupapi"
@@ -24,15 +23,15 @@ func (r *run) instrument(c *group.Config) {
 	t := tracer{run: r, group: c.Name, replica: c.Replica}
 	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
 	c.Machine.PackedElements = r.plan.packedElements // the witness keeps the default, so it checks each form against the other
-	c.Machine.OnPanic = func(command string, p any) { r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p) }
+	c.Machine.ReceiptTTL, c.Machine.MinBackoff = r.plan.receiptTTL.Milliseconds(), r.plan.minBackoff.Milliseconds()
+	c.Machine.OnPanic = func(command string, p any) {
+		if !r.has("upgrade-hold") || p != fsm.ReleasedPanic {
+			r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p)
+		}
+	}
 	if r.runs(commandsWorkload) && c.Name != placement.System {
-		t.witness = r.witness.Replica(c, func() time.Duration {
-			defer replay.Enter(replay.Enter(0)) // a stall would count as silence
-			if r.plan.reads == config.ReadsLease || r.monitor.isSoleVoter(t.group, t.replica) {
-				return 0
-			}
-			return r.cluster.Net.Silence(placement.ReplicaNode(t.replica))
-		})
+		t.witness = r.witness.Replica(c, func(agrees func(voter string) bool) bool { return r.monitor.mayBeQuorum(t.group, t.replica, agrees) })
+		c.Peers = t.witness.Observe(c.Peers)
 	}
 	c.Tracer, c.Scripts.Engine = t, slowScripts{c.Scripts.Engine, r.plan.scriptTime}
 }
@@ -70,6 +69,9 @@ func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, t
 		}
 		if t.witness != nil {
 			t.witness.Applied(before, e, m, leads)
+		}
+		if leads {
+			t.run.monitor.triggers.applied(e, placement.ReplicaNode(t.replica))
 		}
 	}
 }

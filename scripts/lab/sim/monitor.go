@@ -32,6 +32,7 @@ type monitor struct {
 	reconfigured tasks.Broadcast        // signalled by each new configuration entry
 	latestConfig atomic.Pointer[raft.Configuration]
 	repairs      repairMonitor
+	triggers     triggers
 
 	mu          sync.Mutex
 	ahead       time.Duration // how far a group's wall time may be ahead of the true time
@@ -45,16 +46,23 @@ type groupState struct {
 	logs      map[position]uint64             // a hash of each entry that was ever stored
 	previous  map[position]uint64             // the term of the entry before each
 	configs   map[position]raft.Configuration // the last committed configuration, and all later ones
-	applied   uint64                          // the highest index that any replica has applied
-	committed map[uint64]position             // the committed entries up to applied, by index
-	ahead     *time.Duration                  // how far the group's wall time was ahead when last seen, or nil
-	since     map[uint64]uint64               // by index, a term in which the entry was known to be committed
+	replaced  []replacedConfig
+	applied   uint64              // the highest index that any replica has applied
+	committed map[uint64]position // the committed entries up to applied, by index
+	ahead     *time.Duration      // how far the group's wall time was ahead when last seen, or nil
+	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
 	// The remaining fields are keyed by replica name.
 	stored      map[string]map[uint64]position // the entries on each replica's disk, by index
 	votes       map[string]ballot              // each replica's last vote
 	terms       map[string]uint64
 	lost        map[string]bool   // the replica's disk was replaced
 	snapshotted map[string]uint64 // the last index covered by each replica's snapshot
+}
+
+// replacedConfig is a configuration that a later one has replaced.
+type replacedConfig struct {
+	raft.Configuration
+	at time.Duration
 }
 
 // position identifies a log entry. Entries with the same index and term must be equal (Raft's Log Matching
@@ -192,12 +200,23 @@ func (w *monitor) hasQuorums(without, abandoned []string) bool {
 	return true
 }
 
-// isSoleVoter reports whether a replica may be a quorum on its own.
-func (w *monitor) isSoleVoter(group, replica string) bool {
+// maxRound is the longest time from the start of a ReadIndex round to the reads that it confirms, apart from pauses.
+const maxRound = 5 * time.Second
+
+// mayBeQuorum reports whether the voters that agree are a quorum in a configuration that a leader may just have used.
+func (w *monitor) mayBeQuorum(group, leader string, agrees func(voter string) bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	configs := slices.Collect(maps.Values(w.group(group, replica).configs)) // a recovered group has none at first
-	return configs == nil || slices.ContainsFunc(configs, func(c raft.Configuration) bool { return isQuorum(c, func(id string) bool { return id == replica }) })
+	g := w.group(group, leader)
+	configs := slices.Collect(maps.Values(g.configs))
+	for _, old := range g.replaced {
+		if old.at+maxRound > w.now() {
+			configs = append(configs, old.Configuration)
+		}
+	}
+	// A recovered group starts from a snapshot, with one voter.
+	alone := len(g.replaced) == 0 && w.generations.current[group] > 0
+	return alone || slices.ContainsFunc(configs, func(c raft.Configuration) bool { return isQuorum(c, agrees) })
 }
 
 // isQuorum reports whether ok holds for a majority of the voters of c.
@@ -266,11 +285,17 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 			g.configs[at] = next
 			d.latestConfig.Store(new(g.configs[at]))
 			d.reconfigured.Signal()
+			d.triggers.fire(configurationStored, d.node)
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
 		holds := func(id string) bool { return g.stored[id][at.index] == at && g.terms[id] <= at.term }
 		if isQuorum(g.configs[at], holds) { // the configuration is committed
-			maps.DeleteFunc(g.configs, func(old position, _ raft.Configuration) bool { return old.index < at.index })
+			for old, config := range g.configs {
+				if old.index < at.index {
+					g.replaced = append(g.replaced, replacedConfig{config, d.now()})
+					delete(g.configs, old)
+				}
+			}
 		}
 	}
 }
@@ -322,6 +347,9 @@ func (d diskMonitor) SnapshotStored(name string, index, term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
+	if index > g.snapshotted[replica] && g.stored[replica][index].term != term { // it comes from the leader
+		d.triggers.fire(snapshotInstalled, d.node)
+	}
 	g.snapshotted[replica] = max(g.snapshotted[replica], index)
 	if was, ok := g.committed[index]; ok && was.term != term {
 		d.violation("group %s: replica %s stored a snapshot at index %d, term %d, but the committed entry has term %d", name, replica, index, term, was.term)

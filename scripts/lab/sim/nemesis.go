@@ -74,7 +74,8 @@ func (s *nemesis) start(episode context.Context, number int, f fault, rng *rand.
 	}
 	s.all.Go(func() {
 		defer func() { <-s.slots }()
-		if s.r.burst(rng); !s.active() || !s.r.includes("f", number) {
+		s.r.burst(rng)
+		if s.awaitTrigger(rng); !s.active() || !s.r.includes("f", number) {
 			return
 		}
 		if s.r.event("fault", f.name); f.inject(s.r, rng) {

@@ -53,6 +53,8 @@ type plan struct {
 	expiries               int           // see [fsm.Config]
 	readReplyBytes         int64
 	packedElements         int
+	proposerIdle           time.Duration // these three are 0 for the default, which outlasts a run
+	receiptTTL, minBackoff time.Duration
 
 	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
 	yieldOdds, stallOdds uint64        // see [replay.Seed]
@@ -114,6 +116,10 @@ func makePlan(o Options) (plan, error) {
 	}
 	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
+	times := suite.Rand(o.Seed, "time constants")
+	p.proposerIdle = perhaps(times, 10*time.Second, time.Minute)
+	p.receiptTTL = perhaps(times, 2*time.Second, time.Minute)
+	p.minBackoff = perhaps(times, 20*time.Millisecond, time.Second)
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
 	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == "dead-node" }) {

@@ -96,7 +96,9 @@ type run struct {
 	witness *witness.Witness
 	keep    []string        // see [Options]
 	bursts  tasks.Broadcast // wakes the clients when a burst starts
-	quiet   atomic.Bool     // true between episodes, while operators finish their procedures
+	// triggered is the node whose event has started a fault, until that fault has chosen its target.
+	triggered atomic.Pointer[string]
+	quiet     atomic.Bool // true between episodes, while operators finish their procedures
 
 	mu       sync.Mutex
 	history  strings.Builder
@@ -120,6 +122,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r.monitor.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
 	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.leaderReturnDelay
+	r.cluster.ProposerIdle = p.proposerIdle
 	r.cluster.Configure = func(c *config.Config) {
 		c.DefaultPlacement, c.Reads, c.RepairAfter = p.keys, p.reads, p.repairAfter
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
@@ -203,6 +206,7 @@ func (r *run) simulate() {
 	}
 	r.stopClients()
 	clients.Wait()
+	r.finishMigration()
 	if !r.runs(commandsWorkload) {
 		time.Sleep(requeueWithin)
 		if err := r.suite.FinalReads(1); err != nil {
@@ -220,6 +224,18 @@ func (r *run) simulate() {
 	watching.Wait()
 	r.duration = r.monitor.now()
 	r.end()
+}
+
+// finishMigration checks that no fault has stalled a migration for good.
+func (r *run) finishMigration() {
+	operator := r.operator(r.cluster.Names()[0])
+	for end := time.Now().Add(recoveredWithin); operator.NoMigration() != nil; time.Sleep(time.Second) {
+		_, _ = operator("PHONON.PLACE", "RATE", "unlimited") // if that fails, the next round repeats it
+		if time.Now().After(end) {
+			status, _ := operator("PHONON.STATUS")
+			r.monitor.violation("the migration does not get on: %v", status.Field("warnings"))
+		}
+	}
 }
 
 // resetNetwork sets the baseline latencies and noise of the network.

@@ -16,7 +16,7 @@ import (
 )
 
 // All lists the defects.
-var All = slices.Concat(typical, released, blind)
+var All = slices.Concat(typical, released, procedures, blind)
 
 // Defect is a mutation of the source code, applied through a build overlay.
 type Defect struct {
@@ -38,6 +38,9 @@ type Defect struct {
 	Sign string
 	// Chaos holds the flags of the chaos test, for defects that it must find in real processes.
 	Chaos []string
+	// Test holds a package's directory and flags of "go test", for defects that the exhaustive search or the comparison of
+	// releases must find.
+	Test []string
 }
 
 // Edit replaces text that occurs exactly once in the file.

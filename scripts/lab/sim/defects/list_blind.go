@@ -53,4 +53,19 @@ var blind = []Defect{
 		File:  "fsm/coord_lock.go",
 		Edits: []Edit{{"x.Last+min(l.delay, math.MaxInt64-x.Last)", "x.First+min(l.delay, math.MaxInt64-x.First)"}},
 	},
+	{
+		Name: "read-index-short", What: "a ReadIndex round in a group of five voters needs one too few",
+		File: "cluster/group/reads/readindex.go", Sign: `stale read: `,
+		Edits: []Edit{{"(len(rd.voters)+1)/2, len(rd.voters)", "min(1, len(rd.voters)), len(rd.voters)"}},
+	},
+	{
+		Name: "lease-from-response", What: "a leader measures a lease grant from the response, so the lease outlasts the grant",
+		File: "cluster/group/reads/lease.go", Sign: `stale read: `,
+		Edits: []Edit{{"max(asked+p.LeaseGrant-", "max(l.Uptime()+p.LeaseGrant-"}},
+	},
+	{
+		Name: "dead-letter-overtakes", What: "a retried dead letter gets a later generation than the open one, which is stored after it",
+		File: "fsm/coord_ref_job.go", Sign: `was overtaken by`, Workload: "merges",
+		Edits: []Edit{{"\tt.renumber(r)\n", ""}},
+	},
 }

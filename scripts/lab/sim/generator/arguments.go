@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/fsm"
 	"phonond/redisproto/command"
 )
 
@@ -100,6 +101,9 @@ func (c *Client) argument(spec *command.Spec, word string) string {
 		}
 		return strconv.Itoa(c.serial)
 	}
+	if word == "field" && strings.HasPrefix(c.lastKey, "phonon_") && c.rng.IntN(4) > 0 {
+		return c.resourceField()
+	}
 	for _, name := range []string{spec.Name + "/" + word, spec.Group + "/" + word, word} {
 		if list := choices[name]; list != nil {
 			return strings.Trim(pick(c.rng, list), `"`)
@@ -108,8 +112,8 @@ func (c *Client) argument(spec *command.Spec, word string) string {
 	switch soon := time.Now().Add(time.Duration(c.rng.Int64N(int64(time.Millisecond) << c.rng.IntN(13)))); {
 	case isKey.MatchString(word):
 		return c.key(spec)
-	case word == "owner", word == "process": // the names change, because a process can merge only once
-		return fmt.Sprint("o", time.Now().Unix()/4%100+c.rng.Int64N(c.owners))
+	case word == "owner", word == "process":
+		return c.owner()
 	case word == "unix-time-seconds":
 		return fmt.Sprint(soon.Unix() + 1)
 	case word == "unix-time-milliseconds":
@@ -141,7 +145,28 @@ func (c *Client) key(spec *command.Spec) string {
 		tag = pick(c.rng, Tags)
 	}
 	c.lastKey = fmt.Sprintf("{%s}%s%d", tag, kind, c.rng.IntN(c.keys))
+	if spec.Group != "reference" && spec.Group != "hyperloglog" && c.sometimes("keys of resources", 0.3) {
+		c.lastKey = fmt.Sprintf(pick(c.rng, resourceKeys), fmt.Sprintf("{%s}ref%d", tag, c.rng.IntN(c.keys)))
+	}
 	return c.lastKey
+}
+
+// resourceKeys are the keys in which the REF commands keep a resource. Ordinary commands can write them too.
+var resourceKeys = []string{"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist", "phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock"}
+
+// resourceField returns a field that has a meaning in the hashes among [resourceKeys].
+func (c *Client) resourceField() string {
+	name, _ := fsm.ResourceOf(c.lastKey)
+	generation := c.recall(name)
+	return pick(c.rng, []string{
+		"queue", "dead", "type", "deferred", "(max-age)", c.owner(),
+		generation + ".times_modified", generation + ".payload", generation + ".job", generation + ".dead",
+	})
+}
+
+// owner returns the name of a lock's owner or a process. The names change, because a process can merge only once.
+func (c *Client) owner() string {
+	return fmt.Sprint("o", time.Now().Unix()/4%100+c.rng.Int64N(c.owners))
 }
 
 // kindOf returns the type of key that a command is for. Commands for any type, or for none, go with the strings.

@@ -63,7 +63,8 @@ func shaOf(text string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(text))
 
 // nodeCommands are those that a node puts together from internal commands. The witness sees only what they log.
 var nodeCommands = []string{
-	"session.open milliseconds [NAME text] [META text] [CONN [GRACE milliseconds]]", "session.keepalive id", "session.open milliseconds", "session.keepalive id [CONN]",
+	"session.open milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]", "session.keepalive id", "session.open milliseconds [ID text]",
+	"session.keepalive id [CONN]",
 	"session.close id", "session.info id", "session.list [COUNT count] [HOLDER name]", "lock.stats", "lock.deadlocks",
 	"lock.top [COUNT count] [BY (HELD|WAITED|WANTED) [CLIENT text|HOLDER owner] [KEY key] [CLIENTS count]]", "events key|pattern FROM cursor [COUNT count] [BLOCK ms]",
 	"function (STATS|KILL)", "phonon.place LIST", "info KEYSPACE", "cluster SHARDS",
@@ -201,21 +202,22 @@ func (c *Client) Step(conn *witness.Client, hangUp func()) (err error) {
 		defer time.AfterFunc(time.Microsecond<<c.rng.IntN(21), hangUp).Stop()
 	}
 	var replies []resp.Value
-	switch commands, watched, exec := c.draw(); {
+	switch commands, watched, exec := c.Draw(); {
 	case fsm.Call(commands[0]...)[0].Spec == nil:
 		replies, err = conn.Pipe(commands)
-		c.learn(commands, replies)
+		c.Learn(commands, replies)
 	case exec:
 		replies, err = conn.Transaction(watched, func() { time.Sleep(time.Duration(len(watched)) * time.Microsecond << c.rng.IntN(19)) }, commands)
-		c.learn(commands, replies)
+		c.Learn(commands, replies)
 	default:
 		commands, replies, err = conn.Pipeline(commands)
-		c.learn(commands, replies)
+		c.Learn(commands, replies)
 	}
 	return err
 }
 
-func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
+// Draw returns the commands of one step: a pipeline, or if exec is set, a transaction.
+func (c *Client) Draw() (commands [][]string, watched []string, exec bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tag = Tags[0]; c.sometimes("second tag", 0.6) {
@@ -245,8 +247,8 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	return commands, watched, exec
 }
 
-// learn remembers the values in replies that later commands can use.
-func (g *Generator) learn(commands [][]string, replies []resp.Value) {
+// Learn remembers the values in replies that later commands can use.
+func (g *Generator) Learn(commands [][]string, replies []resp.Value) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, reply := range replies {

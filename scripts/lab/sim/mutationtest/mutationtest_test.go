@@ -26,6 +26,7 @@ var (
 	// seed and round match the seed or round in which the defect was detected. Both count from 1.
 	seed  = regexp.MustCompile(`(?m)^seed (\d+)`)
 	round = regexp.MustCompile(`VIOLATION: round (\d+)`)
+	step  = regexp.MustCompile(`VIOLATION in (\w+ \d+)`)
 	// found matches the text of the violation.
 	found = regexp.MustCompile(`(?m)VIOLATION:? (.*)$`)
 )
@@ -74,7 +75,10 @@ func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 	if d.Chaos != nil {
 		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
-	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=300", "-in-turn", "-shrink=0",
+	if d.Test != nil {
+		return exec.Command("go", slices.Concat([]string{"test", "-count=1", "-vet=off", proctest.Package(d.Test[0])}, d.Test[1:])...), step
+	}
+	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", "-seeds=500", "-in-turn", "-shrink=0",
 		"-sign="+d.Sign, "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -49,6 +50,8 @@ func (w *Witness) executed(o *op, x execution) {
 	earlier := o.applied()
 	switch o.executions = append(o.executions, x); {
 	case len(o.applied()) == len(earlier), w.Migrates && strings.HasPrefix(o.calls[0].Spec.Name, "flush"): // a migration repeats a flush
+	case len(earlier) > 0 && earlier[0].shadow == x.shadow && !x.descendsFrom(earlier[0].state):
+		// A recovery applies the survivor's uncommitted entries, which the lost replicas may have replaced and repeated.
 	case len(earlier) > 0:
 		w.Report("applied twice: %v is in %v and in %v", o, earlier[0].state, x.state)
 	case o.reply.Kind != resp.None:
@@ -61,6 +64,10 @@ func (w *Witness) executed(o *op, x execution) {
 // check checks the reply of an operation, and returns how it did.
 func (w *Witness) check(o *op) (how string) {
 	spec, aborted := o.calls[0].Spec, o.exec && isNil(o.reply)
+	allGroups := !o.exec && spec.Scatter == command.AllGroups
+	if o.staleTimeout != "" && isNil(o.reply) && len(o.executions) == 0 {
+		w.Report("%s: %v", o.staleTimeout, o)
+	}
 	switch {
 	case rejected(o.reply) || aborted || w.lacksSession(o):
 		for _, p := range append(o.parts, o) {
@@ -71,10 +78,19 @@ func (w *Witness) check(o *op) (how string) {
 		if aborted && !w.mayAbort(o) {
 			w.Report("aborted without a conflict: %v", o)
 		}
+		if !w.mayRefuse(o) {
+			w.Report("refused without a cause: %v got %s", o, show(o.reply))
+		}
 		return "rejected"
-	case spec.Scripting == command.KillScripts, !o.exec && spec.Scatter == command.AllGroups && (w.Migrates || spec.Join != command.Total):
+	case spec.Scripting == command.KillScripts, allGroups && spec.Join != command.Total:
 		return "unchecked" // no single state determines the reply
-	case len(o.parts) > 0 && len(o.applied()) == 0 && w.joins(o, nil):
+	case allGroups && w.Migrates && w.everMigrated():
+		return w.checkAllGroups(o)
+	case allGroups:
+		owners := slices.Collect(maps.Values(w.Owners))
+		o.parts = slices.DeleteFunc(o.parts, func(p *op) bool { return !slices.Contains(owners, p.group) })
+	}
+	if len(o.parts) > 0 && len(o.applied()) == 0 && w.joins(o, nil) {
 		return "split"
 	}
 	var wanted []string
@@ -162,9 +178,7 @@ func (w *Witness) readable(o *op, from time.Duration) (states []*state) {
 			if s.until != 0 && s.until < from || replaced || cmp.Or(o.group, name) != name {
 				continue
 			}
-			if !slices.ContainsFunc(keys, func(key []byte) bool {
-				return !s.Serves(key) || s.Migration().Number == 0 && w.Owners[string(route.Tag(key))] != name
-			}) {
+			if !slices.ContainsFunc(keys, func(key []byte) bool { return !w.owns(s, string(route.Tag(key))) }) {
 				states = append(states, s)
 			}
 		}
@@ -245,7 +259,7 @@ func (o *op) watchBroken(x execution) bool {
 	return true
 }
 
-// mayAbort reports whether a watched key has changed, or was missing, so that other keys' deletions count too.
+// mayAbort reports whether a watched key has changed or migrated, or was missing, so that other keys' deletions count too.
 func (w *Witness) mayAbort(o *op) bool {
 	for _, key := range o.watched {
 		states := w.readable(&op{calls: fsm.Call("GET", key), lost: true}, o.watchSent)
@@ -255,7 +269,7 @@ func (w *Witness) mayAbort(o *op) bool {
 			}
 		}
 	}
-	return w.Migrates && len(o.watched) > 0
+	return slices.ContainsFunc(o.watched, func(key string) bool { return w.changedGroups(key, o.watchSent) })
 }
 
 // lacksSession reports whether o was refused because a session that it names has ended in its home group.
@@ -265,5 +279,33 @@ func (w *Witness) lacksSession(o *op) bool {
 		return id != "" && slices.ContainsFunc(w.readable(&op{group: fsm.SessionGroup(id), lost: o.lost}, o.sent), func(s *state) bool {
 			return s.Read(table.Call("session.show", id)).IsError()
 		})
+	})
+}
+
+// mayRefuse reports whether the run or the operation has a cause for the refusal that o has got.
+func (w *Witness) mayRefuse(o *op) bool {
+	switch prefix, _, _ := strings.Cut(o.reply.Str, " "); {
+	case prefix == "OOM":
+		return w.LacksMemory
+	case prefix == "MISCONF":
+		return w.LacksDisk
+	case prefix == "CROSSSLOT":
+		return o.maySpanGroups()
+	case strings.HasPrefix(o.reply.Str, "ERR this command can be used when"):
+		return w.HoldsUpgrade
+	}
+	return true
+}
+
+func (o *op) maySpanGroups() bool {
+	tags := map[string]bool{}
+	for _, key := range o.keys() {
+		tags[string(route.Tag(key))] = true
+	}
+	for _, key := range o.watched {
+		tags[string(route.Tag([]byte(key)))] = true
+	}
+	return len(tags) > 1 || slices.ContainsFunc(o.calls, func(c command.Call) bool {
+		return c.Spec.Scatter == command.AllGroups || c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
 	})
 }

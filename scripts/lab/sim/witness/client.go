@@ -45,6 +45,9 @@ type op struct {
 	routes     []string   // for each key, the group to which the node would have sent it then
 	reply      resp.Value // zero while the outcome is unknown
 	executions []execution
+	// staleTimeout says why the leader's last cancellation of a blocking call does not prove its timeout. The call may
+	// have ended for another reason, such as a disconnect.
+	staleTimeout string
 }
 
 func (o *op) String() string {
@@ -130,7 +133,7 @@ func (w *Witness) split(o *op) (parts []*op) {
 	}
 	switch c.Spec.Scatter {
 	case command.AllGroups:
-		for _, group := range w.Owners {
+		for group := range w.groups {
 			part(group, c.Args).group = group
 		}
 	case command.SplitKeys:

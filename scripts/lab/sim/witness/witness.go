@@ -3,7 +3,8 @@
 // A shadow state machine applies each committed entry, and keeps every state. Where a leader has logged something
 // other than the client's request, such as a script's effects, the original runs on a copy of the state, and both must
 // agree (reference.go). A client's reply must then be the logged one, or else the shadow's in some state between call
-// and return (client.go). waiters.go checks that blocked calls are served, and in order.
+// and return (client.go). waiters.go checks that blocked calls are served, and in order. quorum.go checks that leaders
+// confirm their reads, and migration.go what spans several groups.
 package witness
 
 import (
@@ -33,6 +34,8 @@ type Config struct {
 	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
 	Migrates  bool                             // keys may migrate, and their placement rules change
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
+	// Which faults the run has. Only they excuse the refusals that they cause.
+	HoldsUpgrade, LacksMemory, LacksDisk bool
 	// Route returns the group that owns a key according to a node, or "" if the node is down.
 	Route func(node string, key []byte) string
 }
@@ -49,6 +52,7 @@ type Witness struct {
 	attempts []*attempt
 	messages map[string]int // how often the shadow has published each message
 	counts   map[string]int
+	closed   map[handoff]*state // the source's state when it ceased to serve the keys
 }
 
 // shadow holds the states of a group. They form a tree, because a recovery can apply uncommitted entries.
@@ -99,6 +103,7 @@ func New(c Config) *Witness {
 	return &Witness{
 		Config: c, lua: lua.New(lua.Limits{Steps: c.Steps, Time: time.Hour}),
 		groups: map[string]*shadow{}, requests: map[requestID]*request{}, ops: map[string]*op{}, messages: map[string]int{}, counts: map[string]int{},
+		closed: map[handoff]*state{},
 	}
 }
 
@@ -113,26 +118,31 @@ type Replica struct {
 	latest  *state
 	chunks  bool // small requests are chunked
 	machine fsm.Config
-	silence func() time.Duration
+
+	isQuorum  func(agrees func(voter string) bool) bool
+	heard     map[string]confirmation // by voter
+	appliedAt time.Duration           // when the replica last applied an entry
 }
 
-// Replica returns the observer for a replica that is about to be opened. The function silence returns the time since
-// the replica last heard from a peer, or 0 if it may answer without asking one.
-func (w *Witness) Replica(c *group.Config, silence func() time.Duration) *Replica {
+// Replica returns the observer for a replica that is about to be opened. isQuorum reports whether the voters
+// that agree are a quorum of its group.
+func (w *Witness) Replica(c *group.Config, isQuorum func(agrees func(voter string) bool) bool) *Replica {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.groups[c.Name] == nil {
 		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}, keptAlive: map[string]time.Duration{}}
 	}
 	g, m := w.groups[c.Name], c.Machine
-	r := &Replica{w, g, c.Replica, nil, c.Limits.EntryBytes > 0, fsm.Config{
+	r := &Replica{Witness: w, shadow: g, name: c.Replica, chunks: c.Limits.EntryBytes > 0, isQuorum: isQuorum, heard: map[string]confirmation{}}
+	r.machine = fsm.Config{
 		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
+		ProposerIdle: m.ProposerIdle, ReceiptTTL: m.ReceiptTTL, MinBackoff: m.MinBackoff,
 		Executing: func(r *oplog.Request, i int, s fsm.Fork) {
 			if r.Kind == oplog.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == oplog.Exec || r.Kind == oplog.Effects) {
 				g.steps = append(g.steps, step{r, i, s.Copy()})
 			}
 		},
-	}, silence}
+	}
 	if len(g.states) == 0 {
 		r.add(&state{Machine: fsm.New(r.machine)})
 	}
@@ -195,20 +205,18 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 	return func(err error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if a.answered = r.Now(); q.Wait != nil && a.ops[0] != nil && !a.logged && a.ops[0].sent+timeoutOf(a.Calls[0]) <= a.answered {
-			from = max(from, a.ops[0].sent+timeoutOf(a.Calls[0]))
+		if a.answered = r.Now(); q.Wait != nil && a.ops[0] != nil && !a.logged && err == groupapi.ErrCancelled {
+			a.ops[0].staleTimeout = r.staleness(max(from, a.ops[0].sent+timeoutOf(a.Calls[0])))
 		}
 		for _, id := range sessions {
 			if err == nil {
 				r.shadow.keptAlive[id] = from
 			}
 		}
-		switch s := r.latest; {
-		case (err != nil || q.Encoded != nil || q.Wait != nil) && err != groupapi.ErrConflict && err != groupapi.ErrCancelled:
-		case s != nil && s.until != 0 && s.until < from:
-			r.Report("stale read: replica %s answered %s (%v) from %v, which was outdated at %v", r.name, showCalls(original.Calls), err, s, s.until)
-		case a.answered-r.silence() < from: // the replica would have answered alike if it had been deposed
-			r.Report("possibly stale read: replica %s answered %s (%v) without hearing from a peer since %v", r.name, showCalls(original.Calls), err, from)
+		if err == nil && q.Encoded == nil && q.Wait == nil || err == groupapi.ErrConflict || err == groupapi.ErrCancelled {
+			if why := r.staleness(from); why != "" {
+				r.Report("%s: %s (%v)", why, showCalls(q.Calls), err)
+			}
 		}
 	}
 }
@@ -218,6 +226,7 @@ func (r *Replica) Applied(before Digest, e *oplog.Entry, m fsm.Position, leads b
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	after := Digest{m.Epoch(), m.Digest()}
+	r.appliedAt = r.Now()
 	if parent := r.shadow.byDigest[before]; parent != nil && r.shadow.byDigest[after] == nil {
 		r.apply(parent, e, m)
 	}
@@ -241,6 +250,7 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 		return
 	}
 	r.add(s)
+	r.checkHandoffs(s, e)
 	// A script can have read from an earlier one that is rejected, or runs again for its size. All other versions are the log's.
 	if i := slices.IndexFunc(outcomes, func(out fsm.Outcome) bool { return out.Status != fsm.Applied }); i >= 0 && !r.chunks && outcomes[i].Status != fsm.Void {
 		for _, read := range e.Requests[i].Reads {
@@ -303,4 +313,11 @@ func (w *Witness) Received(node, message string, times int) {
 
 func (s *state) String() string {
 	return fmt.Sprintf("entry %d of group %s (term %d, applied at %v)", s.Index(), s.shadow.name, s.Term(), s.since)
+}
+
+func (s *state) descendsFrom(ancestor *state) bool {
+	for s != nil && s != ancestor {
+		s = s.parent
+	}
+	return s != nil
 }

@@ -1,0 +1,80 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/placement"
+	"phonond/fsm"
+	"phonond/scripts/lab/history/appendworkload"
+	"phonond/scripts/lab/sim/generator"
+)
+
+// migrateKeys migrates the keys of some workloads to other groups a few times, and cancels some of the
+// migrations.
+func migrateKeys(r *run, rng *rand.Rand) bool {
+	regions := r.groups()[1:]
+	done := false
+	for range 1 + rng.IntN(4) {
+		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
+		changes := [][]string{
+			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where},
+			{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
+			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
+			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
+		}
+		if r.runs(commandsWorkload) {
+			tag := generator.Tags[rng.IntN(len(generator.Tags))]
+			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
+		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
+			changes = [][]string{
+				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
+				{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
+				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
+				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
+			}
+		}
+		if rng.IntN(4) == 0 {
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "RATE", []string{"2kb", "16kb", "unlimited"}[rng.IntN(3)])
+		}
+		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
+		done = done || err == nil
+		if rng.IntN(3) == 0 { // the cancellation can arrive in time: even a small migration takes a few round trips
+			r.nemesis.pause(between(rng, 0, time.Second))
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
+		}
+		r.nemesis.pause(between(rng, 0, 10*time.Second))
+	}
+	return done
+}
+
+// workloadPrefixes holds the prefixes of the workloads' keys.
+var workloadPrefixes = map[string][]string{
+	commandsWorkload: generator.Tags, "values": {"h:"}, "queues": {"queue:"}, "locks": {"claims:"}, "merges": {"merges:"},
+	"streams": {"stream:"}, "caches": {"cached:"}, "order": {appendworkload.Prefix},
+}
+
+// migrateUntilStep starts to migrate the keys of a running workload, and returns at one of the migration's steps. In
+// some cases it cancels the migration first.
+func (r *run) migrateUntilStep(rng *rand.Rand, limit time.Duration) {
+	end, operator := time.Now().Add(limit), r.operator(r.anyNode(rng))
+	prefix := pick(rng, workloadPrefixes[pick(rng, r.plan.workloads)])
+	owner, _ := operator("PHONON.RESTORE", "REGIONS", prefix+"0")
+	to := pick(rng, r.groups()[1:])
+	for len(owner.Elems) == 1 && owner.Elems[0].Str == to {
+		to = pick(rng, r.groups()[1:])
+	}
+	_, _ = operator("PHONON.PLACE", "PREFIX", prefix, to) // a migration that is already running will do as well
+	await := func(steps ...string) {
+		step := pick(rng, steps)
+		r.nemesis.awaitEvent(time.Until(end), func(event string) bool { return event == step && rng.IntN(3) > 0 })
+	}
+	await("move.close", fsm.MoveLoad, fsm.MoveLoad, "move.open", "move.clear")
+	if rng.IntN(5) == 0 {
+		_, _ = operator("PHONON.PLACE", "CANCEL")
+		await(fsm.MoveHalt, "move.settle", fsm.MoveLoad)
+	}
+}
+
+func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
