@@ -8,14 +8,14 @@ type Ownership struct {
 	Plan   string         `json:"plan,omitempty"`   // the encoded [MigrationPlan]
 	Closed int            `json:"closed,omitempty"` // outgoing keys are no longer served in slots below this one
 	Opened map[string]int `json:"opened,omitempty"` // by source group: incoming keys are served in slots below this one
-	// Cleared is the slot below which outgoing keys are deleted. It advances without a change of ownership.
+	// Cleared is the slot below which outgoing keys may be deleted. It advances without a change of ownership.
 	Cleared int `json:"cleared,omitempty"`
 }
 
 func (b *backup) Ownership() Ownership {
 	o := Ownership{Group: b.m.cfg.Group, Opened: map[string]int{}}
 	if s := b.m.migration; s != nil {
-		o.Move, o.Plan, o.Closed, o.Cleared = s.number, s.text, s.closed, s.cleared
+		o.Move, o.Plan, o.Closed, o.Cleared = s.number, s.text, s.closed, max(s.cleared, s.released)
 		for _, source := range s.opened {
 			o.Opened[source.from] = source.slot
 		}

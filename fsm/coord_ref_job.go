@@ -51,7 +51,8 @@ func sparingJobs(step int, f writeFunc) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(command.LevelAttempts) {
 			for i := 2; i < len(args); i += step {
-				if isJobField(string(args[i])) {
+				// Deleting the queue is harmless, and repairs one that a client has written at an earlier level.
+				if name := string(args[i]); isJobField(name) && (name != queueField || !is(args[0], "HDEL")) {
 					return errtext.JobField
 				}
 			}

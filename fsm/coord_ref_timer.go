@@ -98,12 +98,13 @@ func (t *txn) limitAge(r resource, maxAge int64) {
 }
 
 // ensureTimer repeats [txn.limitAge] for a node list that had no room for the timer. If the merge has not made room by
-// releasing its reference, the generation ends at once.
+// releasing its reference, the generation ends at once, unless a timer could not end it either.
 func (t *txn) ensureTimer(r resource, maxAge int64) {
 	if t.timerOf(r) == nil {
 		t.limitAge(r, maxAge)
 	}
-	if t.timerOf(r) == nil {
+	waiting, _ := get[object.Hash](&t.view, r.completions())
+	if t.timerOf(r) == nil && maxAge < longestMaxAge && !t.lockedByPhonon(r) && !t.queueFull(waiting) {
 		t.endGeneration(r)
 	}
 }

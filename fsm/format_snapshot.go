@@ -337,6 +337,7 @@ func decodeMigration(d *codec.Decoder, m *machine) *migration {
 }
 
 func encodeAttempts(e *codec.Encoder, s *migration) {
+	e.Uvarint(uint64(s.released))
 	e.Uvarint(s.recovery)
 	e.Byte(byte(resp.Flag(s.unconfirmed).Int))
 	e.Uvarint(uint64(len(s.attempts)))
@@ -349,7 +350,7 @@ func encodeAttempts(e *codec.Encoder, s *migration) {
 }
 
 func decodeAttempts(d *codec.Decoder, s *migration) {
-	s.recovery, s.unconfirmed = d.Uvarint(), d.Byte() == 1
+	s.released, s.recovery, s.unconfirmed = int(d.Uvarint()), d.Uvarint(), d.Byte() == 1
 	for range d.Repeat {
 		s.attempts = append(s.attempts, admitted{d.Text(), d.Uvarint(), d.Uvarint(), int(d.Uvarint())})
 	}

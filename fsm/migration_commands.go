@@ -21,7 +21,7 @@ const MovePart = "move.part"
 // The migration commands are version-gated: the first release does not support them.
 var migrationCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
-	write(MoveAttempt, 4, 0, moveAttemptCmd, "attempt cleared closed", "Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
+	write(MoveAttempt, -4, 0, moveAttemptCmd, "attempt released closed [RECOVERED]", "Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
 		flags(command.Internal),
 	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot", "Lets a recovered source serve its outgoing keys from the given slot on.").flags(command.Internal),
 	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
@@ -39,7 +39,7 @@ var migrationCommands = group("server",
 	write("move.settle", -3, 0, moveSettleCmd, "number places [RECOVERED]", "Finishes a migration in a group that missed part of it. Keys owned by other groups must then be deleted.").flags(command.Internal),
 	write(MoveHalt, 3, 0, moveHaltCmd, "number places", "Halts the previous migration. Replies with each source group and the slot below which its keys are open here.").
 		flags(command.Internal),
-	read("move.state", 1, 0, moveStateCmd, "", "Returns the number of the latest migration, the slots below which outgoing keys are closed and deleted, and the last fencing token if the group was recovered meanwhile.").
+	read("move.state", 1, 0, moveStateCmd, "", "Returns the number of the latest migration, the slots below which outgoing keys are closed, deleted and released, and the last fencing token if the group was recovered meanwhile.").
 		flags(command.Internal),
 )
 
@@ -236,13 +236,18 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	}
 	t.quiet = true
 	t.expect(len(args) - 4)
+	released := s.released
 	for _, key := range args[4:] {
 		if !s.has(t.machine().cfg.Group, key) && t.findIn(db, key) != nil {
 			t.stage(db, key, true, record{})
+			if slot == 0 && len(s.attempts) > 0 {
+				_, _, keySlot := s.plan.Of(key)
+				released = max(released, min(keySlot+1, s.closed))
+			}
 		}
 	}
-	if slot > s.cleared {
-		s.cleared = slot
+	if slot > s.cleared || released > s.released {
+		s.cleared, s.released = max(s.cleared, slot), released
 		t.migration = &s
 	}
 	return resp.OK
@@ -251,8 +256,11 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 func moveStateCmd(v *view, _ [][]byte) resp.Value {
 	s := v.machine().Migration()
 	state := []resp.Value{resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared)}
-	if v.machine().migration.recovered() {
-		state = append(state, resp.Int64(int64(v.machine().LastToken())))
+	switch m := v.machine(); { // older releases expect three fields
+	case m.migration.recovered():
+		state = append(state, resp.Int(m.migration.released), resp.Int64(int64(m.LastToken())))
+	case m.migration != nil && m.migration.released > 0:
+		state = append(state, resp.Int(m.migration.released))
 	}
 	return resp.List(state...)
 }

@@ -111,12 +111,13 @@ const (
 	MoveConfirm = "move.confirm"
 )
 
+// moveAttemptCmd admits an attempt. RECOVERED says that the source was recovered during this migration.
 func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	m := t.machine()
 	a, named := parseAttempt(args[1])
-	cleared, validCleared := parseSlot(args[2])
+	released, validReleased := parseSlot(args[2])
 	closed, validClosed := parseSlot(args[3])
-	if !named || a.From == "" || !validCleared || !validClosed || m.migration == nil {
+	if !named || a.From == "" || !validReleased || !validClosed || m.migration == nil {
 		return errtext.Migration
 	}
 	s, earlier := *m.migration, m.migration.attemptOf(a.From)
@@ -133,9 +134,8 @@ func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 		slices.SortFunc(s.attempts, func(a, b admitted) int { return strings.Compare(a.from, b.from) })
 		t.migration = &s
 	}
-	// A source clears only slots that are open, but a recovery of this group may have lost that step.
-	t.openSlots(&s, a.From, cleared)
-	if earlier.from != "" && earlier.source < a.Source {
+	t.openSlots(&s, a.From, released) // a recovery of this group may have lost that step
+	if sourceRecovered := len(args) > 4; sourceRecovered && earlier.source < a.Source {
 		t.dropKeys(s.incoming(m.cfg.Group, a.From, s.openedFrom(a.From), AllSlots))
 	}
 	return resp.Int(s.openedFrom(a.From))

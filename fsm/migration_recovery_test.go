@@ -50,13 +50,24 @@ func TestTargetDropsReceiptsOfARecoveredSource(t *testing.T) {
 		wantReply(t, to.do(MoveReceipts, fromEU(0, 0), chunk), resp.OK)
 	}
 	for source, want := range []int{1, 0} {
-		if to.do(MoveAttempt, fromEU(uint64(source), 0), "0", "0"); to.m.receipts.len() != want {
+		if to.do(MoveAttempt, fromEU(uint64(source), 0), "0", "0", "RECOVERED"); to.m.receipts.len() != want {
 			t.Errorf("%d receipts after an attempt of generation %d, want %d", to.m.receipts.len(), source, want)
 		}
 	}
 	for _, late := range []string{fromEU(0, 0), "1"} {
 		wantReply(t, to.do("MOVE.OPEN", late, "eu", "10"), errtext.Migration)
 	}
+}
+
+func TestTargetDropsKeysThatWereLoadedBeforeAttemptsHadNames(t *testing.T) {
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from.do("SET", "mine", "old")
+	for block := range from.m.Backup().MigrationBlocks(1000, []KeyName{{0, "mine"}}) {
+		wantReply(t, to.do(MoveLoad, "1", string(block)), resp.Int(1))
+	}
+	to.do(MoveAttempt, fromEU(5, 0), "0", "0", "RECOVERED")
+	wantReply(t, to.do("MOVE.OPEN", fromEU(5, 0), "eu", "10"), resp.OK)
+	wantReply(t, to.do("EXISTS", "mine"), resp.Int(0))
 }
 
 // Only the keys that the source had closed can have been served by the target's lost replicas.
@@ -97,7 +108,7 @@ func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 		wantReply(t, r.do(strings.Fields(strings.Replace(line, "?", "phonon_doc.completions", 1))...), errtext.JobField)
 		r.must(strings.Replace(line, "?", "jobs", 1))
 	}
-	r.must("HSET phonon_doc.completions note queue", "DEL phonon_doc.completions")
+	r.must("HSET phonon_doc.completions note queue", "HDEL phonon_doc.completions queue", "DEL phonon_doc.completions")
 }
 
 func TestMaxAgeHoldsForAFullNodeList(t *testing.T) {

@@ -213,7 +213,7 @@ func (w *world) fingerprint() uint64 {
 			fmt.Fprint(h, *m.migration)
 		}
 		fmt.Fprint(h, m.LastToken(), m.receipts.len(), m.Version(0, searchedRef.nodelist()))
-		for block := range (&backup{m}).MigrationBlocks(BackupBlock, keysOf(m, AllSlots, 0)) {
+		for block := range (&backup{m}).MigrationBlocks(BackupBlock, keysOf(m, 0, AllSlots)) {
 			h.Write(block)
 		}
 	}
@@ -221,7 +221,7 @@ func (w *world) fingerprint() uint64 {
 }
 
 // keysOf returns the keys of a machine in the slots [from, end).
-func keysOf(m *machine, end, from int) (keys []KeyName) {
+func keysOf(m *machine, from, end int) (keys []KeyName) {
 	for key := range m.ks[0].keys.Each {
 		if _, _, slot := searchPlan("move").Of([]byte(key)); from <= slot && slot < end {
 			keys = append(keys, KeyName{0, key})
@@ -406,6 +406,7 @@ const (
 	closing
 	loading
 	opening
+	clearingSome
 	clearing
 )
 
@@ -438,6 +439,9 @@ func (w *world) stepLeader() {
 		*l = sourceLeader{}
 		return
 	}
+	clear := func(slot string, keys []KeyName) message {
+		return message{source, withKeys([]string{"move.clear", l.names[source], slot, "0"}, keys)}
+	}
 	switch end := strconv.Itoa(chunkEnds[l.chunk]); l.step {
 	case attempting:
 		l.step, l.next = confirming, message{source, []string{MoveConfirm, l.names[source], fmt.Sprint(reply.Int)}}
@@ -450,14 +454,23 @@ func (w *world) stepLeader() {
 		w.nextLoad(reply)
 	case opening:
 		w.released[l.chunk] = true
-		l.step, l.next = clearing, message{source, []string{"move.clear", l.names[source], end, "0"}}
-		for _, k := range l.keys {
-			l.next.args = append(l.next.args, k.Key)
+		l.step, l.next = clearingSome, clear("0", l.keys[:len(l.keys)/2])
+		if len(l.keys) < 2 {
+			l.step, l.next = clearing, clear(end, l.keys)
 		}
+	case clearingSome:
+		l.step, l.next = clearing, clear(end, l.keys[len(l.keys)/2:])
 	case clearing:
 		l.chunk++
 		w.beginChunk()
 	}
+}
+
+func withKeys(args []string, keys []KeyName) []string {
+	for _, k := range keys {
+		args = append(args, k.Key)
+	}
+	return args
 }
 
 // deliver executes a command of a source's leader.
@@ -492,9 +505,12 @@ func (w *world) beginAttempt() {
 	w.must(source, "move.open", name(target, source), "us", all)
 	w.must(target, "move.clear", name(target, target), all, "0")
 
-	at := w.machines[source].Migration()
+	at := w.machines[source].migration
 	w.leader = sourceLeader{step: attempting, names: [2]string{name(source, source), name(source, target)}}
-	w.leader.next = message{target, []string{MoveAttempt, w.leader.names[target], strconv.Itoa(at.Cleared), strconv.Itoa(at.Closed)}}
+	w.leader.next = message{target, []string{MoveAttempt, w.leader.names[target], strconv.Itoa(max(at.cleared, at.released)), strconv.Itoa(at.closed)}}
+	if at.recovered() {
+		w.leader.next.args = append(w.leader.next.args, "RECOVERED")
+	}
 }
 
 func (w *world) beginChunk() {
@@ -512,7 +528,7 @@ func (w *world) beginChunk() {
 // prepareLoads sends the node list in parts, and the other keys together.
 func (w *world) prepareLoads(token int64) {
 	l, state := &w.leader, w.machines[source].Backup()
-	l.keys, l.loads, l.version = keysOf(w.machines[source], chunkEnds[l.chunk], chunkEnds[0]*l.chunk), nil, nil
+	l.keys, l.loads, l.version = keysOf(w.machines[source], chunkEnds[0]*l.chunk, chunkEnds[l.chunk]), nil, nil
 	w.must(target, RaiseTokens, fmt.Sprint(token))
 	nodelist := KeyName{0, string(searchedRef.nodelist())}
 	if slices.Contains(l.keys, nodelist) {
@@ -624,12 +640,12 @@ func (w *world) stepMetadata() {
 		w.releaseMoved()
 	case w.phase == halting:
 		for g := range searchGroups {
-			if state := w.read(g, "move.state").Elems; len(state) > 3 {
-				w.token = max(w.token, state[3].Int)
+			if state := w.read(g, "move.state").Elems; len(state) > 4 {
+				w.token = max(w.token, state[4].Int)
 			}
 		}
-		if w.machines[target].migration.recovered() {
-			w.moved = max(w.moved, w.machines[source].Migration().Cleared)
+		if at := w.machines[source].migration; w.machines[target].migration.recovered() {
+			w.moved = max(w.moved, at.cleared, at.released)
 		}
 		w.phase, w.number, w.step = settling, settling, 0
 	case w.step <= len(searchGroups):
@@ -658,11 +674,7 @@ func (w *world) settle(g int) {
 		settle = append(settle, "RECOVERED")
 	}
 	w.must(g, settle...)
-	clear := []string{"move.clear", number, strconv.Itoa(AllSlots), "0"}
-	for _, k := range w.machines[g].Backup().OrphanedKeys(100) {
-		clear = append(clear, k.Key)
-	}
-	w.must(g, clear...)
+	w.must(g, withKeys([]string{"move.clear", number, strconv.Itoa(AllSlots), "0"}, w.machines[g].Backup().OrphanedKeys(100))...)
 }
 
 func (w *world) resolveRecovered() {

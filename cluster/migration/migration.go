@@ -117,6 +117,9 @@ func (m *migration) migrateChunks() (failure error) {
 // mayContinue reports whether this node should work on a chunk. A pause does not stop one that is closed already.
 func (m *migration) mayContinue(closed bool) bool {
 	s := m.State.Load()
+	if m.generations == nil && s.Features >= system.FeatureAttempts { // the next attempt has a name
+		return false
+	}
 	return m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil && (closed || s.Settings[metadata.MigrationPaused] == "")
 }
 

@@ -53,15 +53,17 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 // groupState is a reply to move.state.
 type groupState struct {
 	fsm.MigrationState        // without the plan
+	released           int    // outgoing keys may be deleted in the slots below this one, which their targets have therefore opened
 	token              uint64 // the group's last fencing token if it was recovered during the migration, else 0
 }
 
 func parseState(reply resp.Value) (s groupState) {
-	var fields [4]int64
+	var fields [5]int64
 	for i := range min(len(reply.Elems), len(fields)) {
 		fields[i] = reply.Elems[i].Int
 	}
-	s.Number, s.Closed, s.Cleared, s.token = uint64(fields[0]), int(fields[1]), int(fields[2]), uint64(fields[3])
+	s.Number, s.Closed, s.Cleared = uint64(fields[0]), int(fields[1]), int(fields[2])
+	s.released, s.token = max(s.Cleared, int(fields[3])), uint64(fields[4])
 	return s
 }
 

@@ -80,13 +80,17 @@ func (m *migration) beginAttempt() error {
 	if at.Number != m.move {
 		return errStopped
 	}
+	options := []string{strconv.Itoa(at.released), strconv.Itoa(at.Closed)}
+	if at.token != 0 {
+		options = append(options, "RECOVERED")
+	}
 	type answer struct {
 		opened int64
 		err    error
 	}
 	opened := int64(0)
 	for _, a := range tasks.Map(m.others(), func(to string) answer {
-		reply, err := m.send(to, fsm.MoveAttempt, m.attempt(to), strconv.Itoa(at.Cleared), strconv.Itoa(at.Closed))
+		reply, err := m.send(to, append([]string{fsm.MoveAttempt, m.attempt(to)}, options...)...)
 		return answer{reply.Int, err}
 	}) {
 		opened, err = max(opened, a.opened), errors.Join(err, a.err)
@@ -98,7 +102,7 @@ func (m *migration) beginAttempt() error {
 }
 
 // accountForRecoveries corrects the outcome of a halt for groups that were recovered during the migration. Such a group
-// may have lost the step that opened some slots. If their source has cleared them, they count as moved nevertheless.
+// may have lost the step that opened some slots. If their source has deleted keys in them, they count as moved nevertheless.
 func (m *Migrator) accountForRecoveries(r *system.Rollback, groups []string) error {
 	states := map[string]groupState{}
 	for _, name := range groups {
@@ -111,8 +115,8 @@ func (m *Migrator) accountForRecoveries(r *system.Rollback, groups []string) err
 	recovered := slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return states[name].token == 0 })
 	for from, source := range states {
 		for _, to := range recovered {
-			if to != from && source.Cleared > r.Moved[from][to] {
-				setMoved(r, from, to, source.Cleared)
+			if to != from && source.released > r.Moved[from][to] {
+				setMoved(r, from, to, source.released)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package proposer
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -9,6 +10,8 @@ import (
 	"phonond/cluster/group/applied"
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/groupapi"
+	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // future is a [raft.ApplyFuture] that has completed.
@@ -35,6 +38,18 @@ func TestOutcomeIsUncertainUnlessEntryIsKnownToBeVoid(t *testing.T) {
 	} {
 		if got := outcome(tt.f); got != tt.want {
 			t.Errorf("%s: outcome = %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// A job must not be logged below its level, at which its fields have no meaning.
+func TestEntryRaisesTheLevelThatItsCallsNeed(t *testing.T) {
+	p := &Proposer{State: new(applied.State), FeatureLevel: func() int { return command.LevelMerge }}
+	for name, raises := range map[string]bool{"REF.DONE": false, "REF.RETRY": true} {
+		e := &proposed{calls: []*Proposal{{Calls: fsm.Call(name, "resource", "1")}}}
+		p.addLeaderCommands(e, 0)
+		if raised := bytes.Contains(e.calls[0].Request, []byte(fsm.SetLevel)); raised != raises {
+			t.Errorf("an entry with %s raises the level: %t", name, raised)
 		}
 	}
 }

@@ -15,7 +15,7 @@ var procedures = []Defect{
 	{
 		Name: "earlier-attempt-kept", What: "a target opens keys that the lost replicas of a recovered source have sent",
 		File: "fsm/migration_recovery.go", Sign: `the string is|stored twice`, Test: exhaustiveSearch,
-		Edits: []Edit{{"earlier.source < a.Source {", "earlier.source < a.Source && false {"}},
+		Edits: []Edit{{"&& earlier.source < a.Source {", "&& false {"}},
 	},
 	{
 		Name: "doubtful-keys-opened", What: "a recovered target opens generations and grants that its lost replicas have ended",
