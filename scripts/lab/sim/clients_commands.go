@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 
 	"phonond/redisproto/resp"
@@ -27,6 +28,19 @@ func (r *run) newWitness() *witness.Witness {
 			return ""
 		},
 	})
+}
+
+// sendChecked sends a command for database 1 to a node, and has the witness check its reply, if there is one.
+func (r *run) sendChecked(rng *rand.Rand, node string, command []string) {
+	conn, err := r.dial(node)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	c := &witness.Client{Witness: r.witness, Node: node, DB: 1, Rand: rng, Pipe: timedConn{conn, r, true}.Pipe}
+	if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err == nil && !replies[0].IsError() {
+		_, _, _ = c.Pipeline([][]string{command})
+	}
 }
 
 // startCommands starts the clients of the generated workload, and a subscriber to their scripts' messages.

@@ -470,14 +470,22 @@ func removeNode(dead bool) func(*run, *rand.Rand) bool {
 			r.nemesis.pause(d)
 		}
 		for { // retry even after the faults have ended: the run must end with all nodes
-			left, err := r.operator(r.anyNode(rng)).CancelLeave(name)
-			if err == nil {
-				r.rejoin(rng, name, left)
-				return true
+			operator := r.operator(r.anyNode(rng))
+			if r.changeMetadata(operator) == nil {
+				if left, err := operator.CancelLeave(name); err == nil {
+					r.rejoin(rng, name, left)
+					return true
+				}
 			}
 			time.Sleep(time.Second)
 		}
 	}
+}
+
+// changeMetadata makes a change without consequences. After it, an earlier one with an unknown outcome cannot take effect.
+func (r *run) changeMetadata(operator suite.Operator) error {
+	_, err := operator("CONFIG", "SET", "hash-max-listpack-entries", fmt.Sprint(r.monitor.now().Milliseconds()))
+	return err
 }
 
 // rejoin waits until a node has all its replicas. If wipe is set, it first restarts the node with an empty disk.

@@ -15,6 +15,10 @@ import (
 // migrations.
 func migrateKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
+	if len(regions) > 1 && rng.IntN(2) == 0 {
+		r.migrateWithoutNode(rng)
+		return true
+	}
 	done := false
 	for range 1 + rng.IntN(4) {
 		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
@@ -49,6 +53,29 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 	return done
 }
 
+// migrateWithoutNode partitions a node from the start of a migration until one of its steps. Meanwhile, the node has a
+// command for all keys to route.
+func (r *run) migrateWithoutNode(rng *rand.Rand) {
+	stale := r.anyNode(rng)
+	cut := links([]string{stale}, r.others(stale))
+	r.event("cut", cut)
+	for _, l := range cut {
+		r.cluster.Net.CutOneWay(l[0], l[1])
+	}
+	if r.runs(commandsWorkload) {
+		command := pick(rng, [][]string{{"FLUSHDB"}, {"SWAPDB", "1", "2"}, {"KEYS", "*"}})
+		clientRand := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		r.nemesis.all.Go(func() { r.sendChecked(clientRand, stale, command) })
+	}
+	r.migrateUntilStep(rng, pick(rng, r.others(stale)), 8*time.Second)
+	r.nemesis.pause(between(rng, 0, time.Second))
+	r.event("heal", cut)
+	for _, l := range shuffled(rng, cut) {
+		r.cluster.Net.HealOneWay(l[0], l[1])
+		r.nemesis.pause(between(rng, 0, 200*time.Millisecond))
+	}
+}
+
 // workloadPrefixes holds the prefixes of the workloads' keys.
 var workloadPrefixes = map[string][]string{
 	commandsWorkload: generator.Tags, "values": {"h:"}, "queues": {"queue:"}, "locks": {"claims:"}, "merges": {"merges:"},
@@ -57,8 +84,8 @@ var workloadPrefixes = map[string][]string{
 
 // migrateUntilStep starts to migrate the keys of a running workload, and returns at one of the migration's steps. In
 // some cases it cancels the migration first.
-func (r *run) migrateUntilStep(rng *rand.Rand, limit time.Duration) {
-	end, operator := time.Now().Add(limit), r.operator(r.anyNode(rng))
+func (r *run) migrateUntilStep(rng *rand.Rand, through string, limit time.Duration) {
+	end, operator := time.Now().Add(limit), r.operator(through)
 	prefix := pick(rng, workloadPrefixes[pick(rng, r.plan.workloads)])
 	owner, _ := operator("PHONON.RESTORE", "REGIONS", prefix+"0")
 	to := pick(rng, r.groups()[1:])

@@ -98,7 +98,7 @@ func (r *run) beforeLoss(rng *rand.Rand, survivors []string) (laggards []string)
 		r.endAll(laggards, r.crash)
 	}
 	if r.upgraded() && rng.IntN(3) > 0 {
-		r.migrateUntilStep(rng, maxSurvivorLag)
+		r.migrateUntilStep(rng, r.anyNode(rng), maxSurvivorLag)
 	} else if laggards != nil {
 		r.nemesis.pause(between(rng, 0, maxSurvivorLag))
 	}

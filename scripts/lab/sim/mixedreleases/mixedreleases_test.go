@@ -122,6 +122,9 @@ func (plan) Of(key []byte) (from, to string, slot int) {
 	if bytes.Contains(key, []byte("{mix:b}")) {
 		return "g", "other", len(key)
 	}
+	if bytes.HasSuffix(key, []byte("1")) {
+		return "other", "g", len(key)
+	}
 	return "g", "g", 0
 }
 
@@ -163,13 +166,23 @@ func pick[T any](rng *rand.Rand, list ...T) T { return list[rng.IntN(len(list))]
 // internalCommand returns a command that nodes send for sessions and migrations.
 func (l *log) internalCommand() []string {
 	id, slot := pick(l.rng, sessions...), strconv.Itoa(l.rng.IntN(40))
-	if l.rng.IntN(8) > 0 {
+	if l.rng.IntN(3) > 0 {
 		return pick(l.rng, []string{"session.put", id, "5000", "name", "", "client", "", "0"}, []string{"session.put", id, "1000", "name", "", "client", "", "0"},
 			[]string{fsm.SessionStop, id, pick(l.rng, "", "expired"), pick(l.rng, "1", "200")}, []string{"session.drain", id, "2"})
 	}
 	number := strconv.FormatUint(l.today.Migration().Number+uint64(l.rng.IntN(2)), 10)
-	return pick(l.rng, []string{"move.begin", number, "plan"}, []string{"move.close", number, slot}, []string{"move.clear", number, slot, "0"},
+	return pick(l.rng, []string{fsm.MoveLoad, number, l.block()}, []string{"move.begin", number, "plan"},
+		[]string{"move.close", number, slot}, []string{"move.clear", number, slot, "0"},
 		[]string{"move.open", number, "other", slot}, []string{fsm.MoveHalt, number, "plan"}, []string{"move.settle", number, "final"})
+}
+
+// block returns some of the group's keys as a migration sends them.
+func (l *log) block() string {
+	state := l.today.Backup()
+	for block := range state.MigrationBlocks(fsm.BackupBlock, state.OrphanedKeys(100)) {
+		return string(block)
+	}
+	return ""
 }
 
 // request returns a client's request as a node logs it, and its commands.
