@@ -233,7 +233,7 @@ var typical = []Defect{
 	{
 		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
 		File:   "fsm/migration.go",
-		Edits:  []Edit{{"		return to == group || slot >= s.closed\n", "		return true\n"}},
+		Edits:  []Edit{{"		return to == group || slot >= s.closed && !s.unconfirmed\n", "		return true\n"}},
 		Faults: "place",
 	},
 	{
@@ -245,7 +245,7 @@ var typical = []Defect{
 	{
 		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
 		File:  "cluster/group/recovery.go",
-		Edits: []Edit{{"	m.BeginEpoch(to.Tokens)\n", ""}},
+		Edits: []Edit{{"	m.BeginEpoch(to.Facts)\n", ""}},
 		Sign:  Anomaly + `|issued fencing token`, Faults: "recover",
 	},
 	{
