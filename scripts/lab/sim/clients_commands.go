@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"time"
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history/suite"
@@ -30,17 +31,20 @@ func (r *run) newWitness() *witness.Witness {
 	})
 }
 
-// sendChecked sends a command for database 1 to a node, and has the witness check its reply, if there is one.
-func (r *run) sendChecked(rng *rand.Rand, node string, command []string) {
+// sendChecked sends a command for database 1 to a node in the background, and has the witness check what becomes of it.
+// The function that it returns disconnects a moment later.
+func (r *run) sendChecked(rng *rand.Rand, node string, command []string) (disconnect func()) {
 	conn, err := r.dial(node)
 	if err != nil {
-		return
+		return func() {}
 	}
-	defer conn.Close()
-	c := &witness.Client{Witness: r.witness, Node: node, DB: 1, Rand: rng, Pipe: timedConn{conn, r, true}.Pipe}
-	if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err == nil && !replies[0].IsError() {
-		_, _, _ = c.Pipeline([][]string{command})
-	}
+	c := &witness.Client{Witness: r.witness, Node: node, DB: 1, Rand: rand.New(rand.NewPCG(rng.Uint64(), 0)), Pipe: timedConn{conn, r, false}.Pipe}
+	r.nemesis.all.Go(func() {
+		if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err == nil && !replies[0].IsError() {
+			_, _, _ = c.Pipeline([][]string{command})
+		}
+	})
+	return func() { time.AfterFunc(3*time.Second, func() { conn.Close() }) }
 }
 
 // startCommands starts the clients of the generated workload, and a subscriber to their scripts' messages.

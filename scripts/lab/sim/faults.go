@@ -25,7 +25,7 @@ import (
 var faultClasses = [][]fault{
 	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
 	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}, {"one-link", cutOneLink}},
-	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}},
+	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}, {"long-cut", outlastProposer}},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
 	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},
 	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(removeNode(false))}, {"remove", straggling(removeNode(true))}, {"dead-node", killForLong}},
@@ -52,6 +52,18 @@ func (r *run) target(rng *rand.Rand) string {
 		if leader := r.cluster.Leader(groups[rng.IntN(len(groups))]); leader != "" {
 			return leader
 		}
+	}
+	return r.anyNode(rng)
+}
+
+// follower returns a random node that leads no group, or any node if all do.
+func (r *run) follower(rng *rand.Rand) string {
+	var leaders []string
+	for _, group := range r.groups() {
+		leaders = append(leaders, r.cluster.Leader(group))
+	}
+	if followers := r.others(leaders...); len(followers) > 0 {
+		return pick(rng, followers)
 	}
 	return r.anyNode(rng)
 }
@@ -226,6 +238,44 @@ func partitionRegion(r *run, rng *rand.Rand) bool {
 	}
 	inside := r.inRegion(r.plan.regions[rng.IntN(len(r.plan.regions))].Name)
 	r.partition(rng, inside, r.others(inside...))
+	return true
+}
+
+// maxLongCut bounds the partition of [outlastProposer], which costs CPU time in proportion.
+const maxLongCut = 30 * time.Second
+
+// outlastProposer drops the reply to a blocked call, and keeps its node partitioned until the groups have forgotten the
+// node's proposer ids. That outlasts the episode, so no other fault runs meanwhile.
+func outlastProposer(r *run, rng *rand.Rand) bool {
+	d := r.plan.proposerIdle * 5 / 4
+	if d == 0 || d > maxLongCut {
+		return false
+	}
+	done, ok := r.nemesis.exclusive()
+	if !ok {
+		return false
+	}
+	defer done()
+	victim := r.follower(rng)
+	others := r.others(victim)
+	from := fmt.Sprintf("{%s}long-cut%d", generator.Tags[0], rng.Uint32())
+	if r.runs(commandsWorkload) { // the workload of queues has its own endless waits
+		defer r.sendChecked(rng, victim, []string{"BLMOVE", from, from + "-moved", "LEFT", "RIGHT", "0"})()
+		time.Sleep(time.Second)
+	}
+	r.event("long cut", victim)
+	for _, other := range others {
+		r.cluster.Net.CutOneWay(other, victim)
+		defer r.cluster.Net.Heal(other, victim)
+	}
+	if r.runs(commandsWorkload) {
+		defer r.sendChecked(rng, others[0], []string{"RPUSH", from, "first", "second"})()
+	}
+	time.Sleep(time.Second)
+	for _, other := range others {
+		r.cluster.Net.CutOneWay(victim, other)
+	}
+	time.Sleep(d)
 	return true
 }
 

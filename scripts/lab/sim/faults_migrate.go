@@ -15,7 +15,8 @@ import (
 // migrations.
 func migrateKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
-	if len(regions) > 1 && rng.IntN(2) == 0 {
+	// Only a node that has seen no migration may believe that one group has all keys.
+	if first := r.monitor.repairs.state().LastMigration == 0; len(regions) > 1 && (first && rng.IntN(4) > 0 || rng.IntN(3) == 0) {
 		r.migrateWithoutNode(rng)
 		return true
 	}
@@ -56,16 +57,15 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 // migrateWithoutNode partitions a node from the start of a migration until one of its steps. Meanwhile, the node has a
 // command for all keys to route.
 func (r *run) migrateWithoutNode(rng *rand.Rand) {
-	stale := r.anyNode(rng)
+	stale := r.follower(rng) // a migration does not start while a group has no leader
 	cut := links([]string{stale}, r.others(stale))
 	r.event("cut", cut)
 	for _, l := range cut {
 		r.cluster.Net.CutOneWay(l[0], l[1])
 	}
 	if r.runs(commandsWorkload) {
-		command := pick(rng, [][]string{{"FLUSHDB"}, {"SWAPDB", "1", "2"}, {"KEYS", "*"}})
-		clientRand := rand.New(rand.NewPCG(rng.Uint64(), 0))
-		r.nemesis.all.Go(func() { r.sendChecked(clientRand, stale, command) })
+		command := pick(rng, [][]string{{"FLUSHDB"}, {"SWAPDB", "1", "2"}, {"SWAPDB", "1", "2"}, {"KEYS", "*"}})
+		defer r.sendChecked(rng, stale, command)()
 	}
 	r.migrateUntilStep(rng, pick(rng, r.others(stale)), 8*time.Second)
 	r.nemesis.pause(between(rng, 0, time.Second))

@@ -227,6 +227,9 @@ func (c *Client) Draw() (commands [][]string, watched []string, exec bool) {
 		return [][]string{c.call(c.command(func(s *command.Spec) bool {
 			return s.Flags&(command.Write|command.Clock|command.Blocking) == 0 && s.HasKeys()
 		}))}, nil, false
+	} else if id := c.recall("session.open"); c.sometimes("reopened sessions", 0.05) { // other nodes still know the earlier one
+		name, _, _ := strings.Cut(id, "@")
+		return [][]string{{"session.close", id}, {"session.open", "8000", "ID", name}}, nil, false
 	} else if c.rng.IntN(20) == 0 || c.sometimes("sessions", 0.1) {
 		name, syntax, _ := strings.Cut(nodeCommands[c.rng.IntN(1+c.rng.IntN(len(nodeCommands)))], " ")
 		return [][]string{c.expand(&command.Spec{Name: name, Syntax: syntax, Group: "session"})}, nil, false
