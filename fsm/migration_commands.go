@@ -22,8 +22,9 @@ const MovePart = "move.part"
 var migrationCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
 	write(MoveAttempt, -4, 0, moveAttemptCmd, "attempt released closed [RECOVERED]", "Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
-		flags(command.Internal),
-	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot", "Lets a recovered source serve its outgoing keys from the given slot on.").flags(command.Internal),
+		flags(command.Internal).level(atLevel(command.LevelAttempts)),
+	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot", "Lets a recovered source serve its outgoing keys from the given slot on.").
+		flags(command.Internal).level(atLevel(command.LevelAttempts)),
 	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
 		flags(command.Internal),
 	write("move.room", 1, 0, func(*txn, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
