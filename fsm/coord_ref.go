@@ -175,6 +175,7 @@ const (
 	releaseComplete               // COMPLETE: finish the payload now, even if other references remain
 	releaseDefer                  // DEFER: leave the final payload to another process; see [deferredField]
 	releaseDeferEmpty             // like releaseDefer if the resource has no payload, else a plain release
+	releaseCoalesced              // the update has gone into a completion, and the resource has no payload to queue
 )
 
 // dereference releases a process's reference. held is false if it has none.
@@ -221,6 +222,9 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		t.delete(r.refcount())
 	}
 	t.delete(r.timesModified())
+	if how == releaseCoalesced {
+		return d, true
+	}
 	if d.session == "" {
 		t.setRecordType(r, "") // without a session the payload is not queued for storing; the client handles it itself
 		return d, true

@@ -27,11 +27,13 @@ var refCommands = group("reference",
 		flags(command.NoScript).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
 		flags(command.Internal).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient),
-	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT]",
+	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
 		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
 	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
 		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient),
+	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with COALESCE or the digest * in the log.").
+		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(atLevel(command.LevelAttempts)),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).

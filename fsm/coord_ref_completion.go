@@ -9,11 +9,13 @@ import (
 	"phonond/fsm/holder"
 	"phonond/fsm/numeric"
 	"phonond/fsm/object"
+	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // The hash phonon_R.completions holds the final payloads of resource R that wait to be stored, each in the
-// fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below, and those of a [job].
+// fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below, those of a [job],
+// and [coalescingField].
 const (
 	// typeField holds the TYPE that REF.MERGE gave to the unfinished payload, which is still under the
 	// resource's key. A hash with only this field has no lock record, and REF.PENDING omits it.
@@ -81,6 +83,9 @@ func (t *txn) deleteGeneration(h object.Hash, prefix string) {
 	}
 	if t.keepsJobs() {
 		h.Delete([]byte(prefix + jobSuffix))
+	}
+	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && t.hasLevel(command.LevelAttempts) {
+		h.Delete([]byte(coalescingField))
 	}
 	t.setQueued(h, prefix, false)
 }
@@ -320,7 +325,7 @@ func (t *txn) resume(r resource) {
 // withoutMergeFields returns a record as it is backed up, or nil to omit it. It strips what REF.MERGE TYPE and
 // REF.RELEASE DEFER add to phonon_R.completions, because a backup may be restored below feature level 5, where
 // old and new nodes would treat those fields differently. A resource with jobs or a timer keeps its types, because
-// restoring it needs level 6 anyway: see [BackupItem.Level].
+// restoring it needs level 6 anyway: see [BackupItem.Level]. It also strips [coalescingField].
 func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	if !isCompletionsKey(key) {
 		return e
@@ -332,7 +337,7 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
 	kept := object.NewHash(m.hasher())
 	for name, value := range h.Each {
-		if isType := name == typeField || strings.HasSuffix(name, ".type"); name != deferredField && (keepTypes || !isType) {
+		if isType := name == typeField || strings.HasSuffix(name, ".type"); name != deferredField && name != coalescingField && (keepTypes || !isType) {
 			kept.Set(name, value)
 		}
 	}

@@ -66,7 +66,7 @@ func isCompletionsKey(key string) bool {
 }
 
 func isJobField(name string) bool {
-	return name == queueField || name == deadField || strings.HasSuffix(name, jobSuffix) || strings.HasSuffix(name, deadSuffix)
+	return name == queueField || name == deadField || name == coalescingField || strings.HasSuffix(name, jobSuffix) || strings.HasSuffix(name, deadSuffix)
 }
 
 // job is the history of a completion. Its times are wall times in Unix ms, which remain valid in another group or
@@ -248,10 +248,14 @@ func truncate(s string, n int) string {
 	return s[:n]
 }
 
-// abandonClaim ends the claim of an ended session on a resource's oldest completion. A non-empty reason marks an
-// unclean end. It counts against a job, so that a record that kills its executors does not do so forever.
+// abandonClaim ends the claim of an ended session on a resource's oldest completion. That counts against a job, so
+// that a record that kills its executors, or makes them shut down, does not do so forever. reason is empty for
+// SESSION.CLOSE, which counts from feature level 7.
 func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 	r := resourceOf(string(key), completionsSuffix)
+	if reason == "" && t.hasLevel(command.LevelAttempts) {
+		reason = "it was closed"
+	}
 	if c, _ := t.oldestCompletion(r); reason == "" || !c.tracked {
 		t.yieldCompletion(key, executor.Token)
 		return

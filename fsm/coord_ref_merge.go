@@ -17,8 +17,14 @@ const maxRecordType = 256
 // longestMaxAge is the highest MAXAGE of REF.MERGE in ms, and the default for a tracked merge: about 35 years.
 const longestMaxAge = 1 << 40
 
-// refTrack replaces REF.MERGE in the log if it has an option of feature level 6: see [command.Spec.Rewrite].
-const refTrack = "ref.track"
+// These replace REF.MERGE in the log if it has an argument of feature level 6 or 7: see [command.Spec.Rewrite].
+const (
+	refTrack    = "ref.track"
+	refCoalesce = "ref.coalesce"
+)
+
+// anyDigest, with SPLIT, matches whatever payload is stored. It requires feature level 7.
+const anyDigest = "*"
 
 // merge holds the arguments of REF.MERGE, a compare-and-swap of a resource's payload that also releases the
 // caller's reference. The owner name is the idempotency key: see [receipt].
@@ -30,47 +36,48 @@ type merge struct {
 	recordType string
 	complete   bool
 
-	tracked bool  // the call is a [refTrack], so the payload will become a [job]
+	tracked bool  // the call is a [refTrack] or [refCoalesce], so the payload will become a [job]
 	maxAge  int64 // the generation ends after this many ms at the latest
 	noClaim bool  // leave the completion to another call
 	split   bool  // queue the stored payload instead of replacing it
+
+	unconditional bool // the digest is [anyDigest]
+	coalesce      bool // see [view.coalescing]
 }
 
-// tracksMerge reports whether a call of REF.MERGE has an option of feature level 6.
-func tracksMerge(args [][]byte) bool {
+func refMergeLevel(args [][]byte) int {
+	level := command.LevelMerge
 	for i := 5; i < len(args); i++ {
 		switch {
 		case is(args[i], "TYPE"):
 			i++
+		case is(args[i], "COALESCE"), is(args[i], "SPLIT") && string(args[3]) == anyDigest:
+			return command.LevelAttempts
 		case is(args[i], "MAXAGE"), is(args[i], "NOCLAIM"), is(args[i], "SPLIT"):
-			return true
+			level = command.LevelJobs
 		}
 	}
-	return false
-}
-
-func refMergeLevel(args [][]byte) int {
-	if tracksMerge(args) {
-		return command.LevelJobs
-	}
-	return command.LevelMerge
+	return level
 }
 
 func refMergeRewrite(args [][]byte) [][]byte {
-	if tracksMerge(args) {
+	switch refMergeLevel(args) {
+	case command.LevelJobs:
 		return slices.Concat([][]byte{[]byte(refTrack)}, args[1:])
+	case command.LevelAttempts:
+		return slices.Concat([][]byte{[]byte(refCoalesce)}, args[1:])
 	}
 	return args
 }
 
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
-	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4], tracked: is(args[0], "REF.TRACK"), maxAge: longestMaxAge}
-	if n := len(args[3]); n != 0 && n != 2*sha256.Size {
-		return q, errtext.Digest
-	}
-	var err error
-	if q.digest, err = hex.AppendDecode(nil, args[3]); err != nil {
-		return q, errtext.Digest
+	current := is(args[0], "REF.COALESCE")
+	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4], tracked: current || is(args[0], "REF.TRACK"), maxAge: longestMaxAge}
+	if q.unconditional = current && string(args[3]) == anyDigest; !q.unconditional {
+		var err error
+		if q.digest, err = hex.AppendDecode(nil, args[3]); err != nil || len(q.digest) != 0 && len(q.digest) != sha256.Size {
+			return q, errtext.Digest
+		}
 	}
 	for i := 5; i < len(args); i++ {
 		switch {
@@ -91,9 +98,14 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 			q.noClaim = true
 		case q.tracked && is(args[i], "SPLIT"):
 			q.split = true
+		case current && is(args[i], "COALESCE"):
+			q.coalesce = true
 		default:
 			return q, resp.ErrSyntax
 		}
+	}
+	if q.unconditional && !q.split { // it would overwrite updates
+		return q, errtext.Digest
 	}
 	return q, errReply
 }
@@ -117,15 +129,27 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued
 		return resp.ErrWrongType, true
 	case stored == nil:
+		if c, ok := v.coalescing(q); ok {
+			return changedReply(c.payload, c.recordType), !q.expects(c.payload.Str)
+		}
 		return changedReply(resp.Null, ""), len(q.digest) > 0
 	case !stored.IsString() || stored.lock() != nil:
 		return errtext.PayloadKey, true
 	}
-	if sum := sha256.Sum256([]byte(stored.Str())); string(sum[:]) != string(q.digest) {
+	if !q.expects(stored.Str()) {
 		recordType, _ := waiting.Get([]byte(typeField))
 		return changedReply(resp.Str(stored.Str()), recordType), true
 	}
 	return errtext.QueueFull, q.split && v.queueFull(waiting)
+}
+
+// expects reports whether the digest matches a stored payload.
+func (q *merge) expects(payload string) bool {
+	if q.unconditional {
+		return true
+	}
+	sum := sha256.Sum256([]byte(payload))
+	return string(sum[:]) == string(q.digest)
 }
 
 func mergedReply(release resp.Value) resp.Value {
@@ -149,15 +173,27 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 		return reply
 	}
 	q, _ := parseMerge(args)
+	var d releaseResult
+	var reply resp.Value
+	if c, ok := t.coalescing(&q); ok {
+		d, reply = t.mergeQueued(&q, c)
+	} else {
+		d, reply = t.mergeOpen(&q)
+	}
+	t.receipts = append(t.receipts, &receipt{
+		db: t.db, resource: q.resource, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
+	})
+	return mergedReply(reply)
+}
+
+// mergeOpen stores the payload in the open generation, and releases the reference.
+func (t *txn) mergeOpen(q *merge) (releaseResult, resp.Value) {
 	r := q.resource
-	if q.split && len(q.digest) > 0 {
+	if q.split && t.find([]byte(r)) != nil {
 		t.endGeneration(r)
 	}
 	if q.tracked {
-		stale, _ := t.staleReferences(r)
-		for _, process := range slices.DeleteFunc(stale, func(process string) bool { return process == q.owner }) {
-			t.dereference(r, process, staleReason, releasePlain)
-		}
+		t.releaseStale(q)
 		t.limitAge(r, q.maxAge)
 	}
 	t.setString([]byte(r), string(q.payload), 0)
@@ -173,8 +209,16 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 	if q.tracked && !d.last && t.hasLevel(command.LevelAttempts) {
 		t.ensureTimer(r, q.maxAge)
 	}
-	t.receipts = append(t.receipts, &receipt{
-		db: t.db, resource: r, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
-	})
-	return mergedReply(reply)
+	if q.coalesce && d.last && t.hasLevel(command.LevelAttempts) {
+		t.allowCoalescing(r, d.generation)
+	}
+	return d, reply
+}
+
+// releaseStale releases the stale references of other processes.
+func (t *txn) releaseStale(q *merge) {
+	stale, _ := t.staleReferences(q.resource)
+	for _, process := range slices.DeleteFunc(stale, func(process string) bool { return process == q.owner }) {
+		t.dereference(q.resource, process, staleReason, releasePlain)
+	}
 }

@@ -1,10 +1,9 @@
 package fsm
 
 import (
+	"iter"
 	"slices"
 	"strings"
-
-	"github.com/tidwall/btree"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/holder"
@@ -234,23 +233,25 @@ func refRecordsCmd(v *view, args [][]byte) resp.Value {
 		}
 		return int64(len(list)) < q.count
 	}
-	scan := func(ranking *btree.BTreeG[ranked], states ...string) {
+	scan := func(ranking iter.Seq[ranked], states ...string) {
 		wanted := func(state string) bool { return q.wants(state) && slices.Contains(states, state) }
 		if !slices.ContainsFunc(states, q.wants) || int64(len(list)) >= q.count {
 			return
 		}
-		for e := range ranking.Scan {
+		for e := range ranking {
 			if strings.HasPrefix(e.name, q.prefix) && v.isListed(e.name) && !v.eachRecord(resource(e.name), wanted, add) {
 				return
 			}
 		}
 	}
-	if q.state == stateReady {
-		scan(rankings.ready, stateReady)
-	} else {
-		scan(rankings.pending, stateQueued, stateReady, stateExecuting, stateBackoff)
+	if q.state != stateReady {
+		scan(rankings.pending.Scan, stateQueued, stateReady, stateExecuting, stateBackoff)
+	} else if few, ok := rankings.readyIndex.candidates(&q, max(q.count, defaultRecordCount)); ok {
+		scan(slices.Values(few), stateReady)
+	} else { // the oldest of many matches are found faster by age
+		scan(rankings.ready.Scan, stateReady)
 	}
-	scan(rankings.timers, stateOpen)
-	scan(rankings.dead, stateDead)
+	scan(rankings.timers.Scan, stateOpen)
+	scan(rankings.dead.Scan, stateDead)
 	return resp.List(list...)
 }

@@ -23,8 +23,10 @@ func (m *machine) endOpenGenerations(db int) {
 //
 // The lost replicas may have ended that generation, and a worker may have stored it. Updates merged into it from now
 // on would then be skipped by the worker's guard. So its payload is queued as it is, under the id that the guard may
-// have seen, and later updates get a new id. For the same reason, a deferred completion is no longer folded back.
+// have seen, and later updates get a new id. For the same reason, a deferred completion is not folded back, and a
+// queued one takes no more updates.
 func (t *txn) endOpenGeneration(r resource) {
+	t.endCoalescing(r)
 	waiting, isHash := get[object.Hash](&t.view, r.completions())
 	if !isHash {
 		return

@@ -19,6 +19,8 @@ type recordRankings struct {
 	ready   *btree.BTreeG[ranked] // like pending, but only if that completion can be claimed
 	dead    *btree.BTreeG[ranked] // resources with dead letters, by name
 
+	readyIndex readyIndex // the entries of ready
+
 	completions, deadLetters, failing int
 }
 
@@ -30,17 +32,19 @@ type backlog struct {
 	pending, dead  int
 	merged, ended  int64
 	ready, failing bool
+	class          readyClass // of the oldest completion, if that is ready
 }
 
 func newRecordRankings(h dict.Hasher) recordRankings {
 	return recordRankings{
 		backlogs: dict.New(h, func(*dict.Item[backlog]) int64 { return 0 }),
 		timers:   newRanking(), pending: newRanking(), queued: newRanking(), ready: newRanking(), dead: newRanking(),
+		readyIndex: newReadyIndex(),
 	}
 }
 
 func (r recordRankings) clone() recordRankings {
-	r.backlogs = r.backlogs.Clone()
+	r.backlogs, r.readyIndex = r.backlogs.Clone(), readyIndex{r.readyIndex.Copy()}
 	r.timers, r.pending, r.queued, r.ready, r.dead = r.timers.Copy(), r.pending.Copy(), r.queued.Copy(), r.ready.Copy(), r.dead.Copy()
 	return r
 }
@@ -89,6 +93,9 @@ func backlogOf(e *record) (b backlog) {
 		return true
 	})
 	b.merged, b.ended, b.ready = rankUntracked, rankUntracked, b.pending > 0 && e.lock().abandoned()
+	if b.ready {
+		b.class = classOf(h, prefix)
+	}
 	j, tracked := jobOf(h, prefix)
 	if !tracked && b.pending > 1 { // an untracked completion must not hide the age of the jobs that it holds up
 		j, tracked = oldestJob(h)
@@ -128,6 +135,12 @@ func (r *recordRankings) replaceBacklog(name string, e *record) {
 	rerank(r.pending, name, was.merged, was.pending > 0, is.merged, is.pending > 0)
 	rerank(r.queued, name, was.ended, was.pending > 0, is.ended, is.pending > 0)
 	rerank(r.ready, name, was.merged, was.ready, is.merged, is.ready)
+	if was.ready {
+		r.readyIndex.Delete(readyEntry{readyClass: was.class, name: name})
+	}
+	if is.ready {
+		r.readyIndex.Set(readyEntry{is.class, name, is.merged})
+	}
 	rerank(r.dead, name, 0, was.dead > 0, 0, is.dead > 0)
 	r.completions += is.pending - was.pending
 	r.deadLetters += is.dead - was.dead

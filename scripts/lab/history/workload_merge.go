@@ -59,6 +59,7 @@ type Merger struct {
 type update struct {
 	resource, event, owner string
 	acquired               bool      // true once the reference is acquired, so that the next command is REF.MERGE
+	coalesces              bool      // its merges have the option COALESCE
 	stored                 string    // the current value that the next REF.MERGE expects, as in compare-and-swap
 	uncertain              time.Time // when the first merge with an unknown outcome was sent, or zero
 	due                    time.Time // when to send the next command
@@ -141,10 +142,16 @@ func (c *Merger) next() ([]string, *update) {
 	case option == 0:
 		args[4] = u.event
 		args = append(args, "SPLIT")
+		if n%2 == 0 {
+			args[3] = "*"
+		}
 	case option == 1:
 		args = append(args, "NOCLAIM")
 	case option < 5:
 		args = append(args, "MAXAGE", strconv.Itoa(1<<c.rng.IntN(13)))
+	}
+	if u.coalesces {
+		args = append(args, "COALESCE")
 	}
 	if n%8 == 0 {
 		args = append(args, "COMPLETE")
@@ -159,7 +166,7 @@ func (c *Merger) pick() *update {
 		return due[c.rng.IntN(len(due))]
 	}
 	c.w.updates.Add(1)
-	u := &update{resource: c.resource(), event: fmt.Sprintf("e%d-%d", c.number, c.named+1), owner: c.name()}
+	u := &update{resource: c.resource(), event: fmt.Sprintf("e%d-%d", c.number, c.named+1), owner: c.name(), coalesces: c.rng.IntN(4) > 0}
 	c.updates = append(c.updates, u)
 	return u
 }
@@ -212,6 +219,7 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		}
 		return
 	}
+	u.coalesces = u.coalesces && !notEnabled(v)
 	switch mergeStatus(v) { // error replies match no case: they say nothing about earlier attempts
 	case "merged":
 		c.remove(u)

@@ -41,7 +41,7 @@ var values = map[string]string{
 	"reference/prefix":                     `"" {mix:a}`,
 	"reference/error":                      "rejected",
 	"payload":                              "a b",
-	"digest":                               fmt.Sprintf(`"" %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
+	"digest":                               fmt.Sprintf(`"" "" * %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
 	"threshold entries-read entries-added": "0 2 5",
 	"stream/start":                         "- 0",
 	"stream/end":                           "+",

@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"phonond/fsm/object"
+)
+
+// readyIndex orders the resources whose oldest completion is ready by its type, and then by name. With it, a worker's
+// poll does not visit the backlog of another application.
+type readyIndex struct{ *btree.BTreeG[readyEntry] }
+
+// readyClass is the type of a completion. One without a payload takes its type from a later record, so any query may
+// match it: see [view.headRow].
+type readyClass struct {
+	hasPayload bool
+	recordType string
+}
+
+type readyEntry struct {
+	readyClass
+	name string
+	rank int64 // not part of the order
+}
+
+func newReadyIndex() readyIndex {
+	return readyIndex{btree.NewBTreeGOptions(readyEntry.before, btree.Options{NoLocks: true})}
+}
+
+func (a readyEntry) before(b readyEntry) bool {
+	if a.hasPayload != b.hasPayload {
+		return b.hasPayload
+	}
+	if a.recordType != b.recordType {
+		return a.recordType < b.recordType
+	}
+	return a.name < b.name
+}
+
+// classOf returns the class of the completion whose fields start with prefix.
+func classOf(h object.Hash, prefix string) (c readyClass) {
+	if c.hasPayload = h.Has([]byte(prefix + ".payload")); c.hasPayload {
+		recordType, _ := h.Get([]byte(prefix + ".type"))
+		c.recordType = strings.Clone(recordType) // it must not keep a packed hash alive
+	}
+	return c
+}
+
+// candidates returns the resources that may match a query, in the order of the ranking. ok is false if there are more
+// than limit.
+func (x readyIndex) candidates(q *recordQuery, limit int64) (found []ranked, ok bool) {
+	for class := range x.classes(q) {
+		x.Ascend(readyEntry{readyClass: class, name: q.prefix}, func(e readyEntry) bool {
+			if e.readyClass != class || !strings.HasPrefix(e.name, q.prefix) {
+				return false
+			}
+			found = append(found, ranked{rank: e.rank, name: e.name})
+			return int64(len(found)) <= limit
+		})
+		if int64(len(found)) > limit {
+			return nil, false
+		}
+	}
+	slices.SortFunc(found, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name)) })
+	return found, true
+}
+
+// classes yields the classes that a query may match.
+func (x readyIndex) classes(q *recordQuery) func(yield func(readyClass) bool) {
+	return func(yield func(readyClass) bool) {
+		if !yield(readyClass{}) {
+			return
+		}
+		if q.recordType != nil {
+			yield(readyClass{true, *q.recordType})
+			return
+		}
+		for next, more := (readyClass{hasPayload: true}), true; more; next.recordType += "\x00" {
+			more = false
+			x.Ascend(readyEntry{readyClass: next}, func(e readyEntry) bool {
+				next, more = e.readyClass, true
+				return false
+			})
+			more = more && yield(next)
+		}
+	}
+}
