@@ -8,6 +8,7 @@ import (
 	"iter"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,6 +34,7 @@ type Cache[T any] struct {
 	codec      codec[T]
 	x          *executor
 	created    time.Time
+	detached   atomic.Bool // [Update.Execute] does not get the values of a flush's context
 
 	running    context.Context // cancelled by Close; ends the background loops
 	stop       context.CancelFunc
@@ -92,12 +94,14 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	if (u.Encode == nil) != (u.Decode == nil) {
 		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
 	}
+	detached := u.ExecuteBatch != nil || o.BackgroundReferences || o.ExecuteTimeout > 0 || o.MaxAttempts > 0
 	o = o.withDefaults()
 	c := &Cache[T]{
 		p: p, u: u, o: o, recordType: recordTypeOf[T](o), codec: newCodec(u, o), created: time.Now(),
 		acquireNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1),
 		entries: map[string]*cached[T]{}, order: list.New(), merged: make(chan struct{}),
 	}
+	c.detached.Store(detached)
 	c.work, c.abort = context.WithCancel(p.ctx)
 	c.running, c.stop = context.WithCancel(c.work)
 	c.x = p.newExecutor(c.handler(), &retryPolicy{maxAttempts: o.MaxAttempts})
@@ -239,7 +243,9 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	acquiring, cancel := context.WithTimeout(ctx, c.p.stallTimeout())
 	defer cancel()
 	ref := c.p.newReference(c.o.Prefix + name)
-	err = ref.take(acquiring)
+	if err = ref.take(acquiring); ref.escape(err) {
+		err = ref.take(acquiring)
+	}
 	blocked := errors.Is(err, ErrBackpressure)
 	if blocked {
 		err = nil
@@ -357,6 +363,7 @@ func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err
 	defer e.ref.unregister()
 	w := c.x.watch(ctx)
 	defer w.close()
+	c.lendValues(ctx, w, []*cached[T]{e}, nil)
 	later, cancel := withGracePeriod(ctx)
 	defer cancel()
 	done, last, err := c.p.abandon(later, e.ref.resource, e.ref.owner)
@@ -375,4 +382,6 @@ func (c *Cache[T]) Len() int {
 }
 
 // name returns the name of a resource without the cache's prefix.
-func (c *Cache[T]) name(resource string) string { return strings.TrimPrefix(resource, c.o.Prefix) }
+func (c *Cache[T]) name(resource string) string {
+	return strings.TrimPrefix(unescaped(resource), c.o.Prefix)
+}

@@ -45,7 +45,7 @@ func (e *flushError) Error() string {
 	const shown = 5
 	var lines []string
 	for _, f := range e.failed[:min(len(e.failed), shown)] {
-		lines = append(lines, strings.TrimPrefix(f.resource, e.prefix)+": "+f.err.Error())
+		lines = append(lines, strings.TrimPrefix(unescaped(f.resource), e.prefix)+": "+f.err.Error())
 	}
 	if len(e.failed) > shown {
 		lines = append(lines, fmt.Sprintf("and %d more", len(e.failed)-shown))
@@ -72,6 +72,7 @@ func (c *Cache[T]) errorOf(failed failures) error {
 // returns nil, the updates are durable, and the program may acknowledge its input. It continues past errors and
 // returns all of them. Each wraps [ErrNotApplied] or [ErrUnknownOutcome].
 func (c *Cache[T]) MergeAll(ctx context.Context) error {
+	c.detached.Store(true)
 	_, failed := c.flush(ctx, c.allEntries())
 	return c.errorOf(failed)
 }
@@ -87,7 +88,9 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	c.mu.Unlock()
 	w := c.x.watch(ctx)
 	defer w.close()
-	return c.errorOf(c.expire(ctx, w, entries, func() []generationID { return c.x.trackedOf(c.o.Prefix + name) }))
+	return c.errorOf(c.expire(ctx, w, entries, func() []generationID {
+		return append(c.x.trackedOf(c.o.Prefix+name), c.x.trackedOf(c.o.Prefix+name+escapeSuffix)...)
+	}))
 }
 
 // ExpireAll is like [Cache.MergeAll], but also waits for the database. If it returns nil, all updates are merged, and
@@ -134,6 +137,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 
 // expire merges entries, and waits for the generations that this ends and for those that earlier returns.
 func (c *Cache[T]) expire(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) failures {
+	c.lendValues(ctx, w, entries, earlier)
 	attempt := func() (unmerged, unstored failures) {
 		ended, unmerged := c.flush(ctx, entries)
 		if w.caller == nil { // otherwise they include the caller's own
@@ -147,6 +151,25 @@ func (c *Cache[T]) expire(ctx context.Context, w *watcher, entries []*cached[T],
 		unmerged, unstored = attempt()
 	}
 	return append(unmerged, unstored...)
+}
+
+// lendValues gives the values of a flush's context to the calls for its records. earlier may be nil.
+func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) {
+	if c.detached.Load() {
+		return
+	}
+	resources := make(map[string]bool, len(entries))
+	for _, e := range entries {
+		resources[c.o.Prefix+e.name] = true
+	}
+	if earlier != nil {
+		for _, id := range earlier() {
+			resources[unescaped(id.resource)] = true
+		}
+	}
+	c.x.mu.Lock()
+	defer c.x.mu.Unlock()
+	w.values, w.resources = context.WithoutCancel(ctx), resources
 }
 
 // allEntries returns the entries for which a full flush answers: the cached ones, and those that were given up as
@@ -218,9 +241,9 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 			failed = append(failed, failure{e.ref.resource, e.lost})
 		case c.entries[e.name] != e:
 		case stopped != nil && !e.frozen():
-			failed = append(failed, failure{e.ref.resource, withOutcome(ErrNotApplied, stopped)})
+			failed = append(failed, failure{c.o.Prefix + e.name, withOutcome(ErrNotApplied, stopped)})
 		case cancelled != nil:
-			failed = append(failed, failure{e.ref.resource, withOutcome(ErrUnknownOutcome, stopped)})
+			failed = append(failed, failure{c.o.Prefix + e.name, withOutcome(ErrUnknownOutcome, stopped)})
 		default:
 			frozen = append(frozen, e)
 		}

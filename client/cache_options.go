@@ -38,6 +38,10 @@ type Update[T any] struct {
 	//
 	// ctx ends after [CacheOptions.ExecuteTimeout], or with the session. Execute may call the cache with ctx. A flush
 	// then waits only for the records that it finishes itself.
+	//
+	// While [Cache.Expire], [Cache.ExpireAll], [Cache.Pop] or [Cache.Close] waits for the record, ctx has the values of
+	// that call's context. It does not if the cache uses [Cache.MergeAll], ExecuteBatch, or the options
+	// BackgroundReferences, ExecuteTimeout or MaxAttempts.
 	Execute func(ctx context.Context, name string, c Completion, record T) error
 	// ExecuteBatch, if set, is called instead of Execute, with records of distinct names. It must store all or none,
 	// in one transaction. After an error, it is called with parts of the batch to find the records at fault.
@@ -65,8 +69,8 @@ type CacheOptions struct {
 	// prefixes, none of which may be a prefix of another. Default [DefaultPrefix].
 	Prefix string
 	// Type names the record type. A cache takes over a dead process's records only if Prefix and Type match. It
-	// never merges into a record of another Go type, and into one of another language only if Prefix is set and Type
-	// is not. Default: the name of T without its package; set Type to the old name when you rename T.
+	// merges into a record of another type or language only if Prefix is set and Type is not.
+	// Default: the name of T without its package; set Type to the old name when you rename T.
 	Type string
 	// Size is the maximum number of cached updates. Adding another expires the least recently used one. Default
 	// [DefaultCacheSize].

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,8 +14,11 @@ import (
 // outcome is how a claim ends.
 type outcome struct {
 	*job
-	err         error // nil if the record is stored, unless yield is set
-	yield       bool  // the claim is given up without counting an attempt
+	err   error // nil if the record is stored, unless yield is set
+	yield bool  // the claim is given up without counting an attempt
+	// interrupted is set, with yield, if closing the process has cancelled the call. The claim then ends with the session,
+	// which counts as a crash: the record may be why the worker shuts down.
+	interrupted bool
 	maxAttempts int
 	chain       bool   // claim the resource's next completion in the same round trip
 	until       uint64 // the latest generation for chain; 0 for any
@@ -60,6 +64,7 @@ const unsuitableDelay = 3 * takeoverEvery
 
 // report ends claims in one pipeline, even if ctx is done. Claims that it makes for outcome.chain obey sel.
 func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
+	all = slices.DeleteFunc(slices.Clone(all), func(o *outcome) bool { return o.interrupted })
 	if len(all) == 0 {
 		return
 	}

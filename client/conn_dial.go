@@ -64,7 +64,8 @@ type dialer struct {
 	tls     *tls.Config
 	connect func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	reached atomic.Bool // some node has answered
+	reached atomic.Bool  // some node has answered
+	latency atomic.Int64 // how long the last successful dial took, as a time.Duration; at least a round trip
 
 	mu     sync.Mutex
 	failed map[string]time.Time // time of the last failed dial, by node address
@@ -184,12 +185,14 @@ func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Du
 		if ctx.Err() != nil {
 			break
 		}
+		began := time.Now()
 		conn, err := d.open(ctx, network, addr, min(perNode, d.timeout))
 		if err == nil || ctx.Err() == nil { // an error after ctx has ended is not the node's fault
 			d.note(addr, err)
 		}
 		if err == nil {
 			d.reached.Store(true)
+			d.latency.Store(int64(time.Since(began)))
 			return d.guard(conn, addr), nil
 		}
 		failed.Attempts = append(failed.Attempts, Attempt{addr, err})

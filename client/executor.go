@@ -237,7 +237,7 @@ func (x *executor) admit(c *job, fits bool) {
 	switch {
 	case !fits:
 		x.reports = append(x.reports, &outcome{job: c, yield: true})
-	case c.crashes > 0 || x.active[c.Resource] > 1: // an earlier claim may be queued if the cluster has revoked it
+	case c.crashes >= suspectCrashes || x.active[c.Resource] > 1: // an earlier claim may be queued if the cluster has revoked it
 		x.parts = append(x.parts, []*job{c})
 	default:
 		x.queue = append(x.queue, c)

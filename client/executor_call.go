@@ -136,7 +136,7 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	} else if ready[0].lease.Err() == nil {
 		return ready, err
 	}
-	finished = append(finished, outcomesOf(ready, outcome{yield: err != nil})...)
+	finished = append(finished, outcomesOf(ready, outcome{yield: err != nil, interrupted: err != nil && errors.Is(x.p.Err(), ErrClosed)})...)
 	return nil, nil
 }
 
@@ -151,7 +151,7 @@ func (x *executor) isHung(resource string) bool {
 // are valid, so they end together.
 func (x *executor) call(batch []*job, values []any) error {
 	running := &call{batch: slices.Clone(batch)}
-	ctx := context.WithValue(batch[0].lease, x, running)
+	ctx := context.WithValue(x.contextFor(batch[0]), x, running)
 	var overdue <-chan time.Time
 	if x.timeout > 0 {
 		var cancel context.CancelFunc
@@ -188,6 +188,35 @@ func (x *executor) call(batch []*job, values []any) error {
 		return x.timedOut(causeError{err}) // whatever the error claims, the deadline may have caused it
 	}
 	return err
+}
+
+// contextFor returns a claim's lease, with the values of the earliest flush that waits for its record.
+func (x *executor) contextFor(c *job) context.Context {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	var first *watcher
+	for w := range x.watchers {
+		if w.resources[unescaped(c.Resource)] && (first == nil || w.began.Before(first.began)) {
+			first = w
+		}
+	}
+	if first == nil {
+		return c.lease
+	}
+	return withValuesOf{c.lease, first.values}
+}
+
+// withValuesOf is a context that also has the values of another.
+type withValuesOf struct {
+	context.Context
+	other context.Context
+}
+
+func (c withValuesOf) Value(key any) any {
+	if v := c.Context.Value(key); v != nil {
+		return v
+	}
+	return c.other.Value(key)
 }
 
 func (x *executor) timedOut(cause error) error {

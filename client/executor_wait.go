@@ -43,6 +43,10 @@ type watcher struct {
 	wake   chan struct{}
 	events []event // guarded by x.mu
 
+	// The calls for resources get the values of this context: see [Cache.lendValues]. Both are guarded by x.mu.
+	values    context.Context
+	resources map[string]bool
+
 	targets  map[string]*target
 	due      []*target // to be asked about as soon as there is room
 	nextPoll time.Time // the earliest target.pollAt; zero for none

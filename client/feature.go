@@ -20,7 +20,10 @@ type feature struct {
 }
 
 // jobFeatures are the parts of feature level 6. ACL rules can forbid each command separately.
-type jobFeatures struct{ mergeOptions, claim, fail, records feature }
+type jobFeatures struct {
+	mergeOptions, claim, fail, records feature
+	coalesce                           feature // REF.MERGE's COALESCE and digest "*", of level 7
+}
 
 // usable reports whether the command is worth trying.
 func (f *feature) usable() bool {
@@ -46,6 +49,20 @@ func (f *feature) refusedBy(err error) bool {
 // needsUpgrade reports whether a call was rejected because some node's release does not support it.
 func needsUpgrade(err error) bool {
 	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
+}
+
+// coalesceRetry is the featureRetry of COALESCE, whose refusal costs a whole pipeline.
+const coalesceRetry = time.Minute
+
+// mayCoalesce reports whether REF.MERGE's COALESCE is worth trying.
+func (c *Client) mayCoalesce() bool {
+	at := c.jobs.coalesce.refused.Load()
+	return at == nil || time.Since(*at) >= coalesceRetry
+}
+
+// refusesCoalescing reports whether the error of a REF.MERGE with COALESCE means that the cluster lacks it.
+func (c *Client) refusesCoalescing(err error) bool {
+	return !redis.HasErrorPrefix(err, "NOPERM") && c.jobs.coalesce.refusedBy(err)
 }
 
 // supportsMergeOptions reports whether REF.MERGE takes MAXAGE, NOCLAIM and SPLIT.

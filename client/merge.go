@@ -39,8 +39,10 @@ type merge struct {
 
 	stored     []byte // the record as last reported by the cluster
 	storedType string
-	noRef      bool // REF.MERGE found no reference, so REF.ACQUIRE must be sent again
-	noSession  bool // the cluster has reported that the session has ended
+	conflicts  int       // how often the cluster has reported another record, the first time included
+	contended  time.Time // when it first did
+	noRef      bool      // REF.MERGE found no reference, so REF.ACQUIRE must be sent again
+	noSession  bool      // the cluster has reported that the session has ended
 
 	// The merge's outcome. If neither merged nor expired is set, the update still belongs to the cache.
 	finished bool
@@ -52,6 +54,17 @@ type merge struct {
 	split    bool       // an attempt has asked to end the stored record's generation
 
 	hasReceiptKey bool // [Client.emulateMerge] has created a key that marks this merge as applied
+}
+
+// An update that has lost maxConflicts races, over at least conflictTime, starts a record of its own. A worker that is
+// farther from the cluster than its rivals might never win.
+const (
+	maxConflicts = 3
+	conflictTime = time.Second
+)
+
+func (m *merge) starves() bool {
+	return m.conflicts > maxConflicts && time.Since(m.contended) >= conflictTime
 }
 
 // fail records an attempt's error, and finishes the merge unless the error is retryable.
@@ -124,7 +137,7 @@ func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
 		}
 	}
 	for i, err := range p.acquireAll(ctx, refs) {
-		if err != nil {
+		if err != nil && !refs[i].escape(err) {
 			missing[i].fail(err)
 		}
 	}
@@ -186,10 +199,9 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	for _, m := range ready {
 		a := attempt{merge: m, emulated: !native || m.doubt.emulated, complete: !time.Now().Before(m.due)}
 		a.hasOptions = hasOptions && !a.emulated
-		if a.payload, a.splits, err = m.encode(m.stored, m.storedType, a.hasOptions); err == nil {
-			a.risky, err = p.c.checkSize(ctx, len(a.payload))
-		}
-		if err != nil {
+		a.coalesces = a.hasOptions && p.c.mayCoalesce()
+		a.mayOverride = a.coalesces && p.c.jobs.coalesce.confirmed.Load()
+		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
 			continue
 		}
@@ -202,6 +214,24 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	p.sendAttempts(ctx, batch)
 }
 
+// encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
+func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
+	if a.payload, a.splits, err = a.encode(a.stored, a.storedType, a.hasOptions); err != nil {
+		return err
+	}
+	a.risky, err = c.checkSize(ctx, len(a.payload))
+	tooLarge := errors.Is(err, ErrRecord) && a.hasOptions && a.stored != nil
+	if !tooLarge && (err != nil || !a.mayOverride || !a.starves()) {
+		return err
+	}
+	if a.payload, _, err = a.encode(nil, "", false); err != nil {
+		return err
+	}
+	a.splits = true
+	a.risky, err = c.checkSize(ctx, len(a.payload))
+	return err
+}
+
 // attempt is one call of REF.MERGE.
 type attempt struct {
 	*merge
@@ -211,13 +241,19 @@ type attempt struct {
 
 	hasOptions       bool // the cluster takes MAXAGE, NOCLAIM and SPLIT
 	complete, splits bool
+	coalesces        bool // it has COALESCE
+	mayOverride      bool // the cluster takes the digest "*"
 }
 
 // longestMaxAge is the highest MAXAGE of REF.MERGE, in ms.
 const longestMaxAge = 1 << 40
 
 func (a attempt) command() []any {
-	args := append(make([]any, 0, 12), "REF.MERGE", a.ref.resource, a.ref.owner, digest(a.stored), a.payload, "TYPE", a.recordType)
+	expected := "*"
+	if !a.splits || !a.mayOverride {
+		expected = digest(a.stored)
+	}
+	args := append(make([]any, 0, 13), "REF.MERGE", a.ref.resource, a.ref.owner, expected, a.payload, "TYPE", a.recordType)
 	if a.complete {
 		args = append(args, "COMPLETE")
 	}
@@ -230,6 +266,9 @@ func (a attempt) command() []any {
 	}
 	if a.splits {
 		args = append(args, "SPLIT")
+	}
+	if a.coalesces {
+		args = append(args, "COALESCE")
 	}
 	return args
 }
@@ -255,9 +294,12 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 		}
 		switch {
 		case err == nil:
-			a.err = nil
+			if a.err = nil; a.coalesces && !a.mayOverride {
+				p.c.jobs.coalesce.confirmed.Store(true)
+			}
 			continue
-		case a.hasOptions && !redis.HasErrorPrefix(err, "NOPERM") && p.c.jobs.mergeOptions.refusedBy(err),
+		case a.coalesces && p.c.refusesCoalescing(err),
+			a.hasOptions && !redis.HasErrorPrefix(err, "NOPERM") && p.c.jobs.mergeOptions.refusedBy(err),
 			!a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
 		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
@@ -280,6 +322,9 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	case len(list) == 3 && list[0] == "changed":
 		m.stored = payloadOf(list[1])
 		m.storedType, _ = list[2].(string)
+		if m.conflicts++; m.conflicts == 1 {
+			m.contended = time.Now()
+		}
 	case len(list) == 2 && list[0] == "noref":
 		window, _ := list[1].(int64)
 		if age := p.c.now().Sub(m.doubt.since); m.doubt.exists() && age >= validFor(time.Duration(window)*time.Millisecond) {

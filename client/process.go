@@ -208,23 +208,33 @@ func (p *Process) runCallbacks() {
 }
 
 // A heartbeat is sent every TTL/heartbeatsPerTTL and times out after TTL/heartbeatTimeoutDivisor. That leaves
-// time for two retries over new connections, possibly to other nodes.
+// time for two retries over new connections, possibly to other nodes. Distance adds to both: see [Process.distance].
 const (
 	heartbeatsPerTTL        = 3
 	heartbeatTimeoutDivisor = 6
 	minHeartbeatTimeout     = 250 * time.Millisecond // exceeds a slow cross-region round trip
 	heartbeatBackoff        = 50 * time.Millisecond  // initial delay after a failed heartbeat; doubles each time
+	// connectTrips is how many round trips a connection needs before its first command: TCP's, PING and go-redis's.
+	connectTrips = 4
 )
+
+// distance estimates the round trip of the next connection for heartbeats. After repeated failures, only more distant
+// nodes may be left. The bound keeps one slow dial from using up the TTL.
+func (p *Process) distance(failures int) time.Duration {
+	measured := time.Duration(p.c.dialer.latency.Load())
+	return min(max(measured, time.Duration(failures-1)*p.o.TTL/32), p.o.TTL/8)
+}
 
 // keepAlive sends heartbeats until the process ends. It uses a dedicated connection, because the pool may be
 // exhausted.
 func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
 	perNode := max(limit/2, minHeartbeatTimeout) // dial timeout per node
-	l, failed := p.c.newDedicatedConn(perNode, 0), 0
+	trip := p.distance(0)
+	l, failed, connecting := p.c.newDedicatedConn(perNode+2*trip, 0), 0, connectTrips*trip
 	defer func() { l.close() }()
 	again := heartbeatBackoff
-	for wait := jitter(p.o.TTL / heartbeatsPerTTL); p.ctx.Err() == nil; {
+	for wait := jitter(max(p.o.TTL/heartbeatsPerTTL-connecting, heartbeatBackoff)); p.ctx.Err() == nil; {
 		select {
 		case <-p.ctx.Done():
 			return
@@ -235,9 +245,9 @@ func (p *Process) keepAlive() {
 		if p.needsNewSession() {
 			say = p.reopenSession
 		}
-		err := say(l, limit)
+		err := say(l, limit+trip+connecting)
 		if err == nil {
-			wait, again, failed = jitter(p.o.TTL/heartbeatsPerTTL), heartbeatBackoff, 0
+			wait, again, failed, connecting = jitter(p.o.TTL/heartbeatsPerTTL), heartbeatBackoff, 0, 0
 			continue
 		}
 		if isUnavailable(err) {
@@ -247,7 +257,8 @@ func (p *Process) keepAlive() {
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
-			l = p.c.newDedicatedConn(perNode, skip)
+			trip = p.distance(failed)
+			l, connecting = p.c.newDedicatedConn(perNode+2*trip, skip), connectTrips*trip
 		}
 		wait, again = jitter(again), min(2*again, limit)
 	}

@@ -46,8 +46,7 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 
 // shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
-	foreign := !strings.HasPrefix(recordType, goTypePrefix)
-	return recordType == "" || recordType == c.recordType || foreign && c.o.Prefix != DefaultPrefix && c.o.Type == ""
+	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
 }
 
 // accepts reports whether this cache may store the oldest of a resource's pending payloads. That payload, or

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -64,6 +66,34 @@ func (r *Reference) acquired(reply []int64) error {
 	r.generation = uint64(reply[1])
 	r.held.Store(true)
 	return nil
+}
+
+// A key that ends like one of a resource's auxiliary keys is placed with that resource. So a resource with such a name
+// can be in another group than its own auxiliary keys. A cache then appends escapeSuffix, as the Python client does.
+const escapeSuffix = "\x1f"
+
+func endsLikeAuxiliaryKey(resource string) bool {
+	switch path.Ext(resource) {
+	case ".lock", ".nodelist", ".refcount", ".times_modified", ".reflist", ".completions":
+		return true
+	}
+	return false
+}
+
+// escape renames the resource of a reference that is not held, and reports whether that avoids err.
+func (r *Reference) escape(err error) bool {
+	if !redis.HasErrorPrefix(err, "CROSSSLOT") || !endsLikeAuxiliaryKey(r.resource) {
+		return false
+	}
+	r.resource += escapeSuffix
+	return true
+}
+
+func unescaped(resource string) string {
+	if plain, ok := strings.CutSuffix(resource, escapeSuffix); ok && endsLikeAuxiliaryKey(plain) {
+		return plain
+	}
+	return resource
 }
 
 // acquireAll makes one attempt to acquire each reference, in one pipeline.

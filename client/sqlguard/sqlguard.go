@@ -9,9 +9,13 @@ package sqlguard
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"phonond/client"
 )
@@ -35,6 +39,13 @@ WHERE phonond_generations.generation < excluded.generation`
 func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []client.Record[T],
 	write func(context.Context, *sql.Tx, client.Record[T]) error,
 ) error {
+	var postgres bool
+	if slices.ContainsFunc(records, func(r client.Record[T]) bool { return !isPlain(r.Resource) }) {
+		var err error
+		if postgres, err = isPostgres(ctx, db); err != nil {
+			return err
+		}
+	}
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -43,12 +54,20 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 	// Concurrent batches lock rows in the same order, and so do not deadlock.
 	byResource := func(a, b client.Record[T]) int { return cmp.Compare(a.Resource, b.Resource) }
 	for _, r := range slices.SortedFunc(slices.Values(records), byResource) {
-		result, err := tx.ExecContext(ctx, advance, c.Redis().Options().DB, r.Resource, int64(r.Generation))
+		number, name := c.Redis().Options().DB, r.Resource
+		if postgres && !isPlain(name) {
+			if name, err = rowName(ctx, tx, number, name); err != nil {
+				return err
+			}
+		}
+		result, err := tx.ExecContext(ctx, advance, number, name, int64(r.Generation))
 		if err != nil {
 			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
 		}
 		changed, err := result.RowsAffected()
-		if err == nil && changed > 0 {
+		if err == nil && changed < 0 {
+			err = errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
+		} else if err == nil && changed > 0 {
 			err = write(ctx, tx, r)
 		}
 		if err != nil {
@@ -56,4 +75,37 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 		}
 	}
 	return tx.Commit()
+}
+
+// longestResource is the length in bytes above which PostgreSQL's index may refuse a resource.
+const longestResource = 2680
+
+func isText(resource string) bool {
+	return utf8.ValidString(resource) && !strings.Contains(resource, "\x00")
+}
+
+// isPlain reports whether PostgreSQL certainly accepts a resource in the guard's table.
+func isPlain(resource string) bool { return len(resource) <= longestResource && isText(resource) }
+
+// isPostgres tells PostgreSQL from SQLite, which accepts any resource.
+func isPostgres(ctx context.Context, db *sql.DB) (bool, error) {
+	var version string
+	err := db.QueryRowContext(ctx, "SELECT version()").Scan(&version)
+	if err != nil && db.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) == nil {
+		return false, nil
+	}
+	return true, err
+}
+
+// rowName returns a digest for a resource that is not plain, as the Python package does. A long resource that has a
+// row under its own name keeps that.
+func rowName(ctx context.Context, tx *sql.Tx, db int, resource string) (string, error) {
+	if isText(resource) {
+		var one int
+		err := tx.QueryRowContext(ctx, "SELECT 1 FROM phonond_generations WHERE db = $1 AND resource = $2", db, resource).Scan(&one)
+		if !errors.Is(err, sql.ErrNoRows) {
+			return resource, err
+		}
+	}
+	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(resource))), nil
 }

@@ -112,13 +112,29 @@ func TestRetiredFieldIsDropped(t *testing.T) {
 	}, oneNode)
 }
 
-func TestDifferentTypesWithOnePrefixNeverMerge(t *testing.T) {
+func TestUnnamedTypesWithOnePrefixMerge(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		d, o := &deploy{}, client.CacheOptions{Prefix: "stats."}
+		first, firstClient := cacheWith(t, c, d.v1(), o, `{"Day": {"Views": 1000}}`)
+		defer firstClient.Close()
+		second, secondClient := cacheWith(t, c, d.v2(), o, `{"Day": {"Views": 1}}`)
+		defer secondClient.Close()
+		if err := errors.Join(first.ExpireAll(ctx), second.ExpireAll(ctx)); err != nil || d.views.Load() != 1001 {
+			t.Errorf("flush = %v with %d of 1001 views stored", err, d.views.Load())
+		}
+	}, oneNode)
+}
+
+func TestNamedTypesWithOnePrefixNeverMerge(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		a, b, o := &deploy{}, &deploy{}, client.CacheOptions{Prefix: "stats.", Hard: 5 * time.Second}
 		first, firstClient := cacheWith(t, c, a.v1(), o, `{"Day": {"Views": 1000}}`)
 		defer firstClient.Close()
+		o.Type = "clicks"
 		second, secondClient := cacheWith(t, c, b.v2(), o, `{"Day": {"Views": 1}}`)
 		defer secondClient.Close()
 		if err := errors.Join(first.ExpireAll(ctx), second.ExpireAll(ctx)); !errors.Is(err, client.ErrRecord) || second.Len() != 1 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/fsm/system"
 )
 
 // oneNode is the cheapest cluster for tests that let much virtual time pass.
@@ -282,8 +283,8 @@ func TestStalledWorkerLeavesRecordsInCluster(t *testing.T) {
 		w.mergeAll()
 		c.Wait("the worker to give up its queue", func() bool { time.Sleep(5 * time.Second); return len(w.records(client.RecordExecuting)) == 8 })
 		w.p.Close(context.Background())
-		if i := slices.IndexFunc(w.records(""), func(r client.RecordInfo) bool { return r.Attempts > 0 }); i >= 0 {
-			t.Error("a shutdown has counted as a failed attempt")
+		if failed := slices.DeleteFunc(w.records(""), func(r client.RecordInfo) bool { return r.Attempts == 0 }); len(failed) != 8 {
+			t.Errorf("a shutdown has counted against %d records, want the 8 with a call", len(failed))
 		}
 
 		d.repair()
@@ -335,9 +336,10 @@ func TestHotRecordIsStoredWithinHardTimeout(t *testing.T) {
 	}, oneNode)
 }
 
+// Only records that do not coalesce fill a queue.
 func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	atLevel(t, system.FeatureJobs, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		d := newDatabase(func(_ context.Context, name string) error {
 			if name == "hot" {
@@ -369,7 +371,7 @@ func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 		if writes := int(w.net.writes.Load() - before); writes > events*5/4 {
 			t.Errorf("the flush took %d round trips for %d generations", writes, events)
 		}
-	}, oneNode)
+	})
 }
 
 func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
@@ -484,8 +486,8 @@ func TestRecordThatCrashesWorkersTakesNoOthersWithIt(t *testing.T) {
 			net := &commitTap{}
 			u := merging
 			u.ExecuteBatch = func(ctx context.Context, records []client.Record[record]) error {
-				if run > 0 && len(records) > 1 {
-					t.Errorf("%d records that have seen a crash are in one batch", len(records))
+				if run > 1 && len(records) > 1 {
+					t.Errorf("%d records that have seen two crashes are in one batch", len(records))
 				}
 				if slices.ContainsFunc(records, func(r client.Record[record]) bool { return r.Name == "k3" }) {
 					net.down.Store(true)
@@ -590,9 +592,10 @@ func TestCacheFallsBackForEachForbiddenCommand(t *testing.T) {
 	}, oneNode)
 }
 
+// Its two records must not coalesce.
 func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	atLevel(t, system.FeatureJobs, func(t *testing.T, c *Cluster) {
 		d := newDatabase(nil)
 		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
 		defer w.cl.Close()
@@ -617,7 +620,7 @@ func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 			t.Errorf("flush = %v, want the dead letter of the first generation", err)
 		}
 		w.flush()
-	}, oneNode)
+	})
 }
 
 // A program may open a cache and a database connection for each job.

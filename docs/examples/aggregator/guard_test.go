@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -40,6 +41,12 @@ func wantTotal(t *testing.T, db *sql.DB, what string, want int64) {
 
 func TestGuardSkipsOnlyStoredGenerationsOfTheSameResource(t *testing.T) {
 	_, db := newDatabase(t)
+	long, compressible := "", strings.Repeat("x", 3000)
+	for i := range 50 {
+		long += fmt.Sprintf("%x", sha256.Sum256([]byte{byte(i)}))
+	}
+	_, err := db.Exec("INSERT INTO phonond_generations VALUES (0, $1, $2)", compressible, generation)
+	check(t, err)
 	for _, step := range []struct {
 		what       string
 		redisDB    int
@@ -53,6 +60,11 @@ func TestGuardSkipsOnlyStoredGenerationsOfTheSameResource(t *testing.T) {
 		{"a repeat of an older generation", 0, "web.ann", generation, 2},
 		{"another collection", 0, "app.ann", generation - 1, 3},
 		{"another Redis database", 1, "web.ann", generation - 2, 4},
+		{"a resource that is too long for an index", 0, long, generation, 5},
+		{"its repeat", 0, long, generation, 5},
+		{"a resource that is not text", 0, "\x00\xff", generation, 6},
+		{"its repeat", 0, "\x00\xff", generation, 6},
+		{"a long resource that an earlier release has stored", 0, compressible, generation, 6},
 	} {
 		check(t, sqlguard.Store(t.Context(), connect(t, step.redisDB), db, views(step.resource, step.generation), add))
 		wantTotal(t, db, step.what, step.want)
