@@ -61,21 +61,27 @@ if [ "${1-}" = try-packages ]; then
 	need debootstrap debootstrap
 	module setuptools wheel pip venv redis
 fi
-if [ "${1-}" = updates ]; then
+case "${1-}" in python | clients | updates)
 	if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
 		need postgresql initdb
 	fi
+	need mypy mypy
+	module flake8 redis gevent psycopg aiosqlite
+	;;
+esac
+case "${1-}" in python | clients)
+	need uwsgi-core uwsgi
+	[ -e /usr/lib/uwsgi/plugins/python3_plugin.so ] || packages="$packages uwsgi-plugin-python3"
+	module celery rq gunicorn django sqlalchemy psycopg2
+	;;
+esac
+if [ "${1-}" = updates ]; then
 	need util-linux setpriv
 	need sqlite3 sqlite3
 	need gcc cc
 	if ! echo '#include <sqlite3.h>' | cc -xc -E - >/dev/null 2>&1; then
 		packages="$packages libsqlite3-dev libc6-dev"
 	fi
-	module psycopg aiosqlite
-fi
-if [ "${1-}" = python ] || [ "${1-}" = updates ]; then
-	need mypy mypy
-	module flake8 redis gevent
 fi
 if [ "${1-}" = console ]; then
 	need chromium chromium
@@ -107,8 +113,6 @@ if [ "${1-}" = clients ]; then
 	if ! php -r 'exit((int) !extension_loaded("redis"));' 2>/dev/null; then
 		packages="$packages php-redis"
 	fi
-	need mypy mypy
-	module redis celery rq flake8 gevent
 fi
 # A distribution has only one version of Redis, and it may be another.
 check_redis() {

@@ -248,9 +248,9 @@ class Process:
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
 
-    async def close(self) -> None:
+    async def close(self, timeout: Optional[float] = None) -> None:
         """Flushes the process's updates from all caches, and releases everything it holds."""
-        await after_detached(self._bound().close)
+        await after_detached(self._bound().close, *(() if timeout is None else (timeout,)))
 
     stop = close
 

@@ -14,7 +14,8 @@ from .client import SMALLEST_ARGUMENT_LIMIT
 from .clock import Backoff, now
 from .delivery import Delivery, Failures, Outcome
 from .exceptions import (
-    BackPressureError, CacheError, EncodingError, PhononError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
+    BackPressureError, CacheError, EncodingError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
+    UnknownOutcomeError)
 from .outbox import Goal
 from .update import Update
 from .upkeep import Upkeep
@@ -74,7 +75,7 @@ class LruCache:
         """
         if val._id is None:
             val._id = key
-        val._check_mergeable()
+        size = val._check_mergeable()
         own = val._delivery
         if own is not None and own.frozen:  # merging it into another update could count it twice
             outbox.raise_first(self._flush([own], Goal.MERGE))
@@ -93,11 +94,16 @@ class LruCache:
                 if not evicted:
                     self._make_room(val)
                     evicted = True
-                elif self._add(key, val):
+                elif self._add(key, val, size):
                     return True
             elif entry.outcome is not None:
                 self._remove(entry)
-            elif self._combine(entry, val):
+            elif not self._admits(entry, val, size):
+                failures = self._flush([entry], Goal.MERGE)
+                if entry.outcome is None:
+                    raise NotAppliedError(f"update rejected: the cached update of {key!r} must be merged first, "
+                                          f"which failed: {failures.get(entry)}") from failures.get(entry)
+            elif self._combine(entry, val, size):
                 break
             elif entry.mutex.taken_by_caller():
                 raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
@@ -123,15 +129,16 @@ class LruCache:
             return None
         if val._id is None:
             val._id = key
-        if val._checked_size() > SMALLEST_ARGUMENT_LIMIT:
+        if (size := val._checked_size()) > SMALLEST_ARGUMENT_LIMIT:
             return None
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            return False if self._combine(entry, val) else None
+            fits = entry.size + size <= SMALLEST_ARGUMENT_LIMIT and _same_collection(entry.update, val)
+            return False if fits and self._combine(entry, val, size) else None
         if self._obstacle(val) is not None:
             return None
-        return self._add(key, val) or None
+        return self._add(key, val, size) or None
 
     def _make_room(self, val: Update) -> None:
         """Evicts if the cache is full, and waits while it cannot take a new key."""
@@ -157,7 +164,7 @@ class LruCache:
             return "too many records are waiting for execute"
         return None
 
-    def _add(self, key: Any, val: Update) -> bool:
+    def _add(self, key: Any, val: Update, size: int) -> bool:
         """Adds an update. Returns False if another thread added the key first."""
         delivery = val._delivery
         if delivery is None or delivery.outcome is not None or delivery.cache is not None:
@@ -174,7 +181,7 @@ class LruCache:
             with self._mu:
                 if key in self._entries:
                     return False
-                delivery.key = key
+                delivery.key, delivery.size = key, size
                 if self._entries.setdefault(key, delivery) is not delivery:
                     return False
                 delivery.cache = self
@@ -195,7 +202,25 @@ class LruCache:
             self._upkeep.evict()
         return True
 
-    def _combine(self, entry: Delivery, val: Update) -> bool:
+    def _admits(self, entry: Delivery, val: Update, size: int) -> bool:
+        """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
+        if not _same_collection(entry.update, val):
+            return False
+        client = val._process.client
+        if entry.size + size <= client._accepted_size or entry.update is val or entry.outbox.session.closed:
+            return True
+        claim = Claim()
+        with claim.running:
+            if not entry.mutex.take(claim) or entry.frozen:
+                return True  # _combine waits
+            entry.size = entry.update._checked_size()
+        try:
+            client.check_size(entry.resource, entry.size + size)
+        except TooLargeError:
+            return False
+        return True
+
+    def _combine(self, entry: Delivery, val: Update, size: int) -> bool:
         """Merges an update into an entry. Returns False if the entry is in use or being flushed."""
         claim = Claim()
         with claim.running:
@@ -208,7 +233,7 @@ class LruCache:
             if entry.frozen:
                 return False
             ours, theirs = entry.update._kind(), val._kind()
-            if ours is not theirs and not ours.accepts(theirs.type):
+            if ours is not theirs and not ours.merges(theirs.type):
                 raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
                                     "another key, or the same phonond_type")
             entry.raised = False
@@ -216,6 +241,7 @@ class LruCache:
             if entry.update is not val:
                 entry.outbox.session.call(entry.update.refresh, val)
                 val._carrier = entry
+                entry.size += size
         self._upkeep.schedule(entry.update)
         return True
 
@@ -337,6 +363,8 @@ class LruCache:
 
     def merge_all(self) -> None:
         """Merges all updates without waiting for execute. They are then safe in the cluster."""
+        for box in list(self._outboxes):
+            box.scheduler.detached = True
         late, lost = self._late_changes(list(self._forced))
         self._expire(self._everything(late), lost, Goal.MERGE, whole=True)
 
@@ -410,3 +438,8 @@ class LruCache:
 
 def _flushed_in_background(update: Update) -> bool:
     return update._kind().background or update._ends_itself()
+
+
+def _same_collection(one: Update, other: Update) -> bool:
+    """Models have no collections, but may have a field of that name."""
+    return type(one)._prefix is not Update._prefix or one.collection == getattr(other, "collection", one.collection)

@@ -8,7 +8,7 @@ from typing import Any, Dict, List, Optional, Tuple
 
 from . import replies
 from .clock import now
-from .completion import Completion, Job, Task, Verdict
+from .completion import SUSPECT_CRASHES, Completion, Job, Task, Verdict
 from .exceptions import DeadLetterError, PermanentError
 from .lease import Lease
 from .link import Command
@@ -134,7 +134,7 @@ class Claimer:
             _, generation, token, modified, payload, kind, attempts, crashes = reply
             done = Completion(job.resource, generation, modified, payload, token)
             handler = job.choose(generation, replies.text(kind))
-            _begin(job, Task(done, lease, handler, job.alone or crashes > 0, attempts))
+            _begin(job, Task(done, lease, handler, job.alone or crashes >= SUSPECT_CRASHES, attempts))
         elif status == "busy":
             _, generation, state, kind, retry_ms, error = reply
             _wait(job, generation, replies.text(state), replies.text(kind), retry_ms / 1000, replies.text(error))

@@ -243,6 +243,7 @@ class Client:
 
     def borrow(self, within: Optional[float] = None) -> Link:
         """Takes a connection from the pool, or opens one. Pass it to give_back, or close it."""
+        forks.check()
         return self._get_idle() or self.connect(within)
 
     def dedicate(self) -> Link:
@@ -257,6 +258,7 @@ class Client:
 
     def connect(self, within: Optional[float] = None, each: Optional[float] = None) -> Link:
         """Connects to the first node that responds. within is the total timeout, each the timeout per node."""
+        forks.check()
         end = now() + (self.timeout if within is None else within)
         options = dict(self._options)
         if each is not None:  # redis-py applies socket_timeout to its AUTH and SELECT too

@@ -8,7 +8,7 @@ import enum
 import os
 from typing import TYPE_CHECKING, Any, Callable, List, NamedTuple, Optional, Tuple
 
-from .claims import Mutex
+from .claims import Claim, Mutex
 from .clock import now
 from .exceptions import PhononError
 from .lease import Lease
@@ -19,6 +19,10 @@ if TYPE_CHECKING:
 
 # The default deadline of a handler, in seconds. It is far above any healthy database call.
 EXECUTE_TIMEOUT = 600.0
+
+# From this many crashes, a record is claimed and executed alone. A crash counts against every claim of the session, so
+# a single one is usually a killed worker's, whose thousands of records must not be taken over one by one.
+SUSPECT_CRASHES = 2
 
 
 class Completion(NamedTuple):
@@ -52,6 +56,7 @@ class Policy:
         self.batch_size = 1
         self.timeout: Optional[float] = EXECUTE_TIMEOUT
         self.max_attempts: Optional[int] = None
+        self.in_caller = False  # whether an explicit flush calls store in its own thread, as phonon does
         self.stored_at = float("-inf")  # when store last succeeded
 
 
@@ -106,13 +111,20 @@ class Task:
 
 
 class Watch:
-    """Tells the background thread that a flush is working on some jobs. It lapses unless the flush renews it."""
+    """Tells the background thread that a flush is working on some jobs. It lapses unless the flush renews it.
+
+    :param claim: keeps it from lapsing, for a flush that calls handlers itself
+    """
 
     LIFETIME = 1.0
 
-    def __init__(self, exclusive: bool) -> None:
+    def __init__(self, exclusive: bool, claim: Optional[Claim] = None) -> None:
         self.exclusive = exclusive  # whether the background thread must not help
+        self.claim = claim
         self.renew()
+
+    def active(self, at: float) -> bool:
+        return at < self.until or self.claim is not None and self.claim.running.locked()
 
     def renew(self) -> None:
         self.until = now() + self.LIFETIME
@@ -131,7 +143,7 @@ class Job:
     types: Tuple[str, ...] = ()  # the record types to claim; empty for all
     task: Optional[Task] = None
     claiming = False  # whether the cluster may have granted a claim that task does not show
-    alone = False  # whether an executor has crashed on the record, so that it must not be part of a batch
+    alone = False  # whether the record may crash its executors, so that it must not be part of a batch
     executed = 0  # the last generation that was stored
     head = 0  # the oldest pending generation, as last seen
     steps = 0  # counts signs of progress
@@ -179,8 +191,8 @@ class Job:
         return self.own if generation == self.generation and self.own is not None else self.select(kind)
 
     def watched(self, at: float) -> bool:
-        return self.watch is not None and at < self.watch.until
+        return self.watch is not None and self.watch.active(at)
 
     def reserved(self, at: float) -> bool:
         """Whether a flush advances it without the background thread."""
-        return self.watch is not None and self.watch.exclusive and at < self.watch.until
+        return self.watch is not None and self.watch.exclusive and self.watch.active(at)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Dict, Optional
 from .claims import Mutex
 from .completion import Job
 from .exceptions import LostError
+from .records import AUXILIARY_SUFFIXES, ESCAPE
 from .reference import Reference
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ class Delivery:
         self.outcome: Optional[Outcome] = None
         self.released: bool = False  # whether the cluster has released the reference
         self.job: Optional[Job] = None  # set if the released reference was the last one
+        self.known_failures = 0  # those of a job that an earlier delivery has created, before this one shared it
+        self.size = 0  # an estimate of the encoding's size
         self.finished = False  # whether only the job, if any, remains
         self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
         self.retry_at = 0.0  # no background retry before this time
@@ -73,6 +76,14 @@ class Delivery:
             self.outbox.add(self)
             self.reference = Reference.prepared(self.outbox.session, self.resource)
         return self.reference
+
+    def escape(self) -> bool:
+        """Renames a resource whose keys belong to different groups. Returns False if that cannot help."""
+        if self.frozen or self.reference is None or not self.resource.endswith(AUXILIARY_SUFFIXES):
+            return False
+        self.update.resource_id = self.resource + ESCAPE
+        self.reference = None
+        return True
 
     def await_acquisition(self) -> None:
         while self.acquiring:

@@ -1,4 +1,4 @@
-"""Executor runs tasks in its own threads, so that they never share the caller's database transaction.
+"""Executor runs tasks in its own threads, so that they do not share the database transaction of a call of set.
 
 The threads call only the application's handlers. They take no lock of this package, and send no command.
 """
@@ -118,10 +118,10 @@ class Executor:
                 with suppress(ValueError):
                     self._queue.remove(task)
 
-    def run_inline(self, tasks: Sequence[Task]) -> None:
-        """Runs tasks in the calling thread, except those that another thread is running."""
+    def run_inline(self, tasks: Sequence[Task], until: float = float("inf")) -> None:
+        """Runs tasks in the calling thread, except those that another thread is running. None begins after until."""
         queue = deque(sorted(tasks, key=_policy))
-        while batch := _next_batch(queue):
+        while now() < until and (batch := _next_batch(queue)):
             Run(self._session, batch, inline=True).execute()
 
     def _work(self) -> None:

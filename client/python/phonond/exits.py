@@ -1,12 +1,15 @@
-"""Flushes all caches when the program, or a child of multiprocessing, exits normally."""
+"""Flushes all caches when the program, or a worker that a framework has forked, exits normally."""
 
 import atexit
+import importlib
 import logging
 import os
 import sys
 import threading
 import weakref
+from typing import Any, Callable, NoReturn, Optional
 
+from . import forks
 from .session import Session
 
 logger = logging.getLogger("phonond")
@@ -14,8 +17,17 @@ logger = logging.getLogger("phonond")
 # multiprocessing runs finalizers with higher priorities first. Its queues, which execute may use, close at 10.
 FINALIZER_PRIORITY = 100
 
+# These packages end their children with os._exit, which skips atexit.
+EXITING_DIRECTLY = "billiard", "rq"
+
+# How many lost updates are named in the log.
+LOGGED_LOSSES = 20
+
 _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
 _checked_pid = 0
+_os_exit: Optional[Callable[[int], NoReturn]] = None  # the function that _exit has replaced
+_ending = False
+_c_handler: Any = None  # keeps the callback alive
 
 
 def watch(session: Session) -> None:
@@ -23,16 +35,56 @@ def watch(session: Session) -> None:
 
 
 def watch_child() -> None:
-    """Registers the flush in a child of multiprocessing, which skips atexit.
+    """Registers the flush in a child that skips atexit.
 
-    A child drops all finalizers when it starts, so call this on every use.
+    A child of multiprocessing drops all finalizers when it starts, so call this on every use.
     """
-    global _checked_pid
-    if _checked_pid != os.getpid() and "multiprocessing.util" in sys.modules:
+    global _checked_pid, _os_exit
+    if _os_exit is None and any(name in sys.modules for name in EXITING_DIRECTLY):
+        _os_exit, os._exit = os._exit, _exit
+    if _checked_pid == os.getpid():
+        return
+    if "celery.worker" in sys.modules:
+        # The signal comes before the child reports its end, which its parent answers with SIGTERM.
+        importlib.import_module("celery.signals").worker_process_shutdown.connect(_end_celery_child)
+        _checked_pid = os.getpid()
+    if "uwsgi" in sys.modules and getattr(sys.modules["uwsgi"], "worker_id", int)():
+        _watch_uwsgi_worker()
+        _checked_pid = os.getpid()
+    if "multiprocessing.util" in sys.modules:
         import multiprocessing.util
         if multiprocessing.parent_process() is not None:
             multiprocessing.util.Finalize(None, _end_child, exitpriority=FINALIZER_PRIORITY)
             _checked_pid = os.getpid()
+
+
+def _watch_uwsgi_worker() -> None:
+    """Registers the flush with C's exit, which calls the latest handler first.
+
+    uWSGI runs Python's atexit in such a handler too. With lazy-apps, OpenSSL's runs earlier, so a flush would crash.
+    """
+    global _c_handler
+    import ctypes
+    _c_handler = ctypes.CFUNCTYPE(None, ctypes.c_void_p)(lambda _: _end())
+    register = getattr(ctypes.CDLL(None), "__cxa_atexit", None)
+    if register is not None:
+        register(_c_handler, None, None)
+
+
+def _exit(status: int) -> NoReturn:
+    """Replaces os._exit, because RQ has no hook for the end of a job's process. Other callers still exit at once."""
+    global _ending
+    assert _os_exit is not None
+    try:
+        if sys._getframe(1).f_globals.get("__name__", "").partition(".")[0] in EXITING_DIRECTLY:
+            again, _ending = _ending, True
+            _log_losses() if again else _end()  # a second call comes from a signal handler
+    finally:
+        _os_exit(status)
+
+
+def _end_celery_child(**_: Any) -> None:
+    _end()
 
 
 def _end_child() -> None:
@@ -43,12 +95,25 @@ def _end_child() -> None:
 @atexit.register
 def _end(close: bool = True) -> None:
     from .process import Process  # avoids an import cycle
+    forks.check()
+    try:
+        for session in list(_sessions):
+            process = session.owner()
+            try:
+                if isinstance(process, Process):
+                    process.close() if close else process._outbox.flush_caches()
+                if close:
+                    session.close()
+            except Exception as error:
+                logger.error("failed to flush updates at exit: %r", error)
+    finally:  # also after a signal
+        _log_losses()
+
+
+def _log_losses() -> None:
     for session in list(_sessions):
-        process = session.owner()
-        try:
-            if isinstance(process, Process):
-                process.close() if close else process._outbox.flush_caches()
-            if close:
-                session.close()
-        except Exception as error:
-            logger.error("failed to flush updates at exit: %r", error)
+        outbox = getattr(session.owner(), "_outbox", None)
+        if lost := [] if outbox is None else outbox.unmerged():
+            more = f" and {len(lost) - LOGGED_LOSSES} more" if len(lost) > LOGGED_LOSSES else ""
+            logger.error("exiting with %d unmerged updates, which are lost: %s%s",
+                         len(lost), ", ".join(lost[:LOGGED_LOSSES]), more)

@@ -5,25 +5,51 @@ but none of its threads. It must not use these copies.
 """
 
 import os
+import threading
 import weakref
 from typing import Protocol
 
 
 class Forkable(Protocol):
     def _forked(self) -> None:
-        """Called in the child before any application code runs."""
+        """Called in the child before it uses the object, possibly twice."""
 
 
 _watched: "weakref.WeakSet[Forkable]" = weakref.WeakSet()
+_mu = threading.RLock()
+_used_pid = os.getpid()  # the process in which the objects are ready for use
+_reset_for = _used_pid, threading.Lock  # the process and the kind of locks that they were last reset for
 
 
 def watch(what: Forkable) -> None:
     _watched.add(what)
 
 
-def _in_child() -> None:
+def check() -> None:
+    """Resets the objects before their first use in a child, if the hook below was not enough.
+
+    uWSGI forks without running hooks. gunicorn applies gevent's patches after them, and waiting for a lock from before
+    the patches would block all greenlets.
+    """
+    global _used_pid
+    if _used_pid != os.getpid():
+        with _mu:
+            if _used_pid != os.getpid() and _reset_for != (os.getpid(), threading.Lock):
+                _reset()
+            _used_pid = os.getpid()
+
+
+def _reset() -> None:
+    global _reset_for
     for what in list(_watched):
         what._forked()
+    _reset_for = os.getpid(), threading.Lock
+
+
+def _in_child() -> None:
+    global _mu
+    _mu = threading.RLock()
+    _reset()
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork

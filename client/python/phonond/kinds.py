@@ -3,7 +3,7 @@
 import hashlib
 import inspect
 from numbers import Real
-from typing import TYPE_CHECKING, Any, FrozenSet, List, Optional, Tuple, Type
+from typing import TYPE_CHECKING, Any, Dict, FrozenSet, List, Optional, Tuple, Type
 
 from .completion import EXECUTE_TIMEOUT, Policy
 from .exceptions import ConfigError
@@ -20,6 +20,9 @@ BATCH_SIZE = 500
 
 PYTHON, MAIN = "py:", "py:__main__."
 
+# The class names of the types that this program has named with phonond_type.
+_named: Dict[str, str] = {}
+
 
 class Kind:
     """It is created when the class is first used, so later changes to the class's options have no effect."""
@@ -31,14 +34,14 @@ class Kind:
         # a stale type behind.
         self.type_option: Tuple[bytes, ...] = () if cls.pickled else (b"TYPE", self.type.encode())
         self.background = _option(cls, "background_references", False) is True
-        self.retired = _retired(cls)
+        self.named = bool(vars(cls).get("phonond_type"))
+        if self.named:
+            _named[self.type] = cls.__name__
         self.fields: Optional[FrozenSet[str]] = None  # the fields of the first update, once there is one
         self.has_cache_hook = cls.cache is not base.cache and _takes_no_arguments(cls, "cache")
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
         self.merges_in_loop = inspect.iscoroutinefunction(cls.merge) or inspect.iscoroutinefunction(cls.refresh)
         self.policy = Policy(_execute_one)
-        self.policy.timeout = _number(cls, "execute_timeout", EXECUTE_TIMEOUT, Real)
-        self.policy.max_attempts = _number(cls, "max_attempts", None, int)
         # The nearest definition wins, so that a subclass that overrides only execute is not stored by its base class.
         for each in cls.__mro__[:cls.__mro__.index(base)]:
             if isinstance(vars(each).get("execute_batch"), classmethod):
@@ -47,6 +50,28 @@ class Kind:
                 break
             if "execute" in vars(each) or "on_complete" in vars(each):
                 break
+        self._read_options(base)
+
+    def _read_options(self, base: Type["Update"]) -> None:
+        """Reads the options whose names a program for an earlier release may use for its own attributes."""
+        cls, policy = self.cls, self.policy
+        timeout = _option(cls, "execute_timeout", EXECUTE_TIMEOUT)
+        timed = timeout is not base.execute_timeout and (timeout is None or isinstance(timeout, Real))
+        has_options = self.background or timed or policy.store is not _execute_one
+        if has_options or self.named:
+            policy.timeout = _number(cls, "execute_timeout", EXECUTE_TIMEOUT, Real)
+            policy.max_attempts = _number(cls, "max_attempts", None, int)
+        self.retired = _retired(cls, strict=has_options or self.named)
+        asynchronous = any(inspect.iscoroutinefunction(getattr(cls, name, None)) for name in ("execute", "on_complete"))
+        policy.in_caller = not (has_options or asynchronous or self.retired or policy.max_attempts)
+
+    def merges(self, theirs: str) -> bool:
+        """Whether an update may merge into a Python record of the given type. Only named types are kept apart."""
+        return self.accepts(theirs) or theirs.startswith(PYTHON) and not self.named and theirs not in _named
+
+    def merges_untyped(self, name: str) -> bool:
+        """Like merges, for the class name in an untyped record."""
+        return self.is_named(name) or not self.named and name not in _named.values()
 
     def accepts(self, theirs: str) -> bool:
         """Whether a record of the given type ("" if untyped) may belong to this class."""
@@ -87,9 +112,11 @@ def _number(cls: type, name: str, default: Any, kind: type) -> Any:
     return value
 
 
-def _retired(cls: type) -> FrozenSet[str]:
+def _retired(cls: type, strict: bool) -> FrozenSet[str]:
     names = _option(cls, "retired_fields", ())
     if not isinstance(names, (tuple, list, set, frozenset)) or not all(isinstance(each, str) for each in names):
+        if not strict:
+            return frozenset()
         raise ConfigError(f"invalid {cls.__name__}.retired_fields {names!r}: must be a list of names")
     return frozenset(names)
 

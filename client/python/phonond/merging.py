@@ -11,7 +11,8 @@ from typing import Any, Dict, List, Optional, Sequence, Tuple
 from . import fallback, payloads, replies
 from .clock import Backoff, now, valid_for
 from .delivery import Delivery, Failures, Outcome
-from .exceptions import BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, UnknownOutcomeError
+from .exceptions import (
+    BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
 from .link import TRANSIENT, Command, unsupported
 from .owners import new_owner
 from .recordlocks import locked
@@ -27,6 +28,10 @@ BATCH = 1000
 # A pipeline is sent once its payloads reach this size, in bytes.
 PIPELINE_BYTES = 2 << 20
 
+# An update that has lost this many races, over at least this many seconds, starts a record of its own. A worker that is
+# farther from the cluster than its rivals might never win.
+MAX_CONFLICTS, CONFLICT_TIME = 3, 1.0
+
 
 def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
     """Acquires the deliveries' missing references, or raises the first error."""
@@ -36,13 +41,26 @@ def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
     while todo := [each for each in deliveries if each.prepare().lost]:
         failures: Failures = {}
         with locked(session, todo, failures) as ready:
-            for each, error in zip(ready, acquire_all(session, [each.prepare() for each in ready])):
+            for each, error in zip(ready, _acquire_all(session, ready)):
                 if error is not None:
                     failures[each] = _typed(each, error)
         if failures:
             raise next(iter(failures.values()))
         if len(ready) < len(todo) and not backoff.sleep():
             raise NotAcquiredError(f"another client holds {todo[0].update.resource_id}.lock")
+
+
+def _acquire_all(session: Session, deliveries: Sequence[Delivery]) -> List[Optional[Exception]]:
+    """Returns the error of each acquisition. It renames the resources whose keys span groups."""
+    errors = dict(zip(deliveries, acquire_all(session, [each.prepare() for each in deliveries])))
+    renamed = [each for each, error in errors.items() if _spans_groups(error) and each.escape()]
+    if renamed:
+        errors.update(zip(renamed, acquire_all(session, [each.prepare() for each in renamed])))
+    return [errors[each] for each in deliveries]
+
+
+def _spans_groups(error: Optional[Exception]) -> bool:
+    return error is not None and (str(error).startswith("CROSSSLOT") or "CrossSlot" in type(error).__name__)
 
 
 class Batch:
@@ -58,6 +76,7 @@ class Batch:
         self._client = session.client
         self._failures = failures
         self._stored: Dict[Delivery, Tuple[Optional[bytes], str]] = {}  # the records as last seen, with their types
+        self._conflicts: Dict[Delivery, List[float]] = {}  # when each was told of a changed record
         self._transient: Optional[Exception] = None
         # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
         # disconnects a client with too many unread replies.
@@ -126,9 +145,15 @@ class Batch:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
         stored, kind = self._stored.get(delivery, (None, ""))
         update, split = delivery.update, False
+        coalesces = has_jobs and not update.pickled and self._support.may_coalesce()
+        unconditional = coalesces and self._support.coalesces
         payload = self._payload(delivery, stored, kind)
+        if payload is not None and unconditional and self._starves(delivery):
+            payload, split = self._payload(delivery, None), True
         if payload is None:
-            if not (has_jobs and isinstance(self._failures[delivery], payloads.UnmergeableError)):
+            too_large = isinstance(self._failures[delivery], TooLargeError) and stored is not None and (
+                len(delivery.encoded) <= self._client._accepted_size)
+            if not (has_jobs and (too_large or isinstance(self._failures[delivery], payloads.UnmergeableError))):
                 return None
             logger.warning("starting a new generation: %s", self._failures.pop(delivery))
             payload, split = delivery.encoded, True
@@ -140,13 +165,19 @@ class Batch:
                 options.append(b"NOCLAIM")
             if split:
                 options.append(b"SPLIT")
-        digest = b"" if stored is None else hashlib.sha256(stored).hexdigest()
+            if coalesces:
+                options.append(b"COALESCE")
+        digest = "*" if split and unconditional else "" if stored is None else hashlib.sha256(stored).hexdigest()
         return (b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload, *options)
+
+    def _starves(self, delivery: Delivery) -> bool:
+        seen = self._conflicts.get(delivery, [])  # the first only reveals that there is a record
+        return len(seen) > MAX_CONFLICTS and now() - seen[0] >= CONFLICT_TIME
 
     def _acquire(self, deliveries: List[Delivery]) -> None:
         """Acquires missing references. A frozen update's receipt may have expired, so it needs a "noref" first."""
         missing = [each for each in deliveries if (ref := each.prepare()).missing or not each.frozen and ref.lost]
-        for each, error in zip(missing, acquire_all(self._session, [each.prepare() for each in missing])):
+        for each, error in zip(missing, _acquire_all(self._session, missing)):
             if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
                 self._failures[each] = _typed(each, error)
 
@@ -188,6 +219,8 @@ class Batch:
         for (each, command), before, reply in zip(pipeline, earlier, found):
             if each.empty and not isinstance(reply, Exception):
                 reply = ["merged", *(reply or ())]
+            elif command[-1] == b"COALESCE" and self._support.rejects_coalescing(reply):
+                reply = NotAppliedError(f"the cluster does not coalesce records: {reply}")
             elif isinstance(reply, Exception) and b"MAXAGE" in command[5:]:
                 self._support.rejects(reply)
             self._handle(each, before, sent, reply)
@@ -228,6 +261,7 @@ class Batch:
         if status == "noref":
             delivery.prepare().missing = True
         else:
+            self._conflicts.setdefault(delivery, []).append(now())
             self._stored[delivery] = replies.payload(reply[1]), replies.text(reply[2]) if len(reply) > 2 else ""
 
 

@@ -5,6 +5,7 @@ from typing import Any, Collection, Dict, Iterable, TypeVar, Union
 from .exceptions import ArgumentError
 from .fields import ID, Diff, Field
 from .process import Process
+from .records import unescaped
 from .reference import Reference
 from .update import AsyncProcess, Update
 
@@ -97,7 +98,7 @@ class Model(Update):
         return self._id.decode("utf-8", "backslashreplace") if isinstance(self._id, bytes) else self._id
 
     def _adopt_resource(self, resource: str) -> None:
-        self._fixed_resource_id, self._id = resource, resource[len(self._prefix()):]
+        self._fixed_resource_id, self._id = resource, unescaped(resource)[len(self._prefix()):]
         self._diff_totals, self._on_complete_args = {}, ((), {})
 
     def _reset_change(self) -> None:

@@ -90,18 +90,29 @@ class Outbox:
         """Returns an unmerged update for each resource, if the takeover may use it."""
         return {each.resource: each.update for each in list(self._all)} if self.recover else {}
 
+    def unmerged(self) -> List[str]:
+        """Returns the resources of the cached updates that are not known to be merged."""
+        return [each.resource for each in list(self._all) if each.cache is not None and each.outcome is None]
+
     def flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
-        """Merges updates. The records for which they held the last reference are executed in other threads."""
+        """Merges updates, and has the records executed for which they held the last reference."""
         if goal is Goal.TRY:
             return self._merge_all(deliveries, False, None)
         holds_lock = self._holds_lock(deliveries)
         if goal is Goal.MERGE:
             return self._merge_all(deliveries, True, None)
-        inline = self.scheduler.must_run_inline()
+        in_caller = not self.scheduler.detached and any(each.update._kind().policy.in_caller for each in deliveries)
         # A large flush is faster if the background thread acknowledges records while this one merges.
-        watch = Watch(exclusive=inline or len(deliveries) <= BATCH)
+        exclusive = in_caller or self.scheduler.must_run_inline() or len(deliveries) <= BATCH
+        claim = Claim()
+        with claim.running:
+            return self._store(deliveries, goal, Watch(exclusive, claim if in_caller else None), holds_lock)
+
+    def _store(self, deliveries: Sequence[Delivery], goal: Goal, watch: Watch, holds_lock: bool) -> Failures:
+        inline = self.scheduler.must_run_inline()
         known = {each.job: each.job.failures for each in deliveries if each.job is not None}
         failures = self._merge_all(deliveries, True, watch)
+        known = {**{each.job: each.known_failures for each in deliveries if each.job is not None}, **known}
         jobs = {each.job: each for each in deliveries if each.job is not None and each not in failures}
         run = runs.current()
         if run is not None:
@@ -113,7 +124,8 @@ class Outbox:
             [*jobs, *older], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch, inline=inline,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
             known={**known, **{job: job.failures for job in older}}, holds_lock=holds_lock)
-        return {**failures, **{each: unstored[job] for job, each in jobs.items() if job in unstored}}
+        return {**failures, **{each: unstored[each.job] for each in deliveries
+                               if each.job is not None and each.job in jobs and each.job in unstored}}
 
     def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
         """Returns this process's jobs for older generations of the same records."""
@@ -199,12 +211,10 @@ class Outbox:
             self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
             for each, _ in receipts:
                 each.fallback = False
-            jobs = [each.job for each in mine if each.job is not None]
-            if watch is not None:
-                watch.renew()
-                for job in jobs:
-                    job.watch = watch
-            self.scheduler.add(jobs)
+            for each in mine:
+                if each.job is not None and (twin := self.scheduler.twin(each.job)) is not each.job:
+                    each.known_failures, each.job = twin.failures, twin
+            self.scheduler.add([each.job for each in mine if each.job is not None], watch)
             for each in mine:
                 self._forget(each)
 
@@ -220,7 +230,7 @@ class Outbox:
 
     def _forget(self, delivery: Delivery) -> None:
         self._uncache(delivery)
-        if delivery.reference is not None and delivery.job is None:
+        if delivery.reference is not None and (delivery.job is None or delivery.job.origin is not delivery):
             self.session.forget(delivery.reference.owner)
         delivery.encoded = b""
         delivery.finished = True
@@ -243,10 +253,12 @@ class Outbox:
         """Flushes the updates of all caches, and leaves the process usable."""
         raise_first(self._drain([each for each in [*self._all, *self.unstored()] if each.cache is not None]))
 
-    def close(self) -> Optional[BaseException]:
+    def close(self, timeout: Optional[float]) -> Optional[BaseException]:
         """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
         if self._holds_lock([]):
             raise reentrant()
+        if timeout is not None:
+            self.scheduler.detached, self.scheduler.deadline = True, now() + timeout
         tried: Set[Delivery] = set()
         failures = self.drain(tried)
         spilled = None if failures else self.takeover.collect()

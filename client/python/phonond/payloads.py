@@ -31,7 +31,7 @@ class UnmergeableError(EncodingError):
 def merged(update: "Update", own: bytes, stored: bytes, stored_type: str) -> bytes:
     """Returns the stored record merged with own, the update's encoding. It does not modify the update."""
     kind = update._kind()
-    foreign = not kind.accepts(stored_type)
+    foreign = not kind.merges(stored_type)
     if foreign and stored_type.startswith(PYTHON):
         raise _mismatch(update, stored_type)
     if _is_own_json(update, own):
@@ -48,7 +48,7 @@ def merged(update: "Update", own: bytes, stored: bytes, stored_type: str) -> byt
             raise _mismatch(update, stored_type) from error
         raise UnmergeableError(f"{update.resource_id} holds a value that cannot be decoded: {error}") from error
     # The other language may share a record, but only one with the same fields.
-    if foreign and unknown or not stored_type and name != own_name and not kind.is_named(name):
+    if foreign and unknown or not stored_type and name != own_name and not kind.merges_untyped(name):
         raise _mismatch(update, stored_type or name)
     if plain:
         ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))

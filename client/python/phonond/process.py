@@ -106,15 +106,18 @@ class Process:
         """The process name that operators see."""
         return self._session.name
 
-    def close(self) -> None:
+    def close(self, timeout: Optional[float] = None) -> None:
         """Flushes the process's updates from all caches, and releases everything it holds. It is unusable afterwards.
 
         Updates that could not be merged stay in their caches. Raises the first error, unless an earlier call already
         raised one for the same update.
+
+        :param timeout: seconds after which it raises PendingError, and leaves unstored records to other processes.
+            Merging, without which updates would be lost, may take longer.
         """
         if self._session.closed:
             return
-        error = self._outbox.close()
+        error = self._outbox.close(timeout)
         self._session.close()
         if error is not None:
             raise error

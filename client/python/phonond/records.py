@@ -5,9 +5,14 @@ from typing import Any, Callable, Dict, List, NamedTuple, Optional, Tuple
 
 from . import replies
 from .completion import Completion, Handler, NotMineError, Policy
-from .kinds import MAIN, Kind, ambiguous
+from .kinds import Kind, ambiguous
 
 PREFIX = "phonon_Update."
+
+# A key that ends like one of a resource's auxiliary keys is placed with that resource. So a resource with such a name
+# can be in another group than its own auxiliary keys. It then gets ESCAPE appended, as in the Go client.
+AUXILIARY_SUFFIXES = ".lock", ".nodelist", ".refcount", ".times_modified", ".reflist", ".completions"
+ESCAPE = "\x1f"
 
 # With more collections than this, the takeover lists the records of all collections at once.
 MAX_PREFIXES = 16
@@ -34,7 +39,7 @@ class Classes:
         self._used[kind.type, prefix] = kind
 
     def may_have(self, resource: str) -> bool:
-        return any(resource.startswith(_root(prefix)) for _, prefix in list(self._used))
+        return any(resource.startswith(prefix) for _, prefix in list(self._used))
 
     def queries(self) -> Tuple[List[Query], List[Query]]:
         """Returns the queries for records of these types, and those for untyped and ambiguous records."""
@@ -42,7 +47,7 @@ class Classes:
 
         def narrow(prefix: str) -> str:
             return _root(prefix) if len(used) > MAX_PREFIXES else prefix
-        exact = {Query(narrow(prefix) if ours.startswith(MAIN) else _root(prefix), ours) for ours, prefix in used}
+        exact = {Query(narrow(prefix), ours) for ours, prefix in used}
         return list(exact), list({Query(narrow(prefix), None) for _, prefix in used})
 
     def select(self, resource: str, theirs: str) -> Optional[Handler]:
@@ -52,9 +57,15 @@ class Classes:
         if not theirs:
             return self._untyped(local) if local else None
         matches = [kind for kind in local if kind.type == theirs or ambiguous(kind.type, theirs)]
-        if not theirs.startswith(MAIN):
-            matches += [kind for _, kind in used if kind.type == theirs]
-        return Handler(matches[0].policy, partial(self._load, matches[0])) if matches else None
+        return Handler(matches[0].policy, partial(self._load_own, matches[0])) if matches else None
+
+    def _load_own(self, kind: Kind, done: Completion) -> Any:
+        """Declines a record of the collection "shop.test", whose key has the prefix of the collection "shop" too."""
+        update = self._load(kind, done)
+        if update is not None and done.resource.startswith(prefix := update._prefix()) and not any(
+                each.startswith(prefix) for _, each in list(self._used) if done.resource.startswith(each)):
+            raise NotMineError("this process does not use the record's collection")
+        return update
 
     def _untyped(self, kinds: List[Kind]) -> Handler:
         """Returns the handler for a record from an older client or server, which uses the class name in its payload."""
@@ -68,7 +79,7 @@ class Classes:
                 except Exception:  # another class, with another encoding
                     continue
                 if kind.is_named(name):
-                    return self._load(kind, done)
+                    return self._load_own(kind, done)
                 readable = True
             if not readable and payload.startswith(b'{"class":"%s",' % kinds[0].cls.__name__.encode()):
                 return self._load(kinds[0], done)  # it is ours but corrupt, and becomes a dead letter
@@ -80,6 +91,10 @@ class Classes:
 
 def _root(prefix: str) -> str:
     return PREFIX if prefix.startswith(PREFIX) else prefix
+
+
+def unescaped(resource: str) -> str:
+    return resource[:-1] if resource.endswith(ESCAPE) and resource[:-1].endswith(AUXILIARY_SUFFIXES) else resource
 
 
 def is_record(done: Completion) -> bool:

@@ -6,6 +6,7 @@ A step never waits for a handler. Flushes take steps for the jobs that they wait
 import logging
 import os
 import time
+import weakref
 from typing import Callable, Dict, List, Optional, Sequence, Set
 
 import redis
@@ -59,11 +60,14 @@ class Scheduler:
         self._session = session
         self.report = report
         self.support = JobSupport(session.client)
+        self.detached = False  # whether flushes leave all handlers to the executor's threads
+        self.deadline = float("inf")  # when close stops waiting for jobs
         self._reset()
         forks.watch(self)
 
     def _reset(self) -> None:
         self._jobs: Dict[Job, None] = {}  # oldest first
+        self._queued: "weakref.WeakValueDictionary[str, Job]" = weakref.WeakValueDictionary()  # see twin
         self._waiters: Dict[Signal, None] = {}
         self._thread = Background("jobs", self._work)
         self._closing = False
@@ -80,8 +84,23 @@ class Scheduler:
     def overloaded(self) -> bool:
         return len(self._jobs) >= MAX_JOBS
 
-    def add(self, jobs: Sequence[Job]) -> None:
-        """Has the background thread finish jobs. It is idempotent."""
+    def twin(self, job: Job) -> Job:
+        """Returns the earlier job that does the work of a new one, or else that one. Coalesced merges end the same
+        generation."""
+        if job.task is not None or job.claiming or job.split or job.own is None or job.origin is None:
+            return job
+        other = self._queued.get(job.resource)
+        if (other is None or other.generation != job.generation or other not in self._jobs or other.finished
+                or other.origin is None or other.origin.cache is not job.origin.cache):
+            other = self._queued[job.resource] = job
+        return other
+
+    def add(self, jobs: Sequence[Job], watch: Optional[Watch] = None) -> None:
+        """Has the background thread, or the flush with the watch, finish jobs. It is idempotent."""
+        if watch is not None:
+            watch.renew()
+            for job in jobs:
+                job.watch = watch
         self._jobs.update(dict.fromkeys(jobs))
         at = now()
         free = [job.task for job in jobs if not job.reserved(at)]
@@ -106,13 +125,14 @@ class Scheduler:
 
     # Steps
 
-    def _step(self, jobs: Sequence[Job], urgent: bool, inline: bool) -> bool:
+    def _step(self, jobs: Sequence[Job], urgent: bool, inline: bool, in_caller: bool = False) -> bool:
         """Advances the jobs that no other call is working on. Returns whether it sent commands.
 
         :param urgent: whether a caller waits for them, so that they must not starve behind other jobs
-        :param inline: whether to run handlers in this thread
+        :param inline: whether to run all handlers in this thread
+        :param in_caller: whether to run those in this thread whose policy asks for it
         """
-        self._dispatch(jobs, inline)
+        self._dispatch(jobs, inline, in_caller)
         claim = Claim()
         with claim.running:
             ended = [job for job in self._reportable(jobs) if job.mutex.take(claim)]
@@ -124,10 +144,10 @@ class Scheduler:
             self._jobs.update({job: None for job in wanting if not job.private})
             self.claimer.exchange(ended, wanting)
         self._retire(ended + wanting)
-        self._dispatch(wanting, inline)
+        self._dispatch(wanting, inline, in_caller)
         return True
 
-    def _dispatch(self, jobs: Sequence[Job], inline: bool) -> None:
+    def _dispatch(self, jobs: Sequence[Job], inline: bool, in_caller: bool) -> None:
         """Starts the jobs' tasks, and fails those that have passed their deadlines."""
         at, waiting = now(), []
         for job in jobs:
@@ -143,10 +163,14 @@ class Scheduler:
                 self._retries.note_overdue(task, run)
                 task.finish(Verdict.FAILED, PendingError(f"execute has not returned within {run.policy.timeout:g} s"))
         new = self._admit([task for task in waiting if task.queued_at is None])
+        own = [task for task in waiting if in_caller and task.handler is not None and task.handler.policy.in_caller]
         if not inline:
-            self.executor.submit(new)
+            kept = set(own)
+            self.executor.submit([task for task in new if task not in kept])
         if inline or not self.executor.staff():
             self.executor.run_inline([task for task in waiting if not task.results])
+        elif own:
+            self.executor.run_inline([task for task in own if not task.results], until=now() + REPORT_INTERVAL)
 
     def _admit(self, tasks: List[Task]) -> List[Task]:
         """Returns the tasks that may run. It fails the others, so that one record cannot occupy all threads."""
@@ -244,12 +268,13 @@ class Scheduler:
             while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
                 watch.renew()
                 try:
-                    sent = self._step(left, urgent=True, inline=inline)
+                    sent = self._step(left, urgent=True, inline=inline, in_caller=watch.claim is not None)
                 except (PhononError, redis.RedisError) as error:
                     return {**{job: unconfirmed(job.resource, error) for job in left if not job.finished}, **failures}
                 busy = [job for job in left if job.task is not None or job.mutex.taken()]
                 taken = [job for job in busy if job.mutex.taken()]
-                if any(job.mutex.taken_by_caller() for job in taken) or taken and holds_lock:
+                mutexes = [job.mutex for job in taken] + [task.mutex for job in busy if (task := job.task) is not None]
+                if any(each.taken_by_caller() for each in mutexes) or taken and holds_lock:
                     raise reentrant()
                 before, steps = steps, sum(job.steps for job in jobs)
                 working = bool(busy) and not self._blocks_loop()
@@ -258,7 +283,8 @@ class Scheduler:
                 if unasked > 0:
                     unasked, latest = unasked - PIPELINE, now() + longest_backoff
                     end = max([end, *(job.retry_at + 1 for job in left if job.retry_at < latest)])
-                if now() >= until or not working and now() >= end and not (sent and _may_continue(left)):
+                stalled = not working and now() >= end and not (sent and _may_continue(left))
+                if stalled or now() >= min(until, self.deadline):
                     for job in _unsettled(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)
                     break
@@ -274,14 +300,18 @@ class Scheduler:
         return failures
 
     def close(self) -> None:
-        """Waits for running handlers, and gives back all other claims, so that they do not count as crashes."""
+        """Waits for running handlers, and gives back all other claims, so that they do not count as crashes.
+
+        A handler that does not return in time counts as one: its record may be why the worker shuts down.
+        """
         self._closing = True
-        end = now() + (0 if runs.current() is not None or self._blocks_loop() else self._session.wait_limit)
+        nested = runs.current() is not None or self._blocks_loop()
+        end = min(now() + (0 if nested else self._session.wait_limit), self.deadline)
         while held := [job for job in self.jobs() if job.task is not None and job.due <= now()]:
             self.executor.cancel(float("inf"))
             late = now() >= end
             for task in (job.task for job in held):
-                if task is not None and (late or task.queued_at is None and not task.mutex.taken()):
+                if task is not None and (late or task.queued_at is None) and not task.mutex.taken():
                     task.finish(Verdict.RETURNED)
             try:
                 if not self._step(held, urgent=True, inline=False):

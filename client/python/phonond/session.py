@@ -113,6 +113,7 @@ class Session:
 
     def lease(self, within: Optional[float] = None) -> Lease:
         """Returns the current lease, opening one if needed."""
+        forks.check()
         with self._opening:
             lease = self._lease
             if self._closed:

@@ -6,10 +6,11 @@ The Go client uses the same table.
 """
 
 import asyncio
+import hashlib
 import inspect
 import sys
-from contextlib import suppress
-from typing import Any, Awaitable, Callable, Iterable, List, Tuple, TypeVar
+from contextlib import closing, contextmanager, suppress
+from typing import Any, Awaitable, Callable, Generator, Iterable, Iterator, List, NamedTuple, Tuple, TypeVar
 
 from .exceptions import ConfigError
 from .update import Update
@@ -30,6 +31,11 @@ _ADVANCE = """INSERT INTO phonond_generations (db, resource, generation) VALUES 
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation"""
 
+_FIND = "SELECT 1 FROM phonond_generations WHERE db = ? AND resource = ?"
+
+# PostgreSQL's index may refuse a longer resource, in bytes. The guard then uses a digest, as the Go client does.
+_LONGEST_RESOURCE = 2680
+
 _PLACEHOLDERS = {"qmark": "?", "format": "%s", "pyformat": "%s"}
 
 # Fails if write has caught an error of PostgreSQL, after which COMMIT would roll back and report success.
@@ -39,6 +45,15 @@ _CHECK = "SELECT 1"
 _ROLLBACK_TIME = 5.0
 
 U = TypeVar("U", bound=Update)
+_Row = Tuple[int, str, int]  # a database, a resource and a generation
+
+
+class _Dialect(NamedTuple):
+    placeholder: str
+    sqlite: bool
+
+    def sql(self, statement: str) -> str:
+        return statement.replace("?", self.placeholder)
 
 
 def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], object]) -> None:
@@ -46,39 +61,39 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     Call it from execute_batch, or from execute with [self].
 
-    :param connection: a DB-API connection, as of psycopg or sqlite3, that nothing else uses meanwhile
+    :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
+        meanwhile. The cursor is always DB-API's.
     """
-    advance = _statement(connection)
-    if inspect.iscoroutinefunction(connection.commit):
-        raise ConfigError("the connection is asynchronous: use store_async")
-    cursor = connection.cursor()
-    try:
+    with _transaction(connection) as (dialect, raw), closing(raw.cursor()) as guard, closing(raw.cursor()) as cursor:
         for row, update in _rows(updates):
-            cursor.execute(advance, row)
-            if cursor.rowcount and inspect.iscoroutine(result := write(cursor, update)):
+            if not dialect.sqlite and (digest := _digest(row)) != row:
+                if _is_text(row[1]):
+                    guard.execute(dialect.sql(_FIND), row[:2])
+                row = row if _is_text(row[1]) and guard.fetchone() is not None else digest
+            guard.execute(_advance(dialect), row)
+            changed = _changed(guard) if dialect.sqlite else guard.fetchone() is not None
+            if changed and inspect.iscoroutine(result := write(cursor, update)):
                 result.close()
                 raise ConfigError("write is a coroutine function: use store_async")
-        cursor.execute(_CHECK)
-        cursor.close()
-        connection.commit()
-    except BaseException:  # otherwise the next call would commit the guard without the write
-        try:
-            connection.rollback()
-        except Exception:  # the connection is broken, and the first error says why
-            pass
-        raise
+        guard.execute(_CHECK)
+        guard.fetchone()
 
 
 async def store_async(connection: Any, updates: Iterable[U], write: Callable[[Any, U], Awaitable[object]]) -> None:
     """Like store, for psycopg's AsyncConnection or aiosqlite. If a rollback fails, it closes the connection."""
-    advance = _statement(connection)
+    dialect = _dialect(connection)
     try:
-        async with connection.cursor() as cursor:
+        async with connection.cursor() as guard, connection.cursor() as cursor:
             for row, update in _rows(updates):
-                await cursor.execute(advance, row)
-                if cursor.rowcount:
+                if not dialect.sqlite and (digest := _digest(row)) != row:
+                    if _is_text(row[1]):
+                        await guard.execute(dialect.sql(_FIND), row[:2])
+                    row = row if _is_text(row[1]) and await guard.fetchone() is not None else digest
+                await guard.execute(_advance(dialect), row)
+                if _changed(guard) if dialect.sqlite else await guard.fetchone() is not None:
                     await write(cursor, update)
-            await cursor.execute(_CHECK)
+            await guard.execute(_CHECK)
+            await guard.fetchone()
         await connection.commit()
     except BaseException:  # also a cancellation, or the next call would commit the guard without the write
         try:
@@ -89,8 +104,39 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
         raise
 
 
-def _statement(connection: Any) -> str:
-    """Returns the guard in the dialect of the connection's driver."""
+@contextmanager
+def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any]]:
+    """Yields what makes cursors, and then commits.
+
+    The guard needs a cursor of its own: in pipeline mode, it would otherwise fetch the results of write.
+    """
+    if hasattr(connection, "in_atomic_block"):
+        yield from _django_transaction(connection)
+        return
+    transaction = connection
+    if hasattr(connection, "exec_driver_sql"):  # SQLAlchemy's, which must know of the transaction if write uses it
+        transaction, connection = connection.get_transaction() or connection.begin(), connection.connection
+    dialect = _dialect(getattr(connection, "dbapi_connection", connection))
+    if inspect.iscoroutinefunction(connection.commit):
+        raise ConfigError("the connection is asynchronous: use store_async")
+    try:
+        yield dialect, connection
+        transaction.commit()
+    except BaseException:  # otherwise the next call would commit the guard without the write
+        with suppress(Exception):  # the connection is broken, and the first error says why
+            transaction.rollback()
+        raise
+
+
+def _django_transaction(connection: Any) -> Generator[Tuple[_Dialect, Any], None, None]:
+    if connection.in_atomic_block or not connection.get_autocommit():
+        raise ConfigError("the guard cannot commit inside Django's atomic(): flush outside it, or set execute_timeout")
+    with sys.modules["django.db.transaction"].atomic(using=connection.alias):
+        yield _Dialect("%s", connection.vendor == "sqlite"), connection
+
+
+def _dialect(connection: Any) -> _Dialect:
+    """Checks a DB-API connection, and returns its driver's dialect."""
     for kind in type(connection).__mro__:
         driver = kind.__module__.partition(".")[0].replace("aiosqlite", "sqlite3")  # older ones lack paramstyle
         style = getattr(sys.modules.get(driver), "paramstyle", None)
@@ -103,10 +149,35 @@ def _statement(connection: Any) -> str:
         autocommit = getattr(connection, "isolation_level", "") is None
     if autocommit:
         raise ConfigError("the connection must not be in autocommit mode: the guard and the write need one transaction")
-    return _ADVANCE.replace("?", _PLACEHOLDERS[style])
+    return _Dialect(_PLACEHOLDERS[style], hasattr(sys.modules[driver], "sqlite_version"))
 
 
-def _rows(updates: Iterable[U]) -> List[Tuple[Tuple[int, str, int], U]]:
+def _advance(dialect: _Dialect) -> str:
+    """Returns the guard's statement. psycopg has no rowcount in pipeline mode, and SQLite no RETURNING before 3.35."""
+    return dialect.sql(_ADVANCE) + ("" if dialect.sqlite else " RETURNING 1")
+
+
+def _changed(cursor: Any) -> bool:
+    if cursor.rowcount < 0:
+        raise ConfigError("the driver does not count changed rows, so the guard cannot tell what is stored")
+    return bool(cursor.rowcount)
+
+
+def _is_text(resource: str) -> bool:
+    """Whether PostgreSQL takes a resource as text."""
+    return "\0" not in resource and resource.encode("utf-8", "ignore").decode() == resource
+
+
+def _digest(row: _Row) -> _Row:
+    """Returns a row that PostgreSQL accepts. A long resource that has a row under its own name must keep that."""
+    db, resource, generation = row
+    encoded = resource.encode("utf-8", "surrogateescape")
+    if len(encoded) <= _LONGEST_RESOURCE and _is_text(resource):
+        return row
+    return db, "sha256:" + hashlib.sha256(encoded).hexdigest(), generation
+
+
+def _rows(updates: Iterable[U]) -> List[Tuple[_Row, U]]:
     """Returns the guard's rows, sorted so that concurrent batches lock them in the same order and do not deadlock."""
     rows = [((update._process.client.db, update.resource_id, update.generation), update) for update in updates]
     for (_, resource, generation), _ in rows:

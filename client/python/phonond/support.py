@@ -9,12 +9,29 @@ from .link import unsupported
 # After the cluster has rejected a command, the older protocol is used for this many seconds.
 PROBE_INTERVAL = 3.0
 
+# Likewise for COALESCE (feature level 7), whose rejection costs a whole pipeline.
+COALESCE_INTERVAL = 60.0
+
 
 class JobSupport:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._confirmed = False
         self._probe_at = 0.0
+        self._coalesce_at = 0.0
+        self.coalesces = False  # whether the last REF.MERGE with COALESCE was accepted
+
+    def may_coalesce(self) -> bool:
+        return now() >= self._coalesce_at
+
+    def rejects_coalescing(self, reply: object) -> bool:
+        """Like rejects, for a REF.MERGE with COALESCE."""
+        if not isinstance(reply, Exception):
+            self.coalesces = True
+        elif unsupported(reply) and not isinstance(reply, redis.exceptions.NoPermissionError):
+            self.coalesces, self._coalesce_at = False, now() + COALESCE_INTERVAL
+            return True
+        return False
 
     def likely(self) -> bool:
         """Whether no command was rejected recently."""

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Callable, Dict, List, NamedTuple, Optional, Se
 import redis
 
 from . import replies
+from .claims import Claim
 from .clock import Backoff, jitter, now
-from .completion import Complete, Handler, Job, callback_handler
+from .completion import SUSPECT_CRASHES, Complete, Handler, Job, Watch, callback_handler
 from .exceptions import PendingError, PhononError
 from .lease import Lease
 from .link import checked
@@ -120,9 +121,9 @@ class Takeover:
         try:
             while left > 0:
                 self._pending_at = 0.0
-                executed = self._round(float("inf"), every=True)
+                executed = self._round(float("inf"), flushing=True)
                 left = left - executed if executed else 0
-            failed = self._finish(self._adopted(), float("inf")) or self._scheduler.support.likely() and any(
+            failed = self._finish(self._adopted(), float("inf"), True) or self._scheduler.support.likely() and any(
                 self._list("backoff", self._classes.queries()[0], 1) or ())
         except (PhononError, redis.RedisError) as error:
             return PendingError(f"all updates are merged, but some records may not be stored yet: {error}")
@@ -134,24 +135,27 @@ class Takeover:
     def _adopted(self) -> List[Job]:
         return [job for job in self._scheduler.jobs() if job.generation is None]
 
-    def _round(self, until: float, every: bool = False) -> int:
+    def _round(self, until: float, flushing: bool = False) -> int:
         """Executes orphaned completions, and returns how many. After until, their jobs continue in the background.
 
-        :param every: whether to include the completions that the background has taken over already
+        :param flushing: whether a flush waits for them, and for those that the background has taken over already
         """
         found = self._orphans()
-        together = [job for job in found if not job.alone] + (self._adopted() if every else [])
-        self._finish(together, until)
+        together = [job for job in found if not job.alone] + (self._adopted() if flushing else [])
+        self._finish(together, until, flushing)
         # A crash counts against every claim of the session, so a record that may have caused one is claimed alone.
         for job in found:
             if job.alone and now() < until:
-                self._finish([job], until)
+                self._finish([job], until, flushing)
         return sum(job.steps > 0 for job in {*together, *found})
 
-    def _finish(self, jobs: List[Job], until: float) -> bool:
+    def _finish(self, jobs: List[Job], until: float, flushing: bool = False) -> bool:
         """Returns whether any of the jobs failed."""
-        self._scheduler.add(jobs)
-        failures = self._scheduler.finish(jobs, 0, until=until, inline=self._scheduler.must_run_inline())
+        scheduler, claim = self._scheduler, Claim()
+        with claim.running:
+            watch = Watch(exclusive=True, claim=claim if flushing and not scheduler.detached else None)
+            scheduler.add(jobs, watch)
+            failures = scheduler.finish(jobs, 0, watch=watch, until=until, inline=scheduler.must_run_inline())
         self._scheduler.report({job: job.error for job in jobs if job.error is not None})
         return bool(failures)
 
@@ -176,7 +180,7 @@ class Takeover:
                 select = partial(self._select, resource, updates.get(resource))
                 if select(kind) if kind is not None else self._classes.may_have(resource) or self.callback(resource):
                     job = Job(resource, new_owner(self._session.name), select)
-                    job.types, job.alone = (kind or "",), crashes > 0
+                    job.types, job.alone = (kind or "",), crashes >= SUSPECT_CRASHES
                     jobs.append(job)
         return jobs
 

@@ -110,6 +110,7 @@ async def call(
 
     :param bounded: whether the call may be queued behind other bounded calls
     """
+    forks.check()
     loop, context, ended = asyncio.get_running_loop(), contextvars.copy_context(), Latch()
     future: "asyncio.Future[T]" = loop.create_future()
 

@@ -8,7 +8,7 @@ from pickle import PickleError
 from types import MethodType
 from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
-from . import commands, differences, documents, merging, outbox, payloads, pickles, records
+from . import commands, differences, documents, forks, merging, outbox, payloads, pickles, records
 from .clock import milliseconds, now
 from .completion import EXECUTE_TIMEOUT, Completion, Handler
 from .delivery import Delivery, Outcome
@@ -76,7 +76,8 @@ class Update:
     execute_timeout: Any = EXECUTE_TIMEOUT
 
     # Failed attempts after which a record becomes a dead letter. Default: 10 while other records are being stored,
-    # otherwise as many as fit into a day.
+    # otherwise as many as fit into a day. A program may have its own attribute of this name, so it counts only in a
+    # class that also sets phonond_type, execute_timeout, execute_batch or background_references.
     max_attempts: Any = None
 
     retired_fields: Any = ()  # the names of former fields, which are dropped from records
@@ -116,6 +117,7 @@ class Update:
         for name, seconds in ("hard_session", hard_session), ("soft_session", soft_session):
             if not isinstance(seconds, (float, int, Real)):  # it would keep a cache from expiring updates in time
                 raise ConfigError(f"invalid {name} {seconds!r}: must be a number of seconds")
+        forks.check()
         self._kind()  # reports invalid options
         self.hard_session = hard_session
         self.soft_session = soft_session
@@ -131,7 +133,7 @@ class Update:
     # Methods that subclasses must define
 
     def merge(self, other: Any) -> Any:
-        """Merges another update of the same class into this one."""
+        """Merges another update of the same class into this one. Either may be the older."""
         raise NotImplementedError(f"{type(self).__name__} must define merge")
 
     def execute(self) -> Any:
@@ -279,7 +281,9 @@ class Update:
         if kind.fields is None:
             kind.fields = payloads.field_names(self) or None
         if classes is not None:
-            classes.add(kind, self._prefix())
+            prefix, resource = self._prefix(), self.resource_id
+            custom = resource.startswith(records.PREFIX) and not resource.startswith(prefix)
+            classes.add(kind, records.PREFIX if custom else prefix)
 
     def _prefix(self) -> str:
         """Returns the key prefix of the collection's records."""
@@ -334,12 +338,14 @@ class Update:
         forced = self._forced or reference is not None and reference.force_expiry
         return ["COMPLETE"] if forced or now() - self._began >= self.hard_session else []
 
-    def _check_mergeable(self) -> None:
-        """Raises an error if the update cannot be merged as it is."""
-        self._process.client.check_size(self.resource_id, self._checked_size())
+    def _check_mergeable(self) -> int:
+        """Raises an error if the update cannot be merged as it is. Returns the size of its encoding."""
+        size = self._checked_size()
+        self._process.client.check_size(self.resource_id, size)
+        return size
 
     def _checked_size(self) -> int:
-        """Like _check_mergeable, without I/O. Returns the size of the update's encoding."""
+        """Like _check_mergeable, without I/O."""
         if self._pid != os.getpid():
             raise LostError(f"{self.resource_id} belongs to the parent process and cannot be used after fork")
         if self._process._session.closed:
@@ -446,7 +452,7 @@ class Update:
     def _adopt_resource(self, resource: str) -> None:
         """Sets the attributes that a record may lack: phonon's clients do not store _id."""
         self._fixed_resource_id = resource
-        self.collection, _, self._id = resource[len(records.PREFIX):].partition(".")
+        self.collection, _, self._id = records.unescaped(resource)[len(records.PREFIX):].partition(".")
         self.database, self.spec, self.doc, self.init_cache = "test", None, {}, False
 
     # Pickle support

@@ -28,6 +28,7 @@ class CommandProxy:
         self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
         self.released = released
         self.without_jobs = released  # emulates a release whose completions are not jobs
+        self.without_coalescing = False
         self.seen: List[Command] = []
         self.errors: Dict[Tuple[bytes, bytes], str] = {}  # error replies, by command and first argument
         self.down = False  # closes each connection at its next command
@@ -66,7 +67,8 @@ class CommandProxy:
                     command = [b"UNKNOWN." + command[0]]
                 elif self.without_jobs and command[0] == b"REF.MERGE" and b"MAXAGE" in command[5:]:
                     command.append(b"UNKNOWN")
-                elif self.released and command[-1] == b"DEFER":
+                elif (self.released and command[-1] == b"DEFER"
+                      or self.without_coalescing and command[-1] == b"COALESCE"):
                     command[-1] = b"UNKNOWN"
                 if self._fault and (command[0] == b"EXEC" or command[0] == b"REF.MERGE" and command[4]):
                     (forward, then), self._fault = self._fault, None

@@ -19,6 +19,11 @@ class Failure(NamedTuple):
 # The releases that have a Python package, and their commits.
 COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231"}
 
+OVERSIZED = {
+    "tests.test_cache.CacheTest.test_oversized_payload_raises_and_keeps_the_update_cached": Failure(
+        "asserts that two updates are never stored if they fit only one by one", r"TooLargeError not raised"),
+}
+
 # The tests of each release that must fail.
 FAILURES: Dict[str, Dict[str, Failure]] = {
     "0.2.1": {
@@ -33,6 +38,12 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
         "tests.test_cache.CacheTest.test_flush_stops_waiting_for_a_stuck_executor": Failure(
             "asserts that a flush succeeds although its record is not stored",
             r"PendingError: .* not stored yet"),
+        **OVERSIZED,
+    },
+    "0.4.0": {
+        "tests.test_jobs.JobsTest.test_record_whose_worker_has_crashed_is_claimed_and_executed_alone": Failure(
+            "asserts that a killed worker's records are taken over one by one", r"timed out waiting for the takeover"),
+        **OVERSIZED,
     },
 }
 

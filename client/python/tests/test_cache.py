@@ -235,8 +235,8 @@ class CacheTest(EventsCase):
             proxy.denied = denied
             with self.assertRaisesRegex(phonond.TooLargeError, "max_bulk"):
                 cache.set("x", self.event(process, "x" * (17 << 20)))
-        for name in "ab":
-            cache.set("x", self.event(process, name * (9 << 20)))
+        cache.set("x", self.event(process, "a" * (9 << 20)))
+        cache.get("x").doc["b" * (9 << 20)] = 1
         cache.set("y", self.event(process, _id="y"))
         self.assertRaises(phonond.TooLargeError, cache.expire_all)
         self.assertEqual((self.stored(), len(cache.pop("x").doc)), ({"n": 1}, 2))

@@ -242,7 +242,7 @@ class JobsTest(EventsCase):
             self.orphan(kind, "orphan")
         self.assertEqual(self.stored(), {"own": 1, "n": 1})
 
-    def test_record_whose_worker_has_crashed_is_claimed_and_executed_alone(self) -> None:
+    def test_record_is_claimed_and_executed_alone_after_two_crashes(self) -> None:
         batches = []
 
         def execute_batch(cls: Any, updates: List[Any]) -> None:
@@ -251,10 +251,11 @@ class JobsTest(EventsCase):
         kind = self.kind(execute_batch=classmethod(execute_batch))
         for _id in "a", "b", "crashed1", "crashed2":
             self.orphan(kind, _id)
-        session = self.client.execute("SESSION.OPEN", 1000)
-        for _id in "crashed1", "crashed2":
-            self.client.execute("REF.CLAIM", self.resource(_id), "victim", "SESSION", session)
-        until(lambda: self.records("crashed2")[0]["state"] == self.records("crashed1")[0]["state"] == b"ready")
+        for held in ("a", "crashed1", "crashed2"), ("crashed1", "crashed2"):
+            session = self.client.execute("SESSION.OPEN", 1000)
+            for _id in held:
+                self.client.execute("REF.CLAIM", self.resource(_id), "victim", "SESSION", session)
+            until(lambda: all(self.records(_id)[0]["state"] == b"ready" for _id in held))
         self.event(self.process(), kind=kind).ref
         until(lambda: len(batches) == 3, "the takeover")
         self.assertEqual(sorted(batches), [(["a", "b"], 2), (["crashed1"], 1), (["crashed2"], 1)])

@@ -1,4 +1,4 @@
-"""Tests the guard with SQLite. docs/examples and "make updates" run it with PostgreSQL."""
+"""Tests the guard with SQLite."""
 
 import asyncio
 import sqlite3

@@ -1,0 +1,93 @@
+"""Tests that merges end and records stay few, despite rivals, size limits and outages of the database."""
+
+import threading
+from typing import Any
+from unittest import mock
+
+import phonond
+from phonond import merging
+
+from .events import Events, EventsCase
+from .harness import TIMEOUT, until
+
+
+class ProgressTest(EventsCase):
+    @mock.patch.object(merging, "CONFLICT_TIME", 0)
+    def test_update_that_loses_every_race_starts_a_record_of_its_own(self) -> None:
+        near, rivals = self.process(), []
+
+        def merge(update: Any, other: Any) -> None:
+            if "far" in update.doc:  # a rival is faster
+                rivals.append(self.event(near, kind=kind).end_session())
+            Events.merge(update, other)
+        kind = self.kind(merge=merge)
+        far = self.event(self.process(), "far", kind)
+        far.ref
+        self.event(near, kind=kind).end_session()
+        far.end_session()
+        self.assertEqual(self.docs(), [{"n": len(rivals) + 1}, {"far": 1}])
+
+    def test_updates_that_fit_only_one_by_one_are_stored_separately(self) -> None:
+        limit = int(self.client.execute("CONFIG", "GET", "proto-max-bulk-len")[1])
+        kind = self.kind(merge=lambda update, other: update.doc.update(other.doc))
+        process, caches = self.process(), [phonond.LruCache(), phonond.LruCache()]
+        for name, cache in zip("abc", [caches[0], *caches]):
+            cache.set("x", self.event(process, kind=kind, doc={name: "." * (limit * 2 // 3)}))
+        process.close()
+        self.assertEqual(sorted(map(list, self.docs())), [["a"], ["b"], ["c"]])
+
+    def test_flushes_during_an_outage_coalesce(self) -> None:
+        down = [True]
+        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
+        processes, cache = [self.process(), self.process()], phonond.LruCache()
+        for i in range(100):
+            cache.set("x", self.event(processes[i % 2], kind=kind))
+            cache.merge_all()
+        self.assertEqual(len(self.records()), 2)
+        self.assertLessEqual(sum(len(each._scheduler.jobs()) for each in processes), 3)
+        down.clear()
+        self.client.execute("REF.RETRY", self.resource(), self.records()[0]["generation"])
+        until(lambda: not self.records(), "the records")
+        self.assertEqual(self.docs(), [{"n": 1}, {"n": 99}])
+
+    def test_flush_of_a_coalesced_update_waits_for_it_and_reports_its_failure(self) -> None:
+        down = [True]
+        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
+        process, cache = self.process(), phonond.LruCache()
+        for _ in range(3):
+            cache.set("x", self.event(process, kind=kind))
+            cache.merge_all()
+        self.assertRaises(ZeroDivisionError, self.event(process, kind=kind).end_session)
+        down.clear()
+        self.event(process, kind=kind).end_session()
+        self.assertEqual(self.docs(), [{"n": 1}, {"n": 4}])
+
+    def test_cluster_that_does_not_coalesce_still_merges(self) -> None:
+        proxy, process = self.proxied()
+        proxy.without_coalescing = True
+        for _ in range(2):
+            self.event(process).end_session()
+        self.assertEqual(self.docs(), [{"n": 1}] * 2)
+        self.assertEqual([b"COALESCE" in each for each in proxy.commands(b"REF.MERGE")[-2:]], [False, False])
+
+    def test_close_stops_waiting_at_its_timeout_and_counts_the_running_attempt(self) -> None:
+        release = threading.Event()
+        self.addCleanup(release.set)
+        process, cache = self.process(), phonond.LruCache()
+        cache.set("x", self.event(process, kind=self.kind(execute=lambda update: release.wait(TIMEOUT))))
+        cache.merge_all()
+        until(lambda: any(job.task and job.task.run for job in process._scheduler.jobs()), "the call")
+        self.assertRaises(phonond.PendingError, process.close, timeout=0.1)
+        [row] = self.records()
+        self.assertEqual((row["attempts"], row["crashes"]), (1, 1))
+
+    def test_id_whose_keys_span_groups_is_stored(self) -> None:
+        stored = []
+        proxy, process = self.proxied()
+        proxy.errors[b"REF.ACQUIRE", self.resource("yarn.lock").encode()] = "CROSSSLOT Keys in request don't hash"
+        for background in False, True:
+            kind = self.kind(execute=lambda update: stored.append(update._id), background_references=background)
+            cache = phonond.LruCache()
+            cache.set("yarn.lock", self.event(process, kind=kind, _id="yarn.lock"))
+            cache.expire_all()
+        self.assertEqual(stored, ["yarn.lock"] * 2)

@@ -1,0 +1,122 @@
+"""Tests that workers store their cached updates when the real servers and job queues end them."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any, Dict
+
+from .harness import HERE, PACKAGE, TIMEOUT, Case, nodes, until
+
+EVENTS = 20
+
+
+class ServersTest(Case):
+    def setUp(self) -> None:
+        super().setUp()
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.store = Path(directory.name, "store")
+        self.store.mkdir()
+        self.log = Path(directory.name, "log")
+        self.url = f"redis://{nodes()[0]}/3"
+
+    def start(self, *command: Any, **options: Any) -> "subprocess.Popen[bytes]":
+        env: Dict[str, str] = dict(
+            os.environ, PYTHONPATH=os.pathsep.join([str(PACKAGE), str(HERE / "programs")]), COLLECTION=self.name,
+            PHONOND_NODES=" ".join(nodes()), STORE=str(self.store), PYTHONDONTWRITEBYTECODE="1",
+            **options.pop("env", {}))
+        with open(self.log, "a") as log:
+            server = subprocess.Popen([*map(str, command)], env=env, stdout=log, stderr=log, start_new_session=True,
+                                      cwd=self.store.parent, **options)
+
+        def end() -> None:
+            with suppress(ProcessLookupError):
+                os.killpg(server.pid, signal.SIGKILL)
+            server.wait()
+        self.addCleanup(end)
+        return server
+
+    def stored(self) -> int:
+        return sum(json.loads(each.read_text()) for each in self.store.glob("[!.]*"))
+
+    def assert_stored_after(self, server: "subprocess.Popen[bytes]", count: int) -> None:
+        server.wait(TIMEOUT)
+        self.assertEqual(self.stored(), count, self.log.read_text())
+
+    def serve(self, *command: Any) -> None:
+        """Sends requests to a server, whose socket replaces {} in its command, and shuts it down."""
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = listener.getsockname()[1]
+            server = self.start(*(str(each).format(listener.fileno()) for each in command),
+                                pass_fds=[listener.fileno()])
+
+        def get(page: str) -> None:
+            with closing(HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
+                connection.request("GET", "/" + page)
+                self.assertEqual(connection.getresponse().status, 200)
+        get("soon")
+        until(self.stored, "a background thread's flush")
+        for i in range(EVENTS):
+            get(f"page{i % 5}")
+        server.terminate()
+        self.assert_stored_after(server, EVENTS + 1)
+
+    def gunicorn(self, *options: str) -> None:
+        self.serve(sys.executable, "-m", "gunicorn", "-b", "fd://{}", "-w", 2, *options, "served:application")
+
+    def test_gunicorn_sync(self) -> None:
+        self.gunicorn()
+
+    def test_gunicorn_sync_with_preload(self) -> None:
+        self.gunicorn("--preload")
+
+    def test_gunicorn_threads(self) -> None:
+        self.gunicorn("--threads", "4")
+
+    def test_gunicorn_threads_with_preload(self) -> None:
+        self.gunicorn("--threads", "4", "--preload")
+
+    def test_gunicorn_gevent(self) -> None:
+        self.gunicorn("-k", "gevent")
+
+    def test_gunicorn_gevent_with_preload(self) -> None:
+        self.gunicorn("-k", "gevent", "--preload")
+
+    def uwsgi(self, *options: str) -> None:
+        self.serve("uwsgi", "--plugin", "python3", "--http-socket", "fd://{}", "--master", "--processes", 2,
+                   "--enable-threads", "--hook-master-start", "unix_signal:15 gracefully_kill_them_all",
+                   "--module", "served", *options)
+
+    def test_uwsgi(self) -> None:
+        self.uwsgi()
+
+    def test_uwsgi_with_lazy_apps(self) -> None:
+        self.uwsgi("--lazy-apps")
+
+    def test_celery_prefork(self) -> None:
+        worker = self.start(sys.executable, "-m", "celery", "-A", "served", "worker", "-c", 2, "--without-mingle",
+                            "--without-gossip", env={"BROKER": self.url})
+        jobs = f"[served.app.send_task('view', [f'page{{i % 5}}']) for i in range({EVENTS})]"
+        sender = self.start(sys.executable, "-c", f"import served; [each.get({TIMEOUT}) for each in {jobs}]",
+                            env={"BROKER": self.url})
+        self.assertEqual(sender.wait(TIMEOUT), 0, self.log.read_text())
+        worker.terminate()
+        self.assert_stored_after(worker, EVENTS)
+
+    def test_rq_forked_jobs(self) -> None:
+        queue = f"rq.Queue({self.name!r}, connection=redis.from_url({self.url!r}))"
+        sender = self.start(sys.executable, "-c", f"import redis, rq; [{queue}.enqueue('served.view', 'page') "
+                            "for _ in range(3)]")
+        self.assertEqual(sender.wait(TIMEOUT), 0, self.log.read_text())
+        self.assert_stored_after(self.start("rq", "worker", "--burst", "--url", self.url, self.name), 3)
+
+    def test_exit_logs_the_updates_that_it_loses(self) -> None:
+        lines = list(iter(self.program("loses", self.name).line, None))
+        self.assertEqual(lines[-1], f"exiting with 1 unmerged updates, which are lost: phonon_Update.{self.name}.x")

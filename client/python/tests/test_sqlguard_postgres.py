@@ -1,0 +1,122 @@
+"""Tests the guard with PostgreSQL, through each driver and framework."""
+
+import asyncio
+import glob
+import os
+import random
+import subprocess
+import tempfile
+from contextlib import closing, nullcontext
+from typing import Any, Dict
+
+import phonond
+import psycopg
+import psycopg2
+import sqlalchemy
+from phonond import sqlguard
+
+from .harness import Case
+
+IDS = "ann", "nul\0", random.Random(1).randbytes(1500).hex()  # the last one is too long for an index
+
+
+def add(cursor: Any, update: Any) -> Any:
+    return cursor.execute("UPDATE views SET n = n + 1")
+
+
+class PostgresTest(Case):
+    def setUp(self) -> None:
+        super().setUp()
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        os.chmod(directory.name, 0o777)
+        tools, data = max(glob.glob("/usr/lib/postgresql/*/bin")), directory.name + "/data"
+
+        def run(tool: str, *args: str) -> None:
+            subprocess.run([f"{tools}/{tool}", "-D", data, *args], check=True, cwd=directory.name,
+                           stdout=subprocess.DEVNULL, user="postgres" if os.geteuid() == 0 else None)
+        run("initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "-N")
+        run("pg_ctl", "-l", directory.name + "/log", "-o", f"-h '' -k {directory.name} -c fsync=off", "start")
+        self.addCleanup(run, "pg_ctl", "stop", "-m", "immediate")
+        self.address: Dict[str, Any] = {"host": directory.name, "user": "postgres", "dbname": "postgres"}
+        self.db = psycopg.connect(**self.address, autocommit=True)
+        self.addCleanup(self.db.close)
+        self.db.execute(sqlguard.SCHEMA + "; CREATE TABLE views (n int); INSERT INTO views VALUES (0)")
+        self.worker, self.generation = self.process(), 0
+
+    def records(self, *ids: str) -> Any:
+        updates = [phonond.Update(self.worker, each, collection=self.name) for each in ids]
+        self.generation += 1
+        for each in updates:
+            each.generation = self.generation
+        return updates
+
+    def take_total(self) -> Any:
+        [(total,)] = self.db.execute("SELECT n FROM views")
+        self.db.execute("UPDATE views SET n = 0")
+        return total
+
+    def check(self, what: str, connection: Any) -> None:
+        """Stores records after a failed attempt, and then again."""
+        records = self.records(*IDS)
+        with self.assertRaises(ZeroDivisionError):
+            sqlguard.store(connection, records, lambda cursor, update: (add(cursor, update), 1 / 0))
+        for _ in range(2):
+            sqlguard.store(connection, records, add)
+        self.assertEqual(self.take_total(), len(IDS), what)
+
+    def test_guard_is_right_or_refuses_with_every_driver(self) -> None:
+        for name in [each for each in dir(self) if each.startswith("use_")]:  # they share the server
+            with self.subTest(name):
+                getattr(self, name)()
+
+    def use_psycopg(self) -> None:
+        for pipeline in False, True:
+            with psycopg.connect(**self.address) as connection, connection.pipeline() if pipeline else nullcontext():
+                self.check(f"pipeline mode: {pipeline}", connection)
+        self.assertRaisesRegex(phonond.ConfigError, "autocommit", sqlguard.store, self.db, self.records("ann"), add)
+
+    def use_psycopg_async(self) -> None:
+        async def main() -> None:
+            records = self.records(*IDS)
+            async with await psycopg.AsyncConnection.connect(**self.address) as connection, connection.pipeline():
+                for _ in range(2):
+                    await sqlguard.store_async(connection, records, add)
+        asyncio.run(main())
+        self.assertEqual(self.take_total(), len(IDS))
+
+    def use_psycopg2(self) -> None:
+        with closing(psycopg2.connect(**self.address)) as connection:
+            self.check("psycopg2", connection)
+
+    def use_sqlalchemy(self) -> None:
+        engine = sqlalchemy.create_engine("postgresql+psycopg2://", connect_args=self.address)
+        self.addCleanup(engine.dispose)
+        with engine.connect() as connection:
+            self.check("Connection", connection)
+        with closing(engine.raw_connection()) as connection:
+            self.check("raw_connection", connection)
+        with engine.begin() as connection:
+            sqlguard.store(connection, self.records("ann"), add)
+        self.assertEqual(self.take_total(), 1)
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            with self.assertRaisesRegex(phonond.ConfigError, "autocommit"):
+                sqlguard.store(connection, self.records("ann"), add)
+
+    def use_django(self) -> None:
+        from django.conf import settings
+        settings.configure(DATABASES={"default": {
+            "ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "USER": "postgres",
+            "HOST": self.address["host"]}})
+        from django.db import connection, transaction
+        self.addCleanup(connection.close)
+        self.check("Django", connection)
+        with transaction.atomic(), self.assertRaisesRegex(phonond.ConfigError, "atomic"):
+            sqlguard.store(connection, self.records("ann"), add)
+
+    def use_a_table_of_an_earlier_release(self) -> None:
+        [record] = self.records("x" * 3000)  # it fits the index, compressed
+        self.db.execute("INSERT INTO phonond_generations VALUES (1, %s, %s)", (record.resource_id, record.generation))
+        with psycopg.connect(**self.address) as connection:
+            sqlguard.store(connection, [record], add)
+        self.assertEqual(self.take_total(), 0)
