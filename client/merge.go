@@ -319,7 +319,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 		m.released, m.last, err = parseRelease(m.ref.resource, list[1:])
 		m.merged, m.finished, m.hasReceiptKey = err == nil, err == nil, err == nil && a.emulated
 		return err
-	case len(list) == 3 && list[0] == "changed":
+	case len(list) >= 3 && list[0] == "changed":
 		m.stored = payloadOf(list[1])
 		m.storedType, _ = list[2].(string)
 		if m.conflicts++; m.conflicts == 1 {

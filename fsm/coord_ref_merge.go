@@ -130,7 +130,7 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		return resp.ErrWrongType, true
 	case stored == nil:
 		if c, ok := v.coalescing(q); ok {
-			return changedReply(c.payload, c.recordType), !q.expects(c.payload.Str)
+			return resp.List(append(changedReply(c.payload, c.recordType).Elems, resp.Str(stateQueued))...), !q.expects(c.payload.Str)
 		}
 		return changedReply(resp.Null, ""), len(q.digest) > 0
 	case !stored.IsString() || stored.lock() != nil:

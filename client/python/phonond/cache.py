@@ -233,7 +233,7 @@ class LruCache:
             if entry.frozen:
                 return False
             ours, theirs = entry.update._kind(), val._kind()
-            if ours is not theirs and not ours.merges(theirs.type):
+            if ours is not theirs and (ours.named or theirs.named) and not ours.accepts(theirs.type):
                 raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
                                     "another key, or the same phonond_type")
             entry.raised = False

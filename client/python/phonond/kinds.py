@@ -3,7 +3,7 @@
 import hashlib
 import inspect
 from numbers import Real
-from typing import TYPE_CHECKING, Any, Dict, FrozenSet, List, Optional, Tuple, Type
+from typing import TYPE_CHECKING, Any, FrozenSet, Iterator, List, Optional, Tuple, Type
 
 from .completion import EXECUTE_TIMEOUT, Policy
 from .exceptions import ConfigError
@@ -20,23 +20,19 @@ BATCH_SIZE = 500
 
 PYTHON, MAIN = "py:", "py:__main__."
 
-# The class names of the types that this program has named with phonond_type.
-_named: Dict[str, str] = {}
-
 
 class Kind:
     """It is created when the class is first used, so later changes to the class's options have no effect."""
 
     def __init__(self, cls: Type["Update"], base: Type["Update"]) -> None:
         self.cls = cls
+        self._base = base
         self.type = _type_of(cls)
         # Pickles get no type: they name their own class, and a phonon client that completes the generation would leave
         # a stale type behind.
         self.type_option: Tuple[bytes, ...] = () if cls.pickled else (b"TYPE", self.type.encode())
         self.background = _option(cls, "background_references", False) is True
-        self.named = bool(vars(cls).get("phonond_type"))
-        if self.named:
-            _named[self.type] = cls.__name__
+        self.named = _is_named(cls)
         self.fields: Optional[FrozenSet[str]] = None  # the fields of the first update, once there is one
         self.has_cache_hook = cls.cache is not base.cache and _takes_no_arguments(cls, "cache")
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
@@ -50,13 +46,13 @@ class Kind:
                 break
             if "execute" in vars(each) or "on_complete" in vars(each):
                 break
-        self._read_options(base)
+        self._read_options()
 
-    def _read_options(self, base: Type["Update"]) -> None:
+    def _read_options(self) -> None:
         """Reads the options whose names a program for an earlier release may use for its own attributes."""
         cls, policy = self.cls, self.policy
         timeout = _option(cls, "execute_timeout", EXECUTE_TIMEOUT)
-        timed = timeout is not base.execute_timeout and (timeout is None or isinstance(timeout, Real))
+        timed = timeout is not EXECUTE_TIMEOUT and (timeout is None or isinstance(timeout, Real))
         has_options = self.background or timed or policy.store is not _execute_one
         if has_options or self.named:
             policy.timeout = _number(cls, "execute_timeout", EXECUTE_TIMEOUT, Real)
@@ -65,13 +61,15 @@ class Kind:
         asynchronous = any(inspect.iscoroutinefunction(getattr(cls, name, None)) for name in ("execute", "on_complete"))
         policy.in_caller = not (has_options or asynchronous or self.retired or policy.max_attempts)
 
-    def merges(self, theirs: str) -> bool:
-        """Whether an update may merge into a Python record of the given type. Only named types are kept apart."""
-        return self.accepts(theirs) or theirs.startswith(PYTHON) and not self.named and theirs not in _named
+    def is_explicit(self, theirs: str) -> Optional[bool]:
+        """Whether the program has named a type with phonond_type, or None if it has no class of that type."""
+        found = [_is_named(each) for each in _subclasses(self._base) if _type_of(each) == theirs]
+        return any(found) if found else None
 
     def merges_untyped(self, name: str) -> bool:
-        """Like merges, for the class name in an untyped record."""
-        return self.is_named(name) or not self.named and name not in _named.values()
+        """Whether an update may merge into an untyped record with a class name. Only named types are kept apart."""
+        return self.is_named(name) or not self.named and not any(
+            each.__name__ == name and _is_named(each) for each in _subclasses(self._base))
 
     def accepts(self, theirs: str) -> bool:
         """Whether a record of the given type ("" if untyped) may belong to this class."""
@@ -84,6 +82,16 @@ class Kind:
 
 def _execute_one(updates: List["Update"]) -> object:
     return updates[0].execute()
+
+
+def _is_named(cls: type) -> bool:
+    return bool(vars(cls).get("phonond_type"))
+
+
+def _subclasses(cls: Type["Update"]) -> Iterator[Type["Update"]]:
+    yield cls
+    for each in cls.__subclasses__():
+        yield from _subclasses(each)
 
 
 def _type_of(cls: Type["Update"]) -> str:

@@ -76,6 +76,7 @@ class Batch:
         self._client = session.client
         self._failures = failures
         self._stored: Dict[Delivery, Tuple[Optional[bytes], str]] = {}  # the records as last seen, with their types
+        self._queued: Dict[Delivery, bool] = {}  # whether that record is a completion, into which the update coalesces
         self._conflicts: Dict[Delivery, List[float]] = {}  # when each was told of a changed record
         self._transient: Optional[Exception] = None
         # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
@@ -145,7 +146,7 @@ class Batch:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
         stored, kind = self._stored.get(delivery, (None, ""))
         update, split = delivery.update, False
-        coalesces = has_jobs and not update.pickled and self._support.may_coalesce()
+        coalesces = has_jobs and not (update.pickled or update._writes_itself()) and self._support.may_coalesce()
         unconditional = coalesces and self._support.coalesces
         payload = self._payload(delivery, stored, kind)
         if payload is not None and unconditional and self._starves(delivery):
@@ -193,8 +194,8 @@ class Batch:
     def _payload(self, delivery: Delivery, stored: Optional[bytes], kind: str = "") -> Optional[bytes]:
         """Returns the stored record with the update merged in, or None after recording a failure."""
         try:
-            own = delivery.encoded
-            payload = own if stored is None else payloads.merged(delivery.update, own, stored, kind)
+            own, queued = delivery.encoded, self._queued.get(delivery, False)
+            payload = own if stored is None else payloads.merged(delivery.update, own, stored, kind, queued)
             self._client.check_size(delivery.resource, len(payload))
             return payload
         except ReentrantCallError:
@@ -262,6 +263,7 @@ class Batch:
             delivery.prepare().missing = True
         else:
             self._conflicts.setdefault(delivery, []).append(now())
+            self._queued[delivery] = len(reply) > 3
             self._stored[delivery] = replies.payload(reply[1]), replies.text(reply[2]) if len(reply) > 2 else ""
 
 

@@ -257,8 +257,15 @@ class Outbox:
         """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
         if self._holds_lock([]):
             raise reentrant()
-        if timeout is not None:
-            self.scheduler.detached, self.scheduler.deadline = True, now() + timeout
+        scheduler, detached = self.scheduler, self.scheduler.detached
+        try:
+            if timeout is not None:
+                scheduler.detached, scheduler.deadline = True, now() + timeout
+            return self._close()
+        finally:  # after an interrupt, the process is still open
+            scheduler.detached, scheduler.deadline = detached, float("inf")
+
+    def _close(self) -> Optional[BaseException]:
         tried: Set[Delivery] = set()
         failures = self.drain(tried)
         spilled = None if failures else self.takeover.collect()

@@ -28,12 +28,21 @@ class UnmergeableError(EncodingError):
     """The stored record cannot be merged without loss, so the update must start the next generation."""
 
 
-def merged(update: "Update", own: bytes, stored: bytes, stored_type: str) -> bytes:
-    """Returns the stored record merged with own, the update's encoding. It does not modify the update."""
+def merged(update: "Update", own: bytes, stored: bytes, stored_type: str, queued: bool) -> bytes:
+    """Returns the stored record merged with own, the update's encoding. It does not modify the update.
+
+    :param queued: whether the record is of an earlier generation. Its values must then not win over the update's, so
+        merge gets both in the order in which a cache would pass them.
+    """
     kind = update._kind()
-    foreign = not kind.merges(stored_type)
+    foreign = not kind.accepts(stored_type)
     if foreign and stored_type.startswith(PYTHON):
-        raise _mismatch(update, stored_type)
+        named = kind.named or kind.is_explicit(stored_type)
+        if named is None:  # its class may have another execute, which must still run
+            raise UnmergeableError(f"{update.resource_id} holds a record of the unknown type {stored_type!r}")
+        if named:
+            raise _mismatch(update, stored_type)
+        foreign = False
     if _is_own_json(update, own):
         return _merged_json(update, stored, stored_type if foreign else "")
     own_name, ours = update.decode(own)
@@ -54,7 +63,10 @@ def merged(update: "Update", own: bytes, stored: bytes, stored_type: str) -> byt
         ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))
     missing = ours.keys() - theirs.keys() - IDENTITY
     try:
-        payload = update._clone_with(ours)._join_stored(update._clone_with(theirs, missing))._to_payload()
+        newer, older = update._clone_with(ours), update._clone_with(theirs, missing)
+        if queued:
+            update._process._session.call(older.merge, newer)
+        payload = (older if queued else newer._join_stored(older))._to_payload()
     except (AttributeError, LookupError) as error:
         if not missing:
             raise

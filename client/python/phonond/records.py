@@ -34,6 +34,7 @@ class Classes:
     def __init__(self, load: Callable[[Kind, Completion], Any]) -> None:
         self._load = load
         self._used: Dict[Tuple[str, str], Kind] = {}  # by type and prefix
+        self._turn = 0
 
     def add(self, kind: Kind, prefix: str) -> None:
         self._used[kind.type, prefix] = kind
@@ -44,11 +45,11 @@ class Classes:
     def queries(self) -> Tuple[List[Query], List[Query]]:
         """Returns the queries for records of these types, and those for untyped and ambiguous records."""
         used = list(self._used)
-
-        def narrow(prefix: str) -> str:
-            return _root(prefix) if len(used) > MAX_PREFIXES else prefix
-        exact = {Query(narrow(prefix), ours) for ours, prefix in used}
-        return list(exact), list({Query(narrow(prefix), None) for _, prefix in used})
+        if len(used) > MAX_PREFIXES:
+            # Other applications' records can fill the replies for all collections, so each also gets its turn.
+            self._turn = (self._turn + MAX_PREFIXES) % len(used)
+            used = (2 * used)[self._turn:self._turn + MAX_PREFIXES] + [(ours, _root(prefix)) for ours, prefix in used]
+        return list({Query(prefix, ours) for ours, prefix in used}), list({Query(prefix, None) for _, prefix in used})
 
     def select(self, resource: str, theirs: str) -> Optional[Handler]:
         """Returns the handler for a record of the given type, or None if it belongs to another application."""

@@ -9,7 +9,7 @@ from typing import Any, List
 from unittest import mock
 
 import phonond
-from phonond import completion, outbox
+from phonond import completion, outbox, records, takeover
 
 from .events import Events, EventsCase
 from .harness import until
@@ -66,6 +66,15 @@ class PlainProgramsTest(EventsCase):
         cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 3}])
 
+    def test_record_of_a_class_that_the_program_lacks_is_left_whole(self) -> None:
+        process, cache = self.process(), phonond.LruCache()
+        cache.set("x", update := self.event(process, kind=self.plain()))
+        other = process.reference(self.resource())
+        self.client.execute("REF.MERGE", self.resource(), other.owner, "", update.encode(), "TYPE", "py:payments")
+        cache.merge_all()
+        self.assertEqual([row["type"] for row in self.records()], [b"py:payments", update._kind().type.encode()])
+        self.client.execute("REF.DROP", self.resource(), self.records()[0]["generation"])
+
     def test_own_attributes_are_not_taken_for_options(self) -> None:
         kind = self.plain(max_attempts=1, execute_timeout="30s", retired_fields=None,
                           execute=mock.Mock(side_effect=[OSError("the database restarts"), None]))
@@ -91,3 +100,13 @@ class PlainProgramsTest(EventsCase):
             process.take_over(self.event(process, kind=kind))
             until(lambda: stored, "the takeover")
         self.assertEqual(stored, [own])
+
+    @mock.patch.object(records, "MAX_PREFIXES", 2)
+    @mock.patch.object(takeover, "PAGE", 1)
+    def test_other_collections_do_not_starve_a_worker_with_many(self) -> None:
+        kind, process, own = self.kind(), self.process(), self.name
+        for self.name in own + "-blog", own:
+            self.orphan(kind, "x")
+        for collection in own + "-a", own + "-b", own:
+            process.take_over(kind(process, collection=collection))
+        until(self.docs, "the takeover")

@@ -50,6 +50,19 @@ class ProgressTest(EventsCase):
         until(lambda: not self.records(), "the records")
         self.assertEqual(self.docs(), [{"n": 1}, {"n": 99}])
 
+    def test_coalescing_keeps_the_order_of_one_writers_updates(self) -> None:
+        release = threading.Event()
+        self.addCleanup(release.set)
+        kind = self.kind(merge=lambda update, other: update.doc.update(other.doc),
+                         execute=lambda update: (release.wait(TIMEOUT), Events.execute(update)))
+        process, cache = self.process(), phonond.LruCache()
+        for i in range(5):
+            cache.set("x", self.event(process, kind=kind, doc={"last": i}))
+            cache.merge_all()
+        release.set()
+        cache.expire_all()
+        self.assertEqual(self.docs(), [{"last": 0}, {"last": 4}])
+
     def test_flush_of_a_coalesced_update_waits_for_it_and_reports_its_failure(self) -> None:
         down = [True]
         kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))

@@ -241,6 +241,9 @@ func isMerge(args []string) bool { return len(args) > 4 && strings.EqualFold(arg
 
 // mergeStatus returns the first word of a reply to REF.MERGE, "" for an error or a malformed reply.
 func mergeStatus(v resp.Value) string {
+	if len(v.Elems) == 4 && v.Elems[3].Str == "queued" { // "changed", about a completion
+		v.Elems = v.Elems[:3]
+	}
 	if len(v.Elems) == 0 || len(v.Elems) != mergeReplyLengths[v.Elems[0].Str] {
 		return ""
 	}
