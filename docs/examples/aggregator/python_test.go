@@ -92,11 +92,11 @@ func TestRestartedPythonExampleWithoutNewInputStoresItsRecords(t *testing.T) {
 	})
 }
 
-func TestPythonExampleWaitsWhileAKeyTakesNoMoreGenerations(t *testing.T) {
-	const batches = 800
+func TestPythonExampleAcknowledgesItsInputDuringAnOutage(t *testing.T) {
+	const batches = 650 // more than a resource's queue holds
 	withOutage(t, batches, func(_ *testing.T, o outage) {
 		o.start(0)
-		o.awaitLog("takes no updates")
+		o.awaitPosition(o.conn, 0, batches)
 		o.end()
 		o.awaitTotal(batches * batchLines)
 	})
