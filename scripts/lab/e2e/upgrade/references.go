@@ -3,6 +3,7 @@ package upgrade
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -101,7 +102,11 @@ func (c *openResources) begin(s *script) {
 // checkRejected checks that a node rejects the commands above a feature level, and that they have no effect.
 func (c *openResources) checkRejected(s *script, level int64) {
 	merge := cmd("REF.MERGE", referenced, "first", oldDigest, "too early")
-	gated := [][]string{append(merge, "MAXAGE", "1"), cmd("REF.FAIL", executing, c.token, "too early"), cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session)}
+	tracked := slices.Concat(merge, cmd("MAXAGE", "1"))
+	gated := [][]string{slices.Concat(tracked, cmd("COALESCE"))}
+	if level < system.FeatureJobs {
+		gated = append(gated, tracked, cmd("REF.FAIL", executing, c.token, "too early"), cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session))
+	}
 	if level < system.FeatureMerge {
 		gated = append(gated, merge, cmd("REF.RELEASE", referenced, "second", "DEFER"))
 	}
