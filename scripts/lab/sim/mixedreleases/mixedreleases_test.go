@@ -170,7 +170,7 @@ func (l *log) internalCommand() []string {
 		return pick(l.rng, []string{"session.put", id, "5000", "name", "", "client", "", "0"}, []string{"session.put", id, "1000", "name", "", "client", "", "0"},
 			[]string{fsm.SessionStop, id, pick(l.rng, "", "expired"), pick(l.rng, "1", "200")}, []string{"session.drain", id, "2"})
 	}
-	number := strconv.FormatUint(l.today.Migration().Number+uint64(l.rng.IntN(2)), 10)
+	number := strconv.FormatUint(max(l.today.Migration().Number+uint64(l.rng.IntN(2)), 1), 10) // the first migration has number 1
 	return pick(l.rng, []string{fsm.MoveLoad, number, l.block()}, []string{"move.begin", number, "plan"},
 		[]string{"move.close", number, slot}, []string{"move.clear", number, slot, "0"},
 		[]string{"move.open", number, "other", slot}, []string{fsm.MoveHalt, number, "plan"}, []string{"move.settle", number, "final"})
