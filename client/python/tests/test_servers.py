@@ -50,8 +50,11 @@ class ServersTest(Case):
         server.wait(TIMEOUT)
         self.assertEqual(self.stored(), count, self.log.read_text())
 
-    def serve(self, *command: Any) -> None:
-        """Sends requests to a server, whose socket replaces {} in its command, and shuts it down."""
+    def serve(self, *command: Any, loads: int = 0) -> None:
+        """Sends requests to a server, whose socket replaces {} in its command, and shuts it down.
+
+        :param loads: how often uWSGI loads the application, which must be over before the shutdown
+        """
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
             server = self.start(*(str(each).format(listener.fileno()) for each in command),
@@ -61,6 +64,7 @@ class ServersTest(Case):
             with closing(HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
                 connection.request("GET", "/" + page)
                 self.assertEqual(connection.getresponse().status, 200)
+        until(lambda: self.log.read_text().count(" ready in ") >= loads, "the workers")
         get("soon")
         until(self.stored, "a background thread's flush")
         for i in range(EVENTS):
@@ -92,7 +96,7 @@ class ServersTest(Case):
     def uwsgi(self, *options: str) -> None:
         self.serve("uwsgi", "--plugin", "python3", "--http-socket", "fd://{}", "--master", "--processes", 2,
                    "--enable-threads", "--hook-master-start", "unix_signal:15 gracefully_kill_them_all",
-                   "--module", "served", *options)
+                   "--module", "served", *options, loads=2 if "--lazy-apps" in options else 1)
 
     def test_uwsgi(self) -> None:
         self.uwsgi()
