@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,17 +29,28 @@ const (
 )
 
 // compareMoves prints how fast keys move between two regions of a cluster with the goal "region", and what that
-// costs other clients. Only one cluster runs at a time.
+// costs other clients. Only one cluster runs at a time, so rounds cannot be interleaved. Several builds are instead
+// measured twice, the second time in reverse order, which cancels a drift in the machine's speed.
 func (s *servers) compareMoves(ctx context.Context, o options) error {
 	rates := s.report.target(fmt.Sprintf("move at %d ms, idle cluster, MB/s", moveRTT.Milliseconds()), 5, 20)
 	shares := s.report.target("throughput that other clients keep during a move", 0.9, 0)
 	fmt.Printf("| move of %.0f MB, %s, %v | idle, MB/s | after its first progress | CPUs busy | beside %d writers, MB/s | their ops/s | in pauses of the move | ratio |\n|---%s|\n",
 		moveMB, goalRegion.title, moveRTT, targetClients, strings.Repeat("|--:", 7))
-	for _, b := range o.builds() {
-		r, err := measureMoves(ctx, o, b, s.dir)
-		if err != nil {
+	order, results := o.builds(), map[string]*moveResults{}
+	if len(order) > 1 {
+		slices.Reverse(order)
+		order = append(o.builds(), order...)
+	}
+	for _, b := range order {
+		if results[b.name] == nil {
+			results[b.name] = &moveResults{}
+		}
+		if err := measureMoves(ctx, o, b, s.dir, results[b.name]); err != nil {
 			return fmt.Errorf("%s: %w", b.name, err)
 		}
+	}
+	for _, b := range o.builds() {
+		r := results[b.name]
 		mid := func(rounds []float64) float64 { return proctest.Quantile(rounds, 0.5) }
 		rates[b.name], shares[b.name] = mid(r.idle), mid(r.during)/mid(r.paused)
 		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.2f | %.0f | %.0f | %.2f |\n", b.name, rates[b.name], mid(r.steady), mid(r.cpus), mid(r.loaded), mid(r.during), mid(r.paused), shares[b.name])
@@ -54,15 +66,16 @@ type moveResults struct {
 	during, paused       []float64 // operations per second of the other clients
 }
 
-func measureMoves(ctx context.Context, o options, b build, parent string) (r moveResults, err error) {
+// measureMoves starts a cluster, and adds its rounds to r.
+func measureMoves(ctx context.Context, o options, b build, parent string, r *moveResults) error {
 	dir, err := os.MkdirTemp(parent, moving+"-")
 	if err != nil {
-		return r, err
+		return err
 	}
 	defer os.RemoveAll(dir)
 	l, err := startLinks(ctx, moveRTT)
 	if err != nil {
-		return r, err
+		return err
 	}
 	defer l.stop()
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
@@ -70,11 +83,11 @@ func measureMoves(ctx context.Context, o options, b build, parent string) (r mov
 	w, err := goalRegion.startPhonond(starting, l, dir, b.program, b.config, o.profile)
 	defer w.stop()
 	if err != nil {
-		return r, err
+		return err
 	}
 	value := strings.Repeat("x", moveValue)
 	if err := sendAll(ctx, w.leader, moveKeys, func(i int) []string { return []string{"SET", fmt.Sprint(movePrefix, i), value} }); err != nil {
-		return r, err
+		return err
 	}
 	m := &mover{addr: w.leader, regions: [2]string{home, away}, last: progress{done: true}}
 	rounds := min(o.rounds, moveRounds)
@@ -83,17 +96,17 @@ func measureMoves(ctx context.Context, o options, b build, parent string) (r mov
 		points, err2 := m.watch(ctx, moveWatch)
 		used, err3 := meter.result(1, nil)
 		if err := errors.Join(err1, err2, err3); err != nil {
-			return r, err
+			return err
 		}
 		r.cpus = append(r.cpus, used.cpus())
 		r.idle, r.steady = append(r.idle, rate(points)), append(r.steady, rate(points[min(1, len(points)-2):]))
 	}
 	for range rounds {
-		if err := m.besideWriters(ctx, 2*o.each, &r); err != nil {
-			return r, err
+		if err := m.besideWriters(ctx, 2*o.each, r); err != nil {
+			return err
 		}
 	}
-	return r, nil
+	return nil
 }
 
 // progress is how far a move had come at some time.
