@@ -74,7 +74,12 @@ func (i *BackupItem) Level() int {
 		return 0
 	}
 	for item, err := range backupItems(i.Raw, dict.Hasher{}) {
-		if h, ok := item.record.Object().(object.Hash); err == nil && ok && (item.record.lock().timer() != nil || !i.Nodelist() && hasJobs(h)) {
+		h, isHash := item.record.Object().(object.Hash)
+		switch timer := item.record.lock().timer(); {
+		case err != nil || !isHash:
+		case timer != nil && timer.Owner == aggregatorOwner:
+			return command.LevelAttempts
+		case timer != nil || !i.Nodelist() && hasJobs(h):
 			return command.LevelJobs
 		}
 	}

@@ -165,7 +165,7 @@ var DataCommands = sync.OnceValue(func() Table {
 		stringCommands, keyCommands, expireCommands, scanCommands, objectCommands, memoryCommands, serverCommands,
 		hashCommands, listCommands, setCommands, zsetCommands, geoCommands, scriptCommands, versionCommands, positionCommands,
 		bitmapCommands, hyperloglogCommands, lcsCommands, sortCommands, swapdbCommands, dumpCommands, blockingCommands, compareCommands,
-		lockCommands, semCommands, refCommands, jobCommands, sessionCommands, journalCommands, tokenCommands, timeCommands, levelCommands, backupCommands, restoreCommands, migrationCommands, everywhereCommands,
+		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, journalCommands, tokenCommands, timeCommands, levelCommands, backupCommands, restoreCommands, migrationCommands, everywhereCommands,
 		streamCommands,
 	)
 })

@@ -250,6 +250,10 @@ func (t *txn) renumber(r resource) {
 // endGeneration queues the payload of a resource's open generation. All references carry over to the next one.
 func (t *txn) endGeneration(r resource) {
 	timer := t.timerOf(r)
+	if t.marksAggregator(timer) {
+		t.endRows(t.head(r), t.confirmed(r))
+		return
+	}
 	d := releaseResult{generation: t.find(r.nodelist()).token, modifications: t.counter(r.timesModified()), merged: t.firstMerge(timer)}
 	t.delete(r.timesModified())
 	t.complete(r, "", d)

@@ -100,6 +100,8 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	case session != "" && v.session(session) == nil:
 		return errtext.NoSession, true
+	case v.isAggregator(resource(args[1])):
+		return errtext.IsAggregator, true
 	case session == "":
 		return resp.Value{}, false
 	}
@@ -138,6 +140,9 @@ func refTouchCmd(t *txn, args [][]byte) resp.Value {
 func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
+	}
+	if v.isAggregator(resource(args[1])) {
+		return errtext.IsAggregator, true
 	}
 	_, _, has, errReply := v.references(resource(args[1]), args[2])
 	if errReply.IsError() {
@@ -219,6 +224,8 @@ func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	switch {
 	case errReply.IsError():
 		return errReply, true
+	case (len(args) > 3 || process == aggregatorOwner) && v.isAggregator(r): // it would end a generation
+		return errtext.IsAggregator, true
 	case has:
 		return resp.Value{}, false
 	}
@@ -282,6 +289,9 @@ func (q *completionClaim) rejected(v *view) (resp.Value, bool) {
 	if _, ok := get[object.Hash](v, q.resource.completions()); !ok {
 		return resp.ErrWrongType, true
 	}
+	if v.isAggregator(q.resource) { // the caller would not store the rows
+		return resp.NullArray, true
+	}
 	l := v.lockOfMode(q.resource.completions(), completions)
 	free := l.holders.Len() == 0 && v.hasCompletion(q.resource)
 	return resp.NullArray, !free && !q.holds(v)
@@ -323,6 +333,9 @@ func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	l := t.lockOfMode(key, completions)
 	t.addLockEvent(lockReleased, key, l.holders.First(), "done")
 	done, _ := t.oldestCompletion(r)
+	if t.isAggregator(r) {
+		t.delete(r.rows(done.generation))
+	}
 	t.dropCompletion(r, strconv.FormatUint(done.generation, 10), lock{mode: completions})
 	return resp.Int(1)
 }
@@ -422,8 +435,8 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 	}
 	list := []resp.Value{}
 	v.machine().ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
-		if int64(len(list)) < count && v.find([]byte(key)) != nil {
-			list = append(list, resp.Str(string(resourceOf(key, completionsSuffix))))
+		if r := resourceOf(key, completionsSuffix); int64(len(list)) < count && v.find([]byte(key)) != nil && !v.isAggregator(r) {
+			list = append(list, resp.Str(string(r)))
 		}
 		return int64(len(list)) < count
 	})

@@ -220,7 +220,8 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	h = edit(t, h)
 	h.Set(c.prefix+jobSuffix, j.encode())
 	l := lock{mode: completions}
-	switch dead = j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes; {
+	exhausted := j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes
+	switch dead = exhausted && !t.isAggregator(r); { // an aggregator's dead letters are single rows
 	case dead:
 		h.Delete([]byte(c.prefix + pendingSuffix))
 		h.Set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))

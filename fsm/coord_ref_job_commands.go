@@ -87,6 +87,8 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		return errtext.NoSession, true
 	case !ok:
 		return resp.ErrWrongType, true
+	case v.isAggregator(q.resource): // the caller would not store the rows
+		return resp.List(resp.Str("none")), true
 	}
 	c, found := v.oldestCompletion(q.resource)
 	if !found || c.generation > q.until {
@@ -198,6 +200,8 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	case row.state == "":
 		return resp.Null
+	case row.state == stateDead && t.isAggregator(r):
+		row.generation = t.retryRow(r, row.completion)
 	case (row.state == stateDead || row.state == stateOpen) && t.queueFull(h):
 		return errtext.QueueFull
 	case row.state == stateDead:
@@ -220,6 +224,10 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(0)
 	case row.state == stateExecuting:
 		return errtext.Executing
+	case t.isAggregator(r):
+		if t.dropRows(&row); row.state == stateOpen {
+			return resp.Int(1)
+		}
 	case row.state == stateOpen:
 		t.delete([]byte(r))
 		t.delete(r.timesModified())

@@ -124,6 +124,8 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 	switch {
 	case errReply.IsError():
 		return errReply, true
+	case v.isAggregator(q.resource):
+		return errtext.IsAggregator, true
 	case !has:
 		return resp.List(resp.Str("noref"), resp.Int64(v.machine().receipts.window(v.now()))), true
 	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued

@@ -60,6 +60,9 @@ func (v *view) headRow(r resource, c completion) recordRow {
 
 // openRow describes the open record of a resource, if it has one.
 func (v *view) openRow(r resource) (row recordRow, ok bool) {
+	if v.isAggregator(r) {
+		return v.openRows(r)
+	}
 	payload := v.openPayload(r)
 	if payload == nil {
 		return row, false
@@ -143,9 +146,14 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 	if row.state == stateExecuting {
 		executor = row.holder.Owner
 	}
-	return resp.Fields("resource", string(row.resource), "generation", int64(row.generation), "state", row.state, "type", row.recordType,
+	bytes, details := int64(len(row.payload.Str)), resp.Value{}
+	if v.isAggregator(row.resource) {
+		bytes, details = v.describeRows(row)
+	}
+	common := resp.Fields("resource", string(row.resource), "generation", int64(row.generation), "state", row.state, "type", row.recordType,
 		"age-ms", age, "attempts", row.job.attempts, "crashes", row.job.crashes, "error", row.job.err, "retry-ms", v.retryIn(row),
-		"executor", executor, "bytes", len(row.payload.Str), "times-modified", row.modifications)
+		"executor", executor, "bytes", bytes, "times-modified", row.modifications)
+	return resp.Pairs(append(common.Elems, details.Elems...)...)
 }
 
 func refInspectCmd(v *view, args [][]byte) resp.Value {
@@ -176,7 +184,11 @@ func refInspectCmd(v *view, args [][]byte) resp.Value {
 		})
 	default:
 		if row := v.findRecord(r, n); row.state != "" {
-			list = append(list, resp.Pairs(append(v.describeRecord(&row).Elems, resp.Str("payload"), row.payload)...))
+			payload := row.payload
+			if v.isAggregator(r) {
+				payload = v.showRows(&row)
+			}
+			list = append(list, resp.Pairs(append(v.describeRecord(&row).Elems, resp.Str("payload"), payload)...))
 		}
 	}
 	return resp.List(list...)

@@ -26,6 +26,10 @@ func (m *machine) endOpenGenerations(db int) {
 // have seen, and later updates get a new id. For the same reason, a deferred completion is not folded back, and a
 // queued one takes no more updates.
 func (t *txn) endOpenGeneration(r resource) {
+	if t.isAggregator(r) {
+		t.recoverAggregator(r)
+		return
+	}
 	t.endCoalescing(r)
 	waiting, isHash := get[object.Hash](&t.view, r.completions())
 	if !isHash {

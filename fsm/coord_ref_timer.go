@@ -164,6 +164,10 @@ func (v *view) openPayload(r resource) *record {
 // fireTimer handles the expiry of a resource's timer. It postpones the timer while the resource's keys may be
 // incomplete, because they are being migrated or restored.
 func (t *txn) fireTimer(r resource, timer *holder.Holder) {
+	if t.marksAggregator(timer) { // its workers end its generations
+		t.setTimer(r, timer.Since, t.now()+longestMaxAge)
+		return
+	}
 	m := t.machine()
 	waiting, ok := get[object.Hash](&t.view, r.completions())
 	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || t.queueFull(waiting) {

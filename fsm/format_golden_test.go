@@ -50,19 +50,19 @@ func FuzzDecodeEntry(f *testing.F) {
 
 // The golden files were written by releases. Every later release must be able to read their snapshots.
 func TestSnapshotsMatchGoldenFiles(t *testing.T) {
-	for name, got := range map[string][]byte{
-		"snapshot-v1.hex": snapshotBytes(t, sampleMachine(t)),
-		"snapshot-v2.hex": snapshotBytes(t, migratedMachine(t)),
-		"snapshot-v4.hex": snapshotBytes(t, machineWithReceipts(t)),
-		"snapshot-v3.hex": snapshotBytes(t, machineWithChunks(t)),
-
-		"snapshot-v4-jobs.hex": snapshotBytes(t, machineWithJobs(t)),
-		"snapshot-v5.hex":      snapshotBytes(t, machineWithAbsoluteDeadline(t)),
-		"snapshot-v6.hex":      snapshotBytes(t, machineWithAttempts(t)),
+	for name, m := range map[string]*machine{
+		"snapshot-v1.hex":             sampleMachine(t),
+		"snapshot-v2.hex":             migratedMachine(t),
+		"snapshot-v3.hex":             machineWithChunks(t),
+		"snapshot-v4.hex":             machineWithReceipts(t),
+		"snapshot-v4-jobs.hex":        machineWithJobs(t),
+		"snapshot-v5.hex":             machineWithAbsoluteDeadline(t),
+		"snapshot-v6.hex":             machineWithAttempts(t),
+		"snapshot-level7-records.hex": machineWithAggregator(t),
 	} {
-		path := filepath.Join("testdata", name)
+		path, got := filepath.Join("testdata", name), hex.Dump(snapshotBytes(t, m))
 		if *update {
-			if err := os.WriteFile(path, []byte(hex.Dump(got)), 0o644); err != nil {
+			if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -70,15 +70,11 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if hex.Dump(got) != string(want) {
-			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
+		if got != string(want) {
+			t.Errorf("encoding differs from golden file %s:\n%s", name, got)
 		}
-	}
-	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t), "snapshot-v4-jobs.hex": machineWithJobs(t),
-		"snapshot-v5.hex": machineWithAbsoluteDeadline(t), "snapshot-v6.hex": machineWithAttempts(t)} {
-		b := undump(t, filepath.Join("testdata", name))
-		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
-		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
+		loaded, err := restore(migrationConfig(), bytes.NewReader(undump(t, path)), nil)
+		if err != nil || loaded.Snapshot().Sum() != m.Snapshot().Sum() {
 			t.Fatalf("golden file %s does not restore to the expected state: %v", name, err)
 		}
 	}

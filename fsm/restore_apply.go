@@ -39,7 +39,7 @@ func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 }
 
 // restoreKeeps reports whether an in-place restore leaves a key untouched: it is held, has dead letters, or
-// belongs to a resource that a session has a reference to. e is the key's record, or nil.
+// belongs to an aggregator, or to a resource that a session has a reference to. e is the key's record, or nil.
 func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && v.outlivesRestore(key, e) {
 		return true
@@ -47,11 +47,22 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if v.machine().ks[db].locks.Len() == 0 {
 		return false
 	}
-	if name, ok := ResourceOf(key); ok {
-		key = name
+	if name, ok := AggregatorOf(key); ok && v.marksAggregator(v.referencesIn(db, resource(name)).timer()) {
+		return true
 	}
-	nodelist := v.findIn(db, resource(key).nodelist())
-	return nodelist != nil && nodelist.lock() != nil
+	if name, ok := ResourceOf(key); ok {
+		return v.referencesIn(db, resource(name)) != nil
+	}
+	l := v.referencesIn(db, resource(key))
+	return l != nil && !v.marksAggregator(l.timer()) // an aggregator does not use the key with its name
+}
+
+// referencesIn returns the lock record of a resource's node list in a database, or nil.
+func (v *view) referencesIn(db int, r resource) *lock {
+	if nodelist := v.findIn(db, r.nodelist()); nodelist != nil {
+		return nodelist.lock()
+	}
+	return nil
 }
 
 // outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
@@ -150,6 +161,12 @@ func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 	r, nodelist := resourceOfNodelist(i.key)
 	l := i.record.lock()
 	switch {
+	case nodelist && t.marksAggregator(l.timer()):
+		if s.covers([]byte(r)) {
+			t.putOwnReference(r)
+			t.recoverAggregator(r)
+		}
+		return false
 	case nodelist && l != nil:
 		t.restoreReferences(s, r, &i.record)
 		return false
@@ -234,6 +251,10 @@ func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 		r, nodelist := resourceOfNodelist(string(i.Key))
 		e := t.find(i.Key)
 		if i.More || !nodelist || e == nil || reply.IsError() {
+			continue
+		}
+		if t.isAggregator(r) {
+			t.recoverAggregator(r)
 			continue
 		}
 		next, modifications := *e, t.counter(r.timesModified())

@@ -52,6 +52,7 @@ var categoryNames = []string{
 // means that only the command's flags determine its categories.
 var groupCategory = map[string]string{
 	"generic": "keyspace", "server": "", "cluster": "", "pubsub": "", "sorted-set": "sortedset", "transactions": "transaction",
+	"aggregator": "reference",
 }
 
 // categories returns the ACL categories of e, in Redis's order.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm"
 	"phonond/fsm/changefeed"
 	"phonond/redisproto/glob"
 )
@@ -40,6 +41,9 @@ func copiesValue(key string, i changefeed.Image) bool {
 // The mirror's cursors count too. They exist only in the target, so a sweep would otherwise delete them.
 func bookkeeping(key string) bool {
 	if strings.HasSuffix(key, ".lock") || key == "phonon_heartbeat" || key == "phonon.heartbeat" || strings.HasPrefix(key, cursorKey) {
+		return true
+	}
+	if _, ok := fsm.AggregatorOf(key); ok {
 		return true
 	}
 	dot := strings.LastIndexByte(key, '.')

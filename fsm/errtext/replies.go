@@ -103,6 +103,33 @@ var (
 		"ERR node ${1} has been started again since")
 )
 
+// Aggregators. Only the prefix of these replies is ever hashed.
+var (
+	NoAggregator    = reply("NOAGGREGATOR no such aggregator; create it with AGG.DECLARE", "NOAGGREGATOR")
+	Unconfirmed     = reply("UNCONFIRMED the sources' positions may be older than the database's; retry when a worker that stores this aggregator has compared them", "UNCONFIRMED")
+	NoClaim         = reply("NOCLAIM this token does not hold a generation of the aggregator; claim one again", "NOCLAIM")
+	RowCursor       = reply("NOCLAIM the cursor is invalid, or the aggregator has migrated; claim the generation again", "NOCLAIM")
+	NotAggregator   = reply("WRONGTYPE a resource with this name has references or records; give the aggregator another name", "WRONGTYPE")
+	IsAggregator    = reply("WRONGTYPE the resource is an aggregator; use the AGG commands", "WRONGTYPE")
+	AggregatorInUse = reply("BUSY the aggregator has records or workers; stop the workers, and store or drop the records", "BUSY")
+	AggregatorName  = format("ERR an aggregator's name must be 1 to %v bytes long, with braces only around a hash tag", "ERR")
+	Label           = format("ERR the name of a field, source or writer, and a position, must be 1 to %v bytes long", "ERR")
+	Operator        = reply("ERR the operator must be sum, min, max or last", "ERR")
+	OtherOperator   = format("ERR the field '%v' is declared with the operator %v, not %v; use a new field", "ERR")
+	Undeclared      = format("NOAGGREGATOR the aggregator has no field '%v'; add it with AGG.DECLARE", "NOAGGREGATOR")
+	UnstoredField   = format("ERR rows have values for the field '%v', which this worker does not store; they wait for one that does", "ERR")
+	TooManyFields   = format("ERR too many fields (limit %v)", "ERR")
+	TooManySources  = format("ERR too many sources (limit %v); delete finished ones with AGG.FORGET", "ERR")
+	TooManyRows     = format("ERR too many rows in one call (limit %v)", "ERR")
+	NumFields       = reply("ERR FIELDS needs a positive count, and that many different fields", "ERR")
+	RowWidth        = reply("ERR each row needs a key, and one value for each of the FIELDS", "ERR")
+	CellSize        = format("ERR a row's key or value is too long (limit %v bytes)", "ERR")
+	NotNumber       = format("ERR a value of the field '%v' is neither a 64-bit integer nor a finite float", "ERR")
+	SamePosition    = reply("ERR the position must differ from the previous one", "ERR")
+	Positions       = reply("ERR invalid positions: pass those that AGG.CLAIM has returned with a stored generation", "ERR")
+	Every           = format("ERR EVERY must be an integer from 1 to %v, in milliseconds", "ERR")
+)
+
 // Replies that no release up to 0.3.0 has. Only their prefix is ever hashed.
 var (
 	Generation  = reply("ERR the generation must be a non-negative integer", "ERR")

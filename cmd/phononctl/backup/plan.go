@@ -56,7 +56,9 @@ func (p *plan) sends(i fsm.BackupItem) bool {
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
 	name, ofResource := fsm.ResourceOf(key)
-	if !ofResource {
+	if aggregator, ok := fsm.AggregatorOf(key); ok {
+		name = aggregator
+	} else if !ofResource {
 		name = key
 	}
 	grant := i.Lock && (!ofResource || i.Nodelist())

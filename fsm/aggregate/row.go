@@ -1,0 +1,197 @@
+// Package aggregate merges the rows of aggregators.
+//
+// A row is a [List] with one value for each of its aggregator's fields, in the order of their declaration. A row that
+// is older than a field ends before it. Numbers are stored as decimal text.
+package aggregate
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Absent is the value of a field that a row does not have.
+const Absent = "\x00"
+
+// Operator says how two values of a field are merged.
+type Operator string
+
+const (
+	Sum  Operator = "sum"
+	Min  Operator = "min"
+	Max  Operator = "max"
+	Last Operator = "last" // its values are any bytes
+)
+
+// ParseOperator returns the operator with a name, in any letter case.
+func ParseOperator(name string) (op Operator, ok bool) {
+	for _, op := range [...]Operator{Sum, Min, Max, Last} {
+		if len(name) == len(op) && strings.EqualFold(name, string(op)) {
+			return op, true
+		}
+	}
+	return "", false
+}
+
+// Field is a column of an aggregator.
+type Field struct {
+	Name     string
+	Operator Operator
+}
+
+// Fields are the columns of an aggregator, in the order of their declaration.
+type Fields []Field
+
+// Index returns the position of a field, or -1.
+func (fs Fields) Index(name string) int {
+	return slices.IndexFunc(fs, func(f Field) bool { return f.Name == name })
+}
+
+// Merge appends to dst the row that results if values are added to row. values holds a valid or [Absent] value for
+// each field. If a sum overflows, Merge returns its field instead.
+func (fs Fields) Merge(dst []byte, row List, values []string) (merged []byte, overflow *Field) {
+	var buf [32]byte
+	for i, value := range values {
+		var old string
+		old, row = row.Next()
+		switch op := fs[i].Operator; {
+		case value == Absent:
+			dst = appendItem(dst, old)
+		case op == Last:
+			dst = appendItem(dst, value)
+		default:
+			n, _ := parseNumber(value)
+			if before, ok := parseNumber(old); ok {
+				if n, ok = op.apply(before, n); !ok {
+					return dst, &fs[i]
+				}
+			}
+			dst = appendItem(dst, n.append(buf[:0]))
+		}
+	}
+	return dst, nil
+}
+
+// Values returns the value of each field in a row.
+func (fs Fields) Values(row List) []string {
+	values := make([]string, len(fs))
+	for i := range values {
+		values[i], row = row.Next()
+	}
+	return values
+}
+
+// OnlyLast returns those of the values whose operator is [Last], or nil if they are all absent.
+func (fs Fields) OnlyLast(values []string) (last []string) {
+	for i, value := range values {
+		if fs[i].Operator == Last && value != Absent {
+			if last == nil {
+				last = slices.Repeat([]string{Absent}, len(values))
+			}
+			last[i] = value
+		}
+	}
+	return last
+}
+
+// Accepts reports whether a value is valid for the operator.
+func (op Operator) Accepts(value string) bool {
+	if op == Last || value == Absent {
+		return true
+	}
+	_, ok := parseNumber(value)
+	return ok
+}
+
+// apply merges two numbers. ok is false if a sum overflows.
+func (op Operator) apply(a, b number) (result number, ok bool) {
+	switch {
+	case op == Min && b.less(a), op == Max && a.less(b):
+		return b, true
+	case op != Sum:
+		return a, true
+	case a.isFloat || b.isFloat:
+		sum := a.asFloat() + b.asFloat()
+		return number{float: sum, isFloat: true}, !math.IsInf(sum, 0)
+	}
+	sum := a.integer + b.integer
+	return number{integer: sum}, (sum > a.integer) == (b.integer > 0)
+}
+
+// number is a 64-bit integer or a finite float.
+type number struct {
+	integer int64
+	float   float64
+	isFloat bool
+}
+
+// maxNumber is the length of the longest valid number.
+const maxNumber = 64
+
+// parseNumber rejects an integer that is out of range, which a float would not hold exactly.
+func parseNumber(text string) (n number, ok bool) {
+	if text == Absent || len(text) > maxNumber {
+		return n, false
+	}
+	var err error
+	if n.isFloat = strings.ContainsAny(text, ".eE"); !n.isFloat {
+		n.integer, err = strconv.ParseInt(text, 10, 64)
+		return n, err == nil
+	}
+	n.float, err = strconv.ParseFloat(text, 64)
+	return n, err == nil && !strings.ContainsAny(text, "xX_")
+}
+
+func (n number) asFloat() float64 {
+	if n.isFloat {
+		return n.float
+	}
+	return float64(n.integer)
+}
+
+func (n number) less(other number) bool {
+	if n.isFloat || other.isFloat {
+		return n.asFloat() < other.asFloat()
+	}
+	return n.integer < other.integer
+}
+
+// append formats n so that a float never looks like an integer.
+func (n number) append(b []byte) []byte {
+	if !n.isFloat {
+		return strconv.AppendInt(b, n.integer, 10)
+	}
+	start := len(b)
+	if b = strconv.AppendFloat(b, n.float, 'g', -1, 64); !strings.ContainsAny(string(b[start:]), ".e") {
+		b = append(b, ".0"...)
+	}
+	return b
+}
+
+// List is a sequence of strings, each after its length as a uvarint.
+type List string
+
+// Join returns the list of the items.
+func Join(items ...string) List {
+	var b []byte
+	for _, item := range items {
+		b = appendItem(b, item)
+	}
+	return List(b)
+}
+
+func appendItem[T string | []byte](list []byte, item T) []byte {
+	return append(binary.AppendUvarint(list, uint64(len(item))), item...)
+}
+
+// Next splits off the first item. It returns [Absent] if the list is empty, or if a client has overwritten it.
+func (l List) Next() (item string, rest List) {
+	length, used := binary.Uvarint([]byte(l[:min(len(l), binary.MaxVarintLen32)]))
+	if used <= 0 || length > uint64(len(l)-used) {
+		return Absent, ""
+	}
+	end := used + int(length)
+	return string(l[used:end]), l[end:]
+}

@@ -1,0 +1,256 @@
+package fsm
+
+import (
+	"cmp"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/aggregate"
+	"phonond/fsm/errtext"
+	"phonond/fsm/holder"
+	"phonond/fsm/object"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// aggregator is a [resource] whose records are tables that the state machine merges: see ADR 55. It requires feature
+// level 7.
+//
+// It holds a permanent reference to itself, so no release ends a generation. The timer of its node list marks it as an
+// aggregator, and dates the open generation. Its other references belong to the workers that store it. An ended
+// generation is a [completion], and so is each dead letter, which holds one row.
+//
+// The rest of its state is in the keys that [resource.part] names. It does not use the key R.
+type aggregator struct {
+	resource
+	generation uint64 // the id of the open generation
+	fields     aggregate.Fields
+	used       fieldSet // the fields that have values in the open generation
+}
+
+const (
+	// aggregatorOwner names an aggregator's own reference and its timer.
+	aggregatorOwner = "(aggregator)"
+	// aggregatorType is the type of an aggregator's records.
+	aggregatorType = "aggregator"
+	// unconfirmedMark is the field "last" of a completion whose executor must confirm the sources' positions.
+	unconfirmedMark = "(unconfirmed)"
+)
+
+// The parts of an aggregator, besides the hash of each generation's rows.
+const (
+	headPart    = "head"    // a string: see [aggregator.encode]
+	sourcesPart = "sources" // a hash from each source to its position
+	writersPart = "writers" // a hash from each writer to its position and its expiry
+	deadPart    = "dead"    // a hash from a row's key to the generation of its newest dead letter
+)
+
+const partInfix = ".aggregator."
+
+// part returns the name of one of an aggregator's keys. It begins with R, so that a restore of a prefix covers it, and
+// has R as its hash tag unless R has one.
+func (r resource) part(name string) []byte {
+	if r.hasTag() {
+		return []byte(string(r) + partInfix + name)
+	}
+	return []byte(string(r) + partInfix + name + "{" + string(r) + "}")
+}
+
+func (r resource) rows(generation uint64) []byte {
+	return r.part("rows." + strconv.FormatUint(generation, 10))
+}
+
+func (r resource) hasTag() bool {
+	_, rest, found := strings.Cut(string(r), "{")
+	return found && strings.IndexByte(rest, '}') > 0
+}
+
+var partName = regexp.MustCompile(`^(head|sources|writers|dead|rows\.\d+)`)
+
+// AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
+// [ResourceOf] knows.
+func AggregatorOf(key string) (name string, ok bool) {
+	for from := 0; ; from++ {
+		i := strings.Index(key[from:], partInfix)
+		if i < 0 {
+			return "", false
+		}
+		from += i
+		r := resource(key[:from])
+		if part := partName.FindString(key[from+len(partInfix):]); part != "" && string(r.part(part)) == key {
+			return string(r), true
+		}
+	}
+}
+
+// fieldSet has one byte for each field: 1 if it is in the set, and otherwise 0.
+type fieldSet string
+
+func (s fieldSet) has(i int) bool { return i < len(s) && s[i] == 1 }
+
+func (s fieldSet) with(i int) fieldSet {
+	b := append([]byte(s), make([]byte, max(i+1-len(s), 0))...)
+	b[i] = 1
+	return fieldSet(b)
+}
+
+func (a *aggregator) encode() string {
+	items := []string{strconv.FormatUint(a.generation, 10), string(a.used)}
+	for _, f := range a.fields {
+		items = append(items, f.Name, string(f.Operator))
+	}
+	return string(aggregate.Join(items...))
+}
+
+// head reads an aggregator's head. The result has no fields if that key is missing.
+func (v *view) head(r resource) *aggregator {
+	a := &aggregator{resource: r}
+	e := v.plainString(r.part(headPart))
+	if e == nil {
+		return a
+	}
+	generation, list := aggregate.List(e.Str()).Next()
+	used, list := list.Next()
+	a.generation, _ = strconv.ParseUint(generation, 10, 64)
+	a.used = fieldSet(used)
+	for list != "" && len(a.fields) < maxFields {
+		var name, operator string
+		name, list = list.Next()
+		operator, list = list.Next()
+		a.fields = append(a.fields, aggregate.Field{Name: name, Operator: aggregate.Operator(operator)})
+	}
+	return a
+}
+
+func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(), 0) }
+
+// isAggregator reports whether a resource is an aggregator.
+func (v *view) isAggregator(r resource) bool { return v.marksAggregator(v.timerOf(r)) }
+
+func (v *view) marksAggregator(timer *holder.Holder) bool {
+	return timer != nil && timer.Owner == aggregatorOwner && v.hasLevel(command.LevelAttempts)
+}
+
+// aggregator returns the aggregator with a name, or the error for a command that needs it.
+func (v *view) aggregator(name []byte) (*aggregator, resp.Value) {
+	r := resource(name)
+	if _, ok := get[object.Hash](v, r.completions()); !ok {
+		return nil, resp.ErrWrongType
+	}
+	if a := v.head(r); len(a.fields) > 0 && v.isAggregator(r) {
+		return a, resp.Value{}
+	}
+	return nil, errtext.NoAggregator
+}
+
+// hash returns one of an aggregator's hashes. A key of another type counts as empty.
+func (v *view) hash(key []byte) object.Hash {
+	h, _ := get[object.Hash](v, key)
+	return h
+}
+
+// editHash changes one of an aggregator's hashes.
+func (t *txn) editHash(key []byte, change func(object.Hash)) {
+	h := edit(t, t.hash(key))
+	change(h)
+	t.setObject(key, h, "hset")
+}
+
+// putOwnReference gives an aggregator a node list without workers. Its open generation counts as begun now.
+func (t *txn) putOwnReference(r resource) {
+	t.delete(r.nodelist())
+	t.delete(r.refcount())
+	h := edit(t, object.Hash{})
+	h.Set(aggregatorOwner, "")
+	timer := &holder.Holder{Owner: aggregatorOwner, Token: t.newToken(), Holds: 1, Until: t.now() + longestMaxAge}
+	t.putLockedHash(r.nodelist(), h, lock{mode: references, holders: holder.SetOf(timer)}, "hset")
+	t.addToCounter(r.refcount(), 1)
+}
+
+// startAge records that the open generation has its first row.
+func (t *txn) startAge(r resource) {
+	if timer := t.timerOf(r); timer.Since == 0 {
+		t.setTimer(r, cmp.Or(t.now(), -1), t.now()+longestMaxAge)
+	}
+}
+
+// openGeneration begins an aggregator's next generation.
+func (t *txn) openGeneration(a *aggregator) {
+	a.generation, a.used = t.newToken(), ""
+	t.putHead(a)
+	t.setTimer(a.resource, 0, t.now()+longestMaxAge)
+}
+
+// generationNote is the payload of an aggregator's completion.
+type generationNote struct {
+	used      fieldSet
+	positions string // those of all sources when the generation ended, as a URL query; empty if they are unconfirmed
+}
+
+func noteOf(c completion) generationNote {
+	used, list := aggregate.List(c.payload.Str).Next()
+	positions, _ := list.Next()
+	return generationNote{fieldSet(used), positions}
+}
+
+// endRows queues the open generation of an aggregator, even if it is empty. If confirmed is not set, the generation's
+// executor must replace the sources' positions with those in its database.
+func (t *txn) endRows(a *aggregator, confirmed bool) {
+	c := completion{generation: a.generation, last: unconfirmedMark, recordType: aggregatorType, typed: true, tracked: true}
+	c.job = job{merged: cmp.Or(t.firstMerge(t.timerOf(a.resource)), t.wallNow()), ended: t.wallNow()}
+	positions := url.Values{}
+	if confirmed {
+		c.last = ""
+		for source, position := range t.hash(a.part(sourcesPart)).Each {
+			positions.Set(source, position)
+		}
+	}
+	c.payload = resp.Str(string(aggregate.Join(string(a.used), positions.Encode())))
+	t.editCompletions(a.resource, "hset", func(h object.Hash) { t.addCompletion(h, c) })
+	t.openGeneration(a)
+}
+
+// confirmed reports whether the positions of an aggregator's sources are valid: see [txn.recoverAggregator].
+func (v *view) confirmed(r resource) bool {
+	h, confirmed := v.hash(r.completions()), true
+	v.eachGeneration(h, func(_ uint64, prefix string) bool {
+		last, _ := h.Get([]byte(prefix + ".last"))
+		confirmed = last != unconfirmedMark
+		return confirmed
+	})
+	return confirmed
+}
+
+// recoverAggregator handles an aggregator whose state may be older than its database, as after a recovery or restore.
+//
+// The open generation ends under its old id, which the guard skips if it has stored more. Then the positions are behind
+// the database too, and readers that resumed at them would count events twice. So an empty generation follows, whose id
+// fences the executors of lost ones, and no source advances until its executor has reported the database's positions.
+func (t *txn) recoverAggregator(r resource) {
+	a := t.head(r)
+	if t.hash(r.rows(a.generation)).Len() > 0 {
+		t.endRows(a, t.confirmed(r))
+	} else {
+		t.openGeneration(a)
+	}
+	t.endRows(a, false)
+}
+
+// openRows describes the open generation of an aggregator, if it has rows.
+func (v *view) openRows(r resource) (row recordRow, ok bool) {
+	c := completion{generation: v.head(r).generation, recordType: aggregatorType, payload: resp.Null}
+	c.job.merged = v.firstMerge(v.timerOf(r))
+	return recordRow{completion: c, resource: r, state: stateOpen}, v.hash(r.rows(c.generation)).Len() > 0
+}
+
+// dropRows deletes what an aggregator keeps for a record outside its completion.
+func (t *txn) dropRows(row *recordRow) {
+	switch t.delete(row.resource.rows(row.generation)); row.state {
+	case stateOpen:
+		t.openGeneration(t.head(row.resource))
+	case stateDead:
+		t.unindexDeadRow(row.resource, row.completion)
+	}
+}

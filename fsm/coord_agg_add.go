@@ -1,0 +1,339 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/aggregate"
+	"phonond/fsm/errtext"
+	"phonond/fsm/object"
+	"phonond/redisproto/resp"
+)
+
+// The limits of an aggregator. Replies depend on them, so they must be the same on all replicas.
+const (
+	maxFields  = 255
+	maxSources = 10_000 // each generation carries their positions
+	// maxAddedRows bounds the time for which one call holds up its group.
+	maxAddedRows = 1 << 15
+	// maxLabel is the length of the longest name of an aggregator, field, source or writer, and of the longest position.
+	maxLabel = 255
+	// maxCell is the length of the longest key or value.
+	maxCell = 64 << 10
+)
+
+const (
+	// writerTTL is how long, in ms, the position of a writer is kept after its last call.
+	writerTTL = 60 * 60 * 1000
+	// writerSweep is how many writers each new one checks for expiry. That keeps the expired ones a minority.
+	writerSweep = 8
+)
+
+// declaration holds the arguments of AGG.DECLARE.
+type declaration struct {
+	resource resource
+	fields   aggregate.Fields
+	confirm  bool
+}
+
+func parseDeclaration(args [][]byte) (q declaration, errReply resp.Value) {
+	q.resource, q.confirm = resource(args[1]), len(args)%2 == 1
+	switch {
+	case q.confirm && !is(args[len(args)-1], "CONFIRM"):
+		return q, resp.ErrSyntax
+	case !isLabel(args[1]) || !q.resource.hasTag() && strings.ContainsAny(string(q.resource), "{}"):
+		return q, errtext.AggregatorName(maxLabel)
+	case len(args)/2-1 > maxFields:
+		return q, errtext.TooManyFields(maxFields)
+	}
+	for i := 2; i+1 < len(args); i += 2 {
+		op, ok := aggregate.ParseOperator(string(args[i+1]))
+		switch {
+		case !ok:
+			return q, errtext.Operator
+		case !isLabel(args[i]):
+			return q, errtext.Label(maxLabel)
+		}
+		q.fields = append(q.fields, aggregate.Field{Name: string(args[i]), Operator: op})
+	}
+	return q, errReply
+}
+
+func isLabel(arg []byte) bool { return len(arg) > 0 && len(arg) <= maxLabel }
+
+// extend adds the new ones among the declared fields to an aggregator.
+func (q *declaration) extend(a *aggregator) (errReply resp.Value) {
+	for _, f := range q.fields {
+		switch i := a.fields.Index(f.Name); {
+		case i >= 0 && a.fields[i] != f:
+			return errtext.OtherOperator(f.Name, a.fields[i].Operator, f.Operator)
+		case i >= 0:
+		case len(a.fields) == maxFields:
+			return errtext.TooManyFields(maxFields)
+		default:
+			a.fields = append(a.fields, f)
+		}
+	}
+	return errReply
+}
+
+func aggDeclareNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseDeclaration(args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	r := q.resource
+	a := v.head(r)
+	known := len(a.fields)
+	_, isHash := get[object.Hash](v, r.completions())
+	inUse := v.find(r.nodelist()) != nil || v.find(r.completions()) != nil
+	if !isHash || inUse && known == 0 {
+		return errtext.NotAggregator, true
+	}
+	if errReply := q.extend(a); errReply.IsError() {
+		return errReply, true
+	}
+	return resp.OK, len(a.fields) == known && v.isAggregator(r)
+}
+
+func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseDeclaration(args)
+	a := t.head(q.resource)
+	isNew := len(a.fields) == 0
+	q.extend(a)
+	t.putHead(a)
+	switch {
+	case isNew:
+		t.deleteParts(a.resource)
+		t.putOwnReference(a.resource)
+		if t.openGeneration(a); q.confirm {
+			t.endRows(a, false)
+		}
+	case !t.isAggregator(a.resource): // its node list was deleted, or imported without the timer
+		t.putOwnReference(a.resource)
+		t.recoverAggregator(a.resource)
+	}
+	return resp.OK
+}
+
+func (t *txn) deleteParts(r resource) {
+	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
+		t.delete(r.part(part))
+	}
+}
+
+// addition holds the arguments of AGG.ADD.
+type addition struct {
+	*aggregator
+	// part is sourcesPart or writersPart if the call has a condition: that source is at the position previous.
+	part                       string
+	source, previous, position string
+	columns                    []int    // the index of the field of each value in a row
+	cells                      [][]byte // the key and the values of each row
+}
+
+func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
+	if q.aggregator, errReply = v.aggregator(args[1]); errReply.IsError() {
+		return q, errReply
+	}
+	rest := args[2:]
+	if len(rest) > 4 && (is(rest[0], "SOURCE") || is(rest[0], "WRITER")) {
+		if !isLabel(rest[1]) || !isLabel(rest[3]) {
+			return q, errtext.Label(maxLabel)
+		}
+		q.part, q.source, q.previous, q.position = sourcesPart, string(rest[1]), string(rest[2]), string(rest[3])
+		if is(rest[0], "WRITER") {
+			q.part = writersPart
+		}
+		if rest = rest[4:]; q.position == q.previous { // a retry would be applied again
+			return q, errtext.SamePosition
+		}
+	}
+	if q.columns, q.cells, errReply = q.parseColumns(rest); errReply.IsError() {
+		return q, errReply
+	}
+	switch width := 1 + len(q.columns); {
+	case len(q.cells)%width != 0:
+		return q, errtext.RowWidth
+	case len(q.cells)/width > maxAddedRows:
+		return q, errtext.TooManyRows(maxAddedRows)
+	}
+	return q, errReply
+}
+
+// parseColumns parses "FIELDS numfields field ...". It returns the fields' indexes, and the arguments after them.
+func (a *aggregator) parseColumns(args [][]byte) (columns []int, rest [][]byte, errReply resp.Value) {
+	if len(args) < 2 || !is(args[0], "FIELDS") {
+		return nil, nil, resp.ErrSyntax
+	}
+	n, ok := parseCount(args[1])
+	if !ok || n < 1 || n > int64(len(args)-2) {
+		return nil, nil, errtext.NumFields
+	}
+	for _, name := range args[2 : 2+n] {
+		i := a.fields.Index(string(name))
+		switch {
+		case i < 0:
+			return nil, nil, errtext.Undeclared(truncate(string(name), maxLabel))
+		case slices.Contains(columns, i):
+			return nil, nil, errtext.NumFields
+		}
+		columns = append(columns, i)
+	}
+	return columns, args[2+n:], errReply
+}
+
+// currentPosition returns the position of the call's source or writer, or "" if it has none.
+func (q *addition) currentPosition(v *view) string {
+	position, _ := v.hash(q.aggregator.part(q.part)).Get([]byte(q.source))
+	if q.part == writersPart && position != "" {
+		position, _ = aggregate.List(position).Next()
+	}
+	return position
+}
+
+// refusal returns the reply to a call that must not be applied.
+func (q *addition) refusal(v *view) (resp.Value, bool) {
+	switch {
+	case q.part == "":
+		return resp.Value{}, false
+	case q.part == sourcesPart && !v.confirmed(q.resource):
+		return errtext.Unconfirmed, true
+	}
+	switch current := q.currentPosition(v); {
+	case current != q.previous:
+		return addedReply(false, current), true
+	case current == "" && q.part == sourcesPart:
+		return errtext.TooManySources(maxSources), v.hash(q.aggregator.part(sourcesPart)).Len() >= maxSources
+	}
+	return resp.Value{}, false
+}
+
+func addedReply(added bool, position string) resp.Value {
+	return resp.List(resp.Flag(added), positionReply(position))
+}
+
+func positionReply(position string) resp.Value {
+	if position == "" {
+		return resp.Null
+	}
+	return resp.Str(position)
+}
+
+func aggAddCmd(t *txn, args [][]byte) resp.Value {
+	q, errReply := parseAddition(&t.view, args)
+	if errReply.IsError() {
+		return errReply
+	}
+	if reply, refused := q.refusal(&t.view); refused {
+		return reply
+	}
+	if errReply := q.checkCells(); errReply.IsError() {
+		return errReply
+	}
+	t.addRows(q.aggregator, q.eachRow)
+	switch q.part {
+	case sourcesPart:
+		t.editHash(q.aggregator.part(sourcesPart), func(h object.Hash) { h.Set(q.source, q.position) })
+	case writersPart:
+		t.editHash(q.aggregator.part(writersPart), func(h object.Hash) { t.advanceWriter(h, q.source, q.position) })
+	}
+	return addedReply(true, q.position)
+}
+
+func (q *addition) checkCells() (errReply resp.Value) {
+	for row := range slices.Chunk(q.cells, 1+len(q.columns)) {
+		for i, cell := range row {
+			if len(cell) > maxCell {
+				return errtext.CellSize(maxCell)
+			}
+			if i > 0 && !q.fields[q.columns[i-1]].Operator.Accepts(unsafeString(cell)) {
+				return errtext.NotNumber(q.fields[q.columns[i-1]].Name)
+			}
+		}
+	}
+	return errReply
+}
+
+// eachRow yields the key of each row, and a value for each of the aggregator's fields. It reuses the slice.
+func (q *addition) eachRow(yield func(key []byte, values []string) bool) {
+	values := slices.Repeat([]string{aggregate.Absent}, len(q.fields))
+	for row := range slices.Chunk(q.cells, 1+len(q.columns)) {
+		for i, column := range q.columns {
+			values[column] = unsafeString(row[1+i])
+		}
+		if !yield(row[0], values) {
+			return
+		}
+	}
+}
+
+// addRows merges rows into the open generation. If a sum would overflow, the row so far becomes a dead letter.
+func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []string) bool)) {
+	var overflowed []deadRow
+	var merged []byte
+	used := a.used
+	t.editHash(a.rows(a.generation), func(h object.Hash) {
+		for key, values := range rows {
+			old, _ := h.Get(key)
+			var overflow *aggregate.Field
+			if merged, overflow = a.fields.Merge(merged[:0], aggregate.List(old), values); overflow != nil {
+				overflowed = append(overflowed, deadRow{string(key), aggregate.List(old), "the sum of " + overflow.Name + " overflows"})
+				merged, _ = a.fields.Merge(merged[:0], "", values)
+			}
+			h.Set(string(key), string(merged))
+			for i, value := range values {
+				if value != aggregate.Absent && !used.has(i) {
+					used = used.with(i)
+				}
+			}
+		}
+	})
+	if len(merged) > 0 {
+		t.startAge(a.resource)
+	}
+	if used != a.used {
+		a.used = used
+		t.putHead(a)
+	}
+	for _, row := range overflowed {
+		t.buryRow(a, row)
+	}
+	if t.hash(a.part(deadPart)).Len() > 0 {
+		for key, values := range rows {
+			t.refreshDeadRow(a, key, values)
+		}
+	}
+}
+
+// advanceWriter stores a writer's position in h, which is being edited. A new writer also deletes some expired ones.
+// The expiry is a wall time, which stays valid in another group.
+func (t *txn) advanceWriter(h object.Hash, writer, position string) {
+	if !h.Set(writer, string(aggregate.Join(position, strconv.FormatInt(t.wallNow()+writerTTL, 10)))) {
+		return
+	}
+	var expired []string
+	h.Scan(t.hasher(), t.hasher().SumString(writer), writerSweep, func(name, value string) {
+		_, rest := aggregate.List(value).Next()
+		text, _ := rest.Next()
+		if until, _ := parseCount([]byte(text)); until < t.wallNow() {
+			expired = append(expired, strings.Clone(name))
+		}
+	})
+	for _, name := range expired {
+		h.Delete([]byte(name))
+	}
+}
+
+func aggPositionCmd(v *view, args [][]byte) resp.Value {
+	a, errReply := v.aggregator(args[1])
+	switch {
+	case errReply.IsError():
+		return errReply
+	case !v.confirmed(a.resource):
+		return errtext.Unconfirmed
+	}
+	position, _ := v.hash(a.part(sourcesPart)).Get(args[2])
+	return positionReply(position)
+}

@@ -1,0 +1,85 @@
+package fsm
+
+import (
+	"phonond/fsm/errtext"
+	"phonond/fsm/object"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// The AGG.* commands. The first argument is the name of an [aggregator].
+var aggregatorCommands = aggregatorGroup(
+	write("agg.declare", -4, 1, aggDeclareCmd, "aggregator field operator [field operator ...] [CONFIRM]",
+		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
+		flags(command.DenyOOM).precheck(aggDeclareNoOp).complexity("O(F^2)"),
+	write("agg.add", -5, 1, aggAddCmd, "aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
+		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
+		flags(command.DenyOOM).complexity("O(R*log(N))"),
+	read("agg.position", 3, 1, aggPositionCmd, "aggregator source", "Returns the position of a source, or nil if it is new.").complexity("O(1)"),
+	write("agg.claim", -10, 1, aggClaimCmd, "aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]",
+		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
+		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(S)"),
+	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
+		"Returns the next cursor, and a page of the claimed generation's rows.").flags(command.NoMulti).complexity("O(R)"),
+	write("agg.reject", 5, 1, aggRejectCmd, "aggregator token row error",
+		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").complexity("O(log(N))"),
+	write("agg.done", -3, 1, aggDoneCmd, "aggregator token [positions]", "Deletes the claimed generation, which is stored.").complexity("O(S)"),
+	read("agg.info", 2, 1, aggInfoCmd, "aggregator", "Returns an aggregator's fields, unstored rows, dead letters, workers and sources.").
+		flags(command.NoMulti).complexity("O(S*log(S))"),
+	write("agg.forget", -2, 1, aggForgetCmd, "aggregator [source]",
+		"Deletes the position of a source, or else an aggregator that has no records and no workers. Returns 1, or 0 if there is none.").
+		audit(command.AuditAlways).showArgs().complexity("O(1)"),
+)
+
+func aggregatorGroup(cmds ...commandDef) []commandDef {
+	for i := range cmds {
+		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys).level(atLevel(command.LevelAttempts))
+	}
+	return group("aggregator", cmds...)
+}
+
+func aggInfoCmd(v *view, args [][]byte) resp.Value {
+	a, errReply := v.aggregator(args[1])
+	if errReply.IsError() {
+		return errReply
+	}
+	var fields, sources []resp.Value
+	for _, f := range a.fields {
+		fields = append(fields, resp.Str(f.Name), resp.Str(string(f.Operator)))
+	}
+	for _, source := range v.hash(a.part(sourcesPart)).Listed(object.ByName) {
+		sources = append(sources, resp.Str(source.Name), resp.Str(source.Value))
+	}
+	rows := 0
+	v.eachRecord(a.resource, func(state string) bool { return state != stateDead }, func(row recordRow) bool {
+		rows += v.hash(a.rows(row.generation)).Len()
+		return true
+	})
+	return resp.Fields("fields", resp.Pairs(fields...), "rows", rows, "dead-letters", deadLetters(v.hash(a.completions())),
+		"workers", v.hash(a.nodelist()).Len()-1, "confirmed", v.confirmed(a.resource), "sources", resp.Pairs(sources...))
+}
+
+func aggForgetCmd(t *txn, args [][]byte) resp.Value {
+	a, errReply := t.aggregator(args[1])
+	switch {
+	case len(args) > 3:
+		return resp.ErrSyntax
+	case errReply.IsError():
+		return errReply
+	case len(args) == 3 && !t.confirmed(a.resource): // the database's position would come back
+		return errtext.Unconfirmed
+	case len(args) == 3:
+		found := t.hash(a.part(sourcesPart)).Has(args[2])
+		if found {
+			t.editHash(a.part(sourcesPart), func(h object.Hash) { h.Delete(args[2]) })
+		}
+		return resp.Flag(found)
+	}
+	if oldest, _ := t.unstored(a); oldest != 0 || deadLetters(t.hash(a.completions())) > 0 || t.hash(a.nodelist()).Len() > 1 {
+		return errtext.AggregatorInUse
+	}
+	t.deleteParts(a.resource)
+	t.delete(a.nodelist())
+	t.delete(a.refcount())
+	return resp.Int(1)
+}

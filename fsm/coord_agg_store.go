@@ -1,0 +1,291 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/aggregate"
+	"phonond/fsm/errtext"
+	"phonond/fsm/object"
+	"phonond/redisproto/resp"
+)
+
+// rowsClaim holds the arguments of AGG.CLAIM.
+type rowsClaim struct {
+	*aggregator
+	process, session string
+	every            int64 // the interval in ms
+	leaves           bool
+	columns          []int // the fields that the worker stores
+}
+
+func aggClaimSession(args [][]byte) string {
+	if len(args) < 5 || !is(args[3], "SESSION") {
+		return ""
+	}
+	return string(args[4])
+}
+
+func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
+	q.process, q.session = string(args[2]), aggClaimSession(args)
+	if q.session == "" || !is(args[5], "EVERY") || q.process == aggregatorOwner {
+		return q, resp.ErrSyntax
+	}
+	if q.every, _ = parseCount(args[6]); q.every < 1 || q.every > longestMaxAge {
+		return q, errtext.Every(longestMaxAge)
+	}
+	if v.session(q.session) == nil {
+		return q, errtext.NoSession
+	}
+	if q.aggregator, errReply = v.aggregator(args[1]); errReply.IsError() {
+		return q, errReply
+	}
+	rest := args[7:]
+	if q.leaves = is(rest[0], "LEAVE"); q.leaves {
+		rest = rest[1:]
+	}
+	if q.columns, rest, errReply = q.parseColumns(rest); len(rest) > 0 {
+		return q, resp.ErrSyntax
+	}
+	return q, errReply
+}
+
+// registered reports whether the worker's reference is as the call wants it.
+func (q *rowsClaim) registered(v *view) bool {
+	own := v.lockOfMode(q.nodelist(), references).reference(q.process)
+	if q.leaves {
+		return own == nil
+	}
+	return own != nil && own.Session == q.session
+}
+
+// unstored returns the oldest and the newest generation that wait to be stored, or zeros.
+func (v *view) unstored(a *aggregator) (oldest, newest uint64) {
+	note := func(generation uint64, _ string) bool {
+		if newest = max(newest, generation); oldest == 0 || generation < oldest {
+			oldest = generation
+		}
+		return true
+	}
+	if v.eachGeneration(v.hash(a.completions()), note); v.hash(a.rows(a.generation)).Len() > 0 {
+		note(a.generation, "")
+	}
+	return oldest, newest
+}
+
+// wait returns the reply to a call that claims nothing. delay is when to call again, in ms, or 0 if that is unknown.
+func (q *rowsClaim) wait(v *view, delay int64) resp.Value {
+	oldest, newest := v.unstored(q.aggregator)
+	return resp.List(resp.Str("wait"), resp.Int64(int64(oldest)), resp.Int64(int64(newest)), resp.Int64(delay))
+}
+
+// blocked reports whether another worker is storing a generation.
+func (q *rowsClaim) blocked(v *view) bool {
+	l := v.lockOfMode(q.completions(), completions)
+	x := l.executor()
+	return x != nil && (x.Owner != q.process || x.Session != q.session)
+}
+
+// aggClaimNoOp answers only the calls whose reply does not depend on the clock, which is stale between entries.
+func aggClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseRowsClaim(v, args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	oldest, _ := v.unstored(q.aggregator)
+	return q.wait(v, 0), q.registered(v) && (oldest == 0 || q.blocked(v))
+}
+
+func aggClaimCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseRowsClaim(&t.view, args)
+	r := q.resource
+	switch {
+	case q.registered(&t.view):
+	case q.leaves:
+		t.dereference(r, q.process, "", releasePlain)
+	default:
+		if _, _, errReply := t.reference(r, q.process, q.session); errReply.IsError() {
+			return errReply
+		}
+	}
+	if oldest, _ := t.unstored(q.aggregator); oldest == 0 || q.blocked(&t.view) {
+		return q.wait(&t.view, 0)
+	}
+	if delay := q.delay(&t.view); delay > 0 {
+		return q.wait(&t.view, delay)
+	}
+	if errReply := q.checkFields(&t.view); errReply.IsError() {
+		return errReply
+	}
+	if !t.hasCompletion(r) {
+		t.endRows(q.aggregator, true)
+	}
+	// A repeated call gets a new token too, so that a delayed AGG.REJECT of one attempt cannot reach the next.
+	c, token := t.elect(r, q.process, q.session)
+	positions := resp.Str(noteOf(c).positions)
+	if c.last == unconfirmedMark {
+		positions = resp.Null
+	}
+	_, newest := t.unstored(q.aggregator)
+	return resp.List(resp.Str("claimed"), resp.Int64(int64(c.generation)), resp.Int64(int64(newest)), resp.Int64(int64(token)), positions,
+		resp.Int64(int64(t.fence(q.aggregator))))
+}
+
+// fence returns the number that the guard must record with the oldest generation: the last one before the next.
+//
+// Replicas that a recovery has given up may still be running, with a longer version of that generation and successors
+// of their own. If the guard took those after the shorter version, their positions would cover events that it lacks.
+func (v *view) fence(a *aggregator) uint64 {
+	if pending := v.completions(a.resource); len(pending) > 1 {
+		return pending[1].generation - 1
+	}
+	return a.generation - 1
+}
+
+// delay returns the time in ms until the worker may claim the oldest unstored generation.
+//
+// Each generation lasts one interval from its first row, which bounds the writes per key. Only the last worker to leave
+// ends it sooner, because nobody else would store it. A backoff lasts at most one interval, too.
+func (q *rowsClaim) delay(v *view) int64 {
+	if !v.hasCompletion(q.resource) {
+		if q.leaves && v.hash(q.nodelist()).Len() == 1 {
+			return 0
+		}
+		return v.timerOf(q.resource).Since + q.every - v.now()
+	}
+	l := v.lockOfMode(q.completions(), completions)
+	if backoff := l.holders.First(); backoff != nil && backoff.Until != 0 && !q.leaves {
+		return min(backoff.Until, backoff.Since+q.every) - v.now()
+	}
+	return 0
+}
+
+// checkFields rejects a worker that would drop a field of the oldest unstored generation.
+func (q *rowsClaim) checkFields(v *view) (errReply resp.Value) {
+	used := q.used
+	if c, ok := v.oldestCompletion(q.resource); ok {
+		used = noteOf(c).used
+	}
+	for i, f := range q.fields {
+		if used.has(i) && !slices.Contains(q.columns, i) {
+			return errtext.UnstoredField(f.Name)
+		}
+	}
+	return errReply
+}
+
+// claimedRows returns the aggregator and the completion that a call's token holds. ok is false if the call must reply
+// with the given value instead.
+func (v *view) claimedRows(args [][]byte) (a *aggregator, c completion, reply resp.Value, ok bool) {
+	token, errReply := parseToken(args[2])
+	if errReply.IsError() {
+		return nil, c, errReply, false
+	}
+	if a, errReply = v.aggregator(args[1]); errReply.IsError() {
+		return nil, c, errReply, false
+	}
+	l := v.lockOfMode(a.completions(), completions)
+	if c, ok = v.oldestCompletion(a.resource); !ok || l.claimedWith(token) == nil {
+		return nil, c, errtext.NoClaim, false
+	}
+	return a, c, reply, true
+}
+
+// A page of AGG.READ ends after pageRows rows or about pageBytes bytes, so that it does not hold up other calls.
+const (
+	pageRows, pageBytes = 1000, 1 << 20
+	pageStep            = 20
+)
+
+func aggReadCmd(v *view, args [][]byte) resp.Value {
+	a, c, reply, ok := v.claimedRows(args)
+	if !ok {
+		return reply
+	}
+	columns, rest, errReply := a.parseColumns(args[4:])
+	switch {
+	case errReply.IsError():
+		return errReply
+	case len(rest) > 0:
+		return resp.ErrSyntax
+	}
+	// Each group orders a hash in its own way, so a cursor must not outlive a migration: rows would be skipped.
+	order := fmt.Sprintf("-%x", uint32(v.hasher().SumString(partInfix)))
+	text, sameOrder := strings.CutSuffix(string(args[3]), order)
+	cursor, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || !sameOrder && cursor != 0 {
+		return errtext.RowCursor
+	}
+	h, values := v.hash(a.rows(c.generation)), make([]string, len(a.fields))
+	cells := make([]resp.Value, 0, min(h.Len(), pageRows)*(1+len(columns)))
+	for rows, size := 0, 0; h.Len() > 0; {
+		cursor = h.Scan(v.hasher(), cursor, pageStep, func(key, row string) {
+			rest := aggregate.List(row)
+			for i := range values {
+				values[i], rest = rest.Next()
+			}
+			cells = append(cells, resp.Str(key))
+			for _, i := range columns {
+				cells = append(cells, resp.Str(values[i]))
+			}
+			rows, size = rows+1, size+len(key)+len(row)
+		})
+		if cursor == 0 {
+			break
+		}
+		if rows >= pageRows || size >= pageBytes {
+			return resp.List(resp.Str(strconv.FormatUint(cursor, 10)+order), resp.List(cells...))
+		}
+	}
+	return resp.List(resp.Str("0"), resp.List(cells...))
+}
+
+func aggRejectCmd(t *txn, args [][]byte) resp.Value {
+	a, c, reply, ok := t.claimedRows(args)
+	if !ok {
+		return reply
+	}
+	key := args[3]
+	row, found := t.hash(a.rows(c.generation)).Get(key)
+	if !found {
+		return resp.Int(0)
+	}
+	d := deadRow{string(key), aggregate.List(strings.Clone(row)), string(args[4])}
+	t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
+	t.buryRow(a, d)
+	generations := []uint64{}
+	for _, later := range t.completions(a.resource)[1:] {
+		generations = append(generations, later.generation)
+	}
+	for _, generation := range append(generations, a.generation) {
+		newer, _ := t.hash(a.rows(generation)).Get(key)
+		t.refreshDeadRow(a, key, a.fields.Values(aggregate.List(newer)))
+	}
+	return resp.Int(1)
+}
+
+func aggDoneCmd(t *txn, args [][]byte) resp.Value {
+	a, c, reply, ok := t.claimedRows(args)
+	switch {
+	case !ok:
+		return reply
+	case len(args) > 4:
+		return resp.ErrSyntax
+	case len(args) == 4 && c.last == unconfirmedMark:
+		stored, err := url.ParseQuery(string(args[3]))
+		if err != nil {
+			return errtext.Positions
+		}
+		t.editHash(a.part(sourcesPart), func(h object.Hash) {
+			for _, source := range slices.Sorted(maps.Keys(stored)) {
+				h.Set(source, stored.Get(source))
+			}
+		})
+	}
+	refDoneCmd(t, args)
+	return resp.OK
+}
