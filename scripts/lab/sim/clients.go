@@ -18,7 +18,7 @@ import (
 
 // modelWorkloads are those of package suite. Their checkers have models of the commands, and so judge the state
 // machine itself, which the witness takes for granted.
-var modelWorkloads = []string{"values", "queues", "locks", "merges", "streams", "caches", "order"}
+var modelWorkloads = []string{"values", "queues", "locks", "merges", "streams", "caches", "order", aggregatesWorkload}
 
 var workloadOf = map[suite.Role]string{
 	suite.Producer: "queues", suite.Consumer: "queues", suite.LockClient: "locks", suite.Merger: "merges",
@@ -101,6 +101,9 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 	if r.runs("order") && r.includes("c", len(r.suite.KVClients)+len(r.suite.Actors)) {
 		clients.Go(func() { r.suite.Appends.Run(r.clientsCtx) })
+	}
+	if r.runs(aggregatesWorkload) {
+		r.startAggregates(clients, len(r.suite.KVClients)+len(r.suite.Actors)+1)
 	}
 	for i, c := range r.suite.KVClients {
 		if r.runs("values") {

@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/scripts/lab/history/appendworkload"
+	"phonond/scripts/lab/sim/aggregation"
 	"phonond/scripts/lab/sim/generator"
 )
 
@@ -32,6 +33,9 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		if r.runs(commandsWorkload) {
 			tag := generator.Tags[rng.IntN(len(generator.Tags))]
 			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
+		} else if r.runs(aggregatesWorkload) && rng.IntN(len(r.plan.workloads)) == 0 {
+			name := aggregation.Name
+			changes = [][]string{{"PREFIX", name, where}, {"PREFIX", name, regions[rng.IntN(len(regions))]}, {"PREFIX", name, placement.Everywhere}, changes[4+rng.IntN(2)]}
 		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
 			changes = [][]string{
 				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
@@ -79,7 +83,7 @@ func (r *run) migrateWithoutNode(rng *rand.Rand) {
 // workloadPrefixes holds the prefixes of the workloads' keys.
 var workloadPrefixes = map[string][]string{
 	commandsWorkload: generator.Tags, "values": {"h:"}, "queues": {"queue:"}, "locks": {"claims:"}, "merges": {"merges:"},
-	"streams": {"stream:"}, "caches": {"cached:"}, "order": {appendworkload.Prefix},
+	"streams": {"stream:"}, "caches": {"cached:"}, "order": {appendworkload.Prefix}, aggregatesWorkload: {aggregation.Name},
 }
 
 // migrateUntilStep starts to migrate the keys of a running workload, and returns at one of the migration's steps. In

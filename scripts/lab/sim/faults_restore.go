@@ -46,6 +46,9 @@ func restoreKeys(r *run, rng *rand.Rand) bool {
 	}
 	defer r.restoring.Unlock()
 	m := &restoreScenario{r: r, rng: rng}
+	if r.runs(aggregatesWorkload) && rng.IntN(len(r.plan.workloads)) < 2 {
+		return m.restoreAggregator()
+	}
 	for _, step := range []func() error{m.fill, m.saveDuringMigration, m.save} {
 		for step() != nil {
 			if !r.nemesis.active() {
@@ -129,15 +132,20 @@ func (m *restoreScenario) job() (j *backup.Job, done func()) {
 }
 
 func (m *restoreScenario) save() error {
+	err := m.backUp()
+	if err == nil {
+		m.checkFile()
+	}
+	return err
+}
+
+func (m *restoreScenario) backUp() error {
 	j, done := m.job()
 	defer done()
 	ctx, cancel := context.WithTimeout(context.Background(), restoreTimeout)
 	defer cancel()
 	m.file.Reset()
 	_, err := j.Create(ctx, &m.file)
-	if err == nil {
-		m.checkFile()
-	}
 	return err
 }
 

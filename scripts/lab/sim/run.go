@@ -25,6 +25,7 @@ import (
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/aggregation"
 	"phonond/scripts/lab/sim/generator"
 	"phonond/scripts/lab/sim/replay"
 	"phonond/scripts/lab/sim/witness"
@@ -93,6 +94,9 @@ type run struct {
 	upgrade       upgrade
 	localReads    int // lower bound on reads served by a local replica; see countLocalReads
 
+	aggregates *aggregation.Workload
+	aggregated int // see [aggregatedEvents]
+
 	witness *witness.Witness
 	keep    []string        // see [Options]
 	bursts  tasks.Broadcast // wakes the clients when a burst starts
@@ -158,6 +162,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		r.cluster.Level = p.heldLevel
 	}
 	r.nemesis, r.suite, r.witness = newNemesis(r), r.newSuite(), r.newWitness()
+	r.aggregates = aggregation.New(r.monitor.now, r.monitor.violation)
 	return r
 }
 
@@ -213,6 +218,9 @@ func (r *run) simulate() {
 			r.monitor.violation("%v", err)
 		}
 		r.finalHandoff()
+	}
+	if r.runs(aggregatesWorkload) {
+		r.checkAggregates()
 	}
 	for _, tag := range generator.Tags { // no fault has left the leaders unable to run scripts
 		r.until(func() error {

@@ -79,6 +79,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	}
 	res := r.result("")
 	res.Totals, res.Faults, res.Witnessed = report.Totals, r.nemesis.count, r.witness.Counts()
+	res.Witnessed[aggregatedEvents] = r.aggregated
 	return res
 }
 

@@ -142,7 +142,7 @@ const minLocalShare = 0.1
 
 // checkExercised fails if passing runs have not exercised what they check.
 func checkExercised(t *testing.T, sum Result) {
-	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Faults[persistent], sum.Faults[relayed], sum.Faults[triggeredFault]) == 0 {
+	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Witnessed[aggregatedEvents], sum.Faults[persistent], sum.Faults[relayed], sum.Faults[triggeredFault]) == 0 {
 		t.Error("a workload or check has never run")
 	}
 	if float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {

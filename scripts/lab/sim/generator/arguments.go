@@ -40,6 +40,14 @@ var values = map[string]string{
 	"reference/state":                      "open queued ready executing backoff dead",
 	"reference/prefix":                     `"" {mix:a}`,
 	"reference/error":                      "rejected",
+	"aggregator/field":                     "n n n m",
+	"operator":                             "sum sum sum min max last",
+	"aggregator/source writer row":         "a b",
+	"aggregator/previous":                  `"" "" 1 2`,
+	"aggregator/position":                  "1 2 3",
+	"aggregator/positions":                 "a=1",
+	"aggregator/error":                     "rejected",
+	"number":                               "1 -3 0.5 9223372036854775807",
 	"payload":                              "a b",
 	"digest":                               fmt.Sprintf(`"" "" * %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
 	"threshold entries-read entries-added": "0 2 5",
@@ -62,9 +70,10 @@ var choices = func() map[string][]string {
 
 var (
 	// unambiguous adds what the notation of redis.io leaves to the reader. GETREG goes, for its 16,384 replies.
-	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "GETREG|", "", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)")
-	innermost   = regexp.MustCompile(`[\[(][^\[\]()]*[\])]`)
-	isKey       = regexp.MustCompile(`^(.*key\d?|source|destination|src|dst|resource)$`)
+	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "GETREG|", "", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)",
+		"numfields field [field ...]", "(1 field|1 field|2 field field)", "[row value [value ...] ...]", "[row number] [row number]")
+	innermost = regexp.MustCompile(`[\[(][^\[\]()]*[\])]`)
+	isKey     = regexp.MustCompile(`^(.*key\d?|source|destination|src|dst|resource|aggregator)$`)
 )
 
 // expand returns a random call that fits the syntax of a command.
@@ -138,6 +147,9 @@ func (c *Client) key(spec *command.Spec) string {
 	if spec.Group == "generic" || c.sometimes("wrong types", 0.1) {
 		kind = kindOf(c.command(typed))
 	}
+	if spec.Group == "aggregator" != c.sometimes("aggregators among resources", 0.3) && kind == "ref" {
+		kind = "agg"
+	}
 	if spec.Group == "hyperloglog" { // such a string has 12 KB, which would slow down LCS
 		kind = "hll"
 	}
@@ -145,14 +157,17 @@ func (c *Client) key(spec *command.Spec) string {
 		tag = pick(c.rng, Tags)
 	}
 	c.lastKey = fmt.Sprintf("{%s}%s%d", tag, kind, c.rng.IntN(c.keys))
-	if spec.Group != "reference" && spec.Group != "hyperloglog" && c.sometimes("keys of resources", 0.3) {
-		c.lastKey = fmt.Sprintf(pick(c.rng, resourceKeys), fmt.Sprintf("{%s}ref%d", tag, c.rng.IntN(c.keys)))
+	if kindOf(spec) != "ref" && spec.Group != "hyperloglog" && c.sometimes("keys of resources", 0.3) {
+		c.lastKey = fmt.Sprintf(pick(c.rng, resourceKeys), fmt.Sprintf("{%s}%s%d", tag, pick(c.rng, []string{"ref", "ref", "agg"}), c.rng.IntN(c.keys)))
 	}
 	return c.lastKey
 }
 
-// resourceKeys are the keys in which the REF commands keep a resource. Ordinary commands can write them too.
-var resourceKeys = []string{"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist", "phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock"}
+// resourceKeys are the keys in which the REF and AGG commands keep a resource. Ordinary commands can write them too.
+var resourceKeys = []string{
+	"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist", "phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock",
+	"%s.aggregator.head", "%s.aggregator.sources",
+}
 
 // resourceField returns a field that has a meaning in the hashes among [resourceKeys].
 func (c *Client) resourceField() string {
@@ -171,6 +186,9 @@ func (c *Client) owner() string {
 
 // kindOf returns the type of key that a command is for. Commands for any type, or for none, go with the strings.
 func kindOf(spec *command.Spec) string {
+	if spec.Group == "aggregator" { // REF.FAIL, REF.RETRY and REF.DROP are for aggregators too
+		return "ref"
+	}
 	if prefix, _, ok := strings.Cut(spec.Name, "."); ok {
 		return prefix
 	}

@@ -1,0 +1,77 @@
+package aggregation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"phonond/scripts/lab/history"
+)
+
+// Reader returns the step function of a client that reads a source. Several may read the same one.
+func (w *Workload) Reader(rng *rand.Rand, source string) func(Do) error {
+	const unknown = -1
+	position := unknown
+	return func(do Do) error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if position == unknown || rng.IntN(30) == 0 { // the client has died, or has been told of another reader
+			v, _, ok, err := w.send(do, "AGG.POSITION", Name, source)
+			if position = unknown; ok {
+				position = positionOf(v)
+			}
+			return err
+		}
+		v, _, ok, err := w.send(do, addCall("SOURCE", source, source, formatPosition(position), position, position+1+rng.IntN(20))...)
+		if !ok {
+			return err // the next step sends events from the same position again
+		}
+		if position = positionOf(v.Elems[1]); position > w.sources[source].position {
+			w.sources[source] = acknowledgement{position, w.now()}
+		}
+		if v.Elems[0].Int == 0 && rng.IntN(2) == 0 {
+			position = unknown
+		}
+		return err
+	}
+}
+
+// batch is a writer's events after from, up to and including to.
+type batch struct {
+	origin       string
+	from, to     int
+	sent         time.Duration
+	acknowledged time.Duration // [history.Never] unless it was
+	doubtful     int           // the attempts with an unknown outcome
+}
+
+// Writer returns the step function of a client without a source.
+func (w *Workload) Writer(rng *rand.Rand, origin string) func(Do) error {
+	var current *batch
+	events, ids, previous := 0, 0, ""
+	return func(do Do) error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if rng.IntN(40) == 0 { // the client dies
+			current, ids, previous = nil, ids+1, ""
+		}
+		if current == nil {
+			current = &batch{origin: origin, from: events, to: events + 1 + rng.IntN(20), sent: w.now(), acknowledged: history.Never}
+			events, w.batches = current.to, append(w.batches, current)
+		}
+		b := current
+		v, outcome, ok, err := w.send(do, addCall("WRITER", fmt.Sprint(origin, "-", ids), origin, previous, b.from, b.to)...)
+		switch {
+		case outcome == history.Unknown, ok && rng.IntN(6) == 0: // the client acts as if the reply was lost
+			b.doubtful++
+		case !ok:
+		case positionOf(v.Elems[1]) == b.to:
+			b.acknowledged, current, previous = w.now(), nil, formatPosition(b.to)
+		default: // the cluster has lost the writer's position
+			if ids, previous = ids+1, ""; b.doubtful > 0 {
+				current = nil
+			}
+		}
+		return err
+	}
+}
