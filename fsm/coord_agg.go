@@ -28,6 +28,8 @@ type aggregator struct {
 	generation uint64 // the id of the open generation
 	fields     aggregate.Fields
 	used       fieldSet // the fields that have values in the open generation
+	begun      bool     // the open generation has rows, or other positions than the previous one
+	checked    bool     // a worker that stores it has been seen: see [txn.checkPositions]
 }
 
 const (
@@ -37,6 +39,8 @@ const (
 	aggregatorType = "aggregator"
 	// unconfirmedMark is the field "last" of a completion whose executor must confirm the sources' positions.
 	unconfirmedMark = "(unconfirmed)"
+	// unconfirmedNote explains such a completion to operators, in place of an error.
+	unconfirmedNote = "the sources wait until a worker has read their positions from the database"
 )
 
 // The parts of an aggregator, besides the hash of each generation's rows.
@@ -97,7 +101,7 @@ func (s fieldSet) with(i int) fieldSet {
 }
 
 func (a *aggregator) encode() string {
-	items := []string{strconv.FormatUint(a.generation, 10), string(a.used)}
+	items := []string{strconv.FormatUint(a.generation, 10), string(a.used), strconv.FormatBool(a.begun), strconv.FormatBool(a.checked)}
 	for _, f := range a.fields {
 		items = append(items, f.Name, string(f.Operator))
 	}
@@ -113,8 +117,10 @@ func (v *view) head(r resource) *aggregator {
 	}
 	generation, list := aggregate.List(e.Str()).Next()
 	used, list := list.Next()
+	begun, list := list.Next()
+	checked, list := list.Next()
 	a.generation, _ = strconv.ParseUint(generation, 10, 64)
-	a.used = fieldSet(used)
+	a.used, a.begun, a.checked = fieldSet(used), begun == "true", checked == "true"
 	for list != "" && len(a.fields) < maxFields {
 		var name, operator string
 		name, list = list.Next()
@@ -126,8 +132,19 @@ func (v *view) head(r resource) *aggregator {
 
 func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(), 0) }
 
-// isAggregator reports whether a resource is an aggregator.
-func (v *view) isAggregator(r resource) bool { return v.marksAggregator(v.timerOf(r)) }
+// isAggregator reports whether a resource is an aggregator, even if its node list was deleted, or imported without the timer.
+func (v *view) isAggregator(r resource) bool {
+	if !v.hasLevel(command.LevelAttempts) {
+		return false
+	}
+	if timer := v.timerOf(r); timer != nil {
+		return v.marksAggregator(timer)
+	}
+	return v.find(r.part(headPart)) != nil
+}
+
+// hasOwnReference reports whether an aggregator's node list is intact.
+func (v *view) hasOwnReference(r resource) bool { return v.marksAggregator(v.timerOf(r)) }
 
 func (v *view) marksAggregator(timer *holder.Holder) bool {
 	return timer != nil && timer.Owner == aggregatorOwner && v.hasLevel(command.LevelAttempts)
@@ -139,7 +156,7 @@ func (v *view) aggregator(name []byte) (*aggregator, resp.Value) {
 	if _, ok := get[object.Hash](v, r.completions()); !ok {
 		return nil, resp.ErrWrongType
 	}
-	if a := v.head(r); len(a.fields) > 0 && v.isAggregator(r) {
+	if a := v.head(r); len(a.fields) > 0 && v.hasOwnReference(r) {
 		return a, resp.Value{}
 	}
 	return nil, errtext.NoAggregator
@@ -158,7 +175,7 @@ func (t *txn) editHash(key []byte, change func(object.Hash)) {
 	t.setObject(key, h, "hset")
 }
 
-// putOwnReference gives an aggregator a node list without workers. Its open generation counts as begun now.
+// putOwnReference gives an aggregator a node list without workers.
 func (t *txn) putOwnReference(r resource) {
 	t.delete(r.nodelist())
 	t.delete(r.refcount())
@@ -169,16 +186,18 @@ func (t *txn) putOwnReference(r resource) {
 	t.addToCounter(r.refcount(), 1)
 }
 
-// startAge records that the open generation has its first row.
-func (t *txn) startAge(r resource) {
-	if timer := t.timerOf(r); timer.Since == 0 {
-		t.setTimer(r, cmp.Or(t.now(), -1), t.now()+longestMaxAge)
+// begin records that the open generation has something to store. Its interval starts then.
+func (t *txn) begin(a *aggregator) {
+	if !a.begun {
+		a.begun = true
+		t.putHead(a)
+		t.setTimer(a.resource, cmp.Or(t.now(), -1), t.now()+longestMaxAge)
 	}
 }
 
-// openGeneration begins an aggregator's next generation.
+// openGeneration gives an aggregator its next generation.
 func (t *txn) openGeneration(a *aggregator) {
-	a.generation, a.used = t.newToken(), ""
+	a.generation, a.used, a.begun = t.newToken(), "", false
 	t.putHead(a)
 	t.setTimer(a.resource, 0, t.now()+longestMaxAge)
 }
@@ -200,9 +219,10 @@ func noteOf(c completion) generationNote {
 func (t *txn) endRows(a *aggregator, confirmed bool) {
 	c := completion{generation: a.generation, last: unconfirmedMark, recordType: aggregatorType, typed: true, tracked: true}
 	c.job = job{merged: cmp.Or(t.firstMerge(t.timerOf(a.resource)), t.wallNow()), ended: t.wallNow()}
+	c.job.err = unconfirmedNote
 	positions := url.Values{}
 	if confirmed {
-		c.last = ""
+		c.last, c.job.err = "", ""
 		for source, position := range t.hash(a.part(sourcesPart)).Each {
 			positions.Set(source, position)
 		}
@@ -230,7 +250,7 @@ func (v *view) confirmed(r resource) bool {
 // fences the executors of lost ones, and no source advances until its executor has reported the database's positions.
 func (t *txn) recoverAggregator(r resource) {
 	a := t.head(r)
-	if t.hash(r.rows(a.generation)).Len() > 0 {
+	if a.begun {
 		t.endRows(a, t.confirmed(r))
 	} else {
 		t.openGeneration(a)
@@ -238,19 +258,38 @@ func (t *txn) recoverAggregator(r resource) {
 	t.endRows(a, false)
 }
 
-// openRows describes the open generation of an aggregator, if it has rows.
+// checkPositions is called for each worker that stores an aggregator. A new aggregator may replace one that the cluster
+// has lost, so the first such worker has to supply the database's positions, unless a source has advanced without them.
+func (t *txn) checkPositions(a *aggregator) {
+	if a.checked {
+		return
+	}
+	a.checked = true
+	if t.putHead(a); t.hash(a.part(sourcesPart)).Len() == 0 && t.confirmed(a.resource) {
+		t.endRows(a, false)
+	}
+}
+
+// openRows describes the open generation of an aggregator, if it has begun.
 func (v *view) openRows(r resource) (row recordRow, ok bool) {
-	c := completion{generation: v.head(r).generation, recordType: aggregatorType, payload: resp.Null}
+	a := v.head(r)
+	c := completion{generation: a.generation, recordType: aggregatorType, payload: resp.Null}
 	c.job.merged = v.firstMerge(v.timerOf(r))
-	return recordRow{completion: c, resource: r, state: stateOpen}, v.hash(r.rows(c.generation)).Len() > 0
+	return recordRow{completion: c, resource: r, state: stateOpen}, a.begun
 }
 
 // dropRows deletes what an aggregator keeps for a record outside its completion.
-func (t *txn) dropRows(row *recordRow) {
-	switch t.delete(row.resource.rows(row.generation)); row.state {
-	case stateOpen:
-		t.openGeneration(t.head(row.resource))
-	case stateDead:
-		t.unindexDeadRow(row.resource, row.completion)
+func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
+	switch r, hadRows := row.resource, t.delete(row.resource.rows(row.generation)); {
+	case row.state == stateOpen:
+		t.openGeneration(t.head(r))
+	case row.state == stateDead:
+		t.unindexDeadRow(r, row.completion)
+	case row.last != unconfirmedMark:
+	case !hadRows:
+		return errtext.Unconfirmed
+	default: // the positions still have to be confirmed
+		t.endRows(t.head(r), false)
 	}
+	return errReply
 }

@@ -88,31 +88,42 @@ func aggDeclareNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	known := len(a.fields)
 	_, isHash := get[object.Hash](v, r.completions())
 	inUse := v.find(r.nodelist()) != nil || v.find(r.completions()) != nil
-	if !isHash || inUse && known == 0 {
+	if !isHash || inUse && known == 0 && !v.hasOwnReference(r) {
 		return errtext.NotAggregator, true
 	}
 	if errReply := q.extend(a); errReply.IsError() {
 		return errReply, true
 	}
-	return resp.OK, len(a.fields) == known && v.isAggregator(r)
+	return resp.OK, len(a.fields) == known && v.hasOwnReference(r) && (a.checked || !q.confirm)
+}
+
+// aggDeclareGrows lets a worker declare known fields in a full group, whose rows it is about to store.
+func aggDeclareGrows(v *view, args [][]byte) bool {
+	q, _ := parseDeclaration(args)
+	a := v.head(q.resource)
+	return slices.ContainsFunc(q.fields, func(f aggregate.Field) bool { return a.fields.Index(f.Name) < 0 })
 }
 
 func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseDeclaration(args)
-	a := t.head(q.resource)
-	isNew := len(a.fields) == 0
+	r := q.resource
+	a := t.head(r)
+	isNew, wasKnown := len(a.fields) == 0, t.hasOwnReference(r)
 	q.extend(a)
 	t.putHead(a)
 	switch {
-	case isNew:
-		t.deleteParts(a.resource)
-		t.putOwnReference(a.resource)
-		if t.openGeneration(a); q.confirm {
-			t.endRows(a, false)
-		}
-	case !t.isAggregator(a.resource): // its node list was deleted, or imported without the timer
-		t.putOwnReference(a.resource)
-		t.recoverAggregator(a.resource)
+	case isNew: // if a client has deleted the head, what is left cannot be decoded
+		t.deleteParts(r)
+		t.delete(r.completions())
+		t.putOwnReference(r)
+		t.openGeneration(a)
+		q.confirm = q.confirm || wasKnown
+	case !wasKnown: // its node list was deleted, or imported without the timer
+		t.putOwnReference(r)
+		t.recoverAggregator(r)
+	}
+	if q.confirm {
+		t.checkPositions(t.head(r))
 	}
 	return resp.OK
 }
@@ -235,6 +246,7 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	t.addRows(q.aggregator, q.eachRow)
 	switch q.part {
 	case sourcesPart:
+		t.begin(q.aggregator)
 		t.editHash(q.aggregator.part(sourcesPart), func(h object.Hash) { h.Set(q.source, q.position) })
 	case writersPart:
 		t.editHash(q.aggregator.part(writersPart), func(h object.Hash) { t.advanceWriter(h, q.source, q.position) })
@@ -291,20 +303,23 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		}
 	})
 	if len(merged) > 0 {
-		t.startAge(a.resource)
+		t.begin(a)
 	}
 	if used != a.used {
 		a.used = used
 		t.putHead(a)
 	}
-	for _, row := range overflowed {
-		t.buryRow(a, row)
+	if len(overflowed) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
+		return
 	}
-	if t.hash(a.part(deadPart)).Len() > 0 {
-		for key, values := range rows {
-			t.refreshDeadRow(a, key, values)
+	t.editDeadRows(a, func(dead *deadRows) {
+		for _, row := range overflowed {
+			dead.add(row)
 		}
-	}
+		for key, values := range rows {
+			dead.refresh(key, values)
+		}
+	})
 }
 
 // advanceWriter stores a writer's position in h, which is being edited. A new writer also deletes some expired ones.

@@ -11,7 +11,7 @@ import (
 var aggregatorCommands = aggregatorGroup(
 	write("agg.declare", -4, 1, aggDeclareCmd, "aggregator field operator [field operator ...] [CONFIRM]",
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
-		flags(command.DenyOOM).precheck(aggDeclareNoOp).complexity("O(F^2)"),
+		grows(aggDeclareGrows).precheck(aggDeclareNoOp).complexity("O(F^2)"),
 	write("agg.add", -5, 1, aggAddCmd, "aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
 		flags(command.DenyOOM).complexity("O(R*log(N))"),
@@ -50,12 +50,12 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 	for _, source := range v.hash(a.part(sourcesPart)).Listed(object.ByName) {
 		sources = append(sources, resp.Str(source.Name), resp.Str(source.Value))
 	}
-	rows := 0
+	rows, age := 0, int64(-1)
 	v.eachRecord(a.resource, func(state string) bool { return state != stateDead }, func(row recordRow) bool {
-		rows += v.hash(a.rows(row.generation)).Len()
+		rows, age = rows+v.hash(a.rows(row.generation)).Len(), max(age, v.current().ageOf(&row))
 		return true
 	})
-	return resp.Fields("fields", resp.Pairs(fields...), "rows", rows, "dead-letters", deadLetters(v.hash(a.completions())),
+	return resp.Fields("fields", resp.Pairs(fields...), "rows", rows, "age-ms", age, "dead-letters", deadLetters(v.hash(a.completions())),
 		"workers", v.hash(a.nodelist()).Len()-1, "confirmed", v.confirmed(a.resource), "sources", resp.Pairs(sources...))
 }
 
@@ -72,6 +72,7 @@ func aggForgetCmd(t *txn, args [][]byte) resp.Value {
 		found := t.hash(a.part(sourcesPart)).Has(args[2])
 		if found {
 			t.editHash(a.part(sourcesPart), func(h object.Hash) { h.Delete(args[2]) })
+			t.begin(a) // the database must forget it too, or a recovery would bring it back
 		}
 		return resp.Flag(found)
 	}

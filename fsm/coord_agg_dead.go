@@ -20,60 +20,72 @@ type deadRow struct {
 	err string
 }
 
-func (d deadRow) payload() string { return string(aggregate.Join(d.key)) + string(d.row) }
-
 func deadRowOf(c completion) deadRow {
 	key, row := aggregate.List(c.payload.Str).Next()
 	return deadRow{key, row, c.job.err}
 }
 
-// deadLetterOf returns the newest dead letter with a key.
-func (v *view) deadLetterOf(r resource, key []byte) (c completion, ok bool) {
-	text, _ := v.hash(r.part(deadPart)).Get(key)
-	generation, ok := parseCount([]byte(text))
-	if !ok {
-		return c, false
-	}
-	return v.deadLetter(v.hash(r.completions()), uint64(generation))
+// deadRows edits the dead letters of an aggregator.
+type deadRows struct {
+	t              *txn
+	fields         aggregate.Fields
+	letters, index object.Hash // phonon_R.completions, and the deadPart
 }
 
-// buryRow makes a row a dead letter.
-func (t *txn) buryRow(a *aggregator, d deadRow) {
-	c, joins := t.deadLetterOf(a.resource, []byte(d.key))
-	if joins {
-		merged, overflow := a.fields.Merge(nil, deadRowOf(c).row, a.fields.Values(d.row))
-		if joins = overflow == nil; joins {
-			d.row = aggregate.List(merged)
-		}
-	}
-	if !joins {
-		c = completion{prefix: strconv.FormatUint(t.newToken(), 10), job: job{merged: t.wallNow(), ended: t.wallNow()}}
-		t.editHash(a.part(deadPart), func(h object.Hash) { h.Set(d.key, c.prefix) })
-	}
-	c.job.attempts, c.job.err = c.job.attempts+1, truncate(d.err, maxJobError)
-	t.editCompletions(a.resource, "hset", func(h object.Hash) {
-		if !joins {
-			countDeadLetters(h, 1)
-		}
-		h.Set(c.prefix+deadSuffix, "0")
-		h.Set(c.prefix+".payload", d.payload())
-		h.Set(c.prefix+".type", aggregatorType)
-		h.Set(c.prefix+jobSuffix, c.job.encode())
+func (t *txn) editDeadRows(a *aggregator, change func(*deadRows)) {
+	t.editCompletions(a.resource, "hset", func(letters object.Hash) {
+		t.editHash(a.part(deadPart), func(index object.Hash) { change(&deadRows{t, a.fields, letters, index}) })
 	})
 }
 
-// refreshDeadRow gives a key's dead letter the newer values of the fields with the operator last. Otherwise a retry of
-// the letter would overwrite them in the database.
-func (t *txn) refreshDeadRow(a *aggregator, key []byte, values []string) {
-	last := a.fields.OnlyLast(values)
-	if last == nil {
+// find returns the newest dead letter with a key, as the prefix of its fields and its row.
+func (d *deadRows) find(key []byte) (prefix string, row aggregate.List, ok bool) {
+	prefix, ok = d.index.Get(key)
+	if !ok || !d.letters.Has([]byte(prefix+deadSuffix)) {
+		return "", "", false
+	}
+	payload, _ := d.letters.Get([]byte(prefix + ".payload"))
+	_, row = aggregate.List(payload).Next()
+	return prefix, row, true
+}
+
+func (d *deadRows) put(prefix, key string, row aggregate.List) {
+	d.letters.Set(prefix+".payload", string(aggregate.Join(key)+row))
+}
+
+// add makes a row a dead letter. If it would overflow the key's letter, it begins another. Only the newest letter of a
+// key has the fields with the operator last, so that none is stale.
+func (d *deadRows) add(dead deadRow) {
+	values := d.fields.Values(dead.row)
+	prefix, old, joins := d.find([]byte(dead.key))
+	merged, overflow := d.fields.Merge(nil, old, values)
+	if overflow != nil {
+		d.put(prefix, dead.key, d.fields.WithoutLast(old))
+		merged, _ = d.fields.Merge(nil, aggregate.Join(d.fields.OnlyLast(d.fields.Values(old))...), values)
+	}
+	if !joins || overflow != nil {
+		prefix = strconv.FormatUint(d.t.newToken(), 10)
+		d.index.Set(dead.key, prefix)
+		countDeadLetters(d.letters, 1)
+		d.letters.Set(prefix+deadSuffix, "0")
+		d.letters.Set(prefix+".type", aggregatorType)
+	}
+	j := d.t.trackedJob(d.letters, prefix)
+	j.attempts, j.err = j.attempts+1, truncate(dead.err, maxJobError)
+	d.letters.Set(prefix+jobSuffix, j.encode())
+	d.put(prefix, dead.key, aggregate.List(merged))
+}
+
+// refresh gives a key's dead letter the newer values of the fields with the operator last. Otherwise a retry of the
+// letter would overwrite them in the database.
+func (d *deadRows) refresh(key []byte, values []string) {
+	prefix, old, ok := d.find(key)
+	if !ok {
 		return
 	}
-	if c, ok := t.deadLetterOf(a.resource, key); ok {
-		d := deadRowOf(c)
-		merged, _ := a.fields.Merge(nil, d.row, last)
-		d.row = aggregate.List(merged)
-		t.editCompletions(a.resource, "hset", func(h object.Hash) { h.Set(c.prefix+".payload", d.payload()) })
+	if last := d.fields.OnlyLast(values); last != nil {
+		merged, _ := d.fields.Merge(nil, old, last)
+		d.put(prefix, string(key), aggregate.List(merged))
 	}
 }
 

@@ -71,7 +71,7 @@ func (v *view) unstored(a *aggregator) (oldest, newest uint64) {
 		}
 		return true
 	}
-	if v.eachGeneration(v.hash(a.completions()), note); v.hash(a.rows(a.generation)).Len() > 0 {
+	if v.eachGeneration(v.hash(a.completions()), note); a.begun {
 		note(a.generation, "")
 	}
 	return oldest, newest
@@ -97,12 +97,13 @@ func aggClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	}
 	oldest, _ := v.unstored(q.aggregator)
-	return q.wait(v, 0), q.registered(v) && (oldest == 0 || q.blocked(v))
+	return q.wait(v, 0), q.checked && q.registered(v) && (oldest == 0 || q.blocked(v))
 }
 
 func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseRowsClaim(&t.view, args)
 	r := q.resource
+	t.checkPositions(q.aggregator)
 	switch {
 	case q.registered(&t.view):
 	case q.leaves:
@@ -256,15 +257,14 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	}
 	d := deadRow{string(key), aggregate.List(strings.Clone(row)), string(args[4])}
 	t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
-	t.buryRow(a, d)
-	generations := []uint64{}
-	for _, later := range t.completions(a.resource)[1:] {
-		generations = append(generations, later.generation)
-	}
-	for _, generation := range append(generations, a.generation) {
-		newer, _ := t.hash(a.rows(generation)).Get(key)
-		t.refreshDeadRow(a, key, a.fields.Values(aggregate.List(newer)))
-	}
+	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
+	t.editDeadRows(a, func(dead *deadRows) {
+		dead.add(d)
+		for _, c := range later {
+			newer, _ := t.hash(a.rows(c.generation)).Get(key)
+			dead.refresh(key, a.fields.Values(aggregate.List(newer)))
+		}
+	})
 	return resp.Int(1)
 }
 
@@ -275,7 +275,10 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 		return reply
 	case len(args) > 4:
 		return resp.ErrSyntax
-	case len(args) == 4 && c.last == unconfirmedMark:
+	case c.last != unconfirmedMark:
+	case len(args) < 4:
+		return errtext.Positions
+	default:
 		stored, err := url.ParseQuery(string(args[3]))
 		if err != nil {
 			return errtext.Positions
@@ -286,6 +289,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 			}
 		})
 	}
+	t.delete(a.rows(c.generation))
 	refDoneCmd(t, args)
 	return resp.OK
 }

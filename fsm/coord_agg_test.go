@@ -18,7 +18,8 @@ type viewsHarness struct{ *harness }
 func newViews(t testing.TB) viewsHarness {
 	r := viewsHarness{newHarness(t)}
 	r.m.level = command.LevelAttempts
-	r.must("AGG.DECLARE views n SUM who last")
+	r.must("AGG.DECLARE views n SUM who last CONFIRM")
+	r.do("AGG.DONE", "views", fmt.Sprint(r.ask("x").Elems[3].Int), "")
 	return r
 }
 
@@ -143,11 +144,11 @@ func TestGenerationEndsAfterItsIntervalOnceThePreviousIsStored(t *testing.T) {
 
 func TestOnlyTheLastWorkerToLeaveEndsAGenerationEarly(t *testing.T) {
 	r := newViews(t)
-	for _, worker := range []string{"leaves", "dies", "last"} {
+	for _, worker := range []string{"x", "dies", "last"} {
 		r.ask(worker)
 	}
 	r.add("", "home 1 ann")
-	wantOutcome(t, r.ask("leaves", "LEAVE"), "wait")
+	wantOutcome(t, r.ask("x", "LEAVE"), "wait")
 	wantOutcome(t, r.ask("last", "LEAVE"), "wait")
 	r.do("SESSION.END", "dies@eu", "its time is over")
 	wantOutcome(t, r.ask("last", "LEAVE"), "claimed")
@@ -302,10 +303,67 @@ func TestPositionsFollowTheDatabaseAfterTheClusterHasGoneBack(t *testing.T) {
 			if old[1].Int != open || old[4].Str != "log=1" || old[5].Int != empty[1].Int-1 || empty[4].Kind != resp.Null.Kind {
 				t.Fatalf("generation %d was open, and the claims are %v and %v", open, old, empty)
 			}
-			r.must(fmt.Sprint("AGG.DONE views ", empty[3].Int, " log=7"))
+			wantReply(t, r.line(fmt.Sprint("AGG.DONE views ", empty[3].Int)), errtext.Positions)
+			wantReply(t, r.line(fmt.Sprint("REF.DONE views ", empty[3].Int)), errtext.IsAggregator)
+			r.must(fmt.Sprint("REF.YIELD views ", empty[3].Int))
+			wantReply(t, r.line(fmt.Sprint("REF.DROP views ", empty[1].Int)), errtext.Unconfirmed)
+			r.must("AGG.DONE views " + r.claimRows() + " log=7")
 			wantReply(t, r.must("AGG.POSITION views log"), resp.Str("7"))
 			r.wantStored("news 1 eve")
 		})
+	}
+}
+
+func TestFirstWorkerSuppliesThePositionsOfAnAggregatorThatWasLost(t *testing.T) {
+	for name, lose := range map[string][]string{
+		"declared by a worker":       {"FLUSHALL", "AGG.DECLARE views n sum who last CONFIRM"},
+		"declared by others first":   {"FLUSHALL", "AGG.DECLARE views n sum who last", "AGG.DECLARE views n sum CONFIRM"},
+		"only claimed by the worker": {"FLUSHALL", "AGG.DECLARE views n sum who last"},
+		"its head was deleted":       {"DEL views.aggregator.head{views}", "AGG.DECLARE views n sum who last"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newViews(t)
+			r.from("", "9", "home 1 ann")
+			r.must(lose...)
+			r.must("AGG.DONE views " + r.claimRows() + " log=7")
+			wantReply(t, r.must("AGG.POSITION views log"), resp.Str("7"))
+		})
+	}
+}
+
+func TestDatabaseLearnsOfAForgottenSource(t *testing.T) {
+	r := newViews(t)
+	r.from("", "7", "home 1 ann")
+	r.wantStored("home 1 ann")
+	r.must("AGG.FORGET views log")
+	r.idle(1000)
+	if claim := r.ask("x"); len(claim.Elems) < 5 || !equal(claim.Elems[4], resp.Str("")) {
+		t.Errorf("got %s, want a claim without sources", show(claim))
+	}
+}
+
+func TestOlderDeadLetterOfAKeyHasNoStaleValue(t *testing.T) {
+	r := newViews(t)
+	r.add("", "k 9223372036854775807 ann k 9223372036854775807 bob k 1 eve")
+	_, payloads := r.deadLetters()
+	want := []string{`{"key":"k","values":{"n":9223372036854775807}}`, `{"key":"k","values":{"n":9223372036854775807,"who":"eve"}}`}
+	if !slices.Equal(payloads, want) {
+		t.Errorf("the dead letters are %q, want %q", payloads, want)
+	}
+}
+
+func TestFullGroupAdmitsWhatStoringNeeds(t *testing.T) {
+	r := newViews(t)
+	for line, grows := range map[string]bool{
+		"AGG.DECLARE views n sum CONFIRM":                     false,
+		"AGG.DECLARE views m sum":                             true,
+		"SESSION.PUT y@eu 5000 aggregator/y views client - 0": false,
+		"SESSION.PUT y@eu 5000 y views client - 0":            true,
+	} {
+		c := callOf(0, strings.Fields(line)...)
+		if cmd := r.m.table.lookup(c.Args); cmd.Has(command.DenyOOM) || cmd.Grows(&view{untracked: r.m}, c.Args) != grows {
+			t.Errorf("%s: want it to count as growth: %t", line, grows)
+		}
 	}
 }
 
@@ -327,7 +385,11 @@ func TestInPlaceRestoreLeavesALiveAggregatorAlone(t *testing.T) {
 func TestClientsOfReferencesCannotTakeAnAggregatorsRows(t *testing.T) {
 	r := newViews(t)
 	r.add("", "home 1 ann")
-	r.must("REF.YIELD views " + r.claimRows())
+	r.must("REF.YIELD views "+r.claimRows(), "DEL phonon_views.nodelist")
+	wantOutcome(t, r.claim("views"), "none")
+	r.must("AGG.DECLARE views n sum")
+	r.ask("x")
+	r.do("SESSION.END", "x@eu", "its time is over")
 	wantOutcome(t, r.claim("views"), "none")
 	wantReply(t, r.line("REF.WAITLAST views x SESSION x@eu"), resp.NullArray)
 	wantReply(t, r.line("REF.PENDING"), resp.List())
@@ -335,7 +397,7 @@ func TestClientsOfReferencesCannotTakeAnAggregatorsRows(t *testing.T) {
 		wantReply(t, r.line(call), errtext.IsAggregator)
 	}
 	wantReply(t, r.do("REF.MERGE", "views", "x", "", "1"), errtext.IsAggregator)
-	r.join("doc", "x")
+	r.join("doc", "y")
 	wantReply(t, r.line("AGG.DECLARE doc n sum"), errtext.NotAggregator)
 	r.wantStored("home 1 ann")
 }

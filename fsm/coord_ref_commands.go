@@ -333,9 +333,6 @@ func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	l := t.lockOfMode(key, completions)
 	t.addLockEvent(lockReleased, key, l.holders.First(), "done")
 	done, _ := t.oldestCompletion(r)
-	if t.isAggregator(r) {
-		t.delete(r.rows(done.generation))
-	}
 	t.dropCompletion(r, strconv.FormatUint(done.generation, 10), lock{mode: completions})
 	return resp.Int(1)
 }
@@ -344,6 +341,9 @@ func refDoneNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
 		return errReply, true
+	}
+	if v.isAggregator(resource(args[1])) {
+		return errtext.IsAggregator, true
 	}
 	l := v.lockOfMode(resource(args[1]).completions(), completions)
 	return resp.Int(0), l.claimedWith(token) == nil

@@ -225,7 +225,10 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 	case row.state == stateExecuting:
 		return errtext.Executing
 	case t.isAggregator(r):
-		if t.dropRows(&row); row.state == stateOpen {
+		if errReply := t.dropRows(&row); errReply.IsError() {
+			return errReply
+		}
+		if row.state == stateOpen {
 			return resp.Int(1)
 		}
 	case row.state == stateOpen:

@@ -136,13 +136,18 @@ func (v *view) retryIn(row *recordRow) int64 {
 	return max(row.holder.Until-v.now(), 1)
 }
 
+// ageOf returns the time in ms since a record's first merge, or -1 if that is unknown.
+func (v *view) ageOf(row *recordRow) int64 {
+	if row.job.merged == 0 {
+		return -1
+	}
+	return max(v.wallNow()+v.elapsed-row.job.merged, 0)
+}
+
 // describeRecord returns a row of REF.RECORDS. Its times are those of the call, not of the last entry.
 func (v *view) describeRecord(row *recordRow) resp.Value {
 	v = v.current()
-	age, executor := int64(-1), ""
-	if row.job.merged != 0 {
-		age = max(v.wallNow()+v.elapsed-row.job.merged, 0)
-	}
+	age, executor := v.ageOf(row), ""
 	if row.state == stateExecuting {
 		executor = row.holder.Owner
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 
@@ -86,9 +87,19 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// sessionPutGrows exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
+// A full group still opens a session whose name starts with storerPrefix, up to maxSessionsIfFull sessions in all. Such
+// a worker stores an aggregator, which is what frees the memory.
+const (
+	storerPrefix      = "aggregator/"
+	maxSessionsIfFull = 10_000
+)
+
+// sessionPutGrows also exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
 // session's grants here, because their keys are unavailable until the session is open.
 func sessionPutGrows(v *view, args [][]byte) bool {
+	if bytes.HasPrefix(args[3], []byte(storerPrefix)) && v.machine().sessions.Len() < maxSessionsIfFull {
+		return false
+	}
 	for g := range v.machine().grantsOf(string(args[1])) {
 		if !v.machine().migration.has(v.machine().cfg.Group, []byte(g.key)) {
 			return false

@@ -253,7 +253,7 @@ func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 		if i.More || !nodelist || e == nil || reply.IsError() {
 			continue
 		}
-		if t.isAggregator(r) {
+		if t.hasOwnReference(r) {
 			t.recoverAggregator(r)
 			continue
 		}

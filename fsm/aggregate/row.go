@@ -83,6 +83,22 @@ func (fs Fields) Values(row List) []string {
 	return values
 }
 
+// HasLast reports whether any field has the operator [Last].
+func (fs Fields) HasLast() bool {
+	return slices.ContainsFunc(fs, func(f Field) bool { return f.Operator == Last })
+}
+
+// WithoutLast returns a row without the values whose operator is [Last].
+func (fs Fields) WithoutLast(row List) List {
+	values := fs.Values(row)
+	for i, f := range fs {
+		if f.Operator == Last {
+			values[i] = Absent
+		}
+	}
+	return Join(values...)
+}
+
 // OnlyLast returns those of the values whose operator is [Last], or nil if they are all absent.
 func (fs Fields) OnlyLast(values []string) (last []string) {
 	for i, value := range values {

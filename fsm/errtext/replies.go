@@ -126,7 +126,7 @@ var (
 	CellSize        = format("ERR a row's key or value is too long (limit %v bytes)", "ERR")
 	NotNumber       = format("ERR a value of the field '%v' is neither a 64-bit integer nor a finite float", "ERR")
 	SamePosition    = reply("ERR the position must differ from the previous one", "ERR")
-	Positions       = reply("ERR invalid positions: pass those that AGG.CLAIM has returned with a stored generation", "ERR")
+	Positions       = reply("ERR this generation needs the positions that were stored with an earlier one, or an empty string if there are none", "ERR")
 	Every           = format("ERR EVERY must be an integer from 1 to %v, in milliseconds", "ERR")
 )
 

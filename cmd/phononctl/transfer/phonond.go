@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/fsm"
 	"phonond/redisproto/externalredis"
 )
 
@@ -90,6 +91,9 @@ const resourcePrefix = "phonon_"
 var resourceSuffixes = []string{".nodelist", ".refcount", ".times_modified", ".completions"}
 
 func resourceOf(key string) (resource string, ok bool) {
+	if resource, ok = fsm.AggregatorOf(key); ok {
+		return resource, true
+	}
 	if resource, ok = strings.CutPrefix(key, resourcePrefix); !ok {
 		return "", false
 	}
