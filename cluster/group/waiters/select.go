@@ -156,6 +156,9 @@ func (c *selection) addWokenBy(call *command.Call, perKey int) {
 		c.add(t.pops[k], max(len(call.Args)-2, 1)) // every argument after the key may be an element, as in RPUSH
 		c.addGroups(t.streams[k], 1)
 		c.addQueued(t.queued[k])
+		if call.Spec.Has(command.Blocking) {
+			c.add(t.queued[k], 1) // the call must not overtake the waiter behind those that the entry serves
+		}
 	}
 }
 

@@ -104,6 +104,9 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 		next = s.table.addReady(w, is)
 	default:
 		next = s.table.add(w, is, rejected)
+		if wait.Call.Queued && is != servable && !rejected && !next.known {
+			is = s.readinessOf(m, w) // its age may have placed it before the waiters that were in its way
+		}
 	}
 	s.State.RUnlock()
 	switch {

@@ -253,3 +253,36 @@ func TestLockWaiterThatArrivesAfterEntrysTimestampGoesIntoNextEntry(t *testing.T
 		lock.want(t, "granted")
 	})
 }
+
+// A reader that has waited on a previous leader stands before a writer that has reached this one first.
+func TestLockWaiterThatEntersQueueAtItsHeadIsServed(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.Do("LOCK.ACQUIRE k holder 60000 SHARED")
+		reader := newCall(1, "LOCK.ACQUIRE k reader 60000 SHARED WAIT 0")
+		time.Sleep(time.Millisecond)
+		writer := r.submit(newCall(2, "LOCK.ACQUIRE k writer 60000 WAIT 0"))
+		r.submit(reader)
+		r.commit(r.build())
+		reader.want(t, "granted")
+		r.commit(r.build("DEL k"))
+		writer.want(t, "granted")
+	})
+}
+
+func TestCallWithoutWaitStaysBehindWaiterThatItsEntryDoesNotServe(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.Do("LOCK.ACQUIRE k holder 60000")
+		reader, writer := r.submit(newCall(1, "LOCK.ACQUIRE k reader 60000 SHARED WAIT 0")), r.submit(newCall(2, "LOCK.ACQUIRE k writer 60000 WAIT 0"))
+		r.Do("DEL k") // the key is marked, but the next entry is built before the mark is seen
+		entry := r.build("LOCK.ACQUIRE k late 60000 SHARED")
+		entry[len(entry)-1].Done = func(a answer.Answer) {
+			if replies, err := a.Unpack(); err != nil || len(replies[0].Elems) > 0 {
+				t.Errorf("the late reader got %v (%v), want nil", replies, err)
+			}
+		}
+		r.commit(entry)
+		reader.want(t, "granted")
+		r.commit(r.build("DEL k"))
+		writer.want(t, "granted")
+	})
+}
