@@ -8,6 +8,7 @@
 """
 
 from . import fields, registry
+from .aggregator import Aggregator
 from .cache import LruCache
 from .client import Client
 from .completion import Completion
@@ -16,7 +17,7 @@ from .election import Election
 from .exceptions import (
     AlreadyLocked, BackPressureError, ClosedError, ConfigError, DeadLetterError, DisRefError, EncodingError, LostError,
     NotAcquiredError, NotAppliedError, PendingError, PermanentError, PhononError, ReentrantCallError, SessionLostError,
-    TooLargeError, UnknownOutcomeError)
+    SourceLostError, TooLargeError, UnknownOutcomeError)
 from .lock import Lock
 from .model import Model
 from .process import Process
@@ -27,9 +28,9 @@ from .update import TTL, ConflictFreeUpdate, Update
 PHONON_NAMESPACE = "phonon"
 
 __all__ = [
-    "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError", "ConflictFreeUpdate",
-    "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LostError", "LruCache", "Model",
-    "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError", "PermanentError", "PhononError",
-    "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError", "TTL", "TooLargeError",
-    "UnknownOutcomeError", "Update", "configure", "fields", "registry",
+    "Aggregator", "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError",
+    "ConflictFreeUpdate", "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LostError",
+    "LruCache", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError", "PermanentError",
+    "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError", "SourceLostError",
+    "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]

@@ -8,9 +8,10 @@ unless they are coroutine functions, which run in the loop. With background_refe
 import asyncio
 import logging
 import weakref
-from typing import Any, Callable, List, Mapping, Optional, Sequence, Tuple
+from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Tuple
 
-from . import cache, election, process, reference
+from . import aggregator, cache, election, process, reference
+from .aggregator_rows import Key, Position, Value
 from .asynclock import Holder, Lock, Semaphore
 from .client import LONGEST_PAUSE, Client
 from .clock import now
@@ -20,7 +21,9 @@ from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeE
 from .threads import after_detached, call
 from .update import Update
 
-__all__ = ["Election", "Holder", "Lock", "LruCache", "Process", "Reference", "Semaphore", "call", "end_session"]
+__all__ = [
+    "Aggregator", "Election", "Holder", "Lock", "LruCache", "Process", "Reference", "Semaphore", "call", "end_session",
+]
 
 logger = logging.getLogger("phonond")
 
@@ -178,6 +181,64 @@ class LruCache:
 
     async def purge(self) -> None:
         await call(self._sync.purge)
+
+
+class Aggregator:
+    """The asyncio version of phonond.Aggregator. It takes the same arguments, and starts at its first use.
+
+    connect and store may be coroutine functions, which run in the loop. A cancelled add has not added its event.
+    """
+
+    def __init__(self, name: str, fields: Mapping[str, str], **options: Any) -> None:
+        self._sync = aggregator.Aggregator.__new__(aggregator.Aggregator)
+        self._sync._configure(name, fields, **options)
+        self._yielded = 0.0
+
+    async def __aenter__(self) -> "Aggregator":
+        await self._prepare(None)
+        return self
+
+    async def __aexit__(self, kind: object, *_: object) -> None:
+        await call(self._sync.__exit__, kind)
+
+    async def _prepare(self, source: Optional[str]) -> None:
+        """Does whatever would make the blocking add wait."""
+        sync, end = self._sync, now() + self._sync.client.timeout
+        sync._loop = asyncio.get_running_loop()
+        if not sync._started:
+            await call(sync._open)
+        if source is not None and source not in sync._sources:
+            await call(sync._resume, source)
+        if now() - self._yielded > YIELD_INTERVAL:
+            await asyncio.sleep(0)
+            self._yielded = now()
+        while sync._sender.full():
+            if now() >= end:
+                raise sync._sender.back_pressure()
+            sync._sender.background.wake()
+            await asyncio.sleep(aggregator.ROOM_INTERVAL)
+
+    async def add(
+        self, key: Key, values: Mapping[str, Value], *, source: Optional[str] = None, position: Any = None,
+    ) -> None:
+        await self._prepare(source)
+        self._sync.add(key, values, source=source, position=position)
+
+    async def add_many(
+        self, rows: Iterable[Tuple[Key, Mapping[str, Value]]], *, source: Optional[str] = None, position: Any = None,
+    ) -> None:
+        await self._prepare(source)
+        self._sync.add_many(rows, source=source, position=position)
+
+    async def position(self, source: str) -> Optional[Position]:
+        await self._prepare(None)
+        return await call(self._sync.position, source)
+
+    async def flush(self, timeout: Optional[float] = None) -> None:
+        await call(self._sync.flush, timeout)
+
+    async def close(self, timeout: Optional[float] = None) -> None:
+        await call(self._sync.close, timeout)
 
 
 class Election:

@@ -50,14 +50,14 @@ class Background:
         self._work = work
         self._pid = os.getpid()
         self._signal = Signal()
-        self._wanted = False
+        self._wanted = self._refused = False
         self._running = threading.Lock()
 
     def start(self) -> None:
         """Ensures that work is called again."""
         self._wanted = True
         if not self._running.locked():
-            start_thread(self._name, self._run)
+            self._refused = not start_thread(self._name, self._run)
 
     def wake(self) -> None:
         """Like start, but ends the current pause."""
@@ -67,6 +67,14 @@ class Background:
     def nudge(self) -> None:
         """Ends the current pause, if the thread is running."""
         self._signal.set()
+
+    def help(self) -> None:
+        """Calls work once in this thread, if Python has refused to start another."""
+        if self._refused and self._running.acquire(blocking=False):
+            try:
+                self._work()
+            finally:
+                self._running.release()
 
     def _run(self) -> None:
         # start sets _wanted before it checks the lock, and this checks _wanted after it has released the lock.

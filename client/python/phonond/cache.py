@@ -134,7 +134,7 @@ class LruCache:
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            fits = entry.size + size <= SMALLEST_ARGUMENT_LIMIT and _same_collection(entry.update, val)
+            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
         if self._obstacle(val) is not None:
             return None

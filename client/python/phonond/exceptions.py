@@ -37,6 +37,10 @@ class SessionLostError(LostError):
     """The session expired or was closed, which released everything the process held."""
 
 
+class SourceLostError(LostError):
+    """An aggregator's source is not where this process left it. Its unsent events were discarded: read them again."""
+
+
 class ClosedError(PhononError):
     """The process or the client was closed."""
 

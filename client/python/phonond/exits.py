@@ -1,4 +1,4 @@
-"""Flushes all caches when the program, or a worker that a framework has forked, exits normally."""
+"""Flushes all caches and aggregators when the program, or a worker that a framework has forked, exits normally."""
 
 import atexit
 import importlib
@@ -7,7 +7,7 @@ import os
 import sys
 import threading
 import weakref
-from typing import Any, Callable, NoReturn, Optional
+from typing import Any, Callable, Dict, NoReturn, Optional, Protocol
 
 from . import forks
 from .session import Session
@@ -23,6 +23,18 @@ EXITING_DIRECTLY = "billiard", "rq"
 # How many lost updates are named in the log.
 LOGGED_LOSSES = 20
 
+
+class Aggregator(Protocol):
+    name: str
+
+    def _exit(self, close: bool) -> None:
+        """Flushes, and closes if close is set."""
+
+    def _unsent(self) -> bool:
+        """Whether it holds events that are not in the cluster."""
+
+
+_aggregators: Dict[Aggregator, None] = {}
 _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
 _checked_pid = 0
 _os_exit: Optional[Callable[[int], NoReturn]] = None  # the function that _exit has replaced
@@ -32,6 +44,14 @@ _c_handler: Any = None  # keeps the callback alive
 
 def watch(session: Session) -> None:
     _sessions.add(session)
+
+
+def watch_aggregator(aggregator: Aggregator) -> None:
+    _aggregators[aggregator] = None
+
+
+def forget_aggregator(aggregator: Aggregator) -> None:
+    _aggregators.pop(aggregator, None)
 
 
 def watch_child() -> None:
@@ -106,11 +126,22 @@ def _end(close: bool = True) -> None:
                     session.close()
             except Exception as error:
                 logger.error("failed to flush updates at exit: %r", error)
+        for closing in (False, True) if close else (False,):  # storing one must not delay the flush of another
+            for aggregator in list(_aggregators):
+                try:
+                    if not closing or not aggregator._unsent():
+                        aggregator._exit(closing)
+                except Exception as error:
+                    logger.error("failed to close the aggregator %s at exit: %r", aggregator.name, error)
     finally:  # also after a signal
         _log_losses()
 
 
 def _log_losses() -> None:
+    for aggregator in list(_aggregators):
+        if aggregator._unsent():
+            logger.error("exiting with unsent events of the aggregator %s, which are lost unless they have a source",
+                         aggregator.name)
     for session in list(_sessions):
         outbox = getattr(session.owner(), "_outbox", None)
         if lost := [] if outbox is None else outbox.unmerged():

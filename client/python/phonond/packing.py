@@ -4,8 +4,8 @@ from typing import Any, List, Sequence
 
 from redis.connection import Connection
 
-# Shorter pipelines are left to redis-py, which avoids copying large values.
-SHORTEST_PIPELINE = 16
+# Shorter pipelines of shorter commands are left to redis-py, which avoids copying large values.
+SHORTEST_PIPELINE, SHORTEST_COMMAND = 16, 256
 
 # A socket's timeout applies to each chunk, so a chunk ends after this many bytes.
 CHUNK_BYTES = 64 << 10
@@ -13,7 +13,7 @@ CHUNK_BYTES = 64 << 10
 
 def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[bytes]:
     """Returns the same bytes as connection.pack_commands, in chunks."""
-    if len(commands) < SHORTEST_PIPELINE:
+    if len(commands) < SHORTEST_PIPELINE and all(len(command) < SHORTEST_COMMAND for command in commands):
         return list(connection.pack_commands(commands))
     encoder = connection.encoder
     encoding, errors = encoder.encoding, encoder.encoding_errors

@@ -1,9 +1,10 @@
-"""Tests that workers store their cached updates when the real servers and job queues end them."""
+"""Tests that workers store their cached updates and aggregated events when the real servers and job queues end them."""
 
 import json
 import os
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -24,6 +25,9 @@ class ServersTest(Case):
         self.addCleanup(directory.cleanup)
         self.store = Path(directory.name, "store")
         self.store.mkdir()
+        self.views = sqlite3.connect(f"{self.store}.db")
+        self.addCleanup(self.views.close)
+        self.views.execute("CREATE TABLE views (n INTEGER)")
         self.log = Path(directory.name, "log")
         self.url = f"redis://{nodes()[0]}/3"
 
@@ -49,6 +53,7 @@ class ServersTest(Case):
     def assert_stored_after(self, server: "subprocess.Popen[bytes]", count: int) -> None:
         server.wait(TIMEOUT)
         self.assertEqual(self.stored(), count, self.log.read_text())
+        self.assertEqual(self.views.execute("SELECT sum(n) FROM views").fetchone(), (count,), self.log.read_text())
 
     def serve(self, *command: Any, loads: int = 0) -> None:
         """Sends requests to a server, whose socket replaces {} in its command, and shuts it down.

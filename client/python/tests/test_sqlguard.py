@@ -10,7 +10,7 @@ import aiosqlite
 import phonond
 from phonond import sqlguard
 
-from .harness import CHECKOUT, Case, nodes
+from .harness import Case, nodes
 
 
 def add(cursor, update):
@@ -109,6 +109,3 @@ class GuardTest(Case):
         with self.assertRaisesRegex(phonond.ConfigError, "not a DB-API connection"):
             sqlguard.store(self.path, [self.record("ann", 1)], add)
         self.assertEqual(self.views(), {})
-
-    def test_examples_have_the_same_table(self):
-        self.assertIn(sqlguard.SCHEMA, (CHECKOUT / "docs" / "examples" / "schema.sql").read_text())

@@ -1,13 +1,9 @@
 """Tests the guard with PostgreSQL, through each driver and framework."""
 
 import asyncio
-import glob
-import os
 import random
-import subprocess
-import tempfile
-from contextlib import closing, nullcontext
-from typing import Any, Dict
+from contextlib import closing, nullcontext, suppress
+from typing import Any
 
 import phonond
 import psycopg
@@ -15,6 +11,7 @@ import psycopg2
 import sqlalchemy
 from phonond import sqlguard
 
+from .databases import start_postgres
 from .harness import Case
 
 IDS = "ann", "nul\0", random.Random(1).randbytes(1500).hex()  # the last one is too long for an index
@@ -27,18 +24,7 @@ def add(cursor: Any, update: Any) -> Any:
 class PostgresTest(Case):
     def setUp(self) -> None:
         super().setUp()
-        directory = tempfile.TemporaryDirectory()
-        self.addCleanup(directory.cleanup)
-        os.chmod(directory.name, 0o777)
-        tools, data = max(glob.glob("/usr/lib/postgresql/*/bin")), directory.name + "/data"
-
-        def run(tool: str, *args: str) -> None:
-            subprocess.run([f"{tools}/{tool}", "-D", data, *args], check=True, cwd=directory.name,
-                           stdout=subprocess.DEVNULL, user="postgres" if os.geteuid() == 0 else None)
-        run("initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "-N")
-        run("pg_ctl", "-l", directory.name + "/log", "-o", f"-h '' -k {directory.name} -c fsync=off", "start")
-        self.addCleanup(run, "pg_ctl", "stop", "-m", "immediate")
-        self.address: Dict[str, Any] = {"host": directory.name, "user": "postgres", "dbname": "postgres"}
+        self.address = start_postgres(self)
         self.db = psycopg.connect(**self.address, autocommit=True)
         self.addCleanup(self.db.close)
         self.db.execute(sqlguard.SCHEMA + "; CREATE TABLE views (n int); INSERT INTO views VALUES (0)")
@@ -55,6 +41,14 @@ class PostgresTest(Case):
         [(total,)] = self.db.execute("SELECT n FROM views")
         self.db.execute("UPDATE views SET n = 0")
         return total
+
+    def test_guard_fails_if_write_has_caught_an_error(self) -> None:
+        """After an error in a transaction, PostgreSQL's COMMIT rolls back and succeeds."""
+        def write(cursor: Any, update: Any) -> None:
+            with suppress(psycopg.DataError):
+                cursor.execute("SELECT 1 / 0")
+        with closing(psycopg.connect(**self.address)) as db:
+            self.assertRaises(psycopg.errors.InFailedSqlTransaction, sqlguard.store, db, self.records("ann"), write)
 
     def check(self, what: str, connection: Any) -> None:
         """Stores records after a failed attempt, and then again."""

@@ -1,9 +1,11 @@
-"""One application for web servers and job queues. Each request or job counts a view, and none flushes.
+"""One application for web servers and job queues. Each request or job counts a view in a cache and in an aggregator,
+and none flushes.
 
 COLLECTION names the records, STORE is the directory of the database, and BROKER the URL of the queue.
 """
 
 import os
+import sqlite3
 
 import phonond
 
@@ -11,6 +13,10 @@ import database
 
 phonond.configure(os.environ["PHONOND_NODES"].split())
 process, cache = phonond.Process(), phonond.LruCache()
+views = phonond.Aggregator(
+    os.environ["COLLECTION"], {"n": "sum"}, every=3600, ttl=1,
+    connect=lambda: sqlite3.connect(os.environ["STORE"] + ".db", timeout=60),
+    store=lambda cursor, rows: cursor.executemany("INSERT INTO views VALUES (:n)", rows))
 
 
 class Views(phonond.ConflictFreeUpdate):
@@ -19,6 +25,7 @@ class Views(phonond.ConflictFreeUpdate):
 
 
 def view(page):
+    views.add(page, {"n": 1})
     cache.set(page, Views(process, collection=os.environ["COLLECTION"], doc={"n": 1},
                           soft_session=0.1 if page == "soon" else 900))
 

@@ -1,0 +1,44 @@
+"""Starts database servers that listen only on a socket in a temporary directory."""
+
+import glob
+import os
+import subprocess
+import tempfile
+import unittest
+from typing import Any, Dict
+
+from .harness import until
+
+
+def _directory(case: unittest.TestCase) -> str:
+    directory = tempfile.TemporaryDirectory()
+    case.addCleanup(directory.cleanup)
+    os.chmod(directory.name, 0o777)
+    return directory.name
+
+
+def start_postgres(case: unittest.TestCase) -> Dict[str, Any]:
+    """Returns the arguments of psycopg.connect."""
+    directory, tools = _directory(case), max(glob.glob("/usr/lib/postgresql/*/bin"))
+
+    def run(tool: str, *args: str) -> None:
+        subprocess.run([f"{tools}/{tool}", "-D", directory + "/data", *args], check=True, cwd=directory,
+                       stdout=subprocess.DEVNULL, user="postgres" if os.geteuid() == 0 else None)
+    run("initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "-N")
+    run("pg_ctl", "-l", directory + "/log", "-o", f"-h '' -k {directory} -c fsync=off", "start")
+    case.addCleanup(run, "pg_ctl", "stop", "-m", "immediate")
+    return {"host": directory, "user": "postgres", "dbname": "postgres"}
+
+
+def start_mariadb(case: unittest.TestCase) -> Dict[str, Any]:
+    """Returns the arguments of pymysql.connect."""
+    directory = _directory(case)
+    os.makedirs(directory + "/data/test")
+    server = subprocess.Popen(
+        ["/usr/sbin/mariadbd", "--no-defaults", f"--datadir={directory}/data", f"--socket={directory}/socket",
+         "--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=4M", "--character-set-server=utf8mb4",
+         *(["--user=root"] if os.geteuid() == 0 else [])], stderr=subprocess.DEVNULL)
+    case.addCleanup(server.wait)
+    case.addCleanup(server.kill)
+    until(lambda: os.path.exists(directory + "/socket"), "MariaDB")
+    return {"unix_socket": directory + "/socket", "database": "test"}
