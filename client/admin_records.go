@@ -26,6 +26,9 @@ const (
 	RecordDead      = "dead"      // a dead letter, which only an operator retries
 )
 
+// RecordTypeAggregator is the type of an aggregator's records.
+const RecordTypeAggregator = "aggregator"
+
 // RecordInfo describes a record: a payload that is not stored yet.
 type RecordInfo struct {
 	Resource      string `json:"resource"`
@@ -41,6 +44,9 @@ type RecordInfo struct {
 	Executor      string `json:"executor"` // the process that is storing the record; empty if none
 	Bytes         int64  `json:"bytes"`    // size of the payload
 	TimesModified int64  `json:"times_modified"`
+	// Rows is the number of rows in an aggregator's record. Its dead letters have one row each, whose key is Key.
+	Rows int64  `json:"rows,omitempty"`
+	Key  string `json:"key,omitempty"`
 	// Payload is returned only by [Admin.Record].
 	Payload []byte `json:"-"`
 }

@@ -22,7 +22,9 @@ func TestAdminDecodesRecords(t *testing.T) {
 			"REF.RETRY views 7": 9, "REF.RETRY": nil, "REF.DROP views 7": 1, "REF.DROP": 0,
 		}, options...)
 		admin, ctx := open(t, Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
-		want := RecordInfo{"views", 2, 7, RecordBackoff, "Views", 900, 2, 1, "down", 3000, "", 2, 5, nil}
+		want := RecordInfo{
+			Resource: "views", DB: 2, Generation: 7, State: RecordBackoff, Type: "Views", AgeMs: 900, Attempts: 2, Crashes: 1, Error: "down", RetryMs: 3000, Bytes: 2, TimesModified: 5,
+		}
 		list, err := admin.Records(ctx, RecordFilter{RecordBackoff, "Views", "v", 2})
 		check(t, err, list, []RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
 		one, err := admin.Record(ctx, "views", 7)

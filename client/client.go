@@ -7,7 +7,8 @@
 // cancelled first. Pass the fencing token, [Lock.Token], to the storage that a lock protects: a client that
 // resumes from suspension takes a moment to notice that its lock is lost.
 //
-// A [Cache] merges updates from many processes and has each merged record stored once.
+// An [Aggregator] turns the events of many processes into few database writes, and counts each event once. For merges
+// other than sums, extremes and last values, a [Cache] merges updates and has each merged record stored once.
 //
 // Use [errors.Is] to tell errors apart: the command was not applied ([ErrNotApplied]), it may have been applied
 // ([ErrUnknownOutcome]), the lock is held by others ([ErrNotAcquired]), or the lock or session is lost

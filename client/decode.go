@@ -14,13 +14,21 @@ import (
 // incompatible.
 var errBadReply = errors.New("client: unexpected reply")
 
-// decode stores a reply in a struct, slice or scalar. Structs come from RESP3 maps or flat RESP2 arrays, keyed
+// decode stores a reply in a struct, map, slice or scalar. Structs come from RESP3 maps or flat RESP2 arrays, keyed
 // by the fields' json names with - and _ equivalent. Unknown and missing fields are ignored for compatibility
 // across versions.
 func decode(dst reflect.Value, src any) error {
 	switch dst.Kind() {
 	case reflect.Struct:
 		return decodeStruct(dst, src)
+	case reflect.Map:
+		dst.Set(reflect.MakeMap(dst.Type()))
+		return eachPair(src, func(name string, value any) error {
+			elem := reflect.New(dst.Type().Elem()).Elem()
+			err := decode(elem, value)
+			dst.SetMapIndex(reflect.ValueOf(name), elem)
+			return err
+		})
 	case reflect.Slice:
 		items, ok := src.([]any)
 		if !ok && src != nil {
@@ -70,11 +78,7 @@ func decodeStruct(dst reflect.Value, src any) error {
 			f.Set(reflect.MakeSlice(f.Type(), 0, 0))
 		}
 	}
-	set := func(key, value any) error {
-		name, ok := key.(string)
-		if !ok {
-			return fmt.Errorf("%w: field name has type %T", errBadReply, key)
-		}
+	return eachPair(src, func(name string, value any) error {
 		i, known := fields[name]
 		if !known {
 			return nil
@@ -83,6 +87,17 @@ func decodeStruct(dst reflect.Value, src any) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		return nil
+	})
+}
+
+// eachPair calls f for each name and value of a RESP3 map or a flat RESP2 array.
+func eachPair(src any, f func(name string, value any) error) error {
+	set := func(key, value any) error {
+		name, ok := key.(string)
+		if !ok {
+			return fmt.Errorf("%w: field name has type %T", errBadReply, key)
+		}
+		return f(name, value)
 	}
 	switch m := src.(type) {
 	case map[any]any:

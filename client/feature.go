@@ -26,9 +26,16 @@ type jobFeatures struct {
 }
 
 // usable reports whether the command is worth trying.
-func (f *feature) usable() bool {
+func (f *feature) usable() bool { return !f.refusedWithin(featureRetry) }
+
+func (f *feature) refusedWithin(d time.Duration) bool {
 	at := f.refused.Load()
-	return at == nil || time.Since(*at) >= featureRetry
+	return at != nil && time.Since(*at) < d
+}
+
+// lacksOption is like refusedBy for an option of a command. ACL rules cannot forbid an option alone.
+func (f *feature) lacksOption(err error) bool {
+	return !redis.HasErrorPrefix(err, "NOPERM") && f.refusedBy(err)
 }
 
 // refusedBy reports whether err means that the command is unavailable, and remembers that.
@@ -53,17 +60,6 @@ func needsUpgrade(err error) bool {
 
 // coalesceRetry is the featureRetry of COALESCE, whose refusal costs a whole pipeline.
 const coalesceRetry = time.Minute
-
-// mayCoalesce reports whether REF.MERGE's COALESCE is worth trying.
-func (c *Client) mayCoalesce() bool {
-	at := c.jobs.coalesce.refused.Load()
-	return at == nil || time.Since(*at) >= coalesceRetry
-}
-
-// refusesCoalescing reports whether the error of a REF.MERGE with COALESCE means that the cluster lacks it.
-func (c *Client) refusesCoalescing(err error) bool {
-	return !redis.HasErrorPrefix(err, "NOPERM") && c.jobs.coalesce.refusedBy(err)
-}
 
 // supportsMergeOptions reports whether REF.MERGE takes MAXAGE, NOCLAIM and SPLIT.
 func (c *Client) supportsMergeOptions(ctx context.Context, resource string) (bool, error) {

@@ -199,7 +199,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	for _, m := range ready {
 		a := attempt{merge: m, emulated: !native || m.doubt.emulated, complete: !time.Now().Before(m.due)}
 		a.hasOptions = hasOptions && !a.emulated
-		a.coalesces = a.hasOptions && p.c.mayCoalesce()
+		a.coalesces = a.hasOptions && !p.c.jobs.coalesce.refusedWithin(coalesceRetry)
 		a.mayOverride = a.coalesces && p.c.jobs.coalesce.confirmed.Load()
 		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
@@ -298,8 +298,8 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 				p.c.jobs.coalesce.confirmed.Store(true)
 			}
 			continue
-		case a.coalesces && p.c.refusesCoalescing(err),
-			a.hasOptions && !redis.HasErrorPrefix(err, "NOPERM") && p.c.jobs.mergeOptions.refusedBy(err),
+		case a.coalesces && p.c.jobs.coalesce.lacksOption(err),
+			a.hasOptions && p.c.jobs.mergeOptions.lacksOption(err),
 			!a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
 		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):

@@ -1,0 +1,38 @@
+package client
+
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// AggregatorInfo describes an aggregator. [Admin.ResourceRecords] lists its unstored generations and dead letters.
+type AggregatorInfo struct {
+	Name        string            `json:"name"`
+	DB          int               `json:"db"`
+	Fields      map[string]string `json:"fields"` // the operator of each field
+	Rows        int64             `json:"rows"`   // that wait to be stored
+	AgeMs       int64             `json:"age_ms"` // time since the oldest of them was added; -1 if there is none
+	DeadLetters int64             `json:"dead_letters"`
+	Workers     int64             `json:"workers"` // the processes that store it
+	// Confirmed is false while the sources wait for a worker to compare their positions with the database's.
+	Confirmed bool              `json:"confirmed"`
+	Sources   map[string]string `json:"sources"` // the position of each source
+}
+
+// Aggregator describes an aggregator. It returns [redis.Nil] if there is none with this name.
+func (a Admin) Aggregator(ctx context.Context, name string) (AggregatorInfo, error) {
+	info, err := readAs[AggregatorInfo](ctx, a.c, "AGG.INFO", name)
+	if redis.HasErrorPrefix(err, "NOAGGREGATOR") || needsUpgrade(err) {
+		err = redis.Nil
+	}
+	info.Name, info.DB = name, a.DB()
+	return info, err
+}
+
+// ForgetSource deletes the position of an aggregator's source, whose events then count again. It returns false if
+// there is no such source.
+func (a Admin) ForgetSource(ctx context.Context, aggregator, source string) (bool, error) {
+	n, err := number(a.c.Do(ctx, "AGG.FORGET", aggregator, source))
+	return n == 1, err
+}

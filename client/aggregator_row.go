@@ -1,0 +1,306 @@
+package client
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file converts an aggregator's keys and values to and from the cells of the AGG commands: docs/commands.md
+// describes them.
+
+// Key is the type of an aggregator's keys. Python's workers get a string as text, and [Bytes] as bytes.
+type Key interface {
+	~string | ~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
+}
+
+// Bytes is a key or a last value that is not text.
+type Bytes string
+
+// Row is a key with its values.
+type Row[K Key, V any] struct {
+	Key    K
+	Values V
+}
+
+// The cluster's limits, in bytes.
+const (
+	maxLabel = 255
+	maxCell  = 64 << 10
+)
+
+// absentCell stands for a value that a row does not have. Any other cell that starts with it has a type tag as its
+// second byte.
+const absentCell = "\x00"
+
+// value is one field of a row. Which of its members is used depends on the field's type.
+type value struct {
+	present bool
+	integer int64
+	float   float64
+	text    string
+}
+
+// column is a field of the struct that holds a row's values.
+type column struct {
+	name, operator string
+	index          int
+	pointer        bool
+	kind           reflect.Kind // Int64, Float64 or String
+	bytes          bool
+}
+
+// schema describes an aggregator whose values are a struct.
+type schema struct {
+	name    string
+	columns []column
+	hasText bool  // merging can make a row longer
+	fields  []any // the arguments "FIELDS numfields field ..."
+}
+
+func newSchema(name string, values reflect.Type) (*schema, error) {
+	if values.Kind() != reflect.Struct {
+		return nil, fmt.Errorf("%w: an aggregator's values must be a struct, not %v", ErrConfig, values)
+	}
+	s := &schema{name: name}
+	for i := range values.NumField() {
+		c, err := newColumn(values.Field(i))
+		if err != nil {
+			return nil, fmt.Errorf("%w: the field %s of %v %w", ErrConfig, values.Field(i).Name, values, err)
+		}
+		if slices.ContainsFunc(s.columns, func(other column) bool { return other.name == c.name }) {
+			return nil, fmt.Errorf("%w: %v has two fields named %q", ErrConfig, values, c.name)
+		}
+		s.columns, s.fields = append(s.columns, c), append(s.fields, c.name)
+		s.hasText = s.hasText || c.kind == reflect.String
+	}
+	if len(s.columns) == 0 {
+		return nil, fmt.Errorf("%w: %v has no fields", ErrConfig, values)
+	}
+	s.fields = slices.Insert(s.fields, 0, any("FIELDS"), any(len(s.columns)))
+	return s, nil
+}
+
+func newColumn(f reflect.StructField) (c column, _ error) {
+	name, operator, named := strings.Cut(f.Tag.Get("aggregate"), ",")
+	if !named {
+		name, operator = "", name
+	}
+	c = column{name: cmp.Or(name, f.Name), operator: strings.ToLower(strings.TrimSpace(operator)), index: f.Index[0]}
+	if !f.IsExported() || !slices.Contains([]string{"sum", "min", "max", "last"}, c.operator) {
+		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` whose operator is sum, min, max or last")
+	}
+	t := f.Type
+	if c.pointer = t.Kind() == reflect.Pointer; c.pointer {
+		t = t.Elem()
+	}
+	switch c.kind, c.bytes = t.Kind(), t == reflect.TypeFor[Bytes](); {
+	case c.kind == reflect.Int:
+		c.kind = reflect.Int64
+	case c.kind == reflect.Int64, c.kind == reflect.Float64, c.kind == reflect.String && c.operator == "last":
+	default:
+		return c, errors.New("must be an int, int64 or float64, a string with the operator last, or a pointer to one")
+	}
+	return c, nil
+}
+
+// extract copies a struct's fields to values, and returns the length of its strings.
+func (s *schema) extract(from reflect.Value, values []value) (size int, _ error) {
+	for i := range s.columns {
+		c, v := &s.columns[i], &values[i]
+		f := from.Field(c.index)
+		if c.pointer {
+			f = f.Elem()
+		}
+		switch *v = (value{present: f.IsValid()}); {
+		case !v.present:
+		case c.kind == reflect.Int64:
+			v.integer = f.Int()
+		case c.kind == reflect.String:
+			if v.text = f.String(); len(v.text) > maxCell-2 {
+				return 0, fmt.Errorf("%w: the value of %s has %d bytes, and the limit is %d", ErrRecord, c.name, len(v.text), maxCell-2)
+			}
+			size += len(v.text)
+		default:
+			if v.float = f.Float(); math.IsNaN(v.float) || math.IsInf(v.float, 0) {
+				return 0, fmt.Errorf("%w: the value of %s must be finite, not %v", ErrRecord, c.name, v.float)
+			}
+		}
+	}
+	return size, nil
+}
+
+// merge adds next to row. It returns false, and changes nothing, if a sum would overflow.
+func (s *schema) merge(row, next []value) bool {
+	for i := range s.columns {
+		a, b := &row[i], &next[i]
+		if s.columns[i].operator == "sum" && ((a.integer+b.integer > a.integer) != (b.integer > 0) || math.IsInf(a.float+b.float, 0)) {
+			return false
+		}
+	}
+	for i := range s.columns {
+		switch a, b, op := &row[i], &next[i], s.columns[i].operator; {
+		case !b.present:
+		case op == "sum":
+			a.present, a.integer, a.float = true, a.integer+b.integer, a.float+b.float
+		case !a.present, op == "last":
+			*a = *b
+		case op == "min":
+			a.integer, a.float = min(a.integer, b.integer), min(a.float, b.float)
+		default:
+			a.integer, a.float = max(a.integer, b.integer), max(a.float, b.float)
+		}
+	}
+	return true
+}
+
+// encode returns the cell of a value. A sum of 0 is left out, so that a worker that lacks the field can store the row.
+func (c *column) encode(v value) string {
+	tag := ""
+	switch {
+	case !v.present, c.operator == "sum" && v == value{present: true}:
+		return absentCell
+	case c.kind == reflect.String:
+		return encodeText(v.text, c.bytes)
+	case c.operator == "last" && c.kind == reflect.Int64:
+		tag = "\x00i"
+	case c.operator == "last":
+		tag = "\x00f"
+	}
+	if c.kind == reflect.Int64 {
+		return tag + strconv.FormatInt(v.integer, 10)
+	}
+	return tag + strconv.FormatFloat(v.float, 'e', -1, 64)
+}
+
+func encodeText(text string, isBytes bool) string {
+	switch {
+	case isBytes:
+		return "\x00b" + text
+	case strings.HasPrefix(text, absentCell):
+		return "\x00s" + text
+	}
+	return text
+}
+
+func encodeKey[K Key](key K) string {
+	switch v := reflect.ValueOf(key); {
+	case v.Kind() == reflect.String:
+		return encodeText(v.String(), v.Type() == reflect.TypeFor[Bytes]())
+	case v.CanInt():
+		return "\x00i" + strconv.FormatInt(v.Int(), 10)
+	default:
+		return "\x00i" + strconv.FormatUint(v.Uint(), 10)
+	}
+}
+
+// decodeCell sets a key or a field from a cell. It fails if the type cannot hold what another program has added.
+func decodeCell(cell string, to reflect.Value) (err error) {
+	if len(cell) >= 2 && cell[:1] == absentCell {
+		cell = cell[2:]
+	}
+	switch {
+	case to.Kind() == reflect.String:
+		to.SetString(cell)
+	case to.CanInt():
+		var n int64
+		n, err = strconv.ParseInt(strings.TrimSuffix(cell, ".0"), 10, to.Type().Bits())
+		to.SetInt(n)
+	case to.CanUint():
+		var n uint64
+		n, err = strconv.ParseUint(cell, 10, to.Type().Bits())
+		to.SetUint(n)
+	default:
+		var f float64
+		f, err = strconv.ParseFloat(cell, 64)
+		to.SetFloat(f)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %.100q does not fit into %v", ErrRecord, cell, to.Type())
+	}
+	return nil
+}
+
+// decodeRow sets a row from the cells of its key and its fields.
+func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) error {
+	key, _ := cells[0].(string)
+	if err := decodeCell(key, reflect.ValueOf(&row.Key).Elem()); err != nil {
+		return err
+	}
+	for i, c := range s.columns {
+		cell, _ := cells[1+i].(string)
+		if cell == absentCell {
+			continue
+		}
+		f := reflect.ValueOf(&row.Values).Elem().Field(c.index)
+		if c.pointer {
+			f.Set(reflect.New(f.Type().Elem()))
+			f = f.Elem()
+		}
+		if err := decodeCell(cell, f); err != nil {
+			return fmt.Errorf("field %s: %w", c.name, err)
+		}
+	}
+	return nil
+}
+
+// Position is the place of an event in its source. The zero value is before all events.
+type Position struct {
+	kind             positionKind
+	offset           int64
+	millis, sequence uint64
+}
+
+type positionKind byte
+
+const (
+	noPosition positionKind = iota
+	offsetPosition
+	streamPosition
+)
+
+// Offset returns the position of an event that has a number, such as a line of a file or a message of Kafka.
+func Offset(n int64) Position { return Position{kind: offsetPosition, offset: n} }
+
+// ParsePosition parses the id of a stream's entry, such as "1700000000000-0", or an offset.
+func ParsePosition(text string) (Position, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return Offset(n), nil
+	}
+	first, second, _ := strings.Cut(text, "-")
+	millis, err1 := strconv.ParseUint(first, 10, 64)
+	sequence, err2 := strconv.ParseUint(second, 10, 64)
+	if err1 != nil || err2 != nil {
+		return Position{}, fmt.Errorf("%w: the position %.100q is neither an integer nor a stream id", ErrRecord, text)
+	}
+	return Position{kind: streamPosition, millis: millis, sequence: sequence}, nil
+}
+
+// IsZero reports whether p is the position of a new source.
+func (p Position) IsZero() bool { return p.kind == noPosition }
+
+// Offset returns the number of a position that [Offset] has made, and otherwise 0.
+func (p Position) Offset() int64 { return p.offset }
+
+// String returns the offset or the stream id. The zero value is "0", after which XREAD returns all entries.
+func (p Position) String() string { return cmp.Or(p.cell(), "0") }
+
+func (p Position) cell() string {
+	switch p.kind {
+	case offsetPosition:
+		return strconv.FormatInt(p.offset, 10)
+	case streamPosition:
+		return fmt.Sprintf("%d-%d", p.millis, p.sequence)
+	}
+	return ""
+}
+
+// after reports whether p is later than a position of the same kind, or than the zero value.
+func (p Position) after(q Position) bool {
+	return q.IsZero() || p.offset > q.offset || p.millis > q.millis || p.millis == q.millis && p.sequence > q.sequence
+}

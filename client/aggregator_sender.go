@@ -1,0 +1,361 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// linger is how long events are combined before they are sent.
+	linger = 250 * time.Millisecond
+	// A batch is one AGG.ADD. It ends at any of these limits, so that it does not hold up the cluster's other clients.
+	batchRows, batchCells, batchBytes = 16384, 100_000, 1 << 20
+	// maxBatches is how many full batches a sender holds. Then adding waits.
+	maxBatches = 8
+	// writerTime is how long a writer's id is relied on. The cluster forgets a writer after an hour.
+	writerTime = 55 * time.Minute
+)
+
+// rowsEvent is the rows of one event.
+type rowsEvent[K Key] struct {
+	keys   []K
+	values []value // those of all keys
+	size   int
+}
+
+// chain is a source or a writer. Each of its batches is applied only if the cluster is at the end of the previous one.
+type chain[K Key] struct {
+	name           string
+	acknowledged   string // the position in the cluster, as far as is known
+	acknowledgedAt time.Time
+	open           *batch[K]
+	sealed         []*batch[K]
+	lost           error
+}
+
+// batch holds combined events. A key occurs again if its sum would overflow. A sealed batch's rows never change.
+type batch[K Key] struct {
+	rowsEvent[K]
+	index    map[K]int
+	began    time.Time
+	position Position
+	// doubtfulSince is when it was first sent without a definite reply, in the time of [Client.now].
+	doubtfulSince time.Time
+	ended         bool
+}
+
+// sender combines the events that are added to an aggregator, and sends them to the cluster exactly once.
+type sender[K Key] struct {
+	cluster   *aggregatorCluster
+	batchRows int
+	wake      chan struct{}
+	stop      context.CancelFunc
+
+	mu          sync.Mutex
+	changed     chan struct{} // closed and replaced after each attempt
+	writer      *chain[K]
+	written     int64       // the number of the writer's batches
+	chains      []*chain[K] // those that have batches
+	rows, bytes int         // in all batches
+	failure     error       // why the last attempt failed
+	dropped     error       // for the next flush
+	closed      bool
+}
+
+func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
+	ctx, stop := context.WithCancel(cluster.c.open)
+	s := &sender[K]{
+		cluster: cluster, batchRows: min(batchRows, batchCells/(1+len(cluster.schema.columns))),
+		wake: make(chan struct{}, 1), stop: stop, changed: make(chan struct{}), writer: &chain[K]{},
+	}
+	s.renameWriter()
+	go s.run(ctx)
+	return s
+}
+
+func (s *sender[K]) full() bool {
+	return s.rows >= maxBatches*s.batchRows || s.bytes >= maxBatches*batchBytes
+}
+
+// lockWithRoom locks s.mu once an event may be added.
+func (s *sender[K]) lockWithRoom(ctx context.Context) error {
+	s.mu.Lock()
+	if s.full() && !s.await(ctx, func() bool { return s.closed || !s.full() }) {
+		defer s.mu.Unlock()
+		return endedBy(ctx, withOutcome(ErrNotApplied, fmt.Errorf("%w: %s holds too many unsent events: %w", ErrBackpressure, s.cluster.schema.name, s.reason())))
+	}
+	if s.closed {
+		s.mu.Unlock()
+		return ErrClosed
+	}
+	return nil
+}
+
+func (s *sender[K]) reason() error {
+	if s.failure != nil {
+		return causeError{s.failure}
+	}
+	return errors.New("the cluster is too slow")
+}
+
+// await waits for a condition for up to [Config.Timeout], and reports whether it holds. s.mu must be held.
+func (s *sender[K]) await(ctx context.Context, holds func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, s.cluster.c.timeout)
+	defer cancel()
+	defer context.AfterFunc(s.cluster.c.open, cancel)()
+	for signal(s.wake); !holds() && ctx.Err() == nil; {
+		changed := s.changed
+		s.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+	return holds()
+}
+
+// add merges an event into a chain's open batch. s.mu must be held.
+func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
+	b, schema := c.open, s.cluster.schema
+	if b == nil {
+		if len(c.sealed) == 0 {
+			s.chains = append(s.chains, c)
+		}
+		b = &batch[K]{index: map[K]int{}, began: time.Now()}
+		c.open = b
+		signal(s.wake)
+	}
+	width, grown := len(schema.columns), schema.hasText
+	for n, key := range e.keys {
+		values := e.values[n*width : (n+1)*width]
+		if i, ok := b.index[key]; !ok || !schema.merge(b.values[i*width:], values) {
+			b.index[key] = len(b.keys)
+			b.keys, b.values = append(b.keys, key), append(b.values, values...)
+			s.rows, grown = s.rows+1, true
+		}
+	}
+	if grown {
+		b.size, s.bytes = b.size+e.size, s.bytes+e.size
+	}
+	if b.position = at; len(b.keys) >= s.batchRows || b.size >= batchBytes {
+		s.seal(c)
+		signal(s.wake)
+	}
+}
+
+func (s *sender[K]) seal(c *chain[K]) {
+	b := c.open
+	if c == s.writer {
+		s.written++
+		b.position = Offset(s.written)
+	}
+	b.index, c.open, c.sealed = nil, nil, append(c.sealed, b)
+}
+
+// flush waits until the batches that exist have ended.
+func (s *sender[K]) flush(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var awaited []*batch[K]
+	for _, c := range s.chains {
+		if c.open != nil {
+			s.seal(c)
+		}
+		awaited = append(awaited, c.sealed[len(c.sealed)-1])
+	}
+	ended := func() bool { return !slices.ContainsFunc(awaited, func(b *batch[K]) bool { return !b.ended }) }
+	before := s.changed
+	s.await(ctx, func() bool { return ended() || s.changed != before && errors.Is(s.failure, ErrConfig) })
+	if !ended() {
+		return endedBy(ctx, fmt.Errorf("%w: events of %s are not durable yet, and will be sent again: %w", ErrUnknownOutcome, s.cluster.schema.name, s.reason()))
+	}
+	err := s.dropped
+	s.dropped = nil
+	return err
+}
+
+func (s *sender[K]) refuseEvents() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+}
+
+// sending is a batch in an attempt.
+type sending[K Key] struct {
+	chain          *chain[K]
+	batch          *batch[K]
+	name, previous string
+	first          bool // it is the oldest of its chain
+}
+
+func (s *sender[K]) run(ctx context.Context) {
+	for backoff := retryEvery; ctx.Err() == nil; {
+		due, next := s.collect()
+		if len(due) == 0 {
+			select {
+			case <-s.wake:
+			case <-time.After(next):
+			case <-ctx.Done():
+			}
+			continue
+		}
+		failure := s.send(ctx, due)
+		if failure == nil {
+			backoff = retryEvery
+			continue
+		}
+		if backoff < retryMax && 2*backoff >= retryMax { // once per outage, and not for a failover
+			s.cluster.report(failure)
+		}
+		pause(ctx, jitter(backoff))
+		backoff = min(2*backoff, retryMax)
+	}
+}
+
+// collect returns the batches to send, or else when one will be due. After a failure, it takes only the first batch of
+// each chain.
+func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.checkWriter()
+	next = time.Hour
+	for _, c := range s.chains {
+		if len(c.sealed) == 0 {
+			if left := linger - time.Since(c.open.began); left > 0 && !s.full() {
+				next = min(next, left)
+				continue
+			}
+			s.seal(c)
+		}
+		previous := c.acknowledged
+		for i, b := range c.sealed {
+			if i > 0 && s.failure != nil {
+				break
+			}
+			due, previous = append(due, sending[K]{c, b, c.name, previous, i == 0}), b.position.cell()
+		}
+	}
+	return due, next
+}
+
+// send makes one attempt, and returns why any batch has failed.
+func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) {
+	commands := make([][]any, len(due))
+	for i, d := range due {
+		commands[i] = s.command(d)
+	}
+	began := s.cluster.c.now()
+	results := s.cluster.pipeline(ctx, commands)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, r := range results {
+		d := due[i]
+		reply, _ := r.value.([]any)
+		if r.err == nil && len(reply) != 2 {
+			r.err = fmt.Errorf("%w: %w", ErrUnknownOutcome, errBadReply)
+		}
+		if errors.Is(r.err, ErrUnknownOutcome) && d.batch.doubtfulSince.IsZero() {
+			d.batch.doubtfulSince = began
+		}
+		switch {
+		case r.err == nil && !d.batch.ended:
+			position, _ := reply[1].(string)
+			s.observe(d, position)
+		case r.err == nil:
+		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed), errors.Is(r.err, ErrConfig):
+			failure = r.err
+		default:
+			failure = fmt.Errorf("%w: the cluster refuses the events: %w", ErrConfig, r.err)
+		}
+	}
+	s.failure = failure
+	close(s.changed)
+	s.changed = make(chan struct{})
+	return failure
+}
+
+func (s *sender[K]) command(d sending[K]) []any {
+	schema, b, kind := s.cluster.schema, d.batch, "SOURCE"
+	if d.chain == s.writer {
+		kind = "WRITER"
+	}
+	args := make([]any, 0, 6+len(schema.fields)+len(b.keys)+len(b.values))
+	args = append(append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell()), schema.fields...)
+	for n, key := range b.keys {
+		args = append(args, encodeKey(key))
+		for i := range schema.columns {
+			args = append(args, schema.columns[i].encode(b.values[n*len(schema.columns)+i]))
+		}
+	}
+	return args
+}
+
+// observe handles the position in a reply. Only the reply to a chain's first batch can prove that the chain is broken.
+// A source's events up to that position are counted, even if another reader has sent them.
+func (s *sender[K]) observe(d sending[K], position string) {
+	c := d.chain
+	switch i := slices.IndexFunc(c.sealed, func(b *batch[K]) bool { return b.position.cell() == position }); {
+	case i >= 0:
+		c.acknowledged, c.acknowledgedAt = position, s.cluster.c.now()
+		s.end(c, c.sealed[:i+1])
+	case !d.first:
+	case c == s.writer:
+		s.replaceWriter()
+	default:
+		c.lost = fmt.Errorf("%w: %s of %s is at %s, not at %s: another process reads it, or it was reset", ErrSourceLost,
+			c.name, s.cluster.schema.name, strconv.Quote(position), strconv.Quote(c.acknowledged))
+		if c.open != nil {
+			s.seal(c)
+		}
+		s.end(c, c.sealed)
+	}
+}
+
+// end removes sealed batches from their chain.
+func (s *sender[K]) end(c *chain[K], batches []*batch[K]) {
+	for _, b := range batches {
+		s.rows, s.bytes, b.ended = s.rows-len(b.keys), s.bytes-b.size, true
+	}
+	if c.sealed = slices.DeleteFunc(c.sealed, func(b *batch[K]) bool { return b.ended }); len(c.sealed) == 0 && c.open == nil {
+		s.chains = slices.DeleteFunc(s.chains, func(other *chain[K]) bool { return other == c })
+	}
+}
+
+func (s *sender[K]) doubtfulBatches() []*batch[K] {
+	return slices.DeleteFunc(slices.Clone(s.writer.sealed), func(b *batch[K]) bool { return b.doubtfulSince.IsZero() })
+}
+
+// checkWriter replaces the writer before the cluster may forget it. A first batch would otherwise be applied again.
+func (s *sender[K]) checkWriter() {
+	switch doubtful, now := s.doubtfulBatches(), s.cluster.c.now(); {
+	case len(doubtful) == 0 && now.Sub(s.writer.acknowledgedAt) > writerTime/2:
+		s.renameWriter()
+	case len(doubtful) > 0 && s.writer.acknowledged == "" && now.Sub(doubtful[0].doubtfulSince) > writerTime:
+		s.replaceWriter()
+	}
+}
+
+// replaceWriter continues under a new id after the cluster has forgotten the writer's position.
+func (s *sender[K]) replaceWriter() {
+	if doubtful := s.doubtfulBatches(); len(doubtful) > 0 {
+		rows := s.rows
+		s.end(s.writer, doubtful)
+		s.dropped = fmt.Errorf("%w: %d rows of %s may or may not have been added, and are not sent again: the cluster has forgotten this process's position",
+			ErrUnknownOutcome, rows-s.rows, s.cluster.schema.name)
+		go s.cluster.report(s.dropped) // the callback may add events
+	}
+	s.renameWriter()
+}
+
+func (s *sender[K]) renameWriter() {
+	s.writer.name, s.writer.acknowledged, s.writer.acknowledgedAt = randomID()+randomID(), "", s.cluster.c.now()
+}

@@ -1,0 +1,390 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// How often a worker asks for a generation: usually, and while it leaves.
+	claimInterval, leaveInterval = time.Second, 100 * time.Millisecond
+	// expiryMargin is how long after its TTL the cluster may end the session of a dead worker.
+	expiryMargin = 2 * time.Second
+	// maxOverdueAttempts is how many attempts may still run after their deadline. Each keeps a connection.
+	maxOverdueAttempts = 3
+	// storerPrefix begins the name of a session that even a full cluster opens.
+	storerPrefix = "aggregator/"
+)
+
+// storer claims the generations of an aggregator when they are due, and stores them.
+type storer[K Key, V any] struct {
+	cluster *aggregatorCluster
+	o       AggregatorOptions[K, V]
+	guard   *guard // nil without o.DB
+	owner   string
+	// turn is held while the storer claims or stores, because a second claim would void the first. It guards process.
+	turn    chan struct{}
+	process *Process // opened at the first claim
+	leaving chan struct{}
+	left    atomic.Bool
+	cancel  context.CancelFunc
+	running atomic.Int32 // the attempts that have not returned
+}
+
+// rowsClaim is a reply to AGG.CLAIM.
+type rowsClaim struct {
+	oldest, newest int64         // the unstored generations, or 0
+	delay          time.Duration // until the oldest is due, or 0 if that is unknown
+	token          int64         // if it is not 0, this worker must store the oldest generation
+	positions      *string       // nil if the cluster needs those in the database
+	fence          int64         // what the guard records for the generation
+}
+
+func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o AggregatorOptions[K, V]) *storer[K, V] {
+	s := &storer[K, V]{cluster: cluster, o: o, owner: storerPrefix + randomID(), turn: make(chan struct{}, 1), leaving: make(chan struct{})}
+	if o.DB != nil {
+		s.guard = &guard{db: o.DB, number: cluster.c.options.DB, name: cluster.schema.name, timeout: o.StoreTimeout}
+	}
+	ctx, s.cancel = context.WithCancel(ctx)
+	s.turn <- struct{}{}
+	go func() {
+		defer func() { <-s.turn }()
+		defer context.AfterFunc(cluster.c.open, s.cancel)()
+		s.run(ctx)
+	}()
+	return s
+}
+
+func (s *storer[K, V]) run(ctx context.Context) {
+	for reported := ""; !s.left.Load() && ctx.Err() == nil; {
+		claim, err := s.claim(ctx)
+		wait := min(cmp.Or(claim.delay, s.o.Every), jitter(claimInterval))
+		if claim.token != 0 {
+			if err = s.store(ctx, claim); err == nil {
+				wait = 0
+			}
+		}
+		switch {
+		case err != nil && err.Error() != reported && ctx.Err() == nil:
+			reported = err.Error()
+			s.cluster.report(err)
+		case err == nil && claim.delay == 0:
+			reported = ""
+		}
+		select {
+		case <-time.After(wait):
+		case <-s.leaving:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// leave stops storing. First it stores what is waiting, unless other workers remain to do so.
+func (s *storer[K, V]) leave(ctx context.Context) (err error) {
+	if s.left.Swap(true) {
+		return nil
+	}
+	close(s.leaving)
+	defer s.cancel()
+	stop := context.AfterFunc(ctx, s.cancel)
+	s.turn <- struct{}{}
+	stop()
+	if err = s.storeRest(ctx); err != nil {
+		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w", ErrPending, s.cluster.schema.name, causeError{err})
+	}
+	if s.process != nil {
+		s.process.Close(ctx) // if that fails, the session expires
+	}
+	return err
+}
+
+func (s *storer[K, V]) storeRest(ctx context.Context) error {
+	// After this time, the workers that are still registered were alive when this one began to leave.
+	certain := time.Now().Add(s.o.TTL + expiryMargin)
+	for last := int64(0); ; {
+		claim, err := s.claim(ctx)
+		switch last = cmp.Or(last, claim.newest); {
+		case err != nil:
+			return err
+		case claim.token != 0:
+			if err := s.store(ctx, claim); err != nil || claim.oldest >= last {
+				return err
+			}
+		case claim.oldest == 0 || claim.oldest > last || time.Now().After(certain):
+			return nil
+		case !pause(ctx, leaveInterval):
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
+	if s.running.Load() >= maxOverdueAttempts {
+		return claim, fmt.Errorf("%d attempts to store it hang", maxOverdueAttempts)
+	}
+	if s.process == nil {
+		if s.process, err = s.cluster.c.OpenProcess(ctx, ProcessOptions{Name: s.owner, TTL: s.o.TTL, Meta: s.cluster.schema.name}); err != nil {
+			return claim, err
+		}
+		s.process.registerOwner(s.owner) // the process holds nothing that it could lose, so it replaces a lost session
+	}
+	options := []any{"EVERY", milliseconds(s.o.Every)}
+	if s.left.Load() {
+		options = append(options, "LEAVE")
+	}
+	reply, err := replyAs[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
+		session := s.process.ID()
+		r := s.cluster.pipeline(ctx, [][]any{slices.Concat([]any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}, options, s.cluster.schema.fields)})[0]
+		if err := s.process.wrapSessionLost(session, r.err); errors.Is(err, ErrSessionLost) {
+			signal(s.process.renewNow)
+			return nil, withOutcome(ErrNotApplied, err)
+		}
+		return r.value, r.err
+	}))
+	if err != nil {
+		return claim, err
+	}
+	return parseRowsClaim(reply)
+}
+
+func parseRowsClaim(reply []any) (claim rowsClaim, _ error) {
+	number := func(i int) int64 {
+		n, _ := reply[i].(int64)
+		return n
+	}
+	switch {
+	case len(reply) >= 4 && reply[0] == "wait":
+		return rowsClaim{oldest: number(1), newest: number(2), delay: time.Duration(number(3)) * time.Millisecond}, nil
+	case len(reply) < 6 || reply[0] != "claimed":
+		return claim, errBadReply
+	}
+	claim = rowsClaim{oldest: number(1), newest: number(2), token: number(3), fence: number(5)}
+	if positions, ok := reply[4].(string); ok {
+		claim.positions = &positions
+	}
+	return claim, nil
+}
+
+// store stores a claimed generation, in a goroutine of its own, because Store may ignore its context.
+func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	a := &rowsAttempt[K, V]{storer: s, rowsClaim: claim}
+	a.deadline = time.AfterFunc(s.o.StoreTimeout, func() { cancel(fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout)) })
+	defer a.deadline.Stop()
+	ended := make(chan error, 1)
+	s.running.Add(1)
+	go func() {
+		err := errors.New("the goroutine of Store has exited")
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("panic: %v", p)
+			}
+			s.running.Add(-1)
+			ended <- err
+		}()
+		err = a.run(limited)
+	}()
+	var err error
+	select {
+	case err = <-ended:
+	case <-limited.Done():
+		err = context.Cause(limited)
+	}
+	if err == nil {
+		return nil
+	}
+	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err)) // the next claim replaces this one anyway
+	return fmt.Errorf("store generation %d: %w", claim.oldest, err)
+}
+
+func errorCell(err error) string {
+	text := err.Error()
+	return text[:min(len(text), 1024)]
+}
+
+// rowsAttempt is one attempt to store a generation. Once the claim is lost, the cluster refuses its commands.
+type rowsAttempt[K Key, V any] struct {
+	*storer[K, V]
+	rowsClaim
+	deadline *time.Timer
+	rejected []rejection
+}
+
+type rejection struct {
+	key string // the cell
+	err error
+}
+
+// readRow is a row with the cell of its key.
+type readRow[K Key, V any] struct {
+	cell string
+	row  Row[K, V]
+}
+
+// writeRows stores rows, or returns a rejection after undoing that. path names the half, if the rows are one.
+type writeRows[K Key, V any] func(rows []Row[K, V], path string) (rejection, err error)
+
+func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
+	if a.guard == nil {
+		return a.storeUnguarded(ctx)
+	}
+	positions, err := a.storeGuarded(ctx)
+	if err != nil {
+		return err
+	}
+	if a.positions != nil { // the cluster does not need them
+		positions = ""
+	}
+	return a.done(ctx, positions)
+}
+
+func (a *rowsAttempt[K, V]) done(ctx context.Context, positions string) error {
+	_, err := a.cluster.call(ctx, "AGG.DONE", a.token, positions)
+	if redis.HasErrorPrefix(err, "NOCLAIM") { // either an earlier attempt has succeeded, or the next claim repeats it
+		return nil
+	}
+	return err
+}
+
+// storeGuarded returns the sources' positions in the database. It reads the rows only while the guard is locked, so that
+// no other attempt is about to reject one of them.
+func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string, _ error) {
+	tx, stored, err := a.guard.begin(ctx, a.oldest)
+	if err != nil {
+		return "", err
+	}
+	defer tx.close(ctx)
+	if stored {
+		return tx.positions, nil
+	}
+	write := func(rows []Row[K, V], _ string) (rejection, err error) {
+		return tx.write(ctx, func() error { return a.o.Store(ctx, tx.Tx, rows) })
+	}
+	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
+		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
+			return err
+		}
+		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) { // after the commit, a retry would skip them
+			if r.err != nil {
+				return r.err
+			}
+		}
+		a.reportRejections()
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	if a.positions != nil {
+		tx.positions = *a.positions
+	}
+	return tx.positions, tx.commit(ctx, a.fence)
+}
+
+// storeUnguarded passes the same rows with an idempotency key in every attempt, so rejections wait for the end.
+func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
+	var all []readRow[K, V]
+	err := a.eachPage(ctx, func(page []readRow[K, V]) error {
+		all = append(all, page...)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.cell, y.cell) })
+	err = a.bisect(all, "", func(rows []Row[K, V], path string) (rejection, err error) {
+		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
+		if path != "" {
+			key += ":" + path
+		}
+		if err = a.o.StoreOnce(ctx, key, rows); errors.Is(err, errPermanent) {
+			return err, nil
+		}
+		return nil, err
+	})
+	if err != nil {
+		return err
+	}
+	if len(a.rejected) == 0 {
+		return a.done(ctx, "")
+	}
+	_, err = a.cluster.c.redis.TxPipelined(ctx, func(p redis.Pipeliner) error {
+		for _, args := range append(a.rejections(), []any{"AGG.DONE", a.cluster.schema.name, a.token, ""}) {
+			p.Do(ctx, args...)
+		}
+		return nil
+	})
+	if err == nil {
+		a.reportRejections()
+	}
+	return Classify(err)
+}
+
+// eachPage reads the generation. It rejects the rows that the types K and V cannot hold.
+func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
+	schema := a.cluster.schema
+	for cursor := any("0"); ; {
+		reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", append([]any{a.token, cursor}, schema.fields...)...))
+		if err != nil || len(reply) != 2 {
+			return cmp.Or(err, errBadReply)
+		}
+		cells, _ := reply[1].([]any)
+		page := make([]readRow[K, V], 0, len(cells)/(1+len(schema.columns)))
+		for cells := range slices.Chunk(cells, 1+len(schema.columns)) {
+			key, _ := cells[0].(string)
+			page = append(page, readRow[K, V]{cell: key})
+			if err := decodeRow(schema, cells, &page[len(page)-1].row); err != nil {
+				page, a.rejected = page[:len(page)-1], append(a.rejected, rejection{key, err})
+			}
+		}
+		a.deadline.Reset(a.o.StoreTimeout)
+		if err := f(page); err != nil || reply[0] == "0" {
+			return err
+		}
+		cursor = reply[0]
+	}
+}
+
+// bisect writes rows. After a rejection, it halves them until it has found the rows at fault.
+func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writeRows[K, V]) error {
+	if len(page) == 0 {
+		return nil
+	}
+	rows := make([]Row[K, V], len(page)) // Store may change them
+	for i := range page {
+		rows[i] = page[i].row
+	}
+	a.deadline.Reset(a.o.StoreTimeout)
+	switch rejected, err := write(rows, path); {
+	case err != nil || rejected == nil:
+		return err
+	case len(page) == 1:
+		a.rejected = append(a.rejected, rejection{page[0].cell, rejected})
+		return nil
+	}
+	if err := a.bisect(page[:len(page)/2], path+"0", write); err != nil {
+		return err
+	}
+	return a.bisect(page[len(page)/2:], path+"1", write)
+}
+
+func (a *rowsAttempt[K, V]) rejections() (commands [][]any) {
+	for _, r := range a.rejected {
+		commands = append(commands, []any{"AGG.REJECT", a.cluster.schema.name, a.token, r.key, errorCell(r.err)})
+	}
+	return commands
+}
+
+func (a *rowsAttempt[K, V]) reportRejections() {
+	a.cluster.report(fmt.Errorf("%w: %d rejected rows of %s, which \"phononctl records\" lists; the first: %w",
+		ErrDeadLetter, len(a.rejected), a.cluster.schema.name, a.rejected[0].err))
+	a.rejected = nil
+}

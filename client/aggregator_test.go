@@ -1,0 +1,195 @@
+package client_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"reflect"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"phonond/client"
+	"phonond/client/clienttest"
+)
+
+type visit struct {
+	N       int64    `aggregate:"n,sum"`
+	Fastest *float64 `aggregate:"min"`
+	Slowest float64  `aggregate:"slowest,max"`
+	Who     *string  `aggregate:"who,last"`
+}
+
+// table collects what aggregators store.
+type table[K client.Key] struct {
+	mu   sync.Mutex
+	rows map[K]visit
+}
+
+func (db *table[K]) options() client.AggregatorOptions[K, visit] {
+	db.rows = map[K]visit{}
+	return client.AggregatorOptions[K, visit]{Every: time.Hour, TTL: time.Second, OnError: func(error) {},
+		StoreOnce: func(_ context.Context, _ string, rows []client.Row[K, visit]) error {
+			db.mu.Lock()
+			defer db.mu.Unlock()
+			for _, r := range rows {
+				if r.Values.Slowest < 0 {
+					return client.Permanent(errors.New("negative"))
+				}
+			}
+			for _, r := range rows {
+				r.Values.N += db.rows[r.Key].N
+				db.rows[r.Key] = r.Values
+			}
+			return nil
+		}}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+func clientWith(t *testing.T, cfg client.Config) *client.Client {
+	if cfg.Addrs == nil {
+		cfg.Addrs = []string{cluster.Nodes()[0].RESP}
+	}
+	c := must(client.New(cfg))
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func TestAggregatorMergesInWorkersAndInTheCluster(t *testing.T) {
+	ctx, c, name, db := t.Context(), clientWith(t, client.Config{}), rand.Text(), &table[string]{}
+	a := must(client.NewAggregator(ctx, c, name, db.options()))
+	want := map[string]visit{}
+	for _, key := range []string{"", "\x00", "\x00i1", "\xff", strings.Repeat("é", 30_000)} {
+		for range 2 {
+			check(a.Add(ctx, key, visit{N: 1 << 53, Fastest: new(0.5), Slowest: 3, Who: new("old")}))
+			check(a.Add(ctx, key, visit{N: 1, Slowest: 2, Who: &key}))
+			check(a.Flush(ctx))
+		}
+		want[key] = visit{N: 1<<54 + 2, Fastest: new(0.5), Slowest: 3, Who: &key}
+	}
+	check(errors.Join(a.Add(ctx, "rejected", visit{Slowest: -1}), a.Add(ctx, "huge", visit{N: math.MaxInt64}), a.Add(ctx, "huge", visit{N: 1})))
+	check(a.Close(ctx))
+	if want["huge"] = (visit{N: 1}); !reflect.DeepEqual(db.rows, want) {
+		t.Errorf("stored %.200v", fmt.Sprint(db.rows))
+	}
+	if info := must(c.Admin().Aggregator(ctx, name)); info.DeadLetters != 2 || info.Rows != 0 || info.Workers != 0 {
+		t.Errorf("%+v, want only two dead letters", info)
+	}
+	if err := a.Add(ctx, "late", visit{}); !errors.Is(err, client.ErrClosed) {
+		t.Errorf("Add after Close = %v", err)
+	}
+}
+
+func TestAggregatorRejectsBadInputAndChangesNothing(t *testing.T) {
+	ctx, c, name, db := t.Context(), clientWith(t, client.Config{}), rand.Text(), &table[int]{}
+	a := must(client.NewAggregator(ctx, c, name, db.options()))
+	for range 2 { // the second is the same event again
+		check(a.AddFrom(ctx, "log", client.Offset(5), -7, visit{N: 1}))
+	}
+	for want, err := range map[string]error{
+		"finite":        a.AddFrom(ctx, "log", client.Offset(6), -7, visit{N: 1, Slowest: math.NaN()}),
+		"the limit is":  a.AddFrom(ctx, "log", client.Offset(6), -7, visit{N: 1, Who: new(strings.Repeat("x", 1<<16))}),
+		"must increase": a.AddFrom(ctx, "log", client.Offset(4), -7, visit{N: 1}),
+		"AddManyFrom":   a.AddFrom(ctx, "log", client.Offset(5), 8, visit{N: 1}),
+		"no position":   a.AddFrom(ctx, "log", client.Position{}, -7, visit{N: 1}),
+		"another kind":  a.AddFrom(ctx, "log", must(client.ParsePosition("7-0")), -7, visit{N: 1}),
+	} {
+		if !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want ErrRecord with %q", err, want)
+		}
+	}
+	position := must(a.Position(ctx, "log"))
+	if check(a.Close(ctx)); position != client.Offset(5) || !reflect.DeepEqual(db.rows, map[int]visit{-7: {N: 1}}) {
+		t.Errorf("stored %v at position %v", db.rows, position)
+	}
+}
+
+func declare[V any](t *testing.T, c *client.Client, name string) error {
+	a, err := client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[string, V]{})
+	if err != nil {
+		return err
+	}
+	return a.Close(t.Context())
+}
+
+func TestNewAggregatorExplainsWhatItRefuses(t *testing.T) {
+	type peak struct {
+		N int64 `aggregate:"n,max"`
+	}
+	type textSum struct {
+		N string `aggregate:"sum"`
+	}
+	c, name := clientWith(t, client.Config{}), rand.Text()
+	old := clientWith(t, client.Config{Addrs: []string{clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Error("ERR unknown command 'AGG.DECLARE'")}).Addr}})
+	check(declare[visit](t, c, name))
+	for want, err := range map[string]error{
+		"operator sum, not max": declare[peak](t, c, name),
+		"must be a struct":      declare[int64](t, c, name),
+		"with a tag":            declare[struct{ N int64 }](t, c, name),
+		"must be an int":        declare[textSum](t, c, name),
+		"0.5.0":                 declare[visit](t, old, name),
+	} {
+		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want ErrConfig with %q", err, want)
+		}
+	}
+}
+
+func TestSecondReaderOfASourceIsToldAndCanResume(t *testing.T) {
+	ctx, c, name, db := t.Context(), clientWith(t, client.Config{}), rand.Text(), &table[string]{}
+	first := must(client.NewAggregator(ctx, c, name, db.options()))
+	second := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{}))
+	read := func(a *client.Aggregator[string, visit], last int64) (err error) {
+		for i := range last + 1 {
+			err = errors.Join(err, a.AddFrom(ctx, "log", client.Offset(i), "home", visit{N: 1}))
+		}
+		return errors.Join(err, a.Flush(ctx))
+	}
+	must(second.Position(ctx, "log"))
+	check(read(first, 3))
+	if err := read(second, 2); !errors.Is(err, client.ErrSourceLost) {
+		t.Fatalf("the second reader got %v", err)
+	}
+	resumed := must(second.Position(ctx, "log"))
+	check(errors.Join(read(second, 4), second.Close(ctx), first.Close(ctx)))
+	if resumed.Offset() != 3 || db.rows["home"].N != 5 {
+		t.Errorf("resumed at %v, and stored %v", resumed, db.rows)
+	}
+}
+
+func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
+	var down atomic.Bool
+	down.Store(true)
+	ctx, name, db := t.Context(), rand.Text(), &table[int]{}
+	c := clientWith(t, client.Config{Timeout: time.Second, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if down.Load() {
+			return nil, errors.New("partitioned")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}})
+	a, added := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[int, visit]{OnError: func(error) {}})), 0
+	long := strings.Repeat("x", 60_000)
+	err := a.Add(ctx, added, visit{N: 1, Who: &long})
+	for ; err == nil && added < 1000; err = a.Add(ctx, added, visit{N: 1, Who: &long}) {
+		added++
+	}
+	if closeErr := a.Close(ctx); !errors.Is(err, client.ErrBackpressure) || !errors.Is(closeErr, client.ErrUnknownOutcome) {
+		t.Fatalf("after %d events, Add = %v, and Close = %v", added, err, closeErr)
+	}
+	down.Store(false)
+	for end := time.Now().Add(time.Minute); errors.Is(a.Close(ctx), client.ErrUnknownOutcome) && time.Now().Before(end); {
+	}
+	check(must(client.NewAggregator(ctx, clientWith(t, client.Config{}), name, db.options())).Close(ctx))
+	if len(db.rows) != added || db.rows[0].N != 1 {
+		t.Errorf("%d of %d keys are stored, the first with %d events", len(db.rows), added, db.rows[0].N)
+	}
+}
