@@ -35,6 +35,7 @@ func (a *app) registerCompletions(root *cobra.Command) {
 		"refs": {resourceNames}, "references": {resourceNames}, "sessions close": {sessionIDs},
 		"records list": {recordNames}, "records show": {recordNames, generations},
 		"records retry": {recordNames, generations}, "records drop": {recordNames, generations},
+		"records aggregator": {recordNames}, "records forget": {recordNames},
 	} {
 		c, _, _ := root.Find(strings.Fields(path))
 		c.ValidArgsFunction = a.completer(sources)

@@ -130,6 +130,20 @@ var topics = map[string]topic{
 			"See which dead letters would be dropped", "phononctl records drop --all --type shop.Views --dry-run",
 		},
 	},
+	"records aggregator": {
+		summary: "Show an aggregator's backlog and sources",
+		about:   "Show an aggregator's fields, the rows that wait to be stored and their age, its dead letters, and the position of each source. Each of its dead letters is one row, which you can retry or drop like any record.",
+		examples: []string{
+			"See how far each source has been counted", "phononctl records aggregator views",
+		},
+	},
+	"records forget": {
+		summary: "Delete the position of an aggregator's source",
+		about:   "Delete the position of a source that is finished, or that starts again from its beginning. Its events that are counted stay counted.",
+		examples: []string{
+			"Forget a log file that was rotated", "phononctl records forget views access.log",
+		},
+	},
 	"tokens": {
 		summary: "Show the highest fencing token, or raise it",
 		about: "Show the highest fencing token or generation that any reachable node knows.\n" +

@@ -23,7 +23,8 @@ var recordStates = []string{client.RecordOpen, client.RecordQueued, client.Recor
 
 func (a *app) records() *cobra.Command {
 	c := a.listRecords(&cobra.Command{Use: recordsName, Args: argCount(0, 0)})
-	c.AddCommand(a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)}), a.showRecord(), a.retryRecords(), a.dropRecords())
+	c.AddCommand(a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)}), a.showRecord(), a.retryRecords(), a.dropRecords(),
+		a.showAggregator(), a.forgetSource())
 	return c
 }
 
@@ -107,6 +108,9 @@ func recordsOf(ctx context.Context, db client.Admin, resource string, count int)
 func (a *app) printRecords(list []client.RecordInfo) error {
 	var rows [][]string
 	for _, r := range list {
+		if r.Type == client.RecordTypeAggregator && r.State == client.RecordDead {
+			r.Error = r.Key + ": " + r.Error
+		}
 		rows = append(rows, []string{
 			r.Resource, strconv.FormatUint(r.Generation, 10), r.State, r.Type, ago(r.AgeMs), strconv.FormatInt(r.Attempts, 10), r.Error, strconv.Itoa(r.DB),
 		})
@@ -220,6 +224,9 @@ func recordFields(r client.RecordInfo) [][]string {
 		{"modifications", strconv.FormatInt(r.TimesModified, 10)},
 		{"attempts", strconv.FormatInt(r.Attempts, 10)},
 		{"crashes", strconv.FormatInt(r.Crashes, 10)},
+	}
+	if r.Type == client.RecordTypeAggregator {
+		rows = append(rows, []string{"rows", strconv.FormatInt(r.Rows, 10)})
 	}
 	switch r.State {
 	case client.RecordBackoff:

@@ -129,6 +129,8 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 	}
 	result, text := "retried", "Ended the backoff of "+describeRecord(r)+"."
 	switch {
+	case r.Type == client.RecordTypeAggregator && r.State == client.RecordDead:
+		text = fmt.Sprintf("Added the row %s to generation %d of %s.", cli.Escape(r.Key), generation, cli.Escape(r.Resource))
 	case generation != r.Generation:
 		text = fmt.Sprintf("Queued %s again, as generation %d.", describeRecord(r), generation)
 	case r.State == client.RecordOpen:

@@ -228,3 +228,20 @@ func TestFailedRaiseOfTokensMustBeRepeated(t *testing.T) {
 	fakeRecords(t, map[string]any{"PHONON.TOKENS": clienttest.Error("CLUSTERDOWN group us has no leader")})
 	expect(t, "", "tokens --above 7 --timeout 200ms", exitFailed, "repeat the command")
 }
+
+func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
+	dead := m{"resource", "views", "generation", 7, "state", "dead", "type", "aggregator", "error", "too long", "rows", 1, "key", "/home"}
+	fakeRecords(t, map[string]any{
+		"AGG.INFO views": m{"fields", m{"n", "sum"}, "rows", 1200, "age-ms", 4000, "dead-letters", 1, "workers", 2, "confirmed", 0, "sources", m{"log", "17-0"}},
+		"AGG.INFO":       clienttest.Error("NOAGGREGATOR no such aggregator"),
+		"AGG.FORGET":     1, "REF.RECORDS": l{dead}, "REF.INSPECT": l{dead}, "REF.RETRY": 9,
+	})
+	expect(t, "", "records aggregator views", 0, "fields n (sum) rows waiting 1200", "source log at 17-0", "the sources wait")
+	expect(t, "", "records aggregator views -o json", 0, `"log": "17-0"`)
+	expect(t, "", "records aggregator other", 1, "no aggregator other")
+	expect(t, "", "records", 0, "/home: too long")
+	expect(t, "", "records retry views 7", 0, "Added the row /home to generation 9")
+	expect(t, "", "records forget views other --yes", 1, `"phononctl records aggregator views" lists`)
+	expect(t, "no\n", "records forget views log", 1, "count a second time", "!Forgot")
+	expect(t, "yes\n", "records forget views log", 0, "Forgot log, which was at 17-0")
+}

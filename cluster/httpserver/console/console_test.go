@@ -59,6 +59,8 @@ func cluster() map[string]any {
 		"bytes", 9000, "payload", xssPayload + "\x00\x80\u202e" + strings.Repeat(" ", shownPayloadBytes) + "the end"}
 	return map[string]any{
 		"REF.RECORDS": l{record}, "REF.INSPECT": l{record}, "REF.INSPECT x GENERATION 8": l{},
+		"REF.INSPECT views GENERATION 9": l{l{"resource", "views", "generation", 9, "state", "open", "type", "aggregator", "rows", 1200}},
+		"AGG.INFO":                       l{"rows", 1200, "workers", 2, "confirmed", 1, "sources", l{xssPayload, "17-0"}},
 		"PHONON.STATUS": l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low", xssPayload},
 			"node_states", l{l{"node", "a-1", "state", "up"}, l{"node", "b-1", "state", "up"}}},
 		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "b-1", "region", "b", "status", "alive"}},
@@ -84,17 +86,18 @@ func cluster() map[string]any {
 
 // samplePages has an address of every page, with what it shows of [cluster].
 var samplePages = map[string][]string{
-	"/":                         {"prod", "Healthy, with 1 deadlock:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
-	"/locks":                    {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
-	"/locks?match=a+b":          {"1 min 5 s"},
-	"/lock?key=a+b%26c":         {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
-	"/lock?key=a+b%26c&token=7": {`name="token" value="7"`},
-	"/lock?key=a+b%26c&token=6": {"!<form class"},
-	"/holder?name=x":            {"Locks awaited"},
-	"/sessions":                 {"s1", "5 s"},
-	"/references":               {"Unclaimed"},
-	"/resource?name=x":          {"Pending completions"},
-	"/records":                  {"Dead letter<", "1 min 5 s", "generation=7"},
+	"/record?name=views&generation=9": {"Rows", "2 storing workers", "17-0"},
+	"/":                               {"prod", "Healthy, with 1 deadlock:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
+	"/locks":                          {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
+	"/locks?match=a+b":                {"1 min 5 s"},
+	"/lock?key=a+b%26c":               {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
+	"/lock?key=a+b%26c&token=7":       {`name="token" value="7"`},
+	"/lock?key=a+b%26c&token=6":       {"!<form class"},
+	"/holder?name=x":                  {"Locks awaited"},
+	"/sessions":                       {"s1", "5 s"},
+	"/references":                     {"Unclaimed"},
+	"/resource?name=x":                {"Pending completions"},
+	"/records":                        {"Dead letter<", "1 min 5 s", "generation=7"},
 	"/records?state=failing&prefix=%3Cscript%3E": {"Failing: resources that start with", "!<script>"},
 	"/record?name=x&generation=7":                {"Last error", `\x00\x80\u202e`, "9,000 bytes", "The payload is cut", "!the end"},
 	"/record?name=x&generation=8":                {"has no record with generation 8", "!Payload"},

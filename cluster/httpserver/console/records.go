@@ -69,6 +69,8 @@ type record struct {
 	Gone bool
 	Text string // the start of the payload
 	Cut  bool
+	// Aggregator is set for an aggregator's record, unless the user may not run AGG.INFO.
+	Aggregator *client.AggregatorInfo
 }
 
 func readRecord(r *request) (any, error) {
@@ -87,7 +89,13 @@ func readRecord(r *request) (any, error) {
 	}
 	shown := min(len(info.Payload), shownPayloadBytes)
 	// The template would replace NUL before the page is made visible.
-	return record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}, err
+	page := record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}
+	if info.Type == client.RecordTypeAggregator {
+		if aggregator, err := db.Aggregator(r.ctx, name); err == nil {
+			page.Aggregator = &aggregator
+		}
+	}
+	return page, err
 }
 
 // recordBadge describes the state of a record.
