@@ -65,19 +65,19 @@ case "${1-}" in python | clients | updates)
 	if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
 		need postgresql initdb
 	fi
+	need mariadb-server mariadbd mariadb-install-db
 	need mypy mypy
-	module flake8 redis gevent psycopg aiosqlite
+	module flake8 redis gevent gunicorn psycopg pymysql aiosqlite
 	;;
 esac
 case "${1-}" in python | clients)
 	need uwsgi-core uwsgi
 	[ -e /usr/lib/uwsgi/plugins/python3_plugin.so ] || packages="$packages uwsgi-plugin-python3"
-	module celery rq gunicorn django sqlalchemy psycopg2
+	module celery rq django sqlalchemy psycopg2
 	;;
 esac
 if [ "${1-}" = updates ]; then
 	need util-linux setpriv
-	need sqlite3 sqlite3
 	need gcc cc
 	if ! echo '#include <sqlite3.h>' | cc -xc -E - >/dev/null 2>&1; then
 		packages="$packages libsqlite3-dev libc6-dev"

@@ -14,18 +14,19 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/aggregating"
 	"phonond/scripts/lab/e2e/exactlyonce"
 	"phonond/scripts/lab/e2e/storing"
 )
 
-// updates runs the experiments of package exactlyonce, and then the trials of package storing. The experiments
-// would take the CPUs from the trials, which measure time.
+// updates runs the experiments of package exactlyonce, and then the trials of the packages storing and
+// aggregating. The experiments would take the CPUs from the trials, which measure time.
 func updates(ctx context.Context, args []string) (err error) {
 	var o exactlyonce.Options
 	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
-	clients := fs.String("clients", "", "the `release, commit or directory` of the clients; default: this checkout, the only one for which storing runs")
+	clients := fs.String("clients", "", "the `release, commit or directory` of the clients; default: this checkout, the only one for which storing and aggregating run")
 	servers := fs.String("servers", "", "the `release, commit or directory` of the servers; default: this checkout")
-	only := fs.String("only", "", "run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random and asyncio/storing/outage")
+	only := fs.String("only", "", "run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill")
 	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
 	fs.DurationVar(&o.Timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
 	o.Register(fs)
@@ -57,11 +58,15 @@ func updates(ctx context.Context, args []string) (err error) {
 	began, experiments, trials := time.Now(), 0, 0
 	var failed error
 	// The names of experiments are known only after a run without faults, which a choice of trials need not wait for.
-	if !strings.Contains(*only, "storing") || strings.Contains(*only, "|") {
+	if !strings.Contains(*only, "storing") && !strings.Contains(*only, "aggregating") || strings.Contains(*only, "|") {
 		experiments, failed = exactlyonce.Run(ctx, o)
 	}
 	if *clients == "" && ctx.Err() == nil {
 		trials, err = storing.Run(ctx, storing.Options{Source: o.Clients.Source(), Server: o.Server, Dir: dir, Only: o.Only, Short: o.Short, Timeout: o.Timeout})
+	}
+	if *clients == "" && *servers == "" && ctx.Err() == nil {
+		n, aggregatingErr := aggregating.Run(ctx, aggregating.Options{Source: o.Clients.Source(), Server: o.Server, Dir: dir, Only: o.Only, Short: o.Short, Timeout: o.Timeout})
+		trials, err = trials+n, errors.Join(err, aggregatingErr)
 	}
 	if err = errors.Join(failed, err, ctx.Err()); err == nil && experiments+trials == 0 {
 		err = fmt.Errorf("%w: -only matches nothing", proctest.ErrUsage)

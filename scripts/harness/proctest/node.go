@@ -280,3 +280,17 @@ func (n *Node) Snapshots(groups string) []string {
 	files, _ := filepath.Glob(filepath.Join(n.DataDir, "groups", groups, "snapshots", "*", "state.bin"))
 	return files
 }
+
+// Recover makes one attempt to recover a group from what is left of it. It returns the time after which the group may
+// have lost writes, or the zero time if it has a leader, as after an attempt that has timed out but succeeded.
+func (n *Node) Recover(group string) (since time.Time, _ error) {
+	if g, err := n.Group(group); err == nil && g.Leader != "" {
+		return since, nil
+	}
+	remains, err := n.Call("PHONON.RECOVER", group)
+	if err != nil {
+		return since, err
+	}
+	_, err = n.Call("PHONON.RECOVER", group, "FROM", remains.Field("from").Str)
+	return time.UnixMilli(remains.Field("wall").Int), err
+}

@@ -19,10 +19,12 @@ type Postgres struct {
 	*Process // the server's most recent main process
 	Addr     string
 	bin, dir string
+	flags    []string
 }
 
-// StartPostgres creates a server in a temporary directory, and waits until it accepts connections.
-func StartPostgres(ctx context.Context) (*Postgres, error) {
+// StartPostgres creates a server in a temporary directory, and waits until it accepts connections. flags are
+// for the program postgres, and override the defaults.
+func StartPostgres(ctx context.Context, flags ...string) (*Postgres, error) {
 	initdb, err := exec.LookPath("initdb")
 	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(debian) > 0 {
 		initdb, err = debian[len(debian)-1], nil
@@ -30,7 +32,7 @@ func StartPostgres(ctx context.Context) (*Postgres, error) {
 	if err != nil {
 		return nil, fmt.Errorf("PostgreSQL is needed: %w", err)
 	}
-	p := &Postgres{bin: filepath.Dir(initdb)}
+	p := &Postgres{bin: filepath.Dir(initdb), flags: flags}
 	if p.Addr, err = FreeAddr(); err != nil {
 		return nil, err
 	}
@@ -69,6 +71,16 @@ func (p *Postgres) URL(database string) string {
 	return "postgresql://postgres@" + p.Addr + "/" + database + "?sslmode=disable"
 }
 
+// Query runs statements in the database postgres, and returns what they print.
+func (p *Postgres) Query(ctx context.Context, statements string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(p.bin, "psql"), "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--command", statements, p.URL("postgres"))
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("psql: %w: %s", err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
 // Start restarts a stopped server, and waits until it accepts connections.
 func (p *Postgres) Start(ctx context.Context) error {
 	host, port, err := net.SplitHostPort(p.Addr)
@@ -81,7 +93,7 @@ func (p *Postgres) Start(ctx context.Context) error {
 	}
 	defer log.Close() // the child process has its own copy of the descriptor
 	cmd := p.command("postgres", "-D", "data", "-h", host, "-p", port, "-k", "", "-F", "-N", "300", "-B", "16MB", "--autovacuum=off")
-	cmd.Stderr = log
+	cmd.Args, cmd.Stderr = append(cmd.Args, p.flags...), log
 	if p.Process, err = StartProcess(cmd); err != nil {
 		return err
 	}

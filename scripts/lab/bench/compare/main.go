@@ -87,7 +87,8 @@ func parse(args []string) (o options, err error) {
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
-SET during snapshots (snapshots); also SET (set), a small script (script), streams (xadd, xreadgroup),
+SET during snapshots (snapshots); also count events in PostgreSQL (aggregate),
+SET (set), a small script (script), streams (xadd, xreadgroup),
 HyperLogLogs (pfadd), replication across regions (wan), and the leader's serial CPU time (ceiling).
 "tls-" before pair, incr, get, cycle, set, script, xadd, xreadgroup or pfadd measures with TLS and through all nodes.
 "targets" stands for: commits of a pipeline (pipeline), CPU time through a follower (follower), lock pairs beside

@@ -28,7 +28,7 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	contended:       (*servers).compareLocks,
 	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
 	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
-	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys, ceiling: (*servers).compareCeilings,
+	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys, aggregating: (*servers).compareAggregators, ceiling: (*servers).compareCeilings,
 	pipelined: (*servers).comparePipelines, forwarded: (*servers).compareForwarding, toEtcd: (*servers).compareToEtcd,
 	shapes: (*servers).compareShapes, peak: (*servers).comparePeaks, moving: (*servers).compareMoves, idling: (*servers).compareIdle,
 }

@@ -6,7 +6,7 @@ import (
 	"phonond/client"
 )
 
-// configure sets the options of docs/examples.
+// configure sets the options for many keys.
 func configure(u *client.Update[int64], o *client.CacheOptions) {
 	o.BackgroundReferences, o.BatchSize = true, 100
 	u.ExecuteBatch = func(_ context.Context, records []client.Record[int64]) error {

@@ -81,15 +81,10 @@ func (t *trial) recovery(ctx context.Context) error {
 func (t *trial) recoverGroups(ctx context.Context, survivor *proctest.Node) (since time.Time, _ error) {
 	for _, group := range []string{"system", region} {
 		if err := t.await(ctx, func() error {
-			if g, err := survivor.Group(group); err == nil && g.Leader != "" { // an attempt succeeded after it had timed out
-				return nil
+			at, err := survivor.Recover(group)
+			if !at.IsZero() {
+				since = at
 			}
-			remains, err := survivor.Call("PHONON.RECOVER", group)
-			if err != nil {
-				return err
-			}
-			since = time.UnixMilli(remains.Field("wall").Int)
-			_, err = survivor.Call("PHONON.RECOVER", group, "FROM", remains.Field("from").Str)
 			return err
 		}); err != nil {
 			return since, err

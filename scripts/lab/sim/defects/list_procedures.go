@@ -5,7 +5,7 @@ var (
 	mixedReleases    = []string{"scripts/lab/sim/mixedreleases"}
 )
 
-// procedures lists bugs of release 0.4.0, which lie where two procedures meet or take minutes to show.
+// procedures lists bugs, most of them of release 0.4.0, which lie where two procedures meet or take minutes to show.
 var procedures = []Defect{
 	{
 		Name: "stale-table", What: "a group applies SWAPDB or a flush from a node that has not learned of a migration",
@@ -42,6 +42,16 @@ var procedures = []Defect{
 		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",
 		File: "fsm/apply_clock.go", Sign: `does not get on`, Test: exhaustiveSearch,
 		Edits: []Edit{{"t.keepVersions = m.level", "t.keepVersions = false && m.level"}},
+	},
+	{
+		Name: "positions-not-confirmed", What: "after a recovery or restore, an aggregator's sources resume at the cluster's older positions",
+		File: "fsm/coord_agg.go", Workload: "aggregates", Faults: "recover,restore", Sign: `is counted \d+ times`,
+		Edits: []Edit{{"\t\tt.openGeneration(a)\n\t}\n\tt.endRows(a, false)\n", "\t\tt.openGeneration(a)\n\t}\n"}},
+	},
+	{
+		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
+		File: "fsm/coord_agg_dead.go", Workload: "aggregates", Sign: `the row .* is`,
+		Edits: []Edit{{"last != nil {", "last != nil && false {"}},
 	},
 	{
 		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",

@@ -1,0 +1,199 @@
+//go:build unix
+
+package aggregating
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"syscall"
+	"time"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// kind describes a trial. When its scenario returns, the fault is over.
+type kind struct {
+	name     string
+	scenario func(*trial, context.Context) error
+	every    time.Duration // the interval; 0 for [defaultInterval]
+
+	short                   bool // it is part of a short run
+	ownPostgres, ownCluster bool // the scenario stops the servers
+	losesState              bool // the cluster loses events without a source, and dead letters
+}
+
+var trials = []kind{
+	{name: "outage", scenario: (*trial).outage, every: 2 * time.Second, ownPostgres: true, short: true},
+	{name: "kill", scenario: atEachPoint(kill), short: true},
+	{name: "stop", scenario: atEachPoint(suspend)},
+	{name: "interrupt", scenario: atEachPoint(interrupt(os.Interrupt))},
+	{name: "cut+interrupt", scenario: atEachPoint(cut, interrupt(os.Interrupt))},
+	{name: "exit", scenario: atEachPoint(interrupt(syscall.SIGTERM))},
+	{name: "handler", scenario: atEachPoint(flushInHandler)},
+	{name: "cut", scenario: atEachPoint(cut)},
+	{name: "late", scenario: atEachPoint(delayRequest)},
+	{name: "session", scenario: atEachPoint(closeSession)},
+	{name: "cut+session", scenario: atEachPoint(closeSession, cut), short: true},
+	{name: "partition", scenario: atEachPoint(partition)},
+	{name: "nodelist", scenario: atEachPoint(deleteNodelist)},
+	{name: "cut+nodelist", scenario: atEachPoint(deleteNodelist, cut)},
+	{name: "leader", scenario: atEachPoint(killLeader), ownCluster: true},
+	{name: "slow", scenario: (*trial).slow},
+	{name: "hung", scenario: (*trial).hung, ownPostgres: true},
+	{name: "commit", scenario: (*trial).lateCommit},
+	{name: "full", scenario: (*trial).full, ownCluster: true, ownPostgres: true},
+	{name: "recovery", scenario: (*trial).recovery, ownCluster: true, losesState: true, short: true},
+	{name: "rebuilt", scenario: (*trial).rebuilt, ownCluster: true, losesState: true},
+}
+
+// injection is a fault of a worker whose message is paused.
+type injection struct {
+	*worker
+	paused
+	drop   bool // the message, if it is a request
+	exited bool // the worker has been killed
+	closes bool // the worker has been told to exit
+}
+
+// action is one part of a fault.
+type action func(context.Context, *injection) error
+
+// The commit lies between AGG.REJECT and AGG.DONE.
+var commands = []string{"AGG.ADD", "AGG.CLAIM", "AGG.READ", "AGG.REJECT", "AGG.DONE"}
+
+// atEachPoint returns a scenario that injects a fault before and after each command of each worker.
+func atEachPoint(actions ...action) func(*trial, context.Context) error {
+	return func(t *trial, ctx context.Context) error {
+		injected := 0
+		for _, w := range t.workers {
+			sample := rand.IntN(2 * len(commands))
+			for i := range 2 * len(commands) {
+				if p := (point{commands[i/2], i%2 == 1}); !t.Short || i == sample {
+					if err := t.inject(ctx, w, p, actions); err != nil {
+						return fmt.Errorf("%s at %+v: %w", w.client, p, err)
+					}
+					injected++
+				}
+			}
+		}
+		t.notef("%d faults", injected)
+		return nil
+	}
+}
+
+func (t *trial) inject(ctx context.Context, w *worker, p point, actions []action) (err error) {
+	in := &injection{worker: w}
+	defer t.trap.set(nil, p)
+	select {
+	case in.paused = <-t.trap.set(w, p):
+	case <-time.After(t.Timeout):
+		return errors.New("the worker does not get there")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for _, act := range actions {
+		err = errors.Join(err, act(ctx, in))
+	}
+	if in.resume <- !in.drop; in.closes {
+		t.earlyEnds++
+		err = errors.Join(err, w.awaitExit(ctx))
+	}
+	if err == nil && (in.exited || in.closes) {
+		err = w.start()
+	}
+	if err != nil {
+		return err
+	}
+	return w.awaitFlush(ctx)
+}
+
+func kill(_ context.Context, in *injection) error {
+	in.exited = true
+	return in.process.Kill()
+}
+
+func cut(_ context.Context, in *injection) error {
+	in.drop = true
+	in.proxy.cut()
+	return nil
+}
+
+// suspend stops the worker until its session has expired, and the others have stored without it.
+func suspend(ctx context.Context, in *injection) error {
+	if err := in.process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	defer in.process.Signal(syscall.SIGCONT)
+	return awaitTakeover(ctx, in)
+}
+
+func partition(ctx context.Context, in *injection) error {
+	in.proxy.partitioned.Store(true)
+	defer in.proxy.partitioned.Store(false)
+	return errors.Join(cut(ctx, in), awaitTakeover(ctx, in))
+}
+
+func awaitTakeover(ctx context.Context, in *injection) error {
+	position, err := in.trial.position(ctx)
+	if err != nil {
+		return err
+	}
+	return in.trial.awaitStored(ctx, position+sourceKeys)
+}
+
+func interrupt(signal os.Signal) action {
+	return func(_ context.Context, in *injection) error {
+		in.closes = true
+		return in.process.Signal(signal)
+	}
+}
+
+// flushInHandler has the worker flush in a signal handler.
+func flushInHandler(_ context.Context, in *injection) error {
+	return in.process.Signal(syscall.SIGUSR1)
+}
+
+// lateDelay is how long a node's side of a connection outlives the worker's.
+const lateDelay = time.Second
+
+// delayRequest breaks the connection on the worker's side only, and delivers the message after the worker's next flush.
+func delayRequest(ctx context.Context, in *injection) error {
+	in.conn.Close()
+	return in.awaitFlush(ctx)
+}
+
+// closeSession closes the worker's session without the worker noticing.
+func closeSession(_ context.Context, in *injection) error {
+	session, _ := in.proxy.session.Load().(string)
+	_, err := in.trial.call("SESSION.CLOSE", session)
+	return err
+}
+
+func deleteNodelist(_ context.Context, in *injection) error {
+	in.trial.earlyEnds += 2
+	_, err := in.trial.call("DEL", "phonon_"+in.trial.name+".nodelist")
+	return err
+}
+
+func killLeader(ctx context.Context, in *injection) error {
+	t := in.trial
+	var leader *proctest.Node
+	if err := t.await(ctx, func() error {
+		g, err := t.cluster.Nodes()[0].Group(region)
+		if leader = t.cluster.Node(g.Leader); err == nil && leader == nil {
+			err = errors.New("the group has no leader")
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := leader.Kill(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
+	defer cancel()
+	return leader.StartAndWait(ctx)
+}

@@ -1,0 +1,111 @@
+"""Adds numbered events to an aggregator of the Python package, and stores it in PostgreSQL.
+
+The Go package aggregating starts it and documents what it does.
+"""
+
+import argparse
+import asyncio
+import logging
+import signal
+import sys
+import time
+from contextlib import suppress
+from typing import Any, Callable, Dict, List, Optional
+
+import phonond
+import phonond.asyncio
+import psycopg
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("-client", choices=["python", "asyncio"])
+parser.add_argument("-addr", help="a node")
+parser.add_argument("-name", help="the aggregator")
+parser.add_argument("-key", help="the key of this process's own events")
+parser.add_argument("-database", help="the URL of PostgreSQL")
+parser.add_argument("-every", type=float, default=1, help="the interval, in seconds")
+options = parser.parse_args()
+
+SOURCE, SOURCE_KEYS = "log", 50
+ROUND_EVENTS = 30
+PAUSE = 0.1
+UPSERT = """INSERT INTO totals SELECT *, 1 FROM unnest(%s::text[], %s::bigint[], %s::bigint[]) ON CONFLICT (key)
+DO UPDATE SET n = totals.n + excluded.n, total = totals.total + excluded.total, writes = totals.writes + 1"""
+
+
+def store(cursor: Any, rows: List[Dict[str, Any]]) -> Any:
+    return cursor.execute(UPSERT, [[row[field] for row in rows] for field in ("key", "n", "total")])
+
+
+def create(kind: Any, connect: Callable[[str], Any]) -> Any:
+    return kind(options.name, {"n": "sum", "total": "sum"}, connect=lambda: connect(options.database), store=store,
+                every=options.every, store_timeout=2, ttl=1, client=phonond.Client(options.addr))
+
+
+class Worker:
+    """run returns the result of a call, which it awaits if the API is that of asyncio."""
+
+    def __init__(self, totals: Any, run: Callable[[Any], Any]) -> None:
+        self.totals, self.run = totals, run
+        self.position: Optional[int] = None
+        self.own = 0
+        self.stopped = False
+
+    def work(self) -> None:
+        while not self.stopped:
+            try:
+                self.round()
+            except phonond.PhononError as error:
+                logging.warning("%r", error)
+            time.sleep(PAUSE)
+
+    def round(self) -> None:
+        self.run(self.totals.add(options.key, {"n": 1, "total": self.own + 1}))
+        self.own += 1
+        try:
+            self.read()
+            self.run(self.totals.flush())
+        except phonond.SourceLostError:
+            self.position = None
+            self.run(self.totals.flush())
+        print(self.own, flush=True)
+
+    def read(self) -> None:
+        if self.position is None:
+            self.position = self.run(self.totals.position(SOURCE)) or 0
+        for event in range(self.position + 1, self.position + 1 + ROUND_EVENTS):
+            self.run(self.totals.add(str(event % SOURCE_KEYS), {"n": 1, "total": event}, source=SOURCE, position=event))
+            self.position = event
+
+
+def run_blocking() -> None:
+    """SIGINT raises KeyboardInterrupt anywhere, and SIGTERM SystemExit, which leaves the rest to the exit hook."""
+    totals = create(phonond.Aggregator, psycopg.connect)
+    worker = Worker(totals, lambda result: result)
+
+    def flush(*_: object) -> None:
+        try:
+            totals.flush()
+        except phonond.SourceLostError:
+            pass  # add raises it too
+    signal.signal(signal.SIGUSR1, flush)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    with suppress(KeyboardInterrupt):
+        worker.work()
+    with suppress(phonond.SourceLostError):
+        totals.close()
+    print(worker.own)
+
+
+async def run_async() -> None:
+    totals, loop = create(phonond.asyncio.Aggregator, psycopg.AsyncConnection.connect), asyncio.get_running_loop()
+    worker = Worker(totals, lambda call: asyncio.run_coroutine_threadsafe(call, loop).result())
+    loop.add_signal_handler(signal.SIGUSR1, lambda: None)
+    for number in signal.SIGINT, signal.SIGTERM:
+        loop.add_signal_handler(number, setattr, worker, "stopped", True)
+    with suppress(phonond.SourceLostError):
+        async with totals:
+            await asyncio.to_thread(worker.work)
+    print(worker.own)
+
+
+asyncio.run(run_async()) if options.client == "asyncio" else run_blocking()
