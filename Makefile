@@ -33,7 +33,7 @@ export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
-PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples/aggregator
+PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
@@ -106,7 +106,7 @@ quick: ## Runs the short tests of the packages that you changed, or of PACKAGES,
 
 .PHONY: test-processes
 test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
-	$(GO_ALL) test $(TESTFLAGS) $(PROCESSES)
+	$(GO_ALL) test -tags libsqlite3 $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint
 lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archive sizes, import layers and generated docs.

@@ -47,7 +47,7 @@ func TestCommandsPageIsUpToDate(t *testing.T) {
 type section struct{ group, title string }
 
 // own lists the sections of phonond's own commands, which come first on the page.
-var own = []section{{"lock", "Locks and semaphores"}, {"session", "Sessions"}, {"reference", "References"}}
+var own = []section{{"lock", "Locks and semaphores"}, {"session", "Sessions"}, {"aggregator", "Aggregators"}, {"reference", "References"}}
 
 // sections lists the remaining sections, in page order.
 var sections = []section{

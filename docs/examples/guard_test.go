@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package examples
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,15 +27,13 @@ func views(resource string, generation uint64) []client.Record[int] {
 
 // add is not idempotent, so only the guard prevents duplicates.
 func add(ctx context.Context, tx *sql.Tx, r client.Record[int]) error {
-	_, err := tx.ExecContext(ctx, "INSERT INTO totals VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET amount = totals.amount + $2", r.Name, r.Value)
+	_, err := tx.ExecContext(ctx, "INSERT INTO views VALUES ($1, $2) ON CONFLICT (page) DO UPDATE SET n = views.n + $2", r.Name, r.Value)
 	return err
 }
 
 func wantTotal(t *testing.T, db *sql.DB, what string, want int64) {
 	t.Helper()
-	var text string
-	check(t, db.QueryRow(selectTotals).Scan(&text))
-	if got := parseTotals(text)["ann"]; got != want {
+	if got := totals(t, db)["ann"]; got != want {
 		t.Fatalf("%s: total = %d, want %d", what, got, want)
 	}
 }
@@ -92,8 +91,36 @@ func TestSecondExecutorFollowsTheOutcomeOfAHungOne(t *testing.T) {
 	}
 }
 
-func TestSchemaHasTheGuardsTable(t *testing.T) {
-	if !strings.Contains(schema(t), sqlguard.Schema) {
-		t.Errorf("schema.sql lacks:\n%s", sqlguard.Schema)
+// The cache below is quoted in docs/go-client.md.
+
+// visits is a user's record: the seconds of the three longest visits.
+type visits []int
+
+func newCache(c *client.Client, p *client.Process, db *sql.DB, write func(context.Context, *sql.Tx, client.Record[visits]) error) (*client.Cache[visits], error) {
+	return client.NewCache(p, client.Update[visits]{
+		Merge: func(before, from visits) visits { // must not modify its arguments
+			all := slices.Sorted(slices.Values(slices.Concat(before, from)))
+			return all[max(len(all)-3, 0):]
+		},
+		ExecuteBatch: func(ctx context.Context, records []client.Record[visits]) error {
+			return sqlguard.Store(ctx, c, db, records, write) // guard, write and commit in one transaction
+		},
+	}, client.CacheOptions{Prefix: "visits.", BackgroundReferences: true})
+}
+
+func TestCacheOfTheGuideStoresMergedUpdates(t *testing.T) {
+	_, db := newDatabase(t)
+	c := connect(t, 0)
+	p, err := c.OpenProcess(t.Context(), client.ProcessOptions{})
+	check(t, err)
+	defer p.Close(t.Context())
+	cache, err := newCache(c, p, db, func(ctx context.Context, tx *sql.Tx, r client.Record[visits]) error {
+		return add(ctx, tx, client.Record[int]{Name: r.Name, Value: r.Value[0]})
+	})
+	check(t, err)
+	for _, seconds := range []int{12, 90, 7, 45} {
+		check(t, cache.Set(t.Context(), "ann", visits{seconds}))
 	}
+	check(t, cache.Close(t.Context()))
+	wantTotal(t, db, "the shortest of the three longest visits", 12)
 }

@@ -1,6 +1,7 @@
 //go:build unix
 
-package main
+// Package examples tests the examples, and the parts of the Go client that need a database driver.
+package examples
 
 import (
 	"context"
@@ -8,11 +9,13 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"strings"
 	"sync/atomic"
 	"testing"
 
+	_ "github.com/jackc/pgx/v5/stdlib"
+
 	"phonond/client"
+	"phonond/client/sqlguard"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -55,26 +58,28 @@ func until(t *testing.T, cond func() error) {
 }
 
 func schema(t *testing.T) string {
-	text, err := os.ReadFile("../schema.sql")
+	text, err := os.ReadFile("schema.sql")
 	check(t, err)
 	return string(text)
 }
 
 var databases atomic.Int64
 
-// newDatabase creates a PostgreSQL database with the examples' tables.
+// open opens a database, and runs statements in it.
+func open(t *testing.T, driver, source, statements string) *sql.DB {
+	db, err := sql.Open(driver, source)
+	check(t, err)
+	t.Cleanup(func() { db.Close() })
+	_, err = db.Exec(statements)
+	check(t, err)
+	return db
+}
+
+// newDatabase creates a PostgreSQL database with the examples' table, and that of package sqlguard.
 func newDatabase(t *testing.T) (url string, db *sql.DB) {
-	run := func(url, statements string) *sql.DB {
-		db, err := sql.Open("pgx", url)
-		check(t, err)
-		t.Cleanup(func() { db.Close() })
-		_, err = db.Exec(statements)
-		check(t, err)
-		return db
-	}
 	name := fmt.Sprint("test", databases.Add(1))
-	run(postgres.URL("postgres"), "CREATE DATABASE "+name)
-	return postgres.URL(name), run(postgres.URL(name), schema(t))
+	open(t, "pgx", postgres.URL("postgres"), "CREATE DATABASE "+name)
+	return postgres.URL(name), open(t, "pgx", postgres.URL(name), schema(t)+sqlguard.Schema)
 }
 
 // connect returns a client of a Redis database.
@@ -85,17 +90,17 @@ func connect(t *testing.T, db int) *client.Client {
 	return c
 }
 
-// selectTotals returns one value with all totals, for parseTotals.
-const selectTotals = "SELECT coalesce(string_agg(name || ' ' || amount, ' '), '') FROM totals"
-
-func parseTotals(text string) map[string]int64 {
+func totals(t *testing.T, db *sql.DB) map[string]int64 {
+	rows, err := db.Query("SELECT page, n FROM views")
+	check(t, err)
+	defer rows.Close()
 	totals := map[string]int64{}
-	for in := strings.NewReader(text); ; {
-		var name string
-		var amount int64
-		if _, err := fmt.Fscan(in, &name, &amount); err != nil {
-			return totals
-		}
-		totals[name] = amount
+	for rows.Next() {
+		var page string
+		var n int64
+		check(t, rows.Scan(&page, &n))
+		totals[page] = n
 	}
+	check(t, rows.Err())
+	return totals
 }

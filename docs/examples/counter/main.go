@@ -1,0 +1,41 @@
+// Command counter counts the pages that its input lists, one per line. See ../README.md.
+package main
+
+import (
+	"bufio"
+	"context"
+	"database/sql"
+	"os"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
+	"phonond/client"
+)
+
+type views struct {
+	N int64 `aggregate:"n,sum"`
+}
+
+func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) (err error) {
+	for i := 0; i < len(rows) && err == nil; i++ {
+		_, err = tx.ExecContext(ctx, "INSERT INTO views VALUES ($1, $2) ON CONFLICT (page) DO UPDATE SET n = views.n + $2", rows[i].Key, rows[i].Values.N)
+	}
+	return err
+}
+
+func main() {
+	ctx := context.Background()
+	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
+	db := must(sql.Open("pgx", os.Getenv("DSN")))
+	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: db, Store: store}))
+	for line, in := int64(1), bufio.NewScanner(os.Stdin); in.Scan(); line++ {
+		must(0, counter.AddFrom(ctx, "access.log", client.Offset(line), in.Text(), views{N: 1}))
+	}
+	must(0, counter.Close(ctx))
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

@@ -1,0 +1,6 @@
+//go:build unix && libsqlite3
+
+package examples
+
+// Without the tag, this driver would compile SQLite itself, which takes a minute.
+import _ "github.com/mattn/go-sqlite3"
