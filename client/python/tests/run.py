@@ -19,6 +19,10 @@ PACKAGE = Path(__file__).resolve().parent.parent
 # Most tests wait more than they compute, so more workers than cores still help.
 DEFAULT_JOBS = 3
 
+# These tests interrupt the client at every instruction, which takes as long as all others together. They do not depend
+# on the topology, so beside a given cluster, a second worker runs them on its own.
+EXHAUSTIVE = re.compile(r"\.test_(interrupt_anywhere|flush_in_a_signal_handler)")
+
 
 def flatten(suite):
     for each in suite:
@@ -78,8 +82,11 @@ class Result(unittest.TextTestResult):
         sys.stdout.flush()
 
 
-def work(package, claims, pattern, must_fail):
-    """Runs tests in this process until none is unclaimed. Returns whether they passed."""
+def work(package, claims, pattern, must_fail, exhaustive=None):
+    """Runs tests in this process until none is unclaimed. Returns whether they passed.
+
+    Unless exhaustive is None, it selects either the tests in EXHAUSTIVE or the others.
+    """
     sys.path.insert(0, str(package))
     for name in "phonond", "asyncio":
         logging.getLogger(name).setLevel(logging.CRITICAL)  # the tests provoke warnings on purpose
@@ -91,6 +98,7 @@ def work(package, claims, pattern, must_fail):
     if missing:
         print("released.py lists tests that were not found:", *sorted(missing), file=sys.stderr)
     Result.must_fail = must_fail
+    tests = [test for test in tests if exhaustive in (None, bool(EXHAUSTIVE.search(test.id())))]
     result = unittest.TextTestRunner(verbosity=0, resultclass=Result).run(Share(tests, claims))
     return result.wasSuccessful() and not missing
 
@@ -106,11 +114,15 @@ def run(options, release=None):
         if release is not None:
             print("the tests of release", release, flush=True)
             package = released.export(release, Path(directory))
-        jobs = 1 if os.environ.get("PHONOND_NODES") else options.jobs or (1 if options.only else DEFAULT_JOBS)
-        if jobs == 1 and release is None:
+        given = bool(os.environ.get("PHONOND_NODES"))
+        jobs = 1 if given else options.jobs or (1 if options.only else DEFAULT_JOBS)
+        splits = given and not options.only
+        if jobs == 1 and release is None and not splits:
             return work(package, claims, options.only, {})
         command = [sys.executable, __file__, "-only", options.only, "-worker", package, claims, release or ""]
-        workers = [subprocess.Popen(command) for _ in range(jobs)]
+        workers = [subprocess.Popen(command + ["-exhaustive=0"] * splits) for _ in range(jobs)]
+        if splits:
+            workers.append(subprocess.Popen(command + ["-exhaustive=1"], env=dict(os.environ, PHONOND_NODES="")))
         try:
             failed = [worker for worker in workers if worker.wait() != 0]
         finally:
@@ -128,11 +140,12 @@ def main():
     parser.add_argument("-released", nargs="*", choices=released.COMMITS, type=released.number, metavar="RELEASE",
                         help="run the tests of these releases, by default all, against today's package")
     parser.add_argument("-worker", nargs=3, help=argparse.SUPPRESS)
-    parser.add_argument("nodes", nargs="*", metavar="HOST:PORT", help="a cluster to use, with one worker")
+    parser.add_argument("-exhaustive", type=int, help=argparse.SUPPRESS)
+    parser.add_argument("nodes", nargs="*", metavar="HOST:PORT", help="a cluster to use")
     options = parser.parse_args()
     if options.worker:
         package, claims, release = options.worker
-        return work(Path(package), Path(claims), options.only, released.FAILURES.get(release, {}))
+        return work(Path(package), Path(claims), options.only, released.FAILURES.get(release, {}), options.exhaustive)
     if options.nodes:
         os.environ["PHONOND_NODES"] = " ".join(options.nodes)
     if options.released is None:
