@@ -198,7 +198,7 @@ func (v *view) claimedRows(args [][]byte) (a *aggregator, c completion, reply re
 
 // A page of AGG.READ ends after pageRows rows or about pageBytes bytes, so that it does not hold up other calls.
 const (
-	pageRows, pageBytes = 1000, 1 << 20
+	pageRows, pageBytes = 10_000, 1 << 20
 	pageStep            = 20
 )
 
