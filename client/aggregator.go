@@ -42,7 +42,7 @@ type AggregatorOptions[K Key, V any] struct {
 	StoreTimeout time.Duration
 	// TTL is how long after this process has died another one takes over storing. Default [DefaultAggregatorTTL].
 	TTL time.Duration
-	// OnError is called with the errors that occur in the background. By default, they are logged.
+	// OnError is called with the errors that occur in the background, and must not wait for Close. By default, they are logged.
 	OnError func(error)
 }
 
@@ -205,7 +205,7 @@ func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 }
 
 // Position flushes, and returns the position of a source's last counted event. Read the source on from there. That also
-// ends [ErrSourceLost].
+// ends [ErrSourceLost], unless this call is the first to return it.
 func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Position, error) {
 	if err := a.sender.flush(ctx); err != nil {
 		return Position{}, err
@@ -226,16 +226,24 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 	}
 	a.sender.mu.Lock()
 	defer a.sender.mu.Unlock()
-	if s := a.sources[name]; s != nil && s.chain.lost == nil && s.chain.acknowledged == cell {
+	switch s := a.sources[name]; {
+	case s == nil, s.told:
+	case s.chain.lost == nil && s.chain.acknowledged == cell:
 		s.last = Position{}
 		return s.counted, nil
+	case s.chain.lost == nil && (s.counted.IsZero() || at == s.counted || !at.IsZero() && at.after(s.counted)): // another reader is ahead
+	default: // a caller that only reports its progress would skip the lost events
+		if s.told = true; s.chain.lost == nil {
+			s.chain.lose(a.cluster.schema.name, cell)
+		}
+		return Position{}, s.chain.lost
 	}
 	a.sources[name] = &source[K]{chain: &chain[K]{name: name, acknowledged: cell}, counted: at}
 	return at, nil
 }
 
-// Flush returns when everything that was added is durable in the cluster. It waits for up to [Config.Timeout]. After
-// [ErrUnknownOutcome], the events are still being sent: flush again, and do not add them again.
+// Flush returns when everything that was added is durable in the cluster. If it makes no progress for
+// [Config.Timeout], it returns [ErrUnknownOutcome]. The events are still being sent: flush again, and do not add them again.
 func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.sender.flush(ctx); err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -19,6 +18,8 @@ const (
 	batchRows, batchCells, batchBytes = 16384, 100_000, 1 << 20
 	// maxBatches is how many full batches a sender holds. Then adding waits.
 	maxBatches = 8
+	// One attempt sends about pipelinedBatches full batches, so that even a busy cluster answers it within the timeout.
+	pipelinedBatches = 2
 	// writerTime is how long a writer's id is relied on. The cluster forgets a writer after an hour.
 	writerTime = 55 * time.Minute
 )
@@ -38,6 +39,11 @@ type chain[K Key] struct {
 	open           *batch[K]
 	sealed         []*batch[K]
 	lost           error
+}
+
+func (c *chain[K]) lose(aggregator, position string) {
+	c.lost = fmt.Errorf("%w: %s of %s is at %q, not at %q: another process reads it, or it was reset", ErrSourceLost,
+		c.name, aggregator, position, c.acknowledged)
 }
 
 // batch holds combined events. A key occurs again if its sum would overflow. A sealed batch's rows never change.
@@ -64,6 +70,7 @@ type sender[K Key] struct {
 	written     int64       // the number of the writer's batches
 	chains      []*chain[K] // those that have batches
 	rows, bytes int         // in all batches
+	spareIndex  map[K]int   // that of a full batch, so that the next one need not grow its own
 	failure     error       // why the last attempt failed
 	dropped     error       // for the next flush
 	closed      bool
@@ -76,6 +83,7 @@ func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
 		wake: make(chan struct{}, 1), stop: stop, changed: make(chan struct{}), writer: &chain[K]{},
 	}
 	s.renameWriter()
+	context.AfterFunc(ctx, s.refuseEvents)
 	go s.run(ctx)
 	return s
 }
@@ -129,7 +137,10 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 		if len(c.sealed) == 0 {
 			s.chains = append(s.chains, c)
 		}
-		b = &batch[K]{index: map[K]int{}, began: time.Now()}
+		b = &batch[K]{index: s.spareIndex, began: time.Now()}
+		if s.spareIndex = nil; b.index == nil {
+			b.index = map[K]int{}
+		}
 		c.open = b
 		signal(s.wake)
 	}
@@ -157,10 +168,14 @@ func (s *sender[K]) seal(c *chain[K]) {
 		s.written++
 		b.position = Offset(s.written)
 	}
+	if len(b.keys) >= s.batchRows {
+		clear(b.index)
+		s.spareIndex = b.index
+	}
 	b.index, c.open, c.sealed = nil, nil, append(c.sealed, b)
 }
 
-// flush waits until the batches that exist have ended.
+// flush waits until the batches that exist have ended, or until none of them has for [Config.Timeout].
 func (s *sender[K]) flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,12 +184,16 @@ func (s *sender[K]) flush(ctx context.Context) error {
 		if c.open != nil {
 			s.seal(c)
 		}
-		awaited = append(awaited, c.sealed[len(c.sealed)-1])
+		awaited = append(awaited, c.sealed...)
 	}
-	ended := func() bool { return !slices.ContainsFunc(awaited, func(b *batch[K]) bool { return !b.ended }) }
-	before := s.changed
-	s.await(ctx, func() bool { return ended() || s.changed != before && errors.Is(s.failure, ErrConfig) })
-	if !ended() {
+	ended, before := func(b *batch[K]) bool { return b.ended }, s.changed
+	for waiting := 0; len(awaited) > 0 && len(awaited) != waiting; awaited = slices.DeleteFunc(awaited, ended) {
+		waiting = len(awaited)
+		s.await(ctx, func() bool {
+			return slices.ContainsFunc(awaited, ended) || s.changed != before && errors.Is(s.failure, ErrConfig)
+		})
+	}
+	if len(awaited) > 0 {
 		return endedBy(ctx, fmt.Errorf("%w: events of %s are not durable yet, and will be sent again: %w", ErrUnknownOutcome, s.cluster.schema.name, s.reason()))
 	}
 	err := s.dropped
@@ -227,6 +246,7 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 	defer s.mu.Unlock()
 	s.checkWriter()
 	next = time.Hour
+	room := pipelinedBatches * s.batchRows
 	for _, c := range s.chains {
 		if len(c.sealed) == 0 {
 			if left := linger - time.Since(c.open.began); left > 0 && !s.full() {
@@ -237,7 +257,7 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 		}
 		previous := c.acknowledged
 		for i, b := range c.sealed {
-			if i > 0 && s.failure != nil {
+			if room -= len(b.keys); i > 0 && (s.failure != nil || room < 0) {
 				break
 			}
 			due, previous = append(due, sending[K]{c, b, c.name, previous, i == 0}), b.position.cell()
@@ -311,8 +331,7 @@ func (s *sender[K]) observe(d sending[K], position string) {
 	case c == s.writer:
 		s.replaceWriter()
 	default:
-		c.lost = fmt.Errorf("%w: %s of %s is at %s, not at %s: another process reads it, or it was reset", ErrSourceLost,
-			c.name, s.cluster.schema.name, strconv.Quote(position), strconv.Quote(c.acknowledged))
+		c.lose(s.cluster.schema.name, position)
 		if c.open != nil {
 			s.seal(c)
 		}

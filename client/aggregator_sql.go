@@ -77,8 +77,9 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 	}
 	switch {
 	case last == -generation:
-		return nil, false, fmt.Errorf("%w: Store has committed the transaction, so generation %d is partly stored; remove the commit from Store, "+
-			"and drop that generation with \"phononctl records drop\"", ErrConfig, generation)
+		return nil, false, fmt.Errorf("%w: Store has committed the transaction, so generation %d may be partly stored; remove the commit or DDL "+
+			"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
+			"phonond_aggregators to %d", ErrConfig, generation, generation-1)
 	case max(last, -last) >= generation:
 		return tx, true, nil
 	}
@@ -192,9 +193,10 @@ func (tx *guardedTx) close(ctx context.Context) {
 }
 
 // The errors that concern a row rather than the database or the program: invalid data, violated constraints and check
-// options, exceeded limits, and errors that a trigger raises.
+// options, exceeded limits, and errors that a trigger raises. 21000 means that two keys are one to the database.
+// Halving separates them.
 var (
-	postgresRowStates = []string{"22", "23", "44", "54", "P0001"}
+	postgresRowStates = []string{"21000", "22", "23", "44", "54", "P0001"}
 	mysqlRowNumbers   = []uint64{1048, 1062, 1264, 1265, 1292, 1366, 1369, 1406, 1451, 1452, 1644, 1690, 3819, 4025}
 	sqliteRowCodes    = []int64{18, 19, 20}
 )
@@ -223,6 +225,7 @@ func concernsRow(err error) bool {
 			return code.CanInt() && slices.Contains(sqliteRowCodes, code.Int())
 		}
 	}
-	// pgx checks the range of an integer before it sends it.
-	return strings.Contains(err.Error(), "than maximum value for int") || strings.Contains(err.Error(), "than minimum value for int")
+	// pgx and database/sql check the range of an integer before they send it.
+	return slices.ContainsFunc([]string{"than maximum value for int", "than minimum value for int", "values with high bit set"},
+		func(text string) bool { return strings.Contains(err.Error(), text) })
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,8 @@ type storer[K Key, V any] struct {
 	process *Process // opened at the first claim
 	leaving chan struct{}
 	left    atomic.Bool
+	leaves  sync.Once
+	pending error // why leave has failed
 	cancel  context.CancelFunc
 	running atomic.Int32 // the attempts that have not returned
 }
@@ -74,7 +77,7 @@ func (s *storer[K, V]) run(ctx context.Context) {
 		switch {
 		case err != nil && err.Error() != reported && ctx.Err() == nil:
 			reported = err.Error()
-			s.cluster.report(err)
+			go s.cluster.report(err) // the callback may close the aggregator
 		case err == nil && claim.delay == 0:
 			reported = ""
 		}
@@ -87,10 +90,13 @@ func (s *storer[K, V]) run(ctx context.Context) {
 }
 
 // leave stops storing. First it stores what is waiting, unless other workers remain to do so.
-func (s *storer[K, V]) leave(ctx context.Context) (err error) {
-	if s.left.Swap(true) {
-		return nil
-	}
+func (s *storer[K, V]) leave(ctx context.Context) error {
+	s.leaves.Do(func() { s.pending = s.leaveOnce(ctx) })
+	return s.pending
+}
+
+func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
+	s.left.Store(true)
 	close(s.leaving)
 	defer s.cancel()
 	stop := context.AfterFunc(ctx, s.cancel)

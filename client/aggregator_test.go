@@ -144,6 +144,25 @@ func TestNewAggregatorExplainsWhatItRefuses(t *testing.T) {
 	}
 }
 
+func TestPositionDoesNotHideLostEvents(t *testing.T) {
+	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+	first := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{}))
+	second := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{}))
+	wantLostThenAt := func(a *client.Aggregator[string, visit], want client.Position) {
+		t.Helper()
+		_, err := a.Position(ctx, "log")
+		if at := must(a.Position(ctx, "log")); !errors.Is(err, client.ErrSourceLost) || at != want {
+			t.Errorf("got %v and then %v, want ErrSourceLost and %v", err, at, want)
+		}
+	}
+	must(second.Position(ctx, "log"))
+	check(errors.Join(first.AddFrom(ctx, "log", client.Offset(1), "home", visit{N: 1}), first.Flush(ctx)))
+	check(second.AddFrom(ctx, "log", client.Offset(2), "home", visit{N: 1}))
+	wantLostThenAt(second, client.Offset(1))
+	must(c.Admin().ForgetSource(ctx, name, "log"))
+	wantLostThenAt(first, client.Position{})
+}
+
 func TestSecondReaderOfASourceIsToldAndCanResume(t *testing.T) {
 	ctx, c, name, db := t.Context(), clientWith(t, client.Config{}), rand.Text(), &table[string]{}
 	first := must(client.NewAggregator(ctx, c, name, db.options()))

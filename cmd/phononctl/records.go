@@ -109,7 +109,7 @@ func (a *app) printRecords(list []client.RecordInfo) error {
 	var rows [][]string
 	for _, r := range list {
 		if r.Type == client.RecordTypeAggregator && r.State == client.RecordDead {
-			r.Error = r.Key + ": " + r.Error
+			r.Error = fmt.Sprintf("%.60s: %s", r.Key, r.Error)
 		}
 		rows = append(rows, []string{
 			r.Resource, strconv.FormatUint(r.Generation, 10), r.State, r.Type, ago(r.AgeMs), strconv.FormatInt(r.Attempts, 10), r.Error, strconv.Itoa(r.DB),

@@ -88,7 +88,7 @@ func (a *app) forgetSource() *cobra.Command {
 		case !known:
 			return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources", cli.Escape(info.Name), source, resourceArgument(info.Name))
 		case !*yes:
-			a.notify("If a worker reads %s again, its events up to %s count a second time.", source, cli.Escape(position))
+			a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.", info.DB, source, cli.Escape(position))
 			if err := a.confirm("Type yes to forget it: "); err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ func (a *app) forgetSource() *cobra.Command {
 				return err
 			}
 			result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": args[1], "position": position}
-			return a.out.message(result, fmt.Sprintf("Forgot %s, which was at %s.", source, cli.Escape(position)))
+			return a.out.message(result, fmt.Sprintf("Forgot %s in database %d, which was at %s.", source, info.DB, cli.Escape(position)))
 		})
 	})
 	return c

@@ -243,5 +243,5 @@ func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
 	expect(t, "", "records retry views 7", 0, "Added the row /home to generation 9")
 	expect(t, "", "records forget views other --yes", 1, `"phononctl records aggregator views" lists`)
 	expect(t, "no\n", "records forget views log", 1, "count a second time", "!Forgot")
-	expect(t, "yes\n", "records forget views log", 0, "Forgot log, which was at 17-0")
+	expect(t, "yes\n", "records forget views log", 0, "Forgot log in database 0, which was at 17-0")
 }

@@ -10,7 +10,8 @@ import redis
 from . import connections, exits, forks
 from .aggregator_cluster import Cluster, is_reply
 from .aggregator_rows import (
-    MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, check_key, label, order_of, parse_position, position_of)
+    MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, Values, check_key, label, order_of, parse_position,
+    position_of)
 from .aggregator_sender import BATCH_BYTES, Chain, Sender
 from .aggregator_storer import Destination, Storer
 from .client import Client
@@ -27,7 +28,7 @@ ROOM_INTERVAL = 0.005
 # The sender is woken for the first event in its queue, and when this many have accumulated.
 WAKE_EVENTS = 20_000
 
-_Rows = Tuple[Tuple[Key, List[Any]], ...]
+_Rows = Tuple[Tuple[Key, Values], ...]
 
 
 class _Source:
@@ -212,11 +213,11 @@ class Aggregator:
     def position(self, source: str) -> Optional[Position]:
         """Flushes, and returns the position of a source's last counted event, or None if the source is new.
 
-        Read the source on from there. That also ends a SourceLostError.
+        Read the source on from there. That also ends a SourceLostError, unless this call is the first to raise it.
         """
         self._start()
         if source in self._sources:
-            self._sender.flush(self.client.timeout)
+            self._sender.flush(None)
         counted = self._resume(source).counted
         return None if counted is None else position_of(counted)
 
@@ -233,11 +234,15 @@ class Aggregator:
                     raise NotAppliedError(
                         f"the position of {name} is unknown until a worker that stores {self.name} has reached the "
                         "database") from error
-        known = self._sources.get(name)
-        if known is not None and known.chain.lost is None and known.chain.acknowledged == cell:
-            known.last = None
-            return known
-        self._sources[name] = source = _Source(Chain("SOURCE", encoded, cell, parse_position(cell) if cell else None))
+        known, order = self._sources.get(name), parse_position(cell) if cell else None
+        if known is not None:
+            if known.chain.lost is None and known.chain.acknowledged == cell:
+                known.last = None
+                return known
+            if known.chain.lost is None and known.counted is not None and (order is None or order < known.counted):
+                known.chain.lose(self.name, cell)
+            known.chain.tell()  # a caller that only reports its progress would skip the lost events
+        self._sources[name] = source = _Source(Chain("SOURCE", encoded, cell, order))
         return source
 
     def flush(self, timeout: Optional[float] = None) -> None:
@@ -245,15 +250,13 @@ class Aggregator:
 
         After an UnknownOutcomeError the events are still being sent: flush again, and do not add them again.
 
-        :param timeout: in seconds; by default, the client's
+        :param timeout: in seconds. By default, it gives up when it has made no progress for the client's timeout
         """
         forks.check()
         if self._started:
-            self._sender.flush(self.client.timeout if timeout is None else timeout)
+            self._sender.flush(timeout)
         for source in list(self._sources.values()):
-            if source.chain.lost is not None and not source.chain.told:
-                source.chain.told = True
-                raise source.chain.lost
+            source.chain.tell()
 
     def close(self, timeout: Optional[float] = None) -> None:
         """Flushes, and waits until the rows are stored, or left to another worker that stores them.
@@ -273,11 +276,10 @@ class Aggregator:
         except SourceLostError as error:
             lost = error
         self._sender.stop()
-        storer, self._storer = self._storer, None
-        if storer is not None:
-            storer.leave(end, patient)
         if not self._sender.unsent():
             exits.forget_aggregator(self)
+        if self._storer is not None:
+            self._storer.leave(end, patient)
         if lost is not None:
             raise lost
 

@@ -78,7 +78,7 @@ class Cluster:
             return
         try:
             self._on_error(error)
-        except Exception:
+        except (Exception, SystemExit):  # which would only end this thread
             logger.exception("on_error of the aggregator %s failed", self.schema.name)
 
 

@@ -11,6 +11,8 @@ Key = Union[str, bytes, int]
 Value = Union[str, bytes, int, float, None]
 Position = Union[int, str]
 Row = Dict[str, Any]
+# One value for each field, or None if a row lacks it. Unlike lists, such tuples cost the garbage collector nothing.
+Values = Tuple[Any, ...]
 
 OPERATORS = "sum", "min", "max", "last"
 MIN_INTEGER, MAX_INTEGER = -2 ** 63, 2 ** 63 - 1
@@ -122,7 +124,7 @@ def parse_position(cell: bytes) -> int:
 
 
 class Schema:
-    """An aggregator's name and fields. A list of values has one for each field, or None if a row lacks it."""
+    """An aggregator's name and fields."""
 
     def __init__(self, name: str, fields: Mapping[str, str]) -> None:
         self.name = name
@@ -141,8 +143,8 @@ class Schema:
         self.operators = list(self.fields.values())
         self._index = {field: i for i, field in enumerate(self.fields)}
 
-    def check(self, values: Mapping[str, Value]) -> Tuple[List[Any], int]:
-        """Returns a list of values, and the size of the long ones."""
+    def check(self, values: Mapping[str, Value]) -> Tuple[Values, int]:
+        """Returns the values, and the size of the long ones."""
         row: List[Any] = [None] * len(self.operators)
         size = 0
         try:
@@ -158,7 +160,7 @@ class Schema:
             elif value is not None:
                 row[i] = self._check_value(field, value)
                 size += _size(row[i]) if self.operators[i] == "last" else 0
-        return row, size
+        return tuple(row), size
 
     def _check_value(self, field: str, value: object) -> Value:
         plain, is_last = _plain(value), self.fields[field] == "last"
@@ -171,9 +173,9 @@ class Schema:
             raise ValueError(f"the value of {field!r} does not fit in 64 bits")
         return plain
 
-    def merge(self, old: List[Any], new: List[Any]) -> Optional[List[Any]]:
+    def merge(self, old: Values, new: Values) -> Optional[Values]:
         """Returns the merged values, or None if a sum overflows."""
-        merged = old[:]
+        merged = list(old)
         for i, value in enumerate(new):
             if value is None:
                 continue
@@ -186,9 +188,9 @@ class Schema:
                     return None
             elif value < before if operator == "min" else value > before:
                 merged[i] = value
-        return merged
+        return tuple(merged)
 
-    def to_cells(self, keys: Sequence[Key], rows: Sequence[List[Any]]) -> List[bytes]:
+    def to_cells(self, keys: Sequence[Key], rows: Sequence[Values]) -> List[bytes]:
         """Returns the arguments of AGG.ADD for rows."""
         width = 1 + len(self.operators)
         cells = [ABSENT] * (width * len(keys))

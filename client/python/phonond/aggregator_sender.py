@@ -6,12 +6,12 @@ handler may add or flush at any time. All other state belongs to the sender's th
 
 import uuid
 from collections import deque
-from typing import Any, Deque, Dict, List, Optional, Tuple, Union
+from typing import Deque, Dict, List, Optional, Tuple, Union
 
 import redis
 
 from .aggregator_cluster import Cluster, is_full, is_reply
-from .aggregator_rows import Key, position_of
+from .aggregator_rows import Key, Values, position_of
 from .background import Background
 from .claims import Latch
 from .client import FIRST_PAUSE, LONGEST_PAUSE
@@ -28,6 +28,9 @@ BATCH_ROWS, BATCH_CELLS, BATCH_BYTES = 16384, 100_000, 1 << 20
 # The sender holds about this many full batches, and the queue this many events or bytes. Then add waits.
 MAX_BATCHES = 8
 QUEUE_EVENTS, QUEUE_BYTES = 100_000, 8 << 20
+
+# One attempt sends about this many full batches, so that even a busy cluster answers it within the timeout.
+PIPELINED_BATCHES = 2
 
 # The cluster forgets a writer after an hour. A writer's id is relied on for this many seconds.
 WRITER_TIME = 55 * 60
@@ -46,11 +49,23 @@ class Chain:
         self.lost: Optional[SourceLostError] = None
         self.told = False  # whether the application has seen lost
 
+    def lose(self, aggregator: str, position: bytes) -> None:
+        self.lost = SourceLostError(
+            f"the source {self.name.decode()} of {aggregator} is at {position.decode('latin-1') or 'its start'}, not "
+            f"at {self.acknowledged.decode() or 'its start'}: another process reads it, or it was reset. Call "
+            "position, and read on from there")
+
+    def tell(self) -> None:
+        """Raises lost, unless the application has seen it."""
+        if self.lost is not None and not self.told:
+            self.told = True
+            raise self.lost
+
 
 class Batch:
     def __init__(self) -> None:
-        self.rows: Dict[Key, List[Any]] = {}
-        self.overflowed: List[Tuple[Key, List[Any]]] = []  # earlier rows, into which the next event did not fit
+        self.rows: Dict[Key, Values] = {}
+        self.overflowed: List[Tuple[Key, Values]] = []  # earlier rows, into which the next event did not fit
         self.size = 0
         self.began = now()
         # These are set when the batch is sealed.
@@ -58,7 +73,7 @@ class Batch:
         self.cells: List[bytes] = []
         self.position = b""
         self.doubtful_since: Optional[float] = None  # when it was first sent without a definite reply
-        self.ended = False
+        self.ended = 0  # its number among the batches that have ended
 
 
 class Flush:
@@ -71,7 +86,7 @@ class Flush:
 
 
 # The chain (None for this process's writer), the position's order, the size of long cells, and the rows.
-Event = Tuple[Optional[Chain], Optional[int], int, Tuple[Tuple[Key, List[Any]], ...]]
+Event = Tuple[Optional[Chain], Optional[int], int, Tuple[Tuple[Key, Values], ...]]
 
 
 def _new_writer() -> Chain:
@@ -93,6 +108,7 @@ class Sender:
         self._flushes: List[Flush] = []
         self._dropped: Optional[PhononError] = None  # for the next flush
         self._rows = self._bytes = 0  # in all batches
+        self._ended = 0  # the number of batches that have ended
         self._pause, self._retry_at = FIRST_PAUSE, 0.0
         self._stopped = False
 
@@ -106,12 +122,16 @@ class Sender:
     def unsent(self) -> bool:
         return bool(self._chains) or any(not isinstance(each, Flush) for each in self.queue.copy())
 
-    def flush(self, seconds: float) -> None:
-        """Waits until all events that are in the queue are durable."""
-        mark, end = Flush(), now() + seconds
+    def flush(self, timeout: Optional[float]) -> None:
+        """Waits until all events that are in the queue are durable. By default, it waits while they make progress."""
+        patience = self._cluster.client.timeout
+        mark, end, progress = Flush(), now() + (patience if timeout is None else timeout), self._ended
         self.queue.append(mark)
         self.background.wake()
         while not mark.done.wait(0 if now() >= end else min(end - now(), LINGER)):
+            before, progress = progress, max(batch.ended for batch in mark.batches) if mark.batches else self._ended
+            if timeout is None and progress > before:
+                end = now() + patience
             if now() >= end:
                 raise UnknownOutcomeError(
                     f"events of {self._cluster.schema.name} are not durable yet, and will be sent again: "
@@ -202,7 +222,7 @@ class Sender:
         for chain in self._chains:
             if chain.open is not None:
                 self._seal(chain)
-            mark.batches.append(chain.sealed[-1])
+            mark.batches.extend(chain.sealed)
         self._flushes.append(mark)
 
     def _end_flushes(self) -> None:
@@ -215,14 +235,17 @@ class Sender:
                 mark.done.set()
 
     def _send(self) -> None:
-        """Makes one attempt to send the sealed batches. After a failure, it tries only the first of each chain."""
+        """Makes one attempt to send the sealed batches. It tries the first of each chain, and more if it can."""
         self._check_writer()
         schema = self._cluster.schema
         sent: List[Tuple[Chain, Batch, bool]] = []
-        commands = []
+        commands, room = [], -1 if self.failure else PIPELINED_BATCHES * self.batch_rows
         for chain in self._chains:
             previous = chain.acknowledged
-            for batch in list(chain.sealed)[:1 if self.failure else None]:
+            for batch in chain.sealed:
+                room -= batch.count
+                if room < 0 and batch is not chain.sealed[0]:
+                    break
                 commands.append(("AGG.ADD", schema.resource, chain.kind, chain.name, previous, batch.position,
                                  *schema.columns, *batch.cells))
                 sent.append((chain, batch, batch is chain.sealed[0]))
@@ -270,16 +293,14 @@ class Sender:
     def _end(self, chain: Chain, batch: Batch) -> None:
         chain.sealed.remove(batch)
         self._rows, self._bytes = self._rows - batch.count, self._bytes - batch.size
-        batch.cells, batch.ended = [], True
+        self._ended += 1
+        batch.cells, batch.ended = [], self._ended
         if not chain.sealed and chain.open is None:
             del self._chains[chain]
 
     def _lose(self, chain: Chain, position: bytes) -> None:
         """Discards the events of a source that is at an unexpected position. They can be read again."""
-        chain.lost = SourceLostError(
-            f"the source {chain.name.decode()} of {self._cluster.schema.name} is at "
-            f"{position.decode('latin-1') or 'its start'}, not at {chain.acknowledged.decode() or 'its start'}: "
-            "another process reads it, or it was reset. Call position, and read on from there")
+        chain.lose(self._cluster.schema.name, position)
         if chain.open is not None:
             self._seal(chain)
         while chain.sealed:

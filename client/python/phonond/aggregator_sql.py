@@ -4,6 +4,7 @@ The guard is one row per aggregator, with the last stored generation and the pos
 client uses the same table.
 """
 
+import inspect
 import os
 import sys
 import threading
@@ -30,7 +31,8 @@ _WRITE = "UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db 
 
 # The errors that concern a row rather than the database or the program: the classes of SQLSTATE for invalid data,
 # violated constraints and check options, exceeded limits and a trigger's errors, and MySQL's numbers for them.
-_ROW_STATES = "22", "23", "44", "54", "P0001"
+# 21000 means that two keys, such as 1 and "1", are one to the database. Halving separates them.
+_ROW_STATES = "21000", "22", "23", "44", "54", "P0001"
 _ROW_NUMBERS = {1048, 1062, 1264, 1265, 1292, 1366, 1369, 1406, 1451, 1452, 1644, 1690, 3819, 4025}
 
 # SQLite keeps its file locks in memory too, so a child that is forked during a transaction could never write.
@@ -97,8 +99,9 @@ class Transaction:
         self._positions = positions.encode() if isinstance(positions, str) else bytes(positions)
         if stored == -generation:
             raise ConfigError(
-                f"store has committed the transaction, so generation {generation} is partly stored. Remove the commit "
-                "from store, and drop that generation with 'phononctl records drop'")
+                f"store has committed the transaction, so generation {generation} may be partly stored. Remove the "
+                "commit or DDL from store. Then drop that generation with 'phononctl records drop', or, to store all "
+                f"of it, set the generation in phonond_aggregators to {generation - 1}")
         if abs(stored) >= generation:
             return self._positions
         self._execute(_WRITE, (-generation, self._positions.decode(), *self._row))  # until commit has seen all rows
@@ -122,7 +125,10 @@ class Transaction:
         rejection = None
         cursor = self._wait(self._connection.cursor())
         try:
-            self._wait(store(cursor, rows))
+            result = store(cursor, rows)
+            if inspect.iscoroutinefunction(cursor.execute) and not inspect.isawaitable(result):
+                raise ConfigError("the connection is asynchronous, so store must be a coroutine function")
+            self._wait(result)
         except Exception as error:
             if not self._concerns_row(error):
                 raise

@@ -66,6 +66,7 @@ class Storer:
         self._storing = threading.Lock()  # a second claim of this process would void the first
         self._overdue: List[_Attempt] = []
         self._leaving = False
+        self._pending: Optional[PendingError] = None  # why leave has failed
         self._reported = ""
 
     def leave(self, end: float, patient: bool) -> None:
@@ -73,16 +74,21 @@ class Storer:
 
         :param patient: whether to wait for the interval, until it is certain that the other workers are alive
         """
+        if self._pending is not None:
+            raise self._pending
+        if self._leaving:
+            return
         self._leaving = True
         self.background.nudge()
+        pending = f"the rows of {self._cluster.schema.name} are safe in the cluster, but not stored yet"
         if not self._storing.acquire(timeout=min(max(end - now(), 0), threading.TIMEOUT_MAX)):
-            raise PendingError(f"the rows of {self._cluster.schema.name} are safe in the cluster, but not stored yet")
+            self._pending = PendingError(pending)
+            raise self._pending
         try:
             self._store_rest(end, patient)
         except (PhononError, redis.RedisError) as error:
-            raise PendingError(
-                f"the rows of {self._cluster.schema.name} are safe in the cluster, but not stored yet: {error}"
-            ) from error.__cause__ or error
+            self._pending = PendingError(f"{pending}: {error}")
+            raise self._pending from error.__cause__ or error
         finally:
             self._storing.release()
             self._session.close()
@@ -104,21 +110,21 @@ class Storer:
                 time.sleep(LEAVE_INTERVAL)
 
     def _step(self) -> Optional[float]:
-        with self._storing:
-            if self._leaving:
-                return None
-            try:
+        try:
+            with self._storing:
+                if self._leaving:
+                    return None
                 self._overdue = [each for each in self._overdue if not each.ended.wait(0)]
                 if len(self._overdue) >= MAX_OVERDUE:
                     raise PendingError(f"{MAX_OVERDUE} attempts to store it hang")
                 claim = self._claim()
                 if claim.token:
                     self._store(claim, float("inf"))
-            except (PhononError, redis.RedisError) as error:
-                if str(error) != self._reported:
-                    self._cluster.report(error)
-                self._reported = str(error)
-                return min(self._destination.every, POLL_INTERVAL)
+        except (PhononError, redis.RedisError) as error:
+            if str(error) != self._reported:
+                self._cluster.report(error)
+            self._reported = str(error)
+            return min(self._destination.every, POLL_INTERVAL)
         if claim.token or not claim.oldest:
             self._reported = ""
         return 0.0 if claim.token else min(claim.delay or self._destination.every, jitter(POLL_INTERVAL))

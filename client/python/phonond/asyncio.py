@@ -193,6 +193,7 @@ class Aggregator:
         self._sync = aggregator.Aggregator.__new__(aggregator.Aggregator)
         self._sync._configure(name, fields, **options)
         self._yielded = 0.0
+        self._turn: Optional[Tuple[asyncio.AbstractEventLoop, asyncio.Lock]] = None
 
     async def __aenter__(self) -> "Aggregator":
         await self._prepare(None)
@@ -202,9 +203,18 @@ class Aggregator:
         await call(self._sync.__exit__, kind)
 
     async def _prepare(self, source: Optional[str]) -> None:
-        """Does whatever would make the blocking add wait."""
-        sync, end = self._sync, now() + self._sync.client.timeout
-        sync._loop = asyncio.get_running_loop()
+        """Does whatever would make the blocking add wait. The tasks that add from sources return in call order."""
+        self._sync._loop = loop = asyncio.get_running_loop()
+        end = now() + self._sync.client.timeout
+        if source is None:
+            return await self._make_ready(None, end)
+        if self._turn is None or self._turn[0] is not loop:
+            self._turn = loop, asyncio.Lock()
+        async with self._turn[1]:
+            await self._make_ready(source, end)
+
+    async def _make_ready(self, source: Optional[str], end: float) -> None:
+        sync = self._sync
         if not sync._started:
             await call(sync._open)
         if source is not None and source not in sync._sources:

@@ -7,6 +7,7 @@ import signal
 import sqlite3
 import tempfile
 import threading
+import time
 from collections import Counter
 from contextlib import closing
 from typing import Any, Dict, List
@@ -137,6 +138,53 @@ class AggregatorTest(AggregatorCase):
             self.assertEqual(second.position("log"), "3-0")
             second.add("home", {"n": 1}, source="log", position="4-0")
         self.assertEqual(self.totals(), {"home": 4})
+
+    def test_position_does_not_hide_lost_events(self) -> None:
+        with self.adder() as first, self.adder() as second:
+            second.position("log")
+            first.add("home", {"n": 1}, source="log", position=1)
+            first.flush()
+            second.add("home", {"n": 1}, source="log", position=2)
+            self.assertRaises(phonond.SourceLostError, second.position, "log")
+            self.assertEqual(second.position("log"), 1)
+            self.client.execute("AGG.FORGET", self.name, "log")
+            self.assertRaises(phonond.SourceLostError, first.position, "log")
+            self.assertIsNone(first.position("log"))
+
+    def test_flush_outlasts_the_timeout_while_it_makes_progress(self) -> None:
+        client = phonond.Client(nodes(), db=self.client.db, timeout=2)
+        self.addCleanup(client.close)
+        with mock.patch.multiple(aggregator_sender, BATCH_ROWS=1, PIPELINED_BATCHES=1):
+            views = self.adder(client=client)
+            pipeline = views._cluster.pipeline
+
+            def slow(commands: Any) -> Any:
+                time.sleep(0.2)
+                return pipeline(commands)
+            with mock.patch.object(views._cluster, "pipeline", slow):
+                for key in range(15):
+                    views.add(key, {"n": 1})
+                views.close()
+        self.storer().close()
+        self.assertEqual(self.totals(), dict.fromkeys(range(15), 1))
+
+    def test_concurrent_tasks_add_from_a_source_in_call_order(self) -> None:
+        async def add() -> None:
+            views = phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.client)
+            await asyncio.gather(*[views.add("home", {"n": 1}, source="log", position=i) for i in range(200)])
+            await views.close()
+        asyncio.run(add())
+        self.storer().close()
+        self.assertEqual(self.totals(), {"home": 200})
+
+    def test_plain_store_with_an_asynchronous_connection_loses_nothing(self) -> None:
+        views = self.storer(
+            connect=lambda: aiosqlite.connect(self.path), store=lambda cursor, _: cursor.execute("SELECT 1").close())
+        views.add("home", {"n": 1})
+        for _ in range(2):
+            self.assertRaisesRegex(phonond.PendingError, "must be a coroutine function", views.close)
+        self.storer().close()
+        self.assertEqual(self.totals(), {"home": 1})
 
     def test_rejected_and_overflowing_rows_become_dead_letters_alone(self) -> None:
         with self.storer() as views:

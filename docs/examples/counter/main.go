@@ -27,7 +27,7 @@ func main() {
 	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
 	db := must(sql.Open("pgx", os.Getenv("DSN")))
 	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: db, Store: store}))
-	for line, in := int64(1), bufio.NewScanner(os.Stdin); in.Scan(); line++ {
+	for line, in := int64(0), bufio.NewScanner(os.Stdin); in.Scan(); line++ {
 		must(0, counter.AddFrom(ctx, "access.log", client.Offset(line), in.Text(), views{N: 1}))
 	}
 	must(0, counter.Close(ctx))
