@@ -55,7 +55,7 @@ func (r viewsHarness) claimRows() string {
 func (r viewsHarness) read(token string) (rows []string, pages int) {
 	r.t.Helper()
 	for cursor := "0"; pages == 0 || cursor != "0"; pages++ {
-		page := r.must("AGG.READ views " + token + " " + cursor + " FIELDS 2 n who")
+		page := r.line("AGG.READ views " + token + " " + cursor + " FIELDS 2 n who")
 		for cells := range slices.Chunk(page.Elems[1].Elems, 3) {
 			rows = append(rows, cells[0].Str+" "+cells[1].Str+" "+cells[2].Str)
 		}
@@ -233,14 +233,14 @@ func TestLargeGenerationIsReadInPagesOfOneGroup(t *testing.T) {
 	r := newViews(t)
 	var rows []string
 	for i := range 2*pageRows + 100 {
-		rows = append(rows, fmt.Sprintf("%04d 1 ann", i))
+		rows = append(rows, fmt.Sprintf("%05d 1 ann", i))
 	}
 	r.add("", strings.Join(rows, " "))
 	token := r.claimRows()
 	if got, pages := r.read(token); !slices.Equal(got, rows) || pages != 3 {
 		t.Errorf("%d rows in %d pages, want %d in 3", len(got), pages, len(rows))
 	}
-	position, _, _ := strings.Cut(r.must("AGG.READ views " + token + " 0 FIELDS 1 n").Elems[0].Str, "-")
+	position, _, _ := strings.Cut(r.line("AGG.READ views " + token + " 0 FIELDS 1 n").Elems[0].Str, "-")
 	wantReply(t, r.line("AGG.READ views "+token+" "+position+"-0 FIELDS 1 n"), errtext.RowCursor)
 }
 

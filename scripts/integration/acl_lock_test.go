@@ -125,7 +125,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 	}
 	harmless := strings.Fields(`auth hello quit reset ping phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list
 		phonon.mirror|status lock.top lock.list lock.info lock.audit lock.stats lock.deadlocks session.list ref.list ref.pending ref.info ref.held
-		ref.records ref.inspect select`)
+		ref.records ref.inspect agg.info select`)
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
