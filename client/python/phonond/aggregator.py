@@ -96,7 +96,8 @@ class Aggregator:
             self._cluster.declare(within=self.client.patience)
         except (NotAppliedError, UnknownOutcomeError) as error:  # a web server must be able to start
             logger.warning("the aggregator %s will be declared when the cluster is available: %s", self.name, error)
-        self._start()
+        if not forks.is_uwsgi_master():  # it would register as a storing worker, and exit without storing
+            self._start()
 
     def _forked(self) -> None:
         """The parent sends its own events. A child continues a source only from where the parent's events end."""

@@ -5,6 +5,7 @@ but none of its threads. It must not use these copies.
 """
 
 import os
+import sys
 import threading
 import weakref
 from typing import Protocol
@@ -37,6 +38,12 @@ def check() -> None:
             if _used_pid != os.getpid() and _reset_for != (os.getpid(), threading.Lock):
                 _reset()
             _used_pid = os.getpid()
+
+
+def is_uwsgi_master() -> bool:
+    """Whether uWSGI is loading the application before it forks its workers."""
+    worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
+    return worker_id is not None and worker_id() == 0
 
 
 def _reset() -> None:
