@@ -143,6 +143,8 @@ def main():
     parser.add_argument("-exhaustive", type=int, help=argparse.SUPPRESS)
     parser.add_argument("nodes", nargs="*", metavar="HOST:PORT", help="a cluster to use")
     options = parser.parse_args()
+    if options.exhaustive:
+        os.nice(10)  # the other suites have time limits
     if options.worker:
         package, claims, release = options.worker
         return work(Path(package), Path(claims), options.only, released.FAILURES.get(release, {}), options.exhaustive)
