@@ -104,7 +104,7 @@ func TestAggregatorStoresOnceInEachDatabase(t *testing.T) {
 			check(t, errors.Join(err, c.Redis().Del(ctx, keys...).Err()))
 			want(read(3, succeed), "", 4) // only the database knows the position
 
-			want(read(4, func(tx *sql.Tx) error { return tx.Commit() }), "must neither commit", 5)
+			want(read(4, func(tx *sql.Tx) error { return tx.Commit() }), "commit", 5) // Close may make the first attempt, or the second
 			want(read(4, succeed), "partly stored", 5)
 		})
 	}

@@ -113,6 +113,7 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 		return nil
 	})
 	check(t, web.Terminate())
+	<-web.Done()
 
 	dead, err := d.node.Call("REF.RECORDS")
 	if err != nil || len(dead.Elems) != 1 || dead.Elems[0].Field("key").Str != longPage {
