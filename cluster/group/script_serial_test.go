@@ -21,7 +21,8 @@ import (
 
 // The commands of this test, one per line. SESSION and PROCESS stand for names of the current case.
 const (
-	serialSetup = `FLUSHALL
+	serialSetup = `level.set 7
+		FLUSHALL
 		SCRIPT LOAD INNER
 		session.put SESSION 60000 name meta client bound 0
 		SET string 1
@@ -34,7 +35,10 @@ const (
 		XGROUP CREATE stream 1 0
 		LOCK.ACQUIRE lock 1 60000
 		SEM.ACQUIRE semaphore 1 60000 LIMIT 2
-		REF.ACQUIRE resource PROCESS`
+		REF.ACQUIRE resource PROCESS
+AGG.DECLARE agg n sum
+AGG.ADD agg SOURCE log EMPTY 1 FIELDS 1 n row 1
+AGG.CLAIM agg PROCESS OPTION SESSION EVERY 1 LEAVE FIELDS 1 n`
 	// The other client changes the coordination state, but leaves the tested keys as they were. So their versions
 	// reveal nothing.
 	serialOther = `LOCK.ACQUIRE free other 60000
@@ -158,6 +162,9 @@ var handWritten = map[string]string{
 	"zlexcount": "KEY - +", "zrangebylex": "KEY - +", "zrevrangebylex": "KEY + -", "zremrangebylex": "KEY - +",
 	"geosearch": "KEY FROMMEMBER 1 BYRADIUS 1 km", "geosearchstore": "free KEY FROMMEMBER 1 BYRADIUS 1 km",
 	"xgroup|create": "KEY 2 0", "ref.merge": "KEY PROCESS EMPTY payload COMPLETE", "ref.waitlast": "KEY PROCESS OPTION SESSION",
+	"agg.declare": "agg m max", "agg.add": "agg SOURCE log 1 2 FIELDS 1 n row 1", "agg.position": "agg log", "agg.info": "agg",
+	"agg.claim": "agg PROCESS OPTION SESSION EVERY 1 FIELDS 1 n", "agg.read": "agg TOKEN 0 FIELDS 1 n",
+	"agg.reject": "agg TOKEN row error", "agg.done": "agg TOKEN", "agg.forget": "agg log",
 }
 
 var optionalArgs = regexp.MustCompile(`\[[^\[\]]*\]`)
