@@ -35,7 +35,7 @@ type migration struct {
 // or loses leadership, or on an error such as an unreachable or full destination. [Migrator.Run] then calls it again,
 // on whichever node leads.
 func (m *migration) run() error {
-	if m.progress().Cleared == fsm.AllSlots && !m.anyRecovered() { // a recovered target may need to hear of that
+	if m.idle() && !m.anyRecovered() { // a recovered target may need to learn the source's progress
 		return nil
 	}
 	plan, err := ParsePlan(m.text)
@@ -57,6 +57,14 @@ func (m *migration) run() error {
 	defer m.estimates.Delete(m.from.Name())
 	return m.migrateChunks()
 }
+
+// idle reports whether the source has finished, or is paused with no keys in transit. It then writes no log entries.
+func (m *migration) idle() bool {
+	at := m.progress()
+	return at.Cleared == fsm.AllSlots || m.paused() && at.Number == m.move && at.Closed == at.Cleared
+}
+
+func (m *migration) paused() bool { return m.State.Load().Settings[metadata.MigrationPaused] != "" }
 
 // recheckInterval is how soon a waiting migration notices a pause, a new rate limit or a change in the clients' load.
 const recheckInterval = 100 * time.Millisecond
@@ -120,7 +128,7 @@ func (m *migration) mayContinue(closed bool) bool {
 	if m.generations == nil && s.Features >= system.FeatureAttempts { // the next attempt has a name
 		return false
 	}
-	return m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil && (closed || s.Settings[metadata.MigrationPaused] == "")
+	return m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil && (closed || !m.paused())
 }
 
 // conditions returns what limits the migration's pace at present.

@@ -195,6 +195,23 @@ func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 	})
 }
 
+func TestPausedMigrationWritesNoLogEntries(t *testing.T) {
+	t.Parallel()
+	withMigrationCluster(t, "west-1", func(t *testing.T, r *migrationCluster) {
+		r.begin()
+		r.must("PHONON.PLACE", "PAUSE")
+		r.Wait("keys in transit to arrive", func() bool { return r.list().Field("still").Int == 1 })
+		time.Sleep(time.Second) // wait for the source's leader to learn of the pause
+		before := r.lastEntry("east") + r.lastEntry("west")
+		time.Sleep(10 * time.Second)
+		if n := r.lastEntry("east") + r.lastEntry("west") - before; n > 0 {
+			t.Errorf("the groups have logged %d entries in a pause of ten seconds", n)
+		}
+		r.must("PHONON.PLACE", "RESUME")
+		r.waitMigrated(r.admin)
+	})
+}
+
 // TestCancelMigrationFinishesOnceLostTargetIsRecovered checks that the cancellation reports what it waits for, and finishes once
 // the target is recovered.
 func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
