@@ -69,11 +69,10 @@ func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time
 	if e.Raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
 		return
 	}
-	if !slices.Contains(e.Raft.Voters(), e.Replica) { // raft itself lets any replica campaign after TimeoutNow
+	if !e.Raft.Campaign() {
 		return
 	}
 	e.Log.Info("leader's process has exited; starting an election", "leader", dead)
-	e.Raft.Campaign()
 	e.leaderless(dead, election/turnDivisor) // wait until raft has forgotten the old leader
 }
 

@@ -4,6 +4,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -35,10 +36,12 @@ type voter struct {
 	t *testing.T
 }
 
-func startVoter(t *testing.T) voter {
+func startVoter(t *testing.T) voter { return startReplica(t, threeVoters) }
+
+func startReplica(t *testing.T, servers []raft.Server) voter {
 	began := time.Now()
 	r := New(Config{
-		Storage: storage.Memory(), Stream: lonelyStream{make(pipeStream)}, Servers: threeVoters, RPCTimeout: time.Second, DiskStall: time.Minute,
+		Storage: storage.Memory(), Stream: lonelyStream{make(pipeStream)}, Servers: servers, RPCTimeout: time.Second, DiskStall: time.Minute,
 		Space: func() status.Space { return status.Space{} }, Uptime: func() time.Duration { return time.Since(began) },
 		Fatal: func(err error) { t.Error(err) }, Log: slog.New(slog.DiscardHandler),
 	})
@@ -102,6 +105,19 @@ func TestCandidateThatLostAnEarlyCampaignVotesAfterTheWinnerIsLost(t *testing.T)
 		time.Sleep(time.Minute)
 		if !v.grantsPreVote() {
 			t.Error("a minute after its leader's last message, the voter supports no other candidate")
+		}
+	})
+}
+
+func TestNonvoterDoesNotCampaign(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := slices.Clone(threeVoters)
+		servers[0].Suffrage = raft.Nonvoter
+		v := startReplica(t, servers)
+		term, campaigned := v.CurrentTerm(), v.Campaign()
+		synctest.Wait()
+		if campaigned || v.State() != raft.Follower || v.CurrentTerm() != term {
+			t.Errorf("Campaign() = %v, and the nonvoter is a %v in term %d; want a follower in term %d", campaigned, v.State(), v.CurrentTerm(), term)
 		}
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -257,8 +258,15 @@ func (r *Raft) GrantRemaining() time.Duration { return r.grants.remaining() }
 // Hangups returns a channel that is signalled when an incoming connection closes.
 func (r *Raft) Hangups() <-chan struct{} { return r.hangups }
 
-// Campaign starts an election immediately, as if the leader had sent TimeoutNow.
-func (r *Raft) Campaign() { r.inbox.campaign() }
+// Campaign starts an election immediately, as if the leader had sent TimeoutNow. It returns false if this replica is
+// not a voter: raft itself would let it campaign, and win.
+func (r *Raft) Campaign() bool {
+	if !slices.Contains(r.Voters(), string(r.header.ID)) {
+		return false
+	}
+	r.inbox.campaign()
+	return true
+}
 
 // NotifyCommitted tells raft that the leader has reported its entry at index as committed. The library alone
 // would learn that with the next entries, or up to 100 ms later.
