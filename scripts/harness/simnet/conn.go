@@ -22,6 +22,7 @@ type conn struct {
 	in, out       *pipe.Pipe
 	closed        bool // guarded by host.net.mu
 	largest       int  // the size of the largest write that the link has dropped; guarded by host.net.mu
+	badPath       bool // the stream hangs: see [Network.HangStreams]; guarded by host.net.mu
 }
 
 // newConn returns both ends of a new stream.
@@ -33,6 +34,9 @@ func newConn(from, to *Host, local, remote address) (here, there *conn) {
 	return here, there
 }
 
+// link returns the direction to the peer.
+func (c *conn) link() link { return link{c.host.name, c.peer.host.name} }
+
 // delay returns the one-way delay to the peer.
 func (c *conn) delay() time.Duration { return c.host.net.delay(c.host, c.peer.host) }
 
@@ -42,7 +46,8 @@ func (c *conn) hold() {
 	if !n.tooLarge(c.host, c.peer.host, c.largest) {
 		c.largest = 0
 	}
-	c.out.Hold(n.isCut(c.host, c.peer.host) || c.largest > 0, c.delay())
+	c.badPath = c.badPath && n.multipath[c.link()] != nil
+	c.out.Hold(n.isCut(c.host, c.peer.host) || c.largest > 0 || c.badPath, c.delay())
 }
 
 func (c *conn) Read(b []byte) (int, error) {

@@ -167,6 +167,10 @@ func (h *Host) try(ctx context.Context, name string, port int) (net.Conn, <-chan
 	select {
 	case l.queue <- there:
 		n.conns[here] = struct{}{}
+		if n.choosePath(here); here.badPath {
+			here.hold()
+			there.hold()
+		}
 		return here, nil, nil
 	default: // the backlog is full
 		retry := make(chan struct{})

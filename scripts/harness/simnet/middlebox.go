@@ -1,5 +1,7 @@
 package simnet
 
+import "math/rand/v2"
+
 // mtu is the largest write or packet that passes a link after [Network.DropLarge].
 const mtu = 1400
 
@@ -9,6 +11,25 @@ func (n *Network) DropLarge(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.forLinks(from, to, func(l link) { n.narrow[l] = true })
+}
+
+// HangStreams makes each stream between two hosts or regions hang in both directions with probability one half, as if
+// one of two equal-cost paths had failed. Dials and packets are not affected. Heal ends it.
+func (n *Network) HangStreams(a, b string, rng *rand.Rand) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.forLinks(a, b, func(l link) { n.multipath[l], n.multipath[link{l.to, l.from}] = rng, rng })
+	for _, c := range n.between(a, b) {
+		n.choosePath(c)
+	}
+	n.holdCut()
+}
+
+// choosePath decides whether a stream hangs.
+func (n *Network) choosePath(c *conn) {
+	rng := n.multipath[c.link()]
+	c.badPath = rng != nil && rng.IntN(2) == 0
+	c.peer.badPath = c.badPath
 }
 
 // Refuse blocks both directions between a and b, as a firewall that rejects packets does: streams are reset, dials

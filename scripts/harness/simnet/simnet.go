@@ -19,16 +19,17 @@ import (
 
 // Network is a set of hosts and the links between them. Initially all links work and have no latency.
 type Network struct {
-	mu      sync.Mutex
-	hosts   map[string]*Host // by name; a crashed host stays in the map until it is started again
-	lastIP  netip.Addr
-	cut     map[link]bool          // the partitioned links, by the names of their two hosts
-	narrow  map[link]bool          // the links that drop large packets
-	refused map[link]bool          // the links that a firewall rejects
-	delays  map[link]time.Duration // one-way delays, by the names of two hosts or regions
-	noise   Noise
-	conns   map[*conn]struct{} // one end of each connection, until both ends are closed
-	changed chan struct{}      // closed and replaced when links or listeners change
+	mu        sync.Mutex
+	hosts     map[string]*Host // by name; a crashed host stays in the map until it is started again
+	lastIP    netip.Addr
+	cut       map[link]bool          // the partitioned links, by the names of their two hosts
+	narrow    map[link]bool          // the links that drop large packets
+	refused   map[link]bool          // the links that a firewall rejects
+	multipath map[link]*rand.Rand    // the links on which some streams hang, with the source that chooses them
+	delays    map[link]time.Duration // one-way delays, by the names of two hosts or regions
+	noise     Noise
+	conns     map[*conn]struct{} // one end of each connection, until both ends are closed
+	changed   chan struct{}      // closed and replaced when links or listeners change
 }
 
 // link is one direction between two hosts or regions.
@@ -37,14 +38,15 @@ type link struct{ from, to string }
 // New returns a network without hosts.
 func New() *Network {
 	return &Network{
-		hosts:   make(map[string]*Host),
-		lastIP:  netip.MustParseAddr("10.0.0.0"),
-		cut:     make(map[link]bool),
-		narrow:  make(map[link]bool),
-		refused: make(map[link]bool),
-		delays:  make(map[link]time.Duration),
-		conns:   make(map[*conn]struct{}),
-		changed: make(chan struct{}),
+		hosts:     make(map[string]*Host),
+		lastIP:    netip.MustParseAddr("10.0.0.0"),
+		cut:       make(map[link]bool),
+		narrow:    make(map[link]bool),
+		refused:   make(map[link]bool),
+		multipath: make(map[link]*rand.Rand),
+		delays:    make(map[link]time.Duration),
+		conns:     make(map[*conn]struct{}),
+		changed:   make(chan struct{}),
 	}
 }
 
@@ -149,6 +151,7 @@ func (n *Network) HealAll() {
 	clear(n.cut)
 	clear(n.narrow)
 	clear(n.refused)
+	clear(n.multipath)
 	n.holdCut()
 }
 
@@ -163,6 +166,7 @@ func (n *Network) setCut(cut bool, from, to string) {
 		delete(n.cut, l)
 		delete(n.narrow, l)
 		delete(n.refused, l)
+		delete(n.multipath, l)
 	})
 	n.holdCut()
 }

@@ -384,3 +384,38 @@ func TestJitterKeepsStreamsInOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestHangStreamsHoldsSomeStreamsUntilHealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t)
+		p.net.HangStreams("us", "eu", rand.New(rand.NewPCG(1, 1)))
+		const streams = 20
+		var hung []net.Conn
+		for range streams {
+			dialer, err := p.us.Dial(t.Context(), "eu-1:7379")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer dialer.Close()
+			server, err := p.ln.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer server.Close()
+			send(t, server, "x")
+			dialer.SetReadDeadline(time.Now().Add(time.Minute))
+			if _, err := dialer.Read(make([]byte, 1)); isTimeout(err) {
+				dialer.SetReadDeadline(time.Time{})
+				hung = append(hung, dialer)
+			}
+		}
+		if len(hung) == 0 || len(hung) == streams {
+			t.Fatalf("%d of %d streams hang, want some", len(hung), streams)
+		}
+		p.net.Heal("us", "eu")
+		time.Sleep(50 * ms)
+		for _, c := range hung {
+			receive(t, c, "x", 0)
+		}
+	})
+}

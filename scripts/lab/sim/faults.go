@@ -24,7 +24,7 @@ import (
 // separately, so that unrelated kinds meet often.
 var faultClasses = [][]fault{
 	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
-	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}, {"one-link", cutOneLink}},
+	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}, {"one-link", cutOneLink}, {"snapshot-cut", loseLeaderAfterSnapshot}},
 	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}, {"long-cut", outlastProposer}},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
 	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},

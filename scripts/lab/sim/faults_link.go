@@ -1,12 +1,14 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"phonond/cluster/placement"
+	"phonond/scripts/lab/sim/generator"
 )
 
 // cutOneLink fails the link between two nodes or regions, for long enough that it is relayed. Some links flap.
@@ -69,4 +71,48 @@ func (r *run) failLinksAround(rng *rand.Rand, relay string, nodes []string) (hea
 	rest := shuffled(rng, slices.DeleteFunc(slices.Clone(nodes), func(name string) bool { return name == relay }))
 	at := 1 + rng.IntN(len(rest)-1)
 	return r.failLinks(rng, rest[:at], rest[at:][:1+rng.IntN(len(rest)-at)])
+}
+
+// maxSnapshotCut bounds the wait of [loseLeaderAfterSnapshot] for the log to be compacted.
+const maxSnapshotCut = 12 * time.Second
+
+// loseLeaderAfterSnapshot partitions a follower until it needs a snapshot, and then lets only some of its streams
+// through, so that the snapshot may overtake the leader's heartbeats. As soon as it is stored, the leader loses power.
+// The others must elect a new one.
+func loseLeaderAfterSnapshot(r *run, rng *rand.Rand) bool {
+	d, net := r.plan.limits.SnapshotInterval+2*time.Second, r.cluster.Net
+	if d > maxSnapshotCut || len(r.nodes) < 3 {
+		return false
+	}
+	done, ok := r.nemesis.exclusive()
+	if !ok {
+		return false
+	}
+	defer done()
+	group := cmp.Or(r.witness.Owners[generator.Tags[0]], pick(rng, r.groups()[1:]))
+	leader := r.cluster.Leader(group)
+	if leader == "" {
+		return false
+	}
+	victim := pick(rng, r.others(leader))
+	defer net.HealAll()
+	r.event("cut until a snapshot is needed", victim)
+	net.Isolate(victim)
+	time.Sleep(d)
+	net.HealAll()
+	for _, other := range r.others(victim) {
+		net.Reset(victim, other)
+		net.HangStreams(victim, other, rng)
+	}
+	if r.monitor.triggers.await(maxSnapshotCut, nil, func(event string) bool { return event == snapshotInstalled }) != victim {
+		return false
+	}
+	lost := []string{leader}
+	net.HealAll()
+	net.Isolate(leader)
+	r.hold(lost)
+	defer r.release(lost)
+	r.crash(leader)
+	r.awaitProgress(lost, slices.DeleteFunc(r.groups()[1:], func(name string) bool { return name == group }))
+	return true
 }

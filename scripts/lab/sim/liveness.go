@@ -65,7 +65,13 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	if r.event("faults persist", faulty); faulty != nil {
 		r.nemesis.note(persistent)
 	}
-	end := time.Now().Add(availableWithin)
+	r.awaitProgress(faulty, abandoned)
+}
+
+// awaitProgress checks that the healthy nodes serve their clients, for as long as the groups that are not abandoned have
+// quorums without the faulty nodes.
+func (r *run) awaitProgress(faulty, abandoned []string) {
+	healthy, end := r.others(faulty...), time.Now().Add(availableWithin)
 	for _, name := range healthy {
 		for r.monitor.hasQuorums(faulty, abandoned) {
 			writes, _ := markers(r.monitor.now())

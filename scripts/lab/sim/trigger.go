@@ -58,22 +58,27 @@ func (t *triggers) applied(e *oplog.Entry, node string) {
 	}
 }
 
-// awaitEvent waits for an event that accepts returns true for, and returns its node. It returns "" after limit, or if the
-// episode ends first.
-func (s *nemesis) awaitEvent(limit time.Duration, accepts func(event string) bool) (node string) {
-	t, w := &s.r.monitor.triggers, &trigger{accepts, make(chan string, 1)}
+// await waits for an event that accepts returns true for, and returns its node. It returns "" after limit, or if stop is
+// closed first.
+func (t *triggers) await(limit time.Duration, stop <-chan struct{}, accepts func(event string) bool) (node string) {
+	w := &trigger{accepts, make(chan string, 1)}
 	t.mu.Lock()
 	t.waiting = append(t.waiting, w)
 	t.mu.Unlock()
 	select {
 	case node = <-w.node:
 	case <-time.After(limit):
-	case <-s.over:
+	case <-stop:
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.waiting = slices.DeleteFunc(t.waiting, func(other *trigger) bool { return other == w })
 	return node
+}
+
+// awaitEvent is like [triggers.await], until the episode ends.
+func (s *nemesis) awaitEvent(limit time.Duration, accepts func(event string) bool) (node string) {
+	return s.r.monitor.triggers.await(limit, s.over, accepts)
 }
 
 // maxTriggerWait is how long a fault waits for an event before it starts anyway.
