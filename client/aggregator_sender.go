@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// linger is how long events are combined before they are sent.
-	linger = 250 * time.Millisecond
+	// Events are combined for this long before they are sent. A process that dies loses a writer's unsent events, whereas
+	// those of a source are read again.
+	writerLinger, sourceLinger = 250 * time.Millisecond, time.Second
 	// A batch is one AGG.ADD. It ends at any of these limits, so that it does not hold up the cluster's other clients.
 	batchRows, batchCells, batchBytes = 16384, 100_000, 1 << 20
 	// maxBatches is how many full batches a sender holds. Then adding waits.
@@ -249,7 +250,7 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 	room := pipelinedBatches * s.batchRows
 	for _, c := range s.chains {
 		if len(c.sealed) == 0 {
-			if left := linger - time.Since(c.open.began); left > 0 && !s.full() {
+			if left := s.linger(c) - time.Since(c.open.began); left > 0 && !s.full() {
 				next = min(next, left)
 				continue
 			}
@@ -264,6 +265,13 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 		}
 	}
 	return due, next
+}
+
+func (s *sender[K]) linger(c *chain[K]) time.Duration {
+	if c == s.writer {
+		return writerLinger
+	}
+	return sourceLinger
 }
 
 // send makes one attempt, and returns why any batch has failed.

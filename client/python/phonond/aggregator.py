@@ -96,7 +96,7 @@ class Aggregator:
             self._cluster.declare(within=self.client.patience)
         except (NotAppliedError, UnknownOutcomeError) as error:  # a web server must be able to start
             logger.warning("the aggregator %s will be declared when the cluster is available: %s", self.name, error)
-        if not forks.is_uwsgi_master():  # it would register as a storing worker, and exit without storing
+        if forks.uwsgi_worker_id() != 0:  # a master would register as a storing worker, and exit without storing
             self._start()
 
     def _forked(self) -> None:
@@ -204,10 +204,7 @@ class Aggregator:
 
     def _wait_for_room(self) -> None:
         end = now() + self.client.timeout
-        while self._sender.full():
-            if now() >= end:
-                raise self._sender.back_pressure()
-            self._sender.background.wake()
+        while not self._sender.has_room(end):
             time.sleep(ROOM_INTERVAL)
             self._sender.background.help()
 

@@ -19,8 +19,12 @@ from .clock import now
 from .exceptions import (
     BackPressureError, ClosedError, ConfigError, NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError)
 
-# How long events are combined before they are sent, in seconds.
-LINGER = 0.25
+# Events are combined for this many seconds before they are sent. A process that dies loses a writer's unsent events,
+# whereas those of a source are read again.
+LINGER = {"WRITER": 0.25, "SOURCE": 1.0}
+
+# The longest pause while there are unsent events, in seconds. Adding to a queue that is not empty wakes nobody.
+POLL_INTERVAL = 0.25
 
 # A batch is one AGG.ADD. It ends at any of these limits, so that it does not hold up the cluster's other clients.
 BATCH_ROWS, BATCH_CELLS, BATCH_BYTES = 16384, 100_000, 1 << 20
@@ -63,11 +67,11 @@ class Chain:
 
 
 class Batch:
-    def __init__(self) -> None:
+    def __init__(self, linger: float) -> None:
         self.rows: Dict[Key, Values] = {}
         self.overflowed: List[Tuple[Key, Values]] = []  # earlier rows, into which the next event did not fit
         self.size = 0
-        self.began = now()
+        self.due = now() + linger
         # These are set when the batch is sealed.
         self.count = 0
         self.cells: List[bytes] = []
@@ -115,23 +119,29 @@ class Sender:
     def full(self) -> bool:
         return len(self.queue) >= QUEUE_EVENTS or self.queued_bytes >= QUEUE_BYTES and bool(self.queue)
 
-    def back_pressure(self) -> BackPressureError:
-        reason = self.failure or "the cluster is too slow"
-        return BackPressureError(f"{self._cluster.schema.name} holds too many unsent events: {reason}")
+    def has_room(self, deadline: float) -> bool:
+        """One check of a caller that waits for room. From the deadline on, it raises instead of returning False."""
+        if not self.full():
+            return True
+        if now() >= deadline:
+            reason = self.failure or "the cluster is too slow"
+            raise BackPressureError(f"{self._cluster.schema.name} holds too many unsent events: {reason}")
+        self.background.wake()
+        return False
 
     def unsent(self) -> bool:
         return bool(self._chains) or any(not isinstance(each, Flush) for each in self.queue.copy())
 
     def flush(self, timeout: Optional[float]) -> None:
         """Waits until all events that are in the queue are durable. By default, it waits while they make progress."""
-        patience = self._cluster.client.timeout
-        mark, end, progress = Flush(), now() + (patience if timeout is None else timeout), self._ended
+        stall_timeout = self._cluster.client.timeout
+        mark, end, progress = Flush(), now() + (stall_timeout if timeout is None else timeout), self._ended
         self.queue.append(mark)
         self.background.wake()
-        while not mark.done.wait(0 if now() >= end else min(end - now(), LINGER)):
+        while not mark.done.wait(0 if now() >= end else min(end - now(), POLL_INTERVAL)):
             before, progress = progress, max(batch.ended for batch in mark.batches) if mark.batches else self._ended
             if timeout is None and progress > before:
-                end = now() + patience
+                end = now() + stall_timeout
             if now() >= end:
                 raise UnknownOutcomeError(
                     f"events of {self._cluster.schema.name} are not durable yet, and will be sent again: "
@@ -149,7 +159,7 @@ class Sender:
     def _step(self) -> Optional[float]:
         self._drain()
         for chain in self._chains:
-            if chain.open is not None and not chain.sealed and (self._full() or now() - chain.open.began >= LINGER):
+            if chain.open is not None and not chain.sealed and (self._full() or now() >= chain.open.due):
                 self._seal(chain)
         if now() >= self._retry_at and any(chain.sealed for chain in self._chains):
             self._send()
@@ -159,8 +169,9 @@ class Sender:
         if not self._chains and not self.queue:
             return LONGEST_PAUSE
         if any(chain.sealed for chain in self._chains):
-            return min(self._retry_at - now(), LINGER)
-        return min((chain.open.began + LINGER - now() for chain in self._chains if chain.open), default=0.0)
+            return min(self._retry_at - now(), POLL_INTERVAL)
+        due = min((chain.open.due for chain in self._chains if chain.open), default=0.0)
+        return min(due - now(), POLL_INTERVAL)
 
     def _full(self) -> bool:
         return self._rows >= MAX_BATCHES * self.batch_rows or self._bytes >= MAX_BATCHES * BATCH_BYTES
@@ -203,7 +214,7 @@ class Sender:
 
     def _open(self, chain: Chain) -> Batch:
         self._chains[chain] = None
-        chain.open = Batch()
+        chain.open = Batch(LINGER[chain.kind])
         return chain.open
 
     def _seal(self, chain: Chain) -> None:

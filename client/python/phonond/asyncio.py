@@ -222,10 +222,7 @@ class Aggregator:
         if now() - self._yielded > YIELD_INTERVAL:
             await asyncio.sleep(0)
             self._yielded = now()
-        while sync._sender.full():
-            if now() >= end:
-                raise sync._sender.back_pressure()
-            sync._sender.background.wake()
+        while not sync._sender.has_room(end):
             await asyncio.sleep(aggregator.ROOM_INTERVAL)
 
     async def add(

@@ -68,7 +68,7 @@ def watch_child() -> None:
         # The signal comes before the child reports its end, which its parent answers with SIGTERM.
         importlib.import_module("celery.signals").worker_process_shutdown.connect(_end_celery_child)
         _checked_pid = os.getpid()
-    if "uwsgi" in sys.modules and getattr(sys.modules["uwsgi"], "worker_id", int)():
+    if forks.uwsgi_worker_id():
         _watch_uwsgi_worker()
         _checked_pid = os.getpid()
     if "multiprocessing.util" in sys.modules:

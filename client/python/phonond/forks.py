@@ -8,7 +8,7 @@ import os
 import sys
 import threading
 import weakref
-from typing import Protocol
+from typing import Optional, Protocol
 
 
 class Forkable(Protocol):
@@ -40,10 +40,10 @@ def check() -> None:
             _used_pid = os.getpid()
 
 
-def is_uwsgi_master() -> bool:
-    """Whether uWSGI is loading the application before it forks its workers."""
+def uwsgi_worker_id() -> Optional[int]:
+    """Returns None outside uWSGI, and 0 in its master, which loads the application before it forks the workers."""
     worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
-    return worker_id is not None and worker_id() == 0
+    return None if worker_id is None else int(worker_id())
 
 
 def _reset() -> None:
