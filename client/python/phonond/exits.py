@@ -9,7 +9,7 @@ import threading
 import weakref
 from typing import Any, Callable, Dict, NoReturn, Optional, Protocol
 
-from . import forks
+from . import forks, pools
 from .session import Session
 
 logger = logging.getLogger("phonond")
@@ -75,6 +75,7 @@ def watch_child() -> None:
         import multiprocessing.util
         if multiprocessing.parent_process() is not None:
             multiprocessing.util.Finalize(None, _end_child, exitpriority=FINALIZER_PRIORITY)
+            pools.exit_on_sigterm(on_timeout=_log_losses)
             _checked_pid = os.getpid()
 
 

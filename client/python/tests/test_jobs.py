@@ -362,11 +362,17 @@ class JobsTest(EventsCase):
             with self.assertRaisesRegex(phonond.ConfigError, name):
                 self.event(self.process(), kind=self.kind(**{name: value}))
 
-    def test_pool_that_is_closed_and_joined_stores_its_caches(self) -> None:
-        for method in "fork", "forkserver":
-            program = self.program("pool", f"{self.name}.{method}", method)
+    def test_pool_that_is_joined_or_terminated_stores_its_caches(self) -> None:
+        for method, ending in ("fork", "join"), ("fork", "terminate"), ("forkserver", "terminate"):
+            program = self.program("pool", f"{self.name}.{method}.{ending}", method, ending)
             program.expect("stored 300")
             self.assertEqual(program.wait(), 0)
+
+    def test_terminated_pool_worker_that_hangs_logs_its_losses_and_ends(self) -> None:
+        program = self.program("pool", self.name, "fork", "hang")
+        program.expect("exiting with 1 unmerged updates")
+        program.expect("stored 0")
+        self.assertEqual(program.wait(), 0)
 
 
 def _connect(user: str) -> Any:
