@@ -3,9 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,11 +19,32 @@ const flushing = "flush"
 
 const flushedEntries = 10_000
 
+// flusher is one version of the clients, with a cluster of the same version.
+type flusher struct {
+	release string // "" for this checkout
+	version *exactlyonce.Version
+	cluster *testCluster
+}
+
 // compareFlushes prints the cost of flushing a client's cache, and with -release also that of the release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
 		return err
+	}
+	flushers := []flusher{{"", present, s.clusters[0]}}
+	if o.release != "" {
+		old, err := s.startRelease(ctx, o.release)
+		if err != nil {
+			return err
+		}
+		defer old.cluster.cluster.Close()
+		flushers = append(flushers, old)
+	}
+	for _, f := range flushers {
+		if err := f.version.BuildWorkers(ctx); err != nil {
+			return err
+		}
 	}
 	if err := exactlyonce.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
 		return err
@@ -29,55 +52,68 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	fmt.Printf("| flush of %d entries | payloads | round trips | s | at %s: round trips | s |\n", flushedEntries, roundTrip)
 	fmt.Println("|---|---|--:|--:|--:|--:|")
 	defer fmt.Println()
-	if err := printFlushes(ctx, present, s.clusters[0], ""); err != nil || o.release == "" {
-		return err
-	}
-
-	released, err := exactlyonce.OpenVersion(ctx, o.release, filepath.Join(s.dir, "released"))
-	if err != nil {
-		return err
-	}
-	program, err := released.BuildServer(ctx)
-	if err != nil {
-		return err
-	}
-	starting, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	old, err := startCluster(starting, build{o.release, program, ""}, plain, filepath.Join(s.dir, "released-cluster"), "")
-	if err != nil {
-		return err
-	}
-	defer old.cluster.Close()
-	return printFlushes(ctx, released, old, o.release)
-}
-
-// printFlushes prints the rows of one version's clients. release is "" for this checkout.
-func printFlushes(ctx context.Context, v *exactlyonce.Version, t *testCluster, release string) (err error) {
-	if err := v.BuildWorkers(ctx); err != nil {
-		return err
-	}
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
-			fmt.Printf("| %s | %t |", clientLabel(client, release), payloads)
-			var cost exactlyonce.Cost
-			for _, latency := range []time.Duration{0, roundTrip} {
-				if cost.RoundTrips > flushedEntries { // 0.2.1 does not pipeline, and would take up to an hour with latency
-					fmt.Print(" | |")
-					continue
-				}
-				f := exactlyonce.Flush{Version: v, Client: client, Entries: flushedEntries, Payloads: payloads, Latency: latency}
-				if f.Node, err = t.currentLeader(ctx); err != nil {
-					return err
-				}
-				if cost, err = f.Measure(ctx); err != nil {
-					return fmt.Errorf("%s on %s: %w", client, t.name, err)
-				}
-				fmt.Printf(" %d | %.2f |", cost.RoundTrips, cost.Time.Seconds())
+			if err := printFlushes(ctx, flushers, exactlyonce.Flush{Client: client, Entries: flushedEntries, Payloads: payloads}, o.rounds); err != nil {
+				return err
 			}
-			fmt.Println()
 		}
 	}
 	return nil
+}
+
+func (s *servers) startRelease(ctx context.Context, release string) (f flusher, err error) {
+	f.release = release
+	if f.version, err = exactlyonce.OpenVersion(ctx, release, filepath.Join(s.dir, "released")); err != nil {
+		return f, err
+	}
+	program, err := f.version.BuildServer(ctx)
+	if err != nil {
+		return f, err
+	}
+	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	f.cluster, err = startCluster(starting, build{release, program, ""}, plain, filepath.Join(s.dir, "released-cluster"), "")
+	return f, err
+}
+
+// printFlushes prints a row for each flusher, with the medians of interleaved rounds.
+func printFlushes(ctx context.Context, flushers []flusher, flush exactlyonce.Flush, rounds int) error {
+	near, far := make([][]exactlyonce.Cost, len(flushers)), make([][]exactlyonce.Cost, len(flushers))
+	for range rounds {
+		for i, f := range flushers {
+			cost, err := f.measure(ctx, flush, 0)
+			if near[i] = append(near[i], cost); err == nil && cost.RoundTrips <= flushedEntries { // 0.2.1 does not pipeline, and would take an hour
+				cost, err = f.measure(ctx, flush, roundTrip)
+				far[i] = append(far[i], cost)
+			}
+			if err != nil {
+				return fmt.Errorf("%s on %s: %w", flush.Client, f.cluster.name, err)
+			}
+		}
+	}
+	for i, f := range flushers {
+		fmt.Printf("| %s | %t | %s | %s |\n", clientLabel(flush.Client, f.release), flush.Payloads, medianCost(near[i]), medianCost(far[i]))
+	}
+	return nil
+}
+
+func (f flusher) measure(ctx context.Context, flush exactlyonce.Flush, latency time.Duration) (cost exactlyonce.Cost, err error) {
+	flush.Version, flush.Latency = f.version, latency
+	if flush.Node, err = f.cluster.currentLeader(ctx); err != nil {
+		return cost, err
+	}
+	return flush.Measure(ctx)
+}
+
+// medianCost returns the two cells of the measurement with the median time.
+func medianCost(costs []exactlyonce.Cost) string {
+	if len(costs) == 0 {
+		return "|"
+	}
+	slices.SortFunc(costs, func(a, b exactlyonce.Cost) int { return cmp.Compare(a.Time, b.Time) })
+	median := costs[len(costs)/2]
+	return fmt.Sprintf("%d | %.2f", median.RoundTrips, median.Time.Seconds())
 }
 
 // clientLabel names a client library in a table. release is "" for this checkout.
