@@ -84,7 +84,7 @@ func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
 		wake: make(chan struct{}, 1), stop: stop, changed: make(chan struct{}), writer: &chain[K]{},
 	}
 	s.renameWriter()
-	context.AfterFunc(ctx, s.refuseEvents)
+	context.AfterFunc(ctx, s.abandon)
 	go s.run(ctx)
 	return s
 }
@@ -206,6 +206,17 @@ func (s *sender[K]) refuseEvents() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
+}
+
+// abandon reports the events that were not sent before the client was closed.
+func (s *sender[K]) abandon() {
+	s.mu.Lock()
+	s.closed = true
+	rows := s.rows
+	s.mu.Unlock()
+	if rows > 0 {
+		s.cluster.report(fmt.Errorf("%w before the aggregator %s: %d unsent rows are lost unless they have a source", ErrClosed, s.cluster.schema.name, rows))
+	}
 }
 
 // sending is a batch in an attempt.

@@ -212,3 +212,21 @@ func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
 		t.Errorf("%d of %d keys are stored, the first with %d events", len(db.rows), added, db.rows[0].N)
 	}
 }
+
+func TestClosingTheClientReportsUnsentEvents(t *testing.T) {
+	c := clientWith(t, client.Config{Timeout: time.Second, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("partitioned") }})
+	reports := make(chan error, 10)
+	a := must(client.NewAggregator(t.Context(), c, rand.Text(), client.AggregatorOptions[int, visit]{OnError: func(err error) { reports <- err }}))
+	check(a.Add(t.Context(), 1, visit{N: 1}))
+	check(c.Close())
+	for timeout := time.After(time.Minute); ; {
+		select {
+		case err := <-reports:
+			if errors.Is(err, client.ErrClosed) && strings.Contains(err.Error(), "1 unsent rows") {
+				return
+			}
+		case <-timeout:
+			t.Fatal("the lost event was not reported")
+		}
+	}
+}
