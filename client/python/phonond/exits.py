@@ -7,7 +7,8 @@ import os
 import sys
 import threading
 import weakref
-from typing import Any, Callable, Dict, NoReturn, Optional, Protocol
+from contextlib import suppress
+from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol
 
 from . import forks, pools
 from .session import Session
@@ -109,8 +110,23 @@ def _end_celery_child(**_: Any) -> None:
 
 
 def _end_child() -> None:
-    # Finalizers run before Python joins the application's threads, which may still need their locks.
-    _end(close=all(each.daemon or each is threading.current_thread() for each in threading.enumerate()))
+    """Finalizers run before Python joins the application's threads, which may still add updates or need their locks."""
+    if not _application_threads():
+        return _end()
+    _end(close=False)
+    with suppress(RuntimeError):  # Python may refuse to start threads at this point
+        threading.Thread(target=_end_after_threads, name="phonond exit", daemon=False).start()
+
+
+def _end_after_threads() -> None:
+    while threads := _application_threads():
+        threads[0].join()
+    _end()
+
+
+def _application_threads() -> List[threading.Thread]:
+    return [each for each in threading.enumerate()
+            if not each.daemon and each not in (threading.current_thread(), threading.main_thread())]
 
 
 @atexit.register

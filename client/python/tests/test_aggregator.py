@@ -271,6 +271,25 @@ class AggregatorTest(AggregatorCase):
         self.storer().close()
         self.assertEqual(self.totals(), dict.fromkeys(range(added), 1))
 
+    def test_batch_in_doubt_is_reported_and_not_repeated_once_its_writer_is_forgotten(self) -> None:
+        with self.storer() as views:
+            views.add("first", {"n": 1})
+            views.flush()
+            send = views._cluster.pipeline
+
+            def lose_reply(commands: List[Any]) -> List[Any]:
+                replies = send(commands)
+                if commands[0][0] == "AGG.ADD" and self.client.delete(f"{self.name}.aggregator.writers{{{self.name}}}"):
+                    return [phonond.UnknownOutcomeError("the reply is lost")]
+                return replies
+            with mock.patch.object(views._cluster, "pipeline", lose_reply):
+                views.add("doubtful", {"n": 1})
+                with self.assertRaisesRegex(phonond.UnknownOutcomeError, "1 rows .* are not sent again"):
+                    views.flush()
+            views.add("last", {"n": 1})
+        self.assertEqual(self.totals(), {"first": 1, "doubtful": 1, "last": 1})
+        self.assertIn("are not sent again", str(self.errors))
+
     def test_last_worker_stores_although_a_dead_one_is_still_registered(self) -> None:
         dead = self.program("aggregates", self.name, self.path, "wait")
         dead.expect("flushed")

@@ -371,6 +371,7 @@ class JobsTest(EventsCase):
     def test_terminated_pool_worker_that_hangs_logs_its_losses_and_ends(self) -> None:
         program = self.program("pool", self.name, "fork", "hang")
         program.expect("exiting with 1 unmerged updates")
+        program.expect("a terminated worker has run out")
         program.expect("stored 0")
         self.assertEqual(program.wait(), 0)
 

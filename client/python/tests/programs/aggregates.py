@@ -6,6 +6,7 @@ import os
 import signal
 import sqlite3
 import sys
+import threading
 
 import phonond
 
@@ -17,9 +18,18 @@ views = phonond.Aggregator(
         "INSERT INTO views VALUES (:key, :n) ON CONFLICT (page) DO UPDATE SET n = n + excluded.n", rows))
 views.add("home", {"n": 1})
 
+
+def add_after_return() -> None:
+    def add() -> None:
+        threading.main_thread().join()
+        views.add("child", {"n": 1})
+    views.add("child", {"n": 1})
+    threading.Thread(target=add).start()
+
+
 if mode == "fork":
-    children = [multiprocessing.get_context("fork").Process(target=views.add, args=("child", {"n": 1}))
-                for _ in range(3)]
+    children = [multiprocessing.get_context("fork").Process(target=target)
+                for target in (lambda: views.add("child", {"n": 1}), add_after_return)]
     for child in children:
         child.start()
     for child in children:
