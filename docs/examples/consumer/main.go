@@ -52,7 +52,9 @@ func consume(ctx context.Context, c *client.Client, counter *client.Aggregator[s
 			if after, err = client.ParsePosition(click.ID); err != nil {
 				return err
 			}
-			if err := counter.AddFrom(ctx, stream, after, page, views{N: 1}); err != nil {
+			if err := counter.AddFrom(ctx, stream, after, page, views{N: 1}); errors.Is(err, client.ErrRecord) {
+				log.Printf("skipping click %s: %v", after, err)
+			} else if err != nil {
 				return err
 			}
 		}

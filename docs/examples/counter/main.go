@@ -23,14 +23,14 @@ func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) (e
 }
 
 func main() {
-	ctx := context.Background()
+	ctx, in := context.Background(), bufio.NewScanner(os.Stdin)
 	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
-	db := must(sql.Open("pgx", os.Getenv("DSN")))
-	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: db, Store: store}))
-	for line, in := int64(0), bufio.NewScanner(os.Stdin); in.Scan(); line++ {
+	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: must(sql.Open("pgx", os.Getenv("DSN"))), Store: store}))
+	for line := int64(0); in.Scan(); line++ {
 		must(0, counter.AddFrom(ctx, "access.log", client.Offset(line), in.Text(), views{N: 1}))
 	}
 	must(0, counter.Close(ctx))
+	must(0, in.Err())
 }
 
 func must[T any](v T, err error) T {

@@ -22,7 +22,10 @@ def consume(views: phonond.Aggregator) -> None:
     while True:
         for _, clicks in cluster.xread({"clicks": after}, count=1000, block=1000):
             for after, click in clicks:
-                views.add(click.get("page", ""), {"n": 1}, source="clicks", position=after)
+                try:
+                    views.add(click.get("page", ""), {"n": 1}, source="clicks", position=after)
+                except phonond.TooLargeError as error:
+                    logging.warning("skipping click %s: %s", after, error)
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
