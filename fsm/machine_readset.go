@@ -147,9 +147,14 @@ func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untrac
 // receiving matters only for loaded keys, and a load changes the state version.
 func (v *view) receiving() bool { return v.untracked.migration.receiving() }
 
-// hasLevel reports whether the log has reached a feature level. Only the entry that raises the level can have another
-// than its fork.
-func (v *view) hasLevel(level int) bool { return v.untracked.level >= level }
+// hasLevel reports whether the log has reached a feature level. The level never falls, but a later entry may find a
+// higher one. The leader puts no writes of scripts into the entry that raises it.
+func (v *view) hasLevel(level int) bool {
+	if v.untracked.level < level {
+		v.pin()
+	}
+	return v.untracked.level >= level
+}
 
 // cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
 // cannot change its result. The reply NOSCRIPT needs [view.pin].

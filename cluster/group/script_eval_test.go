@@ -610,3 +610,38 @@ func TestScriptSucceedsAfterSwapDBInSameRequest(t *testing.T) {
 		}
 	})
 }
+
+// From feature level 7, HSET refuses the fields of jobs. A script must not be told that it has written one, unless it has.
+func TestScriptIsAppliedAtTheFeatureLevelAtWhichItRan(t *testing.T) {
+	const key, write = "phonon_r.completions", "SET other 2\nHSET KEYS[1] 1.dead x"
+	for name, run := range map[string]func(n *replica, raise func()) result{
+		"in the entry that raises the level": func(n *replica, raise func()) result {
+			raise()
+			return n.eval(write, key)
+		},
+		"in a later entry": func(n *replica, raise func()) result {
+			slow := n.evaluateAsOtherProposer(call("EVAL", "sleep 500ms\n"+write, "1", key))
+			time.Sleep(100 * time.Millisecond)
+			raise()
+			n.must("SET", "raises", "1")
+			return <-slow
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runGroup(t, func(r *harness) {
+				var level atomic.Int64
+				level.Store(command.LevelJobs)
+				r.config = func(cfg *Config) {
+					cfg.Scripts.Engine, cfg.Features.Level = lineScripts{}, func() int { return int(level.Load()) }
+				}
+				n := r.open("v")
+				r.leader()
+				n.must("SET", "other", "1")
+				out := run(n, func() { level.Store(command.LevelAttempts) })
+				if stored := n.must("HLEN", key).Int; out.err != nil || !out.replies[0].IsError() || stored != 0 {
+					t.Errorf("the script got %+v, and %d fields are stored; want the refusal of level 7, and none", out, stored)
+				}
+			}, "v")
+		})
+	}
+}

@@ -57,13 +57,20 @@ func (p *Proposer) send(due bool) bool {
 	}
 	batch := p.takeScripts(next)
 	calls, reads := p.Queue.take()
-	level := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
+	logged := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
 	var writes []*Proposal
 	var scriptReads []ScriptRead
 	if batch != nil {
 		writes, scriptReads = batch.Run(next)
-		p.writeLeadingChunks(next, writes)
 	}
+	level := p.levelToLog(logged, writes, calls)
+	if len(writes) > 0 && level > next.level(logged) { // at another level, the log could refuse what a script was told it had written
+		for _, w := range writes {
+			w.Rerun()
+		}
+		writes, due = nil, true
+	}
+	p.writeLeadingChunks(next, writes)
 	if due && len(writes)+len(calls)+len(reads) == 0 {
 		p.ticked = time.Now()
 	}
@@ -127,14 +134,31 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 	return slices.Concat(writes, blocked, calls)
 }
 
-// addLeaderCommands puts the leader's own commands first in an entry. logged is the feature level in the applied state.
-func (p *Proposer) addLeaderCommands(e *proposed, logged int) {
-	// Every entry raises the level until one is applied, so no command runs at the old level in the meantime.
+// levelToLog returns the feature level that an entry with the given requests must raise the group to, or 0. logged is
+// the level in the applied state. Every entry raises the level until one is applied, so that no command runs at the
+// old level in the meantime.
+func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
 	level := p.FeatureLevel()
 	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
-		level = max(level, neededLevel(e.calls))
+		level = max(level, neededLevel(writes), neededLevel(calls))
 	}
-	if level >= fsm.FirstLoggedLevel && level > logged {
+	if level < fsm.FirstLoggedLevel || level <= logged {
+		return 0
+	}
+	return level
+}
+
+// level returns the feature level of the state that the entry will find.
+func (next *NextEntry) level(logged int) int {
+	if next.Preview != nil {
+		return next.Preview.Level()
+	}
+	return logged
+}
+
+// addLeaderCommands puts the leader's own commands first in an entry. level is the result of [Proposer.levelToLog].
+func (p *Proposer) addLeaderCommands(e *proposed, level int) {
+	if level != 0 {
 		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
 	}
 	if p.State.Guarded() { // older releases cannot decode an entry that declares write intents

@@ -47,7 +47,7 @@ func TestEntryRaisesTheLevelThatItsCallsNeed(t *testing.T) {
 	p := &Proposer{State: new(applied.State), FeatureLevel: func() int { return command.LevelMerge }}
 	for name, raises := range map[string]bool{"REF.DONE": false, "REF.RETRY": true} {
 		e := &proposed{calls: []*Proposal{{Calls: fsm.Call(name, "resource", "1")}}}
-		p.addLeaderCommands(e, 0)
+		p.addLeaderCommands(e, p.levelToLog(0, nil, e.calls))
 		if raised := bytes.Contains(e.calls[0].Request, []byte(fsm.SetLevel)); raised != raises {
 			t.Errorf("an entry with %s raises the level: %t", name, raised)
 		}

@@ -27,6 +27,8 @@ type Proposal struct {
 	Done func(answer.Answer)
 	// Once forbids an automatic retry: if the request's writes were not announced, Done gets a [NoIntentError].
 	Once bool
+	// Rerun is set for the writes of scripts. It runs the scripts again, if the writes are not proposed.
+	Rerun func()
 	// Waiter is set for a blocked call, and identifies it to [Waiters]. Such a request is never chunked.
 	Waiter any
 

@@ -169,7 +169,10 @@ func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
 	case t.err != nil:
 		t.Done(answer.Failed(t.err))
 	case t.needsEntry():
-		return &proposer.Proposal{Request: t.run.request(&t.Request, t.replies), Calls: t.run.effects, Once: true, Done: t.finishWrite}, false
+		return &proposer.Proposal{
+			Request: t.run.request(&t.Request, t.replies), Calls: t.run.effects, Once: true,
+			Done: t.finishWrite, Rerun: func() { r.evaluateAgain(t.evaluation) },
+		}, false
 	default:
 		return nil, true
 	}
