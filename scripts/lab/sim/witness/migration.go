@@ -87,6 +87,9 @@ func keysWithTag(s *state, tag string) map[fsm.KeyName]changefeed.Image {
 func inResource(keys map[fsm.KeyName]changefeed.Image, k fsm.KeyName) bool {
 	name, auxiliary := fsm.ResourceOf(k.Key)
 	if !auxiliary {
+		name, auxiliary = fsm.AggregatorOf(k.Key)
+	}
+	if !auxiliary {
 		name = k.Key
 	}
 	has := func(suffix string) bool { return keys[fsm.KeyName{DB: k.DB, Key: "phonon_" + name + suffix}] != nil }
