@@ -142,9 +142,15 @@ class Schema:
         self.columns = ["FIELDS", len(names), *names]
         self.operators = list(self.fields.values())
         self._index = {field: i for i, field in enumerate(self.fields)}
+        # The most common aggregator is a single sum of integers. check and merge have shortcuts for it.
+        self._counter = next(iter(self.fields)) if self.operators == ["sum"] else None
 
     def check(self, values: Mapping[str, Value]) -> Tuple[Values, int]:
         """Returns the values, and the size of the long ones."""
+        if self._counter and type(values) is dict and len(values) == 1:
+            value = values.get(self._counter)
+            if type(value) is int and MIN_INTEGER <= value <= MAX_INTEGER:
+                return (value,), 0
         row: List[Any] = [None] * len(self.operators)
         size = 0
         try:
@@ -175,6 +181,10 @@ class Schema:
 
     def merge(self, old: Values, new: Values) -> Optional[Values]:
         """Returns the merged values, or None if a sum overflows."""
+        if self._counter and old[0] is not None and new[0] is not None:
+            total = old[0] + new[0]
+            if MIN_INTEGER <= total <= MAX_INTEGER:
+                return (total,)
         merged = list(old)
         for i, value in enumerate(new):
             if value is None:

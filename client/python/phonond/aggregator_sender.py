@@ -178,17 +178,17 @@ class Sender:
 
     def _drain(self) -> None:
         """Moves events from the queue into batches."""
-        merge, queue, limit = self._cluster.schema.merge, self.queue, MAX_BATCHES * self.batch_rows
+        merge, queue = self._cluster.schema.merge, self.queue
+        if self._full():
+            return
         for _ in range(len(queue)):
-            if self._rows >= limit or self._bytes >= MAX_BATCHES * BATCH_BYTES:
-                return
             event = queue[0]  # it stays until it is in a batch, so that unsent never misses it
             if isinstance(event, Flush):
                 self._begin_flush(event)
                 queue.popleft()
                 continue
             source, order, size, rows = event
-            chain = source or self._writer
+            chain, grown = source or self._writer, size
             if chain.lost is None and (order is None or chain.order is None or order > chain.order):
                 batch = chain.open or self._open(chain)
                 combined = batch.rows
@@ -196,7 +196,7 @@ class Sender:
                     old = combined.get(key)
                     merged = None if old is None else merge(old, values)
                     if merged is None:
-                        self._rows += 1
+                        self._rows, grown = self._rows + 1, True
                         if old is not None:
                             batch.overflowed.append((key, old))
                     combined[key] = merged or values
@@ -204,11 +204,13 @@ class Sender:
                     batch.size, self._bytes = batch.size + size, self._bytes + size
                 if order is not None:
                     chain.order = order
-                if len(combined) + len(batch.overflowed) >= self.batch_rows or batch.size >= BATCH_BYTES:
+                if grown and (len(combined) + len(batch.overflowed) >= self.batch_rows or batch.size >= BATCH_BYTES):
                     self._seal(chain)
             if size:
                 self.queued_bytes -= size
             queue.popleft()
+            if grown and self._full():
+                return
         if not queue:
             self.queued_bytes = 0
 

@@ -4,10 +4,12 @@ A child of os.fork, such as a gunicorn or Celery worker, inherits copies of its 
 but none of its threads. It must not use these copies.
 """
 
+import mmap
 import os
 import sys
 import threading
 import weakref
+from contextlib import suppress
 from typing import Optional, Protocol
 
 
@@ -16,6 +18,24 @@ class Forkable(Protocol):
         """Called in the child before it uses the object, possibly twice."""
 
 
+MADV_WIPEONFORK = 18
+
+
+def _wiped_page() -> Optional[mmap.mmap]:
+    """Returns memory that the kernel zeroes in the child of any fork, or None if it cannot."""
+    if sys.platform != "linux":
+        return None
+    page = mmap.mmap(-1, 1, mmap.MAP_PRIVATE)
+    with suppress(OSError):
+        page.madvise(-1)
+        return None  # QEMU accepts all advice, and ignores it
+    with suppress(OSError):
+        page.madvise(MADV_WIPEONFORK)
+        return page
+    return None
+
+
+_checked = _wiped_page()  # nonzero after check in this process; reading it is much cheaper than getpid
 _watched: "weakref.WeakSet[Forkable]" = weakref.WeakSet()
 _mu = threading.RLock()
 _used_pid = os.getpid()  # the process in which the objects are ready for use
@@ -33,11 +53,15 @@ def check() -> None:
     the patches would block all greenlets.
     """
     global _used_pid
+    if _checked is not None and _checked[0]:
+        return
     if _used_pid != os.getpid():
         with _mu:
             if _used_pid != os.getpid() and _reset_for != (os.getpid(), threading.Lock):
                 _reset()
             _used_pid = os.getpid()
+    if _checked is not None:
+        _checked[0] = 1
 
 
 def uwsgi_worker_id() -> Optional[int]:
