@@ -17,6 +17,7 @@ import (
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
+	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
 	"phonond/client/sqlguard"
@@ -182,12 +183,18 @@ func (w *worker[T]) serve(ctx context.Context) {
 			runtime.GC()
 			runtime.GC() // empties the pools
 			runtime.ReadMemStats(&stats)
-			fmt.Println("ok", stats.HeapAlloc, runtime.NumGoroutine())
+			fmt.Println("ok", stats.HeapAlloc-pipelineBuffers(w.c), runtime.NumGoroutine())
 		case "quit":
 			reply(errors.Join(w.cache.Close(ctx), w.p.Close(ctx)))
 			return
 		}
 	}
+}
+
+// pipelineBuffers returns the bytes that go-redis holds for the connections of its pipeline pool. That pool is bounded,
+// but grows whenever the machine is slow enough for more pipelines to overlap.
+func pipelineBuffers(c *client.Client) uint64 {
+	return uint64(c.Redis().PoolStats().PipelineStats.TotalConns) * 2 * redis.DefaultPipelineBufferSize
 }
 
 func reply(err error) {
