@@ -183,6 +183,7 @@ func (w *Witness) readable(o *op, from time.Duration) (states []*state) {
 			}
 		}
 	}
+	slices.SortStableFunc(states, func(a, b *state) int { return cmp.Compare(a.since, b.since) }) // the keys may have changed groups
 	return states
 }
 
