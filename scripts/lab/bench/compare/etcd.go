@@ -23,7 +23,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// member is a member of an etcd cluster. It has a process of its own, like the other servers.
+// member is a member of an etcd cluster or of a bare Raft group. It has a process of its own, like the other servers.
 type member struct {
 	*proctest.Process
 	client string      // the member's client address

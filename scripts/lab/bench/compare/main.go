@@ -83,7 +83,7 @@ func parse(args []string) (o options, err error) {
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes; with targets, 1s unless this is set")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
-	work := fs.String("work", "tls-pair,tls-incr,tls-get,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
+	work := fs.String("work", "tls-pair,tls-incr,tls-get,limit,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
@@ -92,7 +92,8 @@ SET (set), a small script (script), streams (xadd, xreadgroup),
 HyperLogLogs (pfadd), replication across regions (wan), and the leader's serial CPU time (ceiling).
 "tls-" before pair, incr, get, cycle, set, script, xadd, xreadgroup or pfadd measures with TLS and through all nodes.
 "targets" stands for: commits of a pipeline (pipeline), CPU time through a follower (follower), lock pairs beside
-etcd (etcd), memory of small collections (shapes), peak memory (peak), a move between regions (move), idle packets (idle)`)
+etcd (etcd), memory of small collections (shapes), peak memory (peak), a move between regions (move), idle packets (idle),
+one client beside the bare Raft library (limit)`)
 	o.wan.register(fs)
 	if err := fs.Parse(args); err != nil {
 		return o, err

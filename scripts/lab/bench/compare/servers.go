@@ -35,7 +35,7 @@ func setupOf(work string) setup {
 	switch {
 	case strings.HasPrefix(work, tlsPrefix), work == toEtcd, work == ceiling:
 		return secured
-	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling}, work):
+	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling, raftLimit}, work):
 		return standalone
 	}
 	return plain

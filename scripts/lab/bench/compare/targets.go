@@ -19,9 +19,10 @@ const (
 	peak      = "peak"
 	moving    = "move"
 	idling    = "idle"
+	raftLimit = "limit"
 )
 
-var targetWorkloads = []string{pipelined, forwarded, toEtcd, shapes, peak, moving, idling}
+var targetWorkloads = []string{pipelined, forwarded, toEtcd, shapes, peak, moving, idling, raftLimit}
 
 // target is a line of the table of targets.
 type target struct {

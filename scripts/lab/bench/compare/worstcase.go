@@ -31,6 +31,7 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys, aggregating: (*servers).compareAggregators, ceiling: (*servers).compareCeilings,
 	pipelined: (*servers).comparePipelines, forwarded: (*servers).compareForwarding, toEtcd: (*servers).compareToEtcd,
 	shapes: (*servers).compareShapes, peak: (*servers).comparePeaks, moving: (*servers).compareMoves, idling: (*servers).compareIdle,
+	raftLimit: (*servers).compareToLimit,
 }
 
 const (
