@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -315,12 +316,16 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 }
 
 // poll stores the ready clients in l.events, without blocking, and returns their number.
-func (l *eventLoop) poll() int {
-	n, err := unix.EpollWait(l.epoll, l.events, 0)
-	if err != nil {
+func (l *eventLoop) poll() int { return pollNow(uintptr(l.epoll), l.events) }
+
+// pollNow is epoll_wait with a timeout of zero. It cannot block, so it bypasses Go's scheduler, which would wake the
+// runtime's monitor thread for every command of a lone client.
+func pollNow(epoll uintptr, events []unix.EpollEvent) int {
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
+	if errno != 0 {
 		return 0
 	}
-	return n
+	return int(n)
 }
 
 // sleep blocks until a client is ready. It returns false once the event loop is closed.
@@ -331,8 +336,7 @@ func (l *eventLoop) sleep() bool {
 			set = true
 			unix.EpollCtl(int(wakeFD), unix.EPOLL_CTL_MOD, l.epoll, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT})
 		}
-		n, err := unix.EpollWait(int(wakeFD), l.events[:1], 0)
-		return err == nil && n > 0
+		return pollNow(wakeFD, l.events[:1]) > 0
 	}) == nil
 }
 

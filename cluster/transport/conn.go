@@ -11,7 +11,7 @@ import (
 
 // conn is a connection that the Mux tracks until it is closed.
 type conn struct {
-	net.Conn          // the connection that the service uses: raw itself, or TLS over raw
+	net.Conn          // the connection that the service uses: it wraps raw, with or without TLS
 	raw      net.Conn // the underlying network connection
 	mux      *Mux
 	flow     *flow

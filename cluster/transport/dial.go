@@ -129,7 +129,7 @@ func (m *Mux) track(raw net.Conn, f *flow) (*conn, error) {
 		raw.Close()
 		return nil, ErrClosed
 	}
-	return &conn{Conn: raw, raw: raw, mux: m, flow: f}, nil
+	return &conn{Conn: bypassScheduler(raw), raw: raw, mux: m, flow: f}, nil
 }
 
 // greet performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake. It closes raw on failure.
@@ -159,7 +159,7 @@ func interruptible(ctx context.Context, c net.Conn, use func() error) error {
 
 func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 	if s := m.tlsConfigs.Load(); s != nil {
-		secure := tls.Client(c.raw, s.dial)
+		secure := tls.Client(c.Conn, s.dial)
 		if err := secure.HandshakeContext(ctx); err != nil {
 			return err
 		}

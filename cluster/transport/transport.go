@@ -247,7 +247,7 @@ func (m *Mux) endHandshake() {
 
 // handshake checks an accepted connection and passes it to its service.
 func (m *Mux) handshake(raw net.Conn) {
-	c := &conn{Conn: raw, raw: raw, mux: m, flow: m.newFlow()}
+	c := &conn{Conn: bypassScheduler(raw), raw: raw, mux: m, flow: m.newFlow()}
 	deadline := time.Now().Add(m.limits.Handshake)
 	l, err := m.acceptHandshake(c, deadline)
 	if err != nil {
@@ -291,7 +291,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	}
 	var caller *x509.Certificate
 	if s := m.tlsConfigs.Load(); s != nil {
-		secure := tls.Server(c.raw, s.accept)
+		secure := tls.Server(c.Conn, s.accept)
 		if err := secure.HandshakeContext(m.ctx); err != nil {
 			return nil, NameInvalidIssuer(err)
 		}
