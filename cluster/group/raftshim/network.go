@@ -179,7 +179,7 @@ func (c *conn) roundTrip(deadline time.Time, kind byte, request any, body io.Rea
 
 // writeRequest sends a request, followed by body unless that is nil.
 func (c *conn) writeRequest(kind byte, request any, body io.Reader) error {
-	if err := errors.Join(c.w.WriteByte(kind), c.enc.Encode(request)); err != nil {
+	if err := errors.Join(c.w.WriteByte(kind), c.encode(request)); err != nil {
 		return err
 	}
 	if body != nil {
@@ -198,5 +198,5 @@ func (c *conn) readResponse(response any) error {
 	if failure != "" {
 		return errors.New(failure)
 	}
-	return c.dec.Decode(response)
+	return c.decode(response)
 }

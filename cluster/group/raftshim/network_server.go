@@ -37,19 +37,22 @@ func (n *network) serve(c *conn) {
 	go n.respond(c, pending)
 	defer close(pending)
 	for {
+		// Queue the response ahead of its request, so that respond is woken once per request and not twice.
+		response := make(chan raft.RPCResponse, 1)
+		pending <- response
 		rpc, err := c.readRequest()
 		if err != nil {
+			close(response)
 			tasks.Wake(n.hangups)
 			return
 		}
-		response := make(chan raft.RPCResponse, 1)
 		rpc.RespChan = response
 		select {
 		case n.rpcs <- rpc:
 		case <-n.open.Done():
 			return
 		}
-		if pending <- response; rpc.Reader != nil {
+		if rpc.Reader != nil {
 			return // the rest of the connection is the snapshot
 		}
 	}
@@ -60,8 +63,8 @@ func (n *network) respond(c *conn, pending <-chan chan raft.RPCResponse) {
 	defer c.close()
 	for next := range pending {
 		select {
-		case response := <-next:
-			if c.writeResponse(response) != nil {
+		case response, requested := <-next:
+			if requested && c.writeResponse(response) != nil {
 				c.close()
 			}
 		case <-n.open.Done():
@@ -88,7 +91,7 @@ func (c *conn) readRequest() (rpc raft.RPC, err error) {
 	default:
 		return rpc, fmt.Errorf("unknown RPC type %d", kind)
 	}
-	err = c.dec.Decode(rpc.Command)
+	err = c.decode(rpc.Command)
 	if snapshot, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
 		rpc.Reader = io.LimitReader(c.r, snapshot.Size)
 	}
@@ -100,5 +103,5 @@ func (c *conn) writeResponse(r raft.RPCResponse) error {
 	if r.Error != nil {
 		failure = r.Error.Error()
 	}
-	return errors.Join(c.enc.Encode(failure), c.enc.Encode(r.Response), c.w.Flush())
+	return errors.Join(c.enc.Encode(failure), c.encode(r.Response), c.w.Flush())
 }
