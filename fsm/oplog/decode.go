@@ -220,7 +220,7 @@ func (d *decoder) strings() [][]byte {
 		return args
 	}
 	if len(d.args) < n {
-		d.args = make([][]byte, max(n, 64))
+		d.args = make([][]byte, max(n, min(64, len(d.b)/minString)))
 	}
 	args := d.args[:n:n]
 	d.args = d.args[n:]

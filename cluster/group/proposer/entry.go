@@ -200,7 +200,7 @@ func (p *Proposer) propose(e *proposed) {
 	p.sent, p.last = sent, e
 	p.Queue.entryProposed(len(e.data))
 	f := p.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
-	p.Tasks.Go(func() {
+	await := func() {
 		err := outcome(f)
 		if err != nil {
 			p.Lead.End(e.lead)
@@ -213,7 +213,10 @@ func (p *Proposer) propose(e *proposed) {
 		}
 		p.complete(e, f, err)
 		p.Queue.entryDone(len(e.data))
-	})
+	}
+	if !p.awaiter.Try(await) {
+		p.Tasks.Go(await)
+	}
 }
 
 // outcome waits until an entry is applied. If it is not, outcome returns [groupapi.ErrNotLeader] if it never will be,

@@ -103,6 +103,7 @@ type Proposer struct {
 	ManyWaiters int
 
 	armedFor    atomic.Int64  // the key deadline for which the timer is set; also read by [Proposer.complete]
+	awaiter     tasks.Standby // awaits an entry's outcome
 	deferred    time.Duration // how long the next entry must wait for its turn, or 0
 	last        *proposed     // the last entry
 	preview     preview
@@ -115,6 +116,8 @@ type Proposer struct {
 // Run batches queued requests into entries while this replica is the leader, until the group stops. It never waits
 // for a batch to fill: an entry takes the requests that have arrived by its turn. See [Queue.reserve].
 func (p *Proposer) Run() {
+	p.awaiter = tasks.NewStandby()
+	p.Tasks.Go(func() { p.awaiter.Run(p.Tasks.Ctx.Done()) })
 	timer := time.NewTimer(pacer.Never)
 	defer timer.Stop()
 	for p.step(timer) {

@@ -6,9 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/storage"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 )
 
 // asyncLog writes the leader's entries to disk concurrently with their replication, so that a commit waits for
@@ -26,6 +27,7 @@ type asyncLog struct {
 	raft             atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
 	term             atomic.Uint64             // the replica's current term; it changes before raft acts in a new one
 	waits            storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
+	writer           tasks.Standby
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries not yet handed to the disk
@@ -56,7 +58,9 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	e.last = ls[len(ls)-1].Index
 	if e.firstUnwritten == 0 {
 		e.firstUnwritten, e.written = ls[0].Index, make(chan struct{})
-		go e.write()
+		if !e.writer.Try(e.write) {
+			go e.write()
+		}
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-// Package raftshim adapts hashicorp/raft for package group, its only caller. It wraps the library's
+// Package raftshim adapts hashicorp/raft for package group and its components. It wraps the library's
 // stores and transport to work around upstream bugs, to stop the node on disk failures, and to bound
 // memory use and message sizes. It never interprets the commands in the log.
 //
@@ -27,6 +27,7 @@ import (
 
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 )
 
 // Config configures a [Raft]. Fields are required unless their comment says otherwise.
@@ -83,7 +84,7 @@ func New(cfg Config) *Raft {
 	}
 	r.store = newGuardedStore(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
 	r.store.essential, r.store.logWritten = cfg.Essential, cfg.LogWritten
-	r.asyncLog = &asyncLog{StableStore: r.store, disk: r.store}
+	r.asyncLog = &asyncLog{StableStore: r.store, disk: r.store, writer: tasks.NewStandby()}
 	r.retentionLog = newRetentionLog(r.asyncLog, cfg.Space)
 	return r
 }
@@ -126,6 +127,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.store.raftRunning.Store(true)
 	r.asyncLog.raft.Store(r.Raft)
 	go r.inbox.run(r.Raft, r.header)
+	go r.asyncLog.writer.Run(network.open.Done())
 	return nil
 }
 
