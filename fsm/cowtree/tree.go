@@ -1,5 +1,6 @@
 // Package cowtree adapts the copy-on-write B-trees of package btree to the state machine's collections: copies that
-// never write to the original, in-place edits with rollback, and a comparison that skips shared nodes.
+// never write to the original, in-place edits with rollback, and a comparison that skips shared nodes. It also has
+// a more compact B-tree of its own for indexes, [Sorted].
 package cowtree
 
 import (
