@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/expiry"
 	"phonond/fsm/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -127,12 +128,11 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		at = old.expiry()
 	}
 	value := t.storable(args[2])
-	switch l, held := t.lockHeldBy(args[1], value); {
+	switch {
 	case o.nx:
 		t.setPlainLock(args[1], value, at)
-	case o.keepTTL && held: // the key's expiry includes the lock delay, so it is not the grant's
-		t.putLock(args[1], l)
-		t.notify(EventString, "set", args[1])
+	case o.keepTTL:
+		t.setStringKeepingTTL(args[1], value, at)
 	default:
 		t.setString(args[1], value, at)
 	}
@@ -143,6 +143,18 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		t.notify(EventExpired, "expired", args[1])
 	}
 	return reply
+}
+
+// setStringKeepingTTL is setString for KEEPTTL. at is the key's expiry. For a lock that includes the lock delay, so it
+// must not become the expiry of the grants.
+func (t *txn) setStringKeepingTTL(key []byte, s string, at expiry.Time) {
+	l, held := t.lockHeldBy(key, s)
+	if !held {
+		t.setString(key, s, at)
+		return
+	}
+	t.putLock(key, l)
+	t.notify(EventString, "set", key)
 }
 
 // setNoOp replies to a SET NX on an existing key, and to a SET IFEQ or IFNE whose condition fails.

@@ -73,7 +73,8 @@ func lockScriptOf(args [][]byte) *lockScript {
 	case is(args[0], "EVAL"):
 		return lockScripts[ScriptSHA(args[1])]
 	}
-	return lockScripts[string(appendLower(nil, args[1]))]
+	var sha [sha1Hex]byte
+	return lockScripts[string(appendLower(sha[:0], args[1]))]
 }
 
 // namesBuiltin reports whether args is a call of [EvalAs] or [EvalSHAAs].
@@ -178,7 +179,8 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 	if keys, argv, errReply = ScriptArgs(args); errReply.IsError() {
 		return nil, nil, nil, errReply
 	}
-	sha := string(appendLower(nil, args[1]))
+	var lower [sha1Hex]byte
+	sha := unsafeString(appendLower(lower[:0], args[1]))
 	v.pin() // the cache has no version, and the log executes this call again
 	if s = lockScriptOf(args); s == nil || !v.hasScript(sha) {
 		return nil, nil, nil, resp.ErrNoScript
