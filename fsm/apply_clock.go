@@ -1,8 +1,7 @@
 package fsm
 
 import (
-	"github.com/tidwall/btree"
-
+	"phonond/fsm/cowtree"
 	"phonond/fsm/dict"
 	"phonond/fsm/expiry"
 	"phonond/fsm/holder"
@@ -120,7 +119,7 @@ func (m *machine) expireKey(db int, key string) {
 
 func (m *machine) Due(clock int64, f func(db int, key string)) {
 	for db := range m.ks {
-		scan := func(tree *btree.BTreeG[expiry.Deadline], now int64) {
+		scan := func(tree *cowtree.Sorted[expiry.Deadline], now int64) {
 			n := 0
 			for d := range tree.Scan {
 				if n++; d.At >= now || n > m.cfg.Expiries {
@@ -188,7 +187,7 @@ func (t *txn) reportExpired(db int, key []byte, e *record) {
 	defer func() { t.db = back }()
 	for h := range e.lock().holders.Expired(t.now()) {
 		t.addLockEvent(lockExpired, key, h, "")
-		t.countLoss(h.Session)
+		t.countLoss(h.Session())
 	}
 }
 

@@ -414,7 +414,7 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	for h := range e.lock().holders.All {
 		if h.Until == 0 || h.Until >= t.now() && e.lock().mode != references { // a node list's timer is not a grant
 			t.addLockEvent(lockForced, key, h, "by another command")
-			t.countLoss(h.Session)
+			t.countLoss(h.Session())
 		}
 	}
 	t.db = back

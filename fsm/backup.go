@@ -126,9 +126,9 @@ func (b *backup) Sessions(keys []KeyName) (ids []string) {
 			continue
 		}
 		for h := range n.Val.lock().holders.All {
-			if !seen[h.Session] {
-				seen[h.Session] = true
-				ids = append(ids, h.Session)
+			if !seen[h.Session()] {
+				seen[h.Session()] = true
+				ids = append(ids, h.Session())
 			}
 		}
 	}
@@ -230,12 +230,13 @@ func (w *blockWriter) lock(l *lock) {
 			return
 		}
 		v := view{untracked: w.m}
-		s := v.session(h.Session)
-		if v.draining(h.Session) { // back up an ended session that still has grants as open, so that it expires after a restore
-			s = &sessionState{id: h.Session, ttl: MinSessionTTL}
+		s := v.session(h.Session())
+		// Back up an ended session that still has grants as open, so that it expires after a restore.
+		if v.draining(h.Session()) {
+			s = &sessionState{id: h.Session(), ttl: MinSessionTTL}
 		}
 		if s != nil {
-			h.Session = restoredSession(h.Session)
+			h.SetSession(restoredSession(h.Session()))
 			sessions = append(sessions, s)
 		}
 	})

@@ -398,8 +398,8 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 		if h.Until != 0 {
 			h.Until += t.now()
 		}
-		if h.Session != "" && !migrating {
-			h.Session += "@" + t.machine().cfg.Group
+		if h.Session() != "" && !migrating {
+			h.SetSession(h.Session() + "@" + t.machine().cfg.Group)
 		}
 	})
 	return c.seal()

@@ -60,7 +60,7 @@ func (q *rowsClaim) registered(v *view) bool {
 	if q.leaves {
 		return own == nil
 	}
-	return own != nil && own.Session == q.session
+	return own != nil && own.Session() == q.session
 }
 
 // unstored returns the oldest and the newest generation that wait to be stored, or zeros.
@@ -87,7 +87,7 @@ func (q *rowsClaim) wait(v *view, delay int64) resp.Value {
 func (q *rowsClaim) blocked(v *view) bool {
 	l := v.lockOfMode(q.completions(), completions)
 	x := l.executor()
-	return x != nil && (x.Owner != q.process || x.Session != q.session)
+	return x != nil && (x.Owner != q.process || x.Session() != q.session)
 }
 
 // aggClaimNoOp answers only the calls whose reply does not depend on the clock, which is stale between entries.

@@ -29,10 +29,6 @@ type lock struct {
 	delay     int64 // lock delay: ms for which the lock stays unavailable after it expires or is revoked
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
 	holders   holder.Set
-
-	// The fields below are derived from the holders by [lock.seal].
-	firstExpiry int64 // cluster clock at which the first grant expires, 0 for never
-	size        int64 // approximate memory in bytes
 }
 
 // mode is the kind of grant that the holders of a key have.
@@ -97,7 +93,7 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 
 // withoutExpired removes the holders whose grants have expired. A node list's timer stays until it has fired.
 func (l lock) withoutExpired(v *view) lock {
-	if l.firstExpiry == 0 || l.firstExpiry >= v.now() || l.mode == references {
+	if first := l.holders.FirstExpiry(); first == 0 || first >= v.now() || l.mode == references {
 		return l
 	}
 	for h := range l.holders.Expired(v.now()) {
@@ -107,11 +103,11 @@ func (l lock) withoutExpired(v *view) lock {
 	return l
 }
 
-// seal returns a copy of the lock for storing, with firstExpiry and size computed from the holders.
-func (l lock) seal() *lock {
-	l.firstExpiry, l.size = l.holders.Expiries().First, heapsize.Lock+l.holders.Totals().Bytes
-	return &l
-}
+// seal returns a copy of the lock for storing.
+func (l lock) seal() *lock { return &l }
+
+// size returns the approximate memory in bytes.
+func (l *lock) size() int64 { return heapsize.Lock + l.holders.Bytes() }
 
 // startDelay starts the lock delay after a grant expired or was revoked at the given cluster clock time. A
 // shared lock that still has holders can be joined during the delay.
@@ -203,9 +199,9 @@ func encodeLock(e *codec.Encoder, l *lock) {
 		e.Varint(h.Since)
 		e.Varint(h.Until)
 		e.Varint(h.Renewals)
-		e.Text(h.Meta)
-		e.Text(h.Session)
-		e.Text(h.Client)
+		e.Text(h.Meta())
+		e.Text(h.Session())
+		e.Text(h.Client())
 		e.Varint(h.Repeats)
 	}
 }
@@ -217,8 +213,11 @@ func decodeLock(d *codec.Decoder) *lock {
 	for range d.Count() {
 		h := &holder.Holder{
 			Owner: d.Text(), Token: d.Uvarint(), Holds: d.Varint(), Since: d.Varint(), Until: d.Varint(), Renewals: d.Varint(),
-			Meta: d.Text(), Session: d.Text(), Client: d.Text(), Repeats: d.Varint(),
 		}
+		h.SetMeta(d.Text())
+		h.SetSession(d.Text())
+		h.SetClient(d.Text())
+		h.Repeats = d.Varint()
 		d.Ordered(h.Token > last, "holder")
 		if d.Err != nil {
 			return nil
@@ -234,8 +233,7 @@ func decodeLock(d *codec.Decoder) *lock {
 }
 
 // digestHolders is the number of holders up to which the digest covers each of them. Beyond it, the digest
-// covers only the last holder (usually the new one), the number of holders, and the aggregates that seal
-// computes.
+// covers only the last holder (usually the new one), the number of holders, and their first expiry and size.
 const digestHolders = 16
 
 func (d *digest) lock(l *lock) {
@@ -244,8 +242,8 @@ func (d *digest) lock(l *lock) {
 	d.number(uint64(l.delay))
 	d.number(uint64(l.delayEnd))
 	d.number(uint64(l.holders.Len()))
-	d.number(uint64(l.firstExpiry))
-	d.number(uint64(l.size))
+	d.number(uint64(l.holders.FirstExpiry()))
+	d.number(uint64(l.size()))
 	if l.holders.Len() > digestHolders {
 		d.holder(l.holders.Last())
 	} else {
@@ -261,7 +259,7 @@ func (d *digest) holder(h *holder.Holder) {
 	for _, n := range []uint64{h.Token, uint64(h.Holds), uint64(h.Since), uint64(h.Until), uint64(h.Renewals), uint64(h.Repeats)} {
 		d.number(n)
 	}
-	d.string(h.Meta)
-	d.string(h.Session)
-	d.string(h.Client)
+	d.string(h.Meta())
+	d.string(h.Session())
+	d.string(h.Client())
 }

@@ -210,12 +210,18 @@ func (q *claim) grant(t *txn) resp.Value {
 		if token == 0 {
 			token = t.newToken()
 		}
-		h = &holder.Holder{Owner: q.owner, Token: token, Holds: q.permits, Since: t.now(), Session: q.session, Client: t.client}
+		h = &holder.Holder{
+			Owner:  q.owner,
+			Token:  token,
+			Holds:  q.permits,
+			Since:  t.now(),
+			Labels: holder.LabelsOf(q.session, t.client),
+		}
 		if q.ttl > 0 {
 			h.Until = t.now() + q.ttl
 		}
 		if q.meta != nil {
-			h.Meta = *q.meta
+			h.SetMeta(*q.meta)
 		}
 		l.holders.Add(h)
 		t.putLock(key, l)
@@ -243,10 +249,10 @@ func (q *claim) regrant(t *txn, key []byte, l lock, own *holder.Holder) *holder.
 			h.Until = max(h.Until, t.now()+q.ttl)
 		}
 		if q.meta != nil {
-			h.Meta = *q.meta
+			h.SetMeta(*q.meta)
 		}
 		if t.client != "" {
-			h.Client = t.client
+			h.SetClient(t.client)
 		}
 	})
 	t.putLock(key, l)

@@ -206,7 +206,10 @@ func forceCmd(t *txn, args [][]byte) resp.Value {
 func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
 	l, h, _ := findHolder(&t.view, args[1], args[2], resp.Int(0))
-	a := audit{wall: t.wallNow(), db: t.db, key: string(args[1]), holder: h.Client, token: h.Token, reason: reason, client: t.client}
+	a := audit{
+		wall: t.wallNow(), db: t.db, key: string(args[1]),
+		holder: h.Client(), token: h.Token, reason: reason, client: t.client,
+	}
 	if withOwner {
 		a.owner = h.Owner[:min(len(h.Owner), maxMeta)]
 	}
@@ -214,7 +217,7 @@ func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	shown := t.withoutValue(args[1], h)
 	t.endGrant(args[1], l, h, false)
 	t.addLockEvent(lockForced, args[1], shown, reason)
-	t.countLoss(h.Session)
+	t.countLoss(h.Session())
 	return resp.Int(1)
 }
 

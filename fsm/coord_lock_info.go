@@ -55,7 +55,8 @@ func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Val
 func (v *view) holderPairs(h *holder.Holder) resp.Value {
 	return resp.Pairs(
 		resp.Str("owner"), resp.Str(h.Owner), resp.Str("token"), resp.Int64(int64(h.Token)), resp.Str("holds"), resp.Int64(h.Holds),
-		resp.Str("session"), resp.Str(h.Session), resp.Str("client"), resp.Str(h.Client), resp.Str("meta"), resp.Str(h.Meta),
+		resp.Str("session"), resp.Str(h.Session()), resp.Str("client"), resp.Str(h.Client()),
+		resp.Str("meta"), resp.Str(h.Meta()),
 		resp.Str("held-ms"), resp.Int64(v.heldFor(h)), resp.Str("expires-in-ms"), resp.Int64(remaining(v, h.Until)), resp.Str("renewals"), resp.Int64(h.Renewals),
 	)
 }
@@ -166,7 +167,7 @@ func (v *view) eachLock(cursor uint64, count int, any bool, f func(name string, 
 	if any {
 		return d.keys.Scan(cursor, count, visit)
 	}
-	return d.locks.Scan(cursor, count, func(name string, _ struct{}) { visit(name, d.keys.Get([]byte(name)).Val) })
+	return d.locks.scan(d.keys, cursor, count, visit)
 }
 
 // lockListCmd implements LOCK.LIST. The cursor works like that of SCAN.

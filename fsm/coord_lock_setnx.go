@@ -36,9 +36,9 @@ func alwaysLogsClient([][]byte) bool { return true }
 // setPlainLock stores a string under a key that does not exist, and records which client has sent
 // the call.
 func (t *txn) setPlainLock(key []byte, s string, at expiry.Time) {
-	t.setString(key, s, at)
+	t.setString(key, s, 0) // the expiry is set below, so that the extras are allocated once
 	e := *t.find(key)
-	e.setPlain(&plainLock{client: unique.Make(t.client), since: t.now()})
+	e.setExtras(extras{expiry: at, plain: &plainLock{client: unique.Make(t.client), since: t.now()}})
 	t.stage(t.db, key, false, e)
 }
 
@@ -61,7 +61,9 @@ func (e *record) plainLockAfter(s string, at expiry.Time) *plainLock {
 func (e *record) plainHolder() holder.Holder {
 	h := holder.Holder{Owner: e.Str(), Token: e.token, Holds: 1}
 	if e.plain() != nil {
-		h.Client, h.Since, h.Renewals = e.plain().client.Value(), e.plain().since, e.plain().renewals
+		h.SetInternedClient(e.plain().client)
+		h.Since = e.plain().since
+		h.Renewals = e.plain().renewals
 	}
 	return h
 }

@@ -25,7 +25,8 @@ func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 			token := r.must("LOCK.ACQUIRE k me 5000 SESSION s@eu DELAY 1000").Elems[0].Int
 			r.must(renewal)
 			wantReply(t, r.line(fmt.Sprint("LOCK.CHECK k ", token)), resp.Int(1))
-			if h := r.m.ks[0].keys.Get([]byte("k")).Val.lock().holders.First(); h.Session != "s@eu" || remaining(&view{untracked: r.m}, h.Until) != ttl {
+			h := r.m.ks[0].keys.Get([]byte("k")).Val.lock().holders.First()
+			if h.Session() != "s@eu" || remaining(&view{untracked: r.m}, h.Until) != ttl {
 				t.Errorf("holder = %+v at %d, want its session and a TTL of %d", h, r.m.clock, ttl)
 			}
 			wantReply(t, r.do("SESSION.ALIVE", "s@eu"), resp.List(resp.Int(60000), resp.Int(0)))

@@ -125,10 +125,10 @@ func (v *view) heldBy(e *record, f ClientFilter) bool {
 	}
 	if e.lock() == nil {
 		h := e.plainHolder()
-		return f.Matches(h.Owner, h.Session, h.Client)
+		return f.Matches(h.Owner, h.Session(), h.Client())
 	}
 	for h := range e.lock().withoutExpired(v).holders.All {
-		if f.Matches(h.Owner, h.Session, h.Client) {
+		if f.Matches(h.Owner, h.Session(), h.Client()) {
 			return true
 		}
 	}
@@ -165,7 +165,7 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 		if len(holders) == q.clients {
 			break
 		}
-		if !q.client.Exact || q.client.Matches(h.Owner, h.Session, h.Client) {
+		if !q.client.Exact || q.client.Matches(h.Owner, h.Session(), h.Client()) {
 			holders = append(holders, v.holderPairs(h))
 		}
 	}

@@ -33,7 +33,7 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		}
 		for h := range l.holders.All {
 			if v.heldFor(h) >= age {
-				holders = append(holders, resp.Fields("owner", h.Owner, "session", h.Session, "holds", h.Holds))
+				holders = append(holders, resp.Fields("owner", h.Owner, "session", h.Session(), "holds", h.Holds))
 			}
 		}
 		list = append(list, resp.Fields("db", k.DB, "key", k.Key, "shared", l.mode == shared, "limit", l.limit,

@@ -137,7 +137,7 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 	}
 	l := t.lockOfMode(key, references)
 	old := l.reference(process)
-	kept := old != nil && old.Session == session
+	kept := old != nil && old.Session() == session
 	if session != "" && !kept && l.holders.Len() >= maxHolders {
 		return 0, 0, errtext.TooManyHolders(maxHolders)
 	}
@@ -147,12 +147,18 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 		l.holders.Remove(old)
 	}
 	if session != "" && !kept {
-		l.holders.Add(&holder.Holder{Owner: process, Token: t.newToken(), Holds: 1, Since: t.now(), Session: session, Client: t.client})
+		l.holders.Add(&holder.Holder{
+			Owner:  process,
+			Token:  t.newToken(),
+			Holds:  1,
+			Since:  t.now(),
+			Labels: holder.LabelsOf(session, t.client),
+		})
 	}
 	t.putLockedHash(key, h, l, "hset")
 	if fresh {
 		t.addToCounter(r.refcount(), 1)
-		t.addLockEvent(lockGranted, key, &holder.Holder{Owner: process, Session: session}, "")
+		t.addLockEvent(lockGranted, key, &holder.Holder{Owner: process, Labels: holder.LabelsOf(session, "")}, "")
 	}
 	return h.Len(), t.find(key).token, errReply
 }
@@ -203,7 +209,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		gone = known
 		l.holders.Remove(gone)
 	}
-	d.session = gone.Session
+	d.session = gone.Session()
 	h = edit(t, h)
 	h.Delete([]byte(process))
 	t.putLockedHash(key, h, l, "hdel")

@@ -406,8 +406,9 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 			x = found
 		}
 		processes = append(processes, resp.Pairs(
-			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.Session), resp.Str("token"), resp.Int64(int64(x.Token)),
-			resp.Str("client"), resp.Str(x.Client), resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
+			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.Session()),
+			resp.Str("token"), resp.Int64(int64(x.Token)),
+			resp.Str("client"), resp.Str(x.Client()), resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
 		))
 	}
 	executing := v.lockOfMode(r.completions(), completions)
@@ -418,7 +419,8 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 		}
 		waiting = append(waiting, resp.Pairs(
 			resp.Str("generation"), resp.Int64(int64(c.generation)), resp.Str("times-modified"), resp.Int64(c.modifications), resp.Str("last"), resp.Str(c.last),
-			resp.Str("executor"), resp.Str(x.Owner), resp.Str("session"), resp.Str(x.Session), resp.Str("token"), resp.Int64(int64(x.Token)),
+			resp.Str("executor"), resp.Str(x.Owner), resp.Str("session"), resp.Str(x.Session()),
+			resp.Str("token"), resp.Int64(int64(x.Token)),
 			resp.Str("type"), resp.Str(c.recordType),
 		))
 	}
@@ -471,7 +473,8 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	v = v.current()
 	var list []resp.Value
 	add := func(name string, h *holder.Holder) {
-		list = append(list, resp.Fields("resource", name, "process", h.Owner, "session", h.Session, "held-ms", v.heldFor(h)))
+		list = append(list,
+			resp.Fields("resource", name, "process", h.Owner, "session", h.Session(), "held-ms", v.heldFor(h)))
 	}
 	mayMatch := client.mayMatch()
 	for r := range v.machine().ks[v.db].rankings.resources.Scan {
@@ -487,7 +490,7 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 		}
 		inSessions := v.lockOfMode(key, references)
 		for h := range inSessions.holders.All {
-			if h.Until == 0 && client.Matches(h.Owner, h.Session, h.Client) { // a holder that expires is the timer
+			if h.Until == 0 && client.Matches(h.Owner, h.Session(), h.Client()) { // a holder that expires is the timer
 				add(r.name, h)
 			}
 		}

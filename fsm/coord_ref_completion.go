@@ -215,7 +215,13 @@ func (t *txn) elect(r resource, process, session string) (completion, uint64) {
 		t.undefer(r)
 		h, _ = get[object.Hash](&t.view, key)
 	}
-	x := &holder.Holder{Owner: process, Token: t.newToken(), Holds: 1, Since: t.now(), Session: session, Client: t.client}
+	x := &holder.Holder{
+		Owner:  process,
+		Token:  t.newToken(),
+		Holds:  1,
+		Since:  t.now(),
+		Labels: holder.LabelsOf(session, t.client),
+	}
 	t.putLockedHash(key, h, lock{mode: completions, holders: holder.SetOf(x)}, "hset")
 	t.addLockEvent(lockGranted, key, x, "")
 	return first, x.Token

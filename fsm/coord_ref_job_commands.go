@@ -98,7 +98,7 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		return resp.List(resp.Str("none")), true
 	}
 	row := v.headRow(q.resource, c)
-	if x := row.holder; row.state == stateExecuting && x.Owner == q.process && x.Session == q.session {
+	if x := row.holder; row.state == stateExecuting && x.Owner == q.process && x.Session() == q.session {
 		return claimedReply(row.completion, x.Token), true
 	}
 	busy := resp.List(resp.Str("busy"), resp.Int64(int64(c.generation)), resp.Str(row.state), resp.Str(row.recordType), resp.Int64(v.retryIn(&row)), resp.Str(c.job.err))

@@ -71,7 +71,7 @@ func (t *txn) invalidateKeys(selected func(key []byte) bool) {
 func (t *txn) revoke(key []byte) {
 	if e := t.find(key); e != nil && e.lock() != nil {
 		for h := range e.lock().holders.All {
-			t.countLoss(h.Session)
+			t.countLoss(h.Session())
 		}
 	}
 	t.reissueTokens(key)

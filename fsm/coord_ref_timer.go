@@ -27,7 +27,7 @@ const (
 
 // timer returns the timer in a node list's lock record, or nil.
 func (l *lock) timer() *holder.Holder {
-	if l == nil || l.mode != references || l.firstExpiry == 0 {
+	if l == nil || l.mode != references || l.holders.FirstExpiry() == 0 {
 		return nil
 	}
 	for h := range l.holders.Expired(math.MaxInt64) {

@@ -106,7 +106,7 @@ func (t *txn) endSession(s sessionState, reason string) {
 func (t *txn) removeSession(s sessionState, reason string) {
 	t.sessions.add(stagedSession{sessionState: s, ended: true})
 	t.notify(EventSession, "ended", []byte(s.id))
-	t.addLockEvent(sessionEnded, nil, &holder.Holder{Owner: s.name, Session: s.id, Client: s.client}, reason)
+	t.addLockEvent(sessionEnded, nil, &holder.Holder{Owner: s.name, Labels: holder.LabelsOf(s.id, s.client)}, reason)
 }
 
 // endOrphans releases the grants whose session no longer exists in this group. Such grants arrive when a

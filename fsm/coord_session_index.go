@@ -69,14 +69,14 @@ func (o sessionKeys) replace(key string, old, e *record) {
 		}
 	}
 	before.Diff(after, func(was, is *holder.Holder) {
-		if was != nil && is != nil && was.Session == is.Session {
+		if was != nil && is != nil && was.Session() == is.Session() {
 			return
 		}
-		if was != nil && was.Session != "" {
-			o.tree.Delete(sessionKey{was.Session, key, was.Token})
+		if was != nil && was.Session() != "" {
+			o.tree.Delete(sessionKey{was.Session(), key, was.Token})
 		}
-		if is != nil && is.Session != "" {
-			o.tree.Set(sessionKey{is.Session, key, is.Token})
+		if is != nil && is.Session() != "" {
+			o.tree.Set(sessionKey{is.Session(), key, is.Token})
 		}
 	})
 }
@@ -90,7 +90,7 @@ func (e *record) firstExpiry() int64 {
 	if e.lock() == nil {
 		return 0
 	}
-	first := e.lock().firstExpiry
+	first := e.lock().holders.FirstExpiry()
 	if first != 0 && e.expiry() != 0 && expiry.At(first) >= e.expiry() {
 		return 0
 	}

@@ -221,12 +221,13 @@ func (t *txn) reissueTokens(key []byte) {
 	l := e.lock().withoutExpired(&t.view)
 	l.holders.EditAll(func(h *holder.Holder) {
 		h.Token = t.newToken()
-		if h.Session != "" {
+		if h.Session() != "" {
 			noticed := t.now()
-			if s := t.session(h.Session); s != nil {
+			if s := t.session(h.Session()); s != nil {
 				noticed += s.ttl
 			}
-			if h.Session = ""; h.Until == 0 || h.Until > noticed {
+			h.SetSession("")
+			if h.Until == 0 || h.Until > noticed {
 				h.Until = noticed
 			}
 		}

@@ -64,15 +64,17 @@ func randomMachine(t testing.TB, seed uint64, entries int) *machine {
 func checkInvariants(t *testing.T, m *machine) {
 	t.Helper()
 	for db, d := range m.ks {
-		keys, due, streams, locks, bytes := 0, 0, 0, 0, int64(0)
+		keys, due, streams, bytes := 0, 0, 0, int64(0)
+		locks := map[uint64]bool{} // by hash
 		d.keys.Each(func(key string, e record) bool {
 			keys++
 			if bytes += e.footprint(key); e.bytes(key) != recount(key, &e) {
 				t.Fatalf("database %d: %q takes %d bytes, but its counters say %d", db, key, recount(key, &e), e.bytes(key))
 			}
 			if e.lock() != nil || e.IsString() && strings.HasSuffix(key, ".lock") {
-				locks++
-				if d.locks.Get([]byte(key)) == nil {
+				hash := d.keys.Hasher.SumString(key)
+				locks[hash] = true
+				if !d.locks.hashes.Contains(hash) {
 					t.Fatalf("database %d: %q is missing from the lock index", db, key)
 				}
 			}
@@ -91,8 +93,8 @@ func checkInvariants(t *testing.T, m *machine) {
 		if keys != d.keys.Len() || due != d.expiries.Len() {
 			t.Fatalf("database %d has %d keys (counter: %d) and %d deadlines (index: %d)", db, keys, d.keys.Len(), due, d.expiries.Len())
 		}
-		if locks != d.locks.Len() {
-			t.Fatalf("database %d has %d locks, but %d in its index", db, locks, d.locks.Len())
+		if len(locks) != d.locks.hashes.Len() {
+			t.Fatalf("database %d has %d locks, but %d in its index", db, len(locks), d.locks.hashes.Len())
 		}
 		if streams != d.streams {
 			t.Fatalf("database %d has %d streams, but its counter says %d", db, streams, d.streams)

@@ -44,7 +44,7 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && v.outlivesRestore(key, e) {
 		return true
 	}
-	if v.machine().ks[db].locks.Len() == 0 {
+	if v.machine().ks[db].locks.empty() {
 		return false
 	}
 	if name, ok := AggregatorOf(key); ok && v.marksAggregator(v.referencesIn(db, resource(name)).timer()) {

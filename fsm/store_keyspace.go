@@ -3,8 +3,7 @@ package fsm
 import (
 	"strings"
 
-	"github.com/tidwall/btree"
-
+	"phonond/fsm/cowtree"
 	"phonond/fsm/dict"
 	"phonond/fsm/expiry"
 	"phonond/fsm/object"
@@ -60,24 +59,19 @@ func (e *record) setLock(l *lock) {
 	e.setExtras(x)
 }
 
-func (e *record) setPlain(p *plainLock) {
-	x := e.extras()
-	x.plain = p
-	e.setExtras(x)
-}
-
 type keyspace [command.Databases]database
 
-// database holds keys and their secondary indexes. An empty database is never modified: the first write
-// replaces it (see makeWritable), so clones can share empty databases.
+// database holds keys and their secondary indexes. An unused database is never modified: the first write
+// replaces it (see makeWritable), so clones can share unused databases.
 type database struct {
 	keys            *dict.Dict[record]
 	expiries        expiry.Index
-	holderDeadlines *btree.BTreeG[expiry.Deadline] // index of each key's first grant expiry, if earlier than the key's own
+	holderDeadlines *cowtree.Sorted[expiry.Deadline] // each key's first grant expiry, if earlier than the key's own
 	sessionKeys     sessionKeys
-	locks           *dict.Dict[struct{}] // the names of keys for which isLock is true
+	locks           *lockIndex
 	rankings        rankings
-	streams         int // number of keys that hold a stream
+	streams         int  // number of keys that hold a stream
+	writable        bool // stays set without keys, or each grant of a lone lock would rebuild all indexes
 }
 
 func newKeyspace(h dict.Hasher) *keyspace {
@@ -89,24 +83,37 @@ func newKeyspace(h dict.Hasher) *keyspace {
 }
 
 func newDatabase(h dict.Hasher) database {
-	return database{dict.New(h, keyWeight), expiry.NewIndex(), expiry.NewDeadlines(), newSessionKeys(), dict.New(h, func(*dict.Item[struct{}]) int64 { return 0 }), newRankings(h), 0}
+	return database{
+		keys:            dict.New(h, keyWeight),
+		expiries:        expiry.NewIndex(),
+		holderDeadlines: expiry.NewDeadlines(),
+		sessionKeys:     newSessionKeys(),
+		locks:           &lockIndex{},
+		rankings:        newRankings(h),
+	}
 }
 
 // clone returns a copy in O(1). The copy can be read while ks is changed.
 func (ks *keyspace) clone() *keyspace {
 	c := *ks
 	for i := range c {
-		if d := &c[i]; d.keys.Len() > 0 {
-			*d = database{d.keys.Clone(), d.expiries.Clone(), d.holderDeadlines.Copy(), d.sessionKeys.clone(), d.locks.Clone(), d.rankings.clone(), d.streams}
+		if d := &c[i]; d.writable {
+			d.keys = d.keys.Clone()
+			d.expiries = d.expiries.Clone()
+			d.holderDeadlines = d.holderDeadlines.Copy()
+			d.sessionKeys = d.sessionKeys.clone()
+			d.locks = d.locks.clone()
+			d.rankings = d.rankings.clone()
 		}
 	}
 	return &c
 }
 
-// makeWritable replaces an empty database, which clones may share, by a new one.
+// makeWritable replaces an unused database, which clones may share, by a new one.
 func (d *database) makeWritable() {
-	if d.keys.Len() == 0 {
+	if !d.writable {
 		*d = newDatabase(d.keys.Hasher)
+		d.writable = true
 	}
 }
 
@@ -155,9 +162,9 @@ func (d *database) index(key string, old, e *record) {
 	was, is := old != nil && old.isLock(key), e != nil && e.isLock(key)
 	switch {
 	case is && !was:
-		d.locks.Set(key, struct{}{})
+		d.locks.add(d.keys, key)
 	case was && !is:
-		d.locks.Drop(key)
+		d.locks.remove(d.keys, key)
 	}
 	if old != nil && old.lock() != nil || e != nil && e.lock() != nil {
 		d.indexHolders(key, old, e)
@@ -189,21 +196,21 @@ func (e *record) isLock(key string) bool {
 // nextKeyExpiry returns the earliest deadline of a key on the cluster clock, and its database. at is 0 if there
 // is none.
 func (ks *keyspace) nextKeyExpiry() (first expiry.Deadline, db int) {
-	return ks.first(func(d *database) *btree.BTreeG[expiry.Deadline] { return d.expiries.ByClock })
+	return ks.first(func(d *database) *cowtree.Sorted[expiry.Deadline] { return d.expiries.ByClock })
 }
 
 // nextAbsoluteExpiry is like nextKeyExpiry for absolute deadlines. at is a wall time.
 func (ks *keyspace) nextAbsoluteExpiry() (first expiry.Deadline, db int) {
-	return ks.first(func(d *database) *btree.BTreeG[expiry.Deadline] { return d.expiries.ByWall })
+	return ks.first(func(d *database) *cowtree.Sorted[expiry.Deadline] { return d.expiries.ByWall })
 }
 
 // nextHolderExpiry returns the earliest of all holderDeadlines and its database. at is 0 if there
 // is none.
 func (ks *keyspace) nextHolderExpiry() (first expiry.Deadline, db int) {
-	return ks.first(func(d *database) *btree.BTreeG[expiry.Deadline] { return d.holderDeadlines })
+	return ks.first(func(d *database) *cowtree.Sorted[expiry.Deadline] { return d.holderDeadlines })
 }
 
-func (ks *keyspace) first(of func(*database) *btree.BTreeG[expiry.Deadline]) (first expiry.Deadline, db int) {
+func (ks *keyspace) first(of func(*database) *cowtree.Sorted[expiry.Deadline]) (first expiry.Deadline, db int) {
 	for i := range ks {
 		if d, ok := of(&ks[i]).Min(); ok && (first.At == 0 || d.At < first.At) {
 			first, db = d, i

@@ -34,7 +34,7 @@ func (e *record) bytes(key string) int64 {
 		n += heapsize.Deadline
 	}
 	if e.lock() != nil {
-		n += e.lock().size
+		n += e.lock().size()
 	}
 	if e.plain() != nil {
 		n += plainLockBytes

@@ -23,7 +23,13 @@ func recount(key string, e *record) int64 {
 		n += heapsize.Deadline
 	}
 	if e.lock() != nil {
-		n += e.lock().seal().size
+		n += heapsize.Lock
+		for h := range e.lock().holders.All {
+			n += heapsize.Holder
+			for _, text := range []string{h.Owner, h.Meta(), h.Session(), h.Client()} {
+				n += heapsize.Text(text)
+			}
+		}
 	}
 	if e.plain() != nil {
 		n += plainLockBytes

@@ -4,16 +4,15 @@ import (
 	"math"
 	"strings"
 
-	"github.com/tidwall/btree"
-
+	"phonond/fsm/cowtree"
 	"phonond/fsm/dict"
 )
 
 // rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It
 // is derived from the keys, so snapshots omit it.
 type rankings struct {
-	locks     *btree.BTreeG[ranked] // by the time of the oldest grant: see lockRank
-	resources *btree.BTreeG[ranked] // by the negated number of references
+	locks     *cowtree.Sorted[ranked] // by the time of the oldest grant: see lockRank
+	resources *cowtree.Sorted[ranked] // by the negated number of references
 	records   recordRankings
 
 	heldLocks, references int
@@ -26,8 +25,8 @@ type ranked struct {
 	clients nameSet // not part of the order
 }
 
-func newRanking() *btree.BTreeG[ranked] {
-	return btree.NewBTreeGOptions(ranked.before, btree.Options{NoLocks: true})
+func newRanking() *cowtree.Sorted[ranked] {
+	return cowtree.NewSorted(ranked.before)
 }
 
 func (a ranked) before(b ranked) bool {
@@ -122,8 +121,8 @@ func (r *rankings) replaceResource(name string, was int, e *record) {
 
 // sessionRankings orders a group's sessions, like [rankings].
 type sessionRankings struct {
-	own   *btree.BTreeG[ranked] // the sessions whose home is this group, oldest first
-	lossy *btree.BTreeG[ranked] // the sub-sessions that have lost a grant
+	own   *cowtree.Sorted[ranked] // the sessions whose home is this group, oldest first
+	lossy *cowtree.Sorted[ranked] // the sub-sessions that have lost a grant
 }
 
 func (r sessionRankings) clone() sessionRankings {

@@ -44,7 +44,7 @@ func (f ClientFilter) mayMatch() func(nameSet) bool {
 }
 
 func namesOfHolder(h *holder.Holder) nameSet {
-	return nameSetOf(h.Owner) | nameSetOf(h.Session) | senderNames(h.Client)
+	return nameSetOf(h.Owner) | nameSetOf(h.Session()) | senderNames(h.Client())
 }
 
 // holderNames returns the names of a lock's holders, or of the processes in a node list.

@@ -3,8 +3,7 @@ package fsm
 import (
 	"math"
 
-	"github.com/tidwall/btree"
-
+	"phonond/fsm/cowtree"
 	"phonond/fsm/dict"
 	"phonond/fsm/object"
 )
@@ -12,12 +11,12 @@ import (
 // recordRankings orders and counts the resources that have unstored records. Entries are named after the resource.
 type recordRankings struct {
 	backlogs *dict.Dict[backlog]
-	timers   *btree.BTreeG[ranked] // resources with a timer, by the cluster clock time of the first merge
+	timers   *cowtree.Sorted[ranked] // resources with a timer, by the cluster clock time of the first merge
 	// The others rank a resource by a wall time in its oldest pending job.
-	pending *btree.BTreeG[ranked] // by job.merged
-	queued  *btree.BTreeG[ranked] // by job.ended
-	ready   *btree.BTreeG[ranked] // like pending, but only if that completion can be claimed
-	dead    *btree.BTreeG[ranked] // resources with dead letters, by name
+	pending *cowtree.Sorted[ranked] // by job.merged
+	queued  *cowtree.Sorted[ranked] // by job.ended
+	ready   *cowtree.Sorted[ranked] // like pending, but only if that completion can be claimed
+	dead    *cowtree.Sorted[ranked] // resources with dead letters, by name
 
 	readyIndex readyIndex // the entries of ready
 
@@ -65,7 +64,7 @@ func (r *recordRankings) replaceTimer(name string, old, e *record) {
 }
 
 // rerank moves, adds or removes an entry. had and has tell whether it exists before and after.
-func rerank(ranking *btree.BTreeG[ranked], name string, was int64, had bool, is int64, has bool) {
+func rerank(ranking *cowtree.Sorted[ranked], name string, was int64, had bool, is int64, has bool) {
 	if had == has && was == is {
 		return
 	}
@@ -154,7 +153,7 @@ func (r *recordRankings) replaceBacklog(name string, e *record) {
 
 // count fills in the fields of s that describe records. now is the cluster clock, and now+offset the wall time.
 func (r *recordRankings) count(s *Stats, now, offset int64) {
-	age := func(ranking *btree.BTreeG[ranked], now int64) int64 {
+	age := func(ranking *cowtree.Sorted[ranked], now int64) int64 {
 		if oldest, ok := ranking.Min(); ok && oldest.rank != rankUntracked {
 			return max(now-oldest.rank, 0)
 		}

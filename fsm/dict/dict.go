@@ -4,6 +4,7 @@ package dict
 
 import (
 	"cmp"
+	"iter"
 	"unsafe"
 
 	"github.com/dchest/siphash"
@@ -197,6 +198,14 @@ func remove[V any](n, old *Item[V]) *Item[V] {
 func (d *Dict[V]) Each(f func(key string, val V) bool) {
 	if d != nil {
 		d.tree.Scan(func(_ uint64, n *Item[V]) bool { return visit(n, f) })
+	}
+}
+
+// WithHash yields, in order, the items whose keys have the given hash.
+func (d *Dict[V]) WithHash(hash uint64) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		n, _ := d.tree.Get(hash)
+		visit(n, yield)
 	}
 }
 

@@ -3,7 +3,7 @@ package expiry
 import (
 	"sort"
 
-	"github.com/tidwall/btree"
+	"phonond/fsm/cowtree"
 )
 
 // Deadline is an entry of an expiry index: the time at which a key or one of its grants expires.
@@ -20,12 +20,12 @@ func (a Deadline) before(b Deadline) bool {
 }
 
 // NewDeadlines returns an empty tree, in which the earliest deadline comes first.
-func NewDeadlines() *btree.BTreeG[Deadline] {
-	return btree.NewBTreeGOptions(Deadline.before, btree.Options{NoLocks: true})
+func NewDeadlines() *cowtree.Sorted[Deadline] {
+	return cowtree.NewSorted(Deadline.before)
 }
 
 // Index orders the keys of a database by expiry, separately for each clock.
-type Index struct{ ByClock, ByWall *btree.BTreeG[Deadline] }
+type Index struct{ ByClock, ByWall *cowtree.Sorted[Deadline] }
 
 func NewIndex() Index { return Index{NewDeadlines(), NewDeadlines()} }
 
@@ -49,7 +49,7 @@ func (i Index) Replace(key string, old, x Time) {
 	}
 }
 
-func (i Index) locate(x Time) (tree *btree.BTreeG[Deadline], at int64) {
+func (i Index) locate(x Time) (tree *cowtree.Sorted[Deadline], at int64) {
 	if x.Absolute() {
 		return i.ByWall, -int64(x)
 	}
@@ -61,12 +61,12 @@ func (i Index) CountExpired(now Instant) int {
 	return countBefore(i.ByClock, now.Clock) + countBefore(i.ByWall, now.Wall)
 }
 
-func countBefore(tree *btree.BTreeG[Deadline], now int64) int {
+func countBefore(tree *cowtree.Sorted[Deadline], now int64) int {
 	if first, ok := tree.Min(); !ok || first.At >= now {
 		return 0
 	}
 	return sort.Search(tree.Len(), func(i int) bool {
-		next, _ := tree.GetAt(i)
+		next := tree.At(i)
 		return next.At >= now
 	})
 }
@@ -85,12 +85,12 @@ func (i Index) MeanTTL(now Instant) int64 {
 }
 
 // meanLeft estimates the mean time left to the n deadlines that have not passed, from evenly spread samples.
-func meanLeft(tree *btree.BTreeG[Deadline], now int64) (mean int64, n int) {
+func meanLeft(tree *cowtree.Sorted[Deadline], now int64) (mean int64, n int) {
 	expired := countBefore(tree, now)
 	n = tree.Len() - expired
 	samples := min(n, ttlSamples)
 	for i := range samples {
-		next, _ := tree.GetAt(expired + (2*i+1)*n/(2*samples))
+		next := tree.At(expired + (2*i+1)*n/(2*samples))
 		mean += (next.At - now) / int64(samples)
 	}
 	return mean, n

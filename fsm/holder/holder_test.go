@@ -15,8 +15,9 @@ func TestHolderSetMatchesSliceModel(t *testing.T) {
 		set  Set
 		list []*Holder
 	}
-	for seed := range uint64(12) {
+	for seed := range uint64(16) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
+		small := seed >= 12 // the set keeps changing between no holder, an inline one and a slice
 		var now version
 		var history []version
 		token, most := uint64(0), 0
@@ -25,17 +26,25 @@ func TestHolderSetMatchesSliceModel(t *testing.T) {
 			before := now
 			now.list = slices.Clone(now.list)
 			growing := step/(50+int(seed)*40)%2 == 0
+			if small {
+				growing = len(now.list) < 2
+			}
 			switch op, at := rnd.IntN(100), rnd.IntN(max(len(now.list), 1)); {
 			case len(now.list) == 0, growing && op < 60, op < 5:
-				token += 1 + rnd.Uint64N(1<<rnd.UintN(uint(1+seed*4)))
-				h := &Holder{Owner: fmt.Sprint("o", rnd.IntN(40)), Session: fmt.Sprint("s", rnd.IntN(4)), Token: token, Holds: rnd.Int64N(5), Until: until()}
+				token += 1 + rnd.Uint64N(1<<rnd.UintN(uint(1+seed%12*4)))
+				h := &Holder{Owner: fmt.Sprint("o", rnd.IntN(40)), Token: token, Holds: rnd.Int64N(5), Until: until()}
+				h.SetSession(fmt.Sprint("s", rnd.IntN(4)))
 				now.set.Add(h)
 				now.list = append(now.list, h)
 			case op < 80:
 				now.set.Remove(now.list[at])
 				now.list = slices.Delete(now.list, at, at+1)
 			case op < 99:
-				now.list[at] = now.set.Edit(now.list[at], func(h *Holder) { h.Until, h.Holds, h.Meta = until(), h.Holds+1, h.Meta+"meta" })
+				now.list[at] = now.set.Edit(now.list[at], func(h *Holder) {
+					h.Until = until()
+					h.Holds++
+					h.SetMeta(h.Meta() + "meta")
+				})
 			default:
 				now.set.EditAll(func(h *Holder) { h.Renewals++ })
 				edited := slices.Collect(now.set.All)
@@ -63,8 +72,25 @@ func TestHolderSetMatchesSliceModel(t *testing.T) {
 				}
 			}
 		}
-		if most <= fewHolders {
+		if !small && most <= fewHolders {
 			t.Errorf("seed %d never exceeds fewHolders, so the index is untested", seed)
+		}
+	}
+}
+
+func TestLabelsChangeIndependently(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	texts := func(l Labels) [3]string { return [3]string{l.Session(), l.Meta(), l.Client()} }
+	var l Labels
+	var want [3]string
+	for range 200 {
+		earlier, wantEarlier := l, want
+		i := rnd.IntN(3)
+		want[i] = []string{"", "a", "b"}[rnd.IntN(3)]
+		set := []func(string){l.SetSession, l.SetMeta, l.SetClient}[i]
+		set(want[i])
+		if texts(l) != want || texts(earlier) != wantEarlier {
+			t.Fatalf("labels %q and earlier copy %q, want %q and %q", texts(l), texts(earlier), want, wantEarlier)
 		}
 	}
 }
@@ -104,7 +130,7 @@ func compareHolders(s Set, list []*Holder, rnd *rand.Rand) error {
 			byToken = h
 		}
 		if h.Owner == owner {
-			if byName = h; h.Session == session {
+			if byName = h; h.Session() == session {
 				byOwner = h
 			}
 		}
@@ -113,6 +139,7 @@ func compareHolders(s Set, list []*Holder, rnd *rand.Rand) error {
 		"all": slices.Equal(slices.Collect(s.All), list), "expired": slices.Equal(slices.Collect(s.Expired(now)), expired),
 		"len": s.Len() == len(list), "totals": s.Totals() == sum, "expiries": s.Expiries() == x, "first": s.First() == first, "last": s.Last() == last,
 		"byToken": s.ByToken(token) == byToken, "byOwner": s.ByOwner(owner, session) == byOwner, "byName": s.ByName(owner) == byName,
+		"firstExpiry": s.FirstExpiry() == x.First, "bytes": s.Bytes() == sum.Bytes,
 	} {
 		if !ok {
 			return fmt.Errorf("%s is wrong with %d holders", query, len(list))
