@@ -55,7 +55,10 @@ func (b *Broker) ask(ctx context.Context, node string, query [][]byte) answer {
 	if err != nil {
 		return answer{err: err}
 	}
-	v, _, err := resp.DecodeBinary(out)
+	v, rest, err := resp.DecodeBinary(out)
+	if err == nil && len(rest) > 0 {
+		err = errors.New("trailing bytes after the reply")
+	}
 	return answer{v, err}
 }
 
