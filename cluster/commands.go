@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"slices"
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/bulk"
 	"phonond/cluster/gossip"
 	"phonond/cluster/info"
 	"phonond/cluster/lockquery"
@@ -76,24 +78,17 @@ func (n *Node) wireCommands() {
 		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
 		Libraries: c.functions.Parse, HasMirror: conf.Mirror.Has, Server: n.clients.Server, Tasks: &n.tasks, Log: n.log,
 	}
-	c.backup.Readers.Served = n.requestsServed
+	c.backup.Readers.Pacer = bulk.NewPacer(bulk.Backups, func(context.Context) (int64, error) {
+		return c.backup.ClientRate(), nil
+	})
 	c.admin = admin.Commands{
 		Config: conf, Region: conf.Region, Version: n.cfg.Version, Started: n.started, Log: n.log, HasMirror: conf.Mirror.Has,
 		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
 		Clock: &n.controllers.clock, Migrator: &n.controllers.migrator, Leader: &n.controllers.leader, Membership: n.membership,
 		History: &n.telemetry.sampler.Recorder, Archive: &n.telemetry.archive, FileWarnings: n.fileWarnings, CheckConfig: n.cfg.CheckConfig,
 		LocalReads: b.localReads.Answered, EverywhereReads: b.localReads.AnsweredLatest,
-		Mirror: func() mirrortoredis.Mirror { return n.replicas.Mirror },
-		Gossip: func() []gossip.Member { return n.ports.gossip.Members() },
+		ClientRate: c.backup.ClientRate,
+		Mirror:     func() mirrortoredis.Mirror { return n.replicas.Mirror },
+		Gossip:     func() []gossip.Member { return n.ports.gossip.Members() },
 	}
-}
-
-// requestsServed returns the number of client commands that this node has handled plus the requests that its
-// replicas have applied.
-func (n *Node) requestsServed() int64 {
-	total := n.clients.server.Stats().Commands.Load()
-	for _, s := range n.Statuses() {
-		total += s.Requests
-	}
-	return total
 }

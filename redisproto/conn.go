@@ -90,6 +90,7 @@ type output struct {
 	buf      []byte  // the encoded replies; nil if there are none
 	pooled   *[]byte // backing array of buf, from the outputs pool
 	commands int64   // commands run since the last flush, not yet added to [stats.Counters]
+	traffic  int64   // those of them to which bulk work yields
 	unsent   int64   // approximate size of the replies not yet encoded into buf
 	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit

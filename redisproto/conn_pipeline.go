@@ -44,6 +44,10 @@ func (c *Client) sendReplies(now time.Time) {
 	c.srv.stats.Commands.Add(c.out.commands)
 	c.srv.stats.Sample(now)
 	c.out.commands = 0
+	if c.out.traffic > 0 {
+		c.srv.stats.Traffic.Add(now, c.out.traffic)
+		c.out.traffic = 0
+	}
 }
 
 // run answers one command, or adds it to the pending calls.
@@ -302,6 +306,9 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 
 // record counts a call. For a batched one, took is an equal share of the batch's duration.
 func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, took time.Duration) {
+	if c.isTraffic(spec, &reply) {
+		c.out.traffic++
+	}
 	if c.srv.meter.Record(spec, args, &reply, took) {
 		c.srv.slowlog.note(spec, args, took, c.addr, c.attrs.name)
 		c.srv.latency.note(spec, took)

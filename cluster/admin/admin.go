@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/admin/backup"
 	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
@@ -46,6 +47,8 @@ type Commands struct {
 	Membership *membership.Membership
 	Router     func() *route.Router
 	Groups     func() map[string]*group.Group // the local replicas
+	// ClientRate returns the commands per second to which bulk work yields.
+	ClientRate func() int64
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
 	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
@@ -118,6 +121,7 @@ func (c *Commands) All() []redisproto.Command {
 		container("phonon.import", "Commands used by phononctl import.",
 			row("phonon.import|check", -2, "O(N)", "[key bytes ...]", "Replies OOM unless the nodes have enough memory and disk space for each key's group to grow by the given bytes.", c.checkImport).Unaudited(),
 			row("phonon.import|begin", 4, "O(N)", "source arguments", "Records an import, so that PHONON.STATUS prints the command that continues it.", c.beginImport).ShowArgs(),
+			row("phonon.import|traffic", 2, "O(N)", "", backup.TrafficSummary, c.traffic).Unaudited(),
 			row("phonon.import|end", -2, "O(N)", "[source]", "Deletes the record of one import, or of all imports.", c.endImport).ShowArgs(),
 		),
 		container("phonon.mirror", "Inspects and repairs the mirrors, which copy payloads to each region's Redis.",

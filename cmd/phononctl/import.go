@@ -13,8 +13,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
+	"phonond/cluster/bulk"
 	"phonond/cmd/phononctl/infile"
 	"phonond/cmd/phononctl/transfer"
+	rediscommand "phonond/redisproto/command"
 )
 
 // redisPassword is the environment variable that holds the Redis password for import and export.
@@ -131,6 +133,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	o.From, o.To = cluster, other
 	if verb == "import" {
 		o.From, o.To, o.Prepare, o.CheckCapacity = other, cluster, record.prepare, record.checkEarly
+		o.Pacer = bulk.NewPacer(bulk.Loads, bulk.RemoteRate(a.client.Do, "PHONON.IMPORT"))
 	}
 	c := transfer.New(o)
 	done := show.follow(c.Progress)
@@ -246,7 +249,14 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 		if err != nil {
 			panic(err) // impossible: a client with this configuration exists already
 		}
+		c.Redis().Options().OnConnect = markAsBulk
 		return c.Redis()
 	}
 	return transfer.Server{Name: "cluster " + status.Cluster, ID: status.ClusterID, Open: open}, nil
+}
+
+// markAsBulk names a connection, so that bulk work does not mistake it for a client. Unlike CLIENT SETNAME, HELLO needs
+// no permission.
+func markAsBulk(ctx context.Context, c *redis.Conn) error {
+	return c.Hello(ctx, 2, "", "", rediscommand.BulkClientName).Err()
 }

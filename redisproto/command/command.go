@@ -367,3 +367,6 @@ type KeyVersion struct {
 	// Recovery is the number of the cluster's latest recovery at that time.
 	Recovery uint64
 }
+
+// BulkClientName is the client name of the connections of imports and exports. Bulk work does not yield to them.
+const BulkClientName = "phononctl-bulk"

@@ -28,6 +28,7 @@ type Counters struct {
 	ErrorReplies    atomic.Int64
 	KeyspaceHits    atomic.Int64
 	KeyspaceMisses  atomic.Int64
+	Traffic         Window // recent commands to which bulk work yields
 
 	rates rates
 }

@@ -180,7 +180,8 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 	t.Parallel()
 	queries := regexp.MustCompile(`^(acl\|(getuser|list|users|dryrun|save|log)|client\|(list|no-evict)|config\|get|module\|list|slowlog\|(get|len)|` +
 		`latency\|(doctor|graph|histogram|history|latest)|save|bgsave|bgrewriteaof|lastsave|role|pfselftest|lock\.audit|` +
-		`phonon\.(members|regions|groups|status|history|digest|\w+\|(list|status|state|verified|check|regions|capacity|compare)))$`)
+		`phonon\.(members|regions|groups|status|history|digest|\w+\|(list|status|state|verified|check|regions|capacity|compare|` +
+		`traffic)))$`)
 	withoutSecrets := regexp.MustCompile(`^(flushall|flushdb|swapdb|acl\|(setuser|deluser)|client\|(kill|pause|unblock)|function\|(delete|flush)|lock\.force|` +
 		`phonon\.(recover|clock|transfer-leader|raise-tokens|tokens|(node|region|place|mirror|import)\|\w+|backup\|(open|done|failed|nightly)|restore\|(begin|source|open|fence|hold|replace|end|cancel)))$`)
 	withCluster(t, func(t *testing.T, c *Cluster) {

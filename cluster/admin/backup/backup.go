@@ -71,6 +71,7 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.restore|cancel", -2, "O(N)", "[id]", "Deletes the keys loaded so far, or rolls back an uncommitted in-place restore.", c.cancelRestore).ShowArgs(),
 			row("phonon.restore|regions", -3, "O(N)", "key [key ...]", "Returns the region that owns each key, whether or not the key exists.", c.regionsOf).Unaudited(),
 			row("phonon.restore|capacity", -2, "O(N)", "[region bytes ...]", "Returns an error unless the nodes have enough memory and disk space for the given additional bytes.", func(args [][]byte) resp.Value { return c.capacity(args[2:]) }).Unaudited(),
+			row("phonon.restore|traffic", 2, "O(N)", "", TrafficSummary, c.traffic).Unaudited(),
 			row("phonon.restore|check", 3, "O(N)", "prefix", "Returns the error that OPEN would return, without changing anything.", c.check).Unaudited(),
 			row("phonon.restore|compare", 5, "O(M)", "region prefix cursor", "Counts one batch of the keys that an in-place restore would delete, and lists those held by clients. The scan starts and ends with an empty cursor.", c.compare).Unaudited(),
 			row("phonon.restore|open", 4, "O(N)", "id prefix", "Starts an in-place restore. It is rolled back unless it is renewed every 30 seconds.", c.openRestore).ShowArgs(),
@@ -89,5 +90,5 @@ func (c *Commands) All() []redisproto.Command {
 
 // Handlers returns the RPC handlers of this package by method name.
 func (c *Commands) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"backup": c.handleRead}
+	return map[string]rpc.Handler{"backup": c.handleRead, "traffic": rpc.JSON(c.handleTraffic)}
 }

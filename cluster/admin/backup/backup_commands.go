@@ -66,7 +66,7 @@ func (c *Commands) handleRead(in []byte) ([]byte, error) {
 		c.Readers.Close(q.Reader)
 		return nil, nil
 	}
-	return c.Readers.Read(q.Reader, q.Number)
+	return c.Readers.Read(c.Peers.Ctx, q.Reader, q.Number)
 }
 
 // callReader sends a request to the node that holds the reader, whose name has the form node/id.

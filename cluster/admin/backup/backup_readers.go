@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"iter"
 	"math/rand/v2"
@@ -9,29 +10,20 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/bulk"
 	"phonond/fsm"
 )
 
 // IdleTimeout is how long an unused reader is kept.
 const IdleTimeout = time.Minute
 
-const (
-	// busyRate is the request rate, per second, above which backups are throttled in favor of clients.
-	busyRate = 500
-	// throttleFactor is how long a throttled backup pauses after each block, as a multiple of the block's
-	// encoding time. Encoding is about half of a block's cost; the rest, such as sending, is not measured.
-	throttleFactor = 15
-	// maxPause caps the pause after each block of a throttled backup.
-	maxPause = 500 * time.Millisecond
-)
-
 // ErrClosed is returned for an unknown reader: it was closed or timed out, or the node has restarted.
 var ErrClosed = errors.New("backup: no such reader")
 
 // Readers holds the backups being read from this node. The zero value is ready to use.
 type Readers struct {
-	// Served returns how many requests the node has served so far. If nil, backups are never throttled.
-	Served func() int64
+	// Pacer paces the encoding of blocks. If nil, backups never yield.
+	Pacer *bulk.Pacer
 
 	mu     sync.Mutex
 	byID   map[string]*reader
@@ -47,9 +39,6 @@ type reader struct {
 	idle   *time.Timer
 	group  string
 	owned  func(fsm.BackupItem) bool // selects the items to return; nil for all
-
-	served   int64     // the node's request count after the last block was encoded
-	servedAt time.Time // when served was sampled
 }
 
 // Add registers a reader for b and returns its id.
@@ -89,7 +78,15 @@ func (r *Readers) Restrict(id string, cut []fsm.Ownership) (err error) {
 
 // Read returns a copy of a block, or nil past the last block. Blocks are numbered from 1. number must be the
 // next block, or the previous one for a retry. Any other number only keeps the reader open, which phononctl relies on.
-func (r *Readers) Read(id string, number int) ([]byte, error) {
+func (r *Readers) Read(ctx context.Context, id string, number int) (block []byte, err error) {
+	err = r.Pacer.Do(ctx, func() error {
+		block, err = r.read(id, number)
+		return err
+	})
+	return block, err
+}
+
+func (r *Readers) read(id string, number int) ([]byte, error) {
 	b := r.find(id)
 	if b == nil {
 		return nil, ErrClosed
@@ -103,12 +100,8 @@ func (r *Readers) Read(id string, number int) ([]byte, error) {
 	switch number {
 	case b.number:
 	case b.number + 1:
-		began := time.Now()
 		b.last, _ = b.next()
 		b.number++
-		if r.Served != nil {
-			b.pause(time.Since(began), r.Served())
-		}
 	default:
 		return nil, errors.New("block " + strconv.Itoa(number) + " does not follow block " + strconv.Itoa(b.number))
 	}
@@ -117,17 +110,6 @@ func (r *Readers) Read(id string, number int) ([]byte, error) {
 	}
 	block, _, err := b.last.Only(b.owned)
 	return block, err
-}
-
-// pause sleeps after a block if the node is busy, so that clients see about the same throughput as without a
-// backup.
-func (b *reader) pause(took time.Duration, served int64) {
-	now := time.Now()
-	rate := float64(served-b.served) / now.Sub(b.servedAt).Seconds()
-	b.served, b.servedAt = served, now
-	if rate > busyRate {
-		time.Sleep(min(throttleFactor*took, maxPause))
-	}
 }
 
 // Close closes a reader and frees its snapshot.

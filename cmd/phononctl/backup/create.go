@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/cluster/bulk"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
 )
@@ -36,6 +37,7 @@ type Job struct {
 
 	progress atomic.Pointer[Progress]
 	reached  atomic.Bool // a step has succeeded; until then errors are not retried, since the address may be wrong
+	pace     *bulk.Pacer // see [Job.pacer]
 	closedBy string      // id of the restore that shuts clients out, with which this job may still take a backup
 }
 

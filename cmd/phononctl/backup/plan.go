@@ -80,7 +80,7 @@ func (p *plan) compare(ctx context.Context) error {
 	}
 	for _, group := range groups {
 		for cursor, more := "", true; more; more = cursor != "" {
-			v, err := p.step(ctx, "COMPARE", group, p.prefix, cursor)
+			v, err := p.pacedStep(ctx, "COMPARE", group, p.prefix, cursor)
 			if err != nil {
 				return fmt.Errorf("region %s: %w", group, err)
 			}
@@ -154,7 +154,7 @@ func (j *Job) regionsOf(ctx context.Context, items []fsm.BackupItem) (regions []
 		for _, i := range items {
 			args = append(args, i.Key)
 		}
-		v, err := j.step(ctx, args...)
+		v, err := j.pacedStep(ctx, args...)
 		if err != nil {
 			return nil, err
 		}

@@ -151,15 +151,19 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 	}
 	defer r.keepRenewing(ctx)()
 	number := 0
+	stage := func(items []fsm.BackupItem) error {
+		number++
+		r.addProgress("staging", len(items))
+		_, err := r.step(ctx, "STAGE", r.id, number, []byte(fsm.BlockOf(items)))
+		return err
+	}
 	functions, err := eachBlock(r.file, func(b fsm.Block) error {
-		b, n, err := b.Only(r.sends)
-		if err != nil || n == 0 {
+		items, err := b.Items()
+		items = slices.DeleteFunc(items, func(i fsm.BackupItem) bool { return !r.sends(i) })
+		if err != nil || len(items) == 0 {
 			return cmp.Or(err, ctx.Err())
 		}
-		number++
-		r.addProgress("staging", n)
-		_, err = r.step(ctx, "STAGE", r.id, number, []byte(b))
-		return err
+		return r.sendPaced(ctx, items, stage)
 	})
 	if err == nil && r.prefix == "" {
 		err = r.sendSource(ctx, r.id, r.Summary.Header)

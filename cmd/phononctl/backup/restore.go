@@ -155,8 +155,8 @@ func (j *Job) placeAndCheck(ctx context.Context, file io.ReadSeeker, id string, 
 
 // load sends a backup's keys, phonon's .nodelist keys last ([fsm.SplitNodelists]), and returns its functions.
 func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restored) (functions []byte, err error) {
-	send := func(b fsm.Block) error {
-		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(b))
+	send := func(items []fsm.BackupItem) error {
+		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(fsm.BlockOf(items)))
 		n, _ := v.(int64)
 		r.Restored += n
 		j.progress.Store(&Progress{Phase: "restoring", Done: r.Restored, Total: r.Keys()})
@@ -168,17 +168,25 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 		if err != nil {
 			return err
 		}
-		if keys, nodelists := fsm.SplitNodelists(items); len(nodelists) > 0 {
-			b, last = fsm.BlockOf(keys), append(last, fsm.BlockOf(nodelists))
+		keys, nodelists := fsm.SplitNodelists(items)
+		if len(nodelists) > 0 {
+			last = append(last, fsm.BlockOf(nodelists)) // a copy, because the items would keep all of b in memory
 		}
-		return send(b)
+		return j.sendPaced(ctx, keys, send)
 	})
+	if err != nil {
+		return nil, err
+	}
 	for _, b := range last {
+		items, err := b.Items()
 		if err == nil {
-			err = send(b)
+			err = j.sendPaced(ctx, items, send)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return functions, err
+	return functions, nil
 }
 
 // sendSource tells the cluster whose backup it is restoring, so that it can take over that cluster's mirrors. With an

@@ -38,17 +38,17 @@ func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
 	t.Skipped = slices.DeleteFunc(known.Skipped, func(k Keys) bool { // a new reason means keys that were written since
 		return slices.ContainsFunc(c.state.Tally.Skipped, func(old Keys) bool { return old.Reason == k.Reason })
 	})
-	for _, batch := range batches(items) {
+	err = c.eachBatch(ctx, p, items, func(batch []item) error {
 		found, err := c.compare(ctx, p.from.DB, batch)
 		if err != nil {
-			return t, err
+			return err
 		}
 		for i, it := range batch {
 			t.verdict(found[i], p.from.DB, it.key)
 		}
-		p.part.Add(int64(len(batch)))
-	}
-	return t, nil
+		return nil
+	})
+	return t, err
 }
 
 // compare compares keys in the source and the target, retrying those that differ.
@@ -151,7 +151,7 @@ var errDiffers = errors.New("the values differ")
 // chunk and the lengths match.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
 	to := c.to.db(c.target(db))
-	err := c.from.readChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
+	err := c.readPacedChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
 			return err // the target would reject a request with elements this long
 		}

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/bulk"
 	"phonond/cmd/phononctl/infile"
 	"phonond/redisproto/externalredis"
 	"phonond/redisproto/glob"
@@ -73,6 +74,8 @@ type Options struct {
 	Log func(string)
 	// Workers is the number of pages copied concurrently, each on its own connection. Default 8.
 	Workers int
+	// Pacer, if not nil, makes the copy and the comparison yield to the target's clients.
+	Pacer *bulk.Pacer
 	// RetryTimeout is how long to retry while a server is down. Default one minute.
 	RetryTimeout time.Duration
 }

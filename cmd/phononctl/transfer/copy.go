@@ -22,24 +22,19 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 	if err != nil {
 		return t, err
 	}
-	for _, batch := range batches(items) {
+	err = c.eachBatch(ctx, p, items, func(batch []item) error {
 		if err := c.noteMemberTTLs(ctx, p.from.DB, batch, &t); err != nil {
-			return t, err
+			return err
 		}
 		switch {
 		case c.o.DryRun:
-			err = c.dryRun(ctx, p.from.DB, batch, &t)
+			return c.dryRun(ctx, p.from.DB, batch, &t)
 		case batch[0].large:
-			err = c.copyLarge(ctx, p.from.DB, batch[0], &t)
-		default:
-			err = c.copyWhole(ctx, p.from.DB, batch, &t)
+			return c.copyLarge(ctx, p.from.DB, batch[0], &t)
 		}
-		if err != nil {
-			return t, err
-		}
-		p.part.Add(int64(len(batch)))
-	}
-	return t, nil
+		return c.copyWhole(ctx, p.from.DB, batch, &t)
+	})
+	return t, err
 }
 
 // selectKeys returns the keys of a page to copy, and counts the others in t.

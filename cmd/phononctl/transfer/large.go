@@ -86,7 +86,7 @@ func (c *Copier) checkElementSize(_ int64, elems []string) error {
 // build assembles a value chunk by chunk under a temporary key. It returns the approximate size in bytes, which
 // is 0 only if the source key no longer exists.
 func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size int64, err error) {
-	err = c.from.readChunks(ctx, db, it, c.to.maxArg, func(at int64, elems []string) error {
+	err = c.readPacedChunks(ctx, db, it, c.to.maxArg, func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
 			return err
 		}

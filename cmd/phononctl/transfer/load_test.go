@@ -5,9 +5,7 @@ package transfer_test
 import (
 	"encoding/json"
 	"flag"
-	"fmt"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,40 +16,6 @@ import (
 )
 
 var manyKeys = flag.Int("keys", 20_000, "how many keys TestImportOfManyKeysResumesAfterKill imports; make import has a million")
-
-// startLatencyProbe starts a client that sets a key every 10 ms. The returned function stops it, deletes the
-// key and formats the latencies.
-func startLatencyProbe(t *testing.T, addr string) (waits func() string) {
-	stop, done := make(chan struct{}), make(chan []time.Duration)
-	c := dial(t, addr)
-	go func() {
-		var took []time.Duration
-		defer func() { done <- took }()
-		for {
-			select {
-			case <-stop:
-				return
-			case <-time.After(10 * time.Millisecond):
-			}
-			began := time.Now()
-			if _, err := c.Must("set", "other", "value"); err != nil {
-				t.Error(err)
-				return
-			}
-			took = append(took, time.Since(began))
-		}
-	}()
-	return func() string {
-		close(stop)
-		took := <-done
-		pipe(t, c, [][]string{{"del", "other"}})
-		slices.Sort(took)
-		if len(took) == 0 {
-			return "nothing"
-		}
-		return fmt.Sprintf("%v (p50), %v (p99), %v at most", took[len(took)/2], took[len(took)*99/100], took[len(took)-1])
-	}
-}
 
 // resident returns the peak memory of a process that has exited, in MiB.
 func resident(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
@@ -77,11 +41,6 @@ func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 		t.Cleanup(func() { cmd.Process.Kill() })
 		return cmd, out, stderr
 	}
-	quiet := startLatencyProbe(t, nodes[1].RESP)
-	time.Sleep(time.Second)
-	t.Logf("SET latency before the import: %s", quiet())
-
-	busy := startLatencyProbe(t, nodes[1].RESP)
 	began := time.Now()
 	cmd, _, _ := start()
 	for !half() {
@@ -91,8 +50,6 @@ func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 	cmd.Process.Kill()
 	cmd.Wait()
 	t.Logf("killed after %d keys and %v: %.0f keys/s, %d MiB", *manyKeys/2, took.Round(time.Millisecond), float64(*manyKeys/2)/took.Seconds(), resident(cmd))
-
-	t.Logf("SET latency during the import: %s", busy())
 
 	cmd, out, stderr := start()
 	if err := cmd.Wait(); err != nil {

@@ -1,0 +1,20 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"strings"
+)
+
+// RemoteRate returns a RateFunc that sends the subcommand TRAFFIC of command through do. If the node's release lacks
+// the subcommand, or the user the permission, the work runs at full speed.
+func RemoteRate(do func(context.Context, ...any) (any, error), command string) RateFunc {
+	return func(ctx context.Context) (int64, error) {
+		reply, err := do(ctx, command, "TRAFFIC")
+		if err != nil && (strings.Contains(err.Error(), "ERR unknown ") || strings.Contains(err.Error(), "NOPERM")) {
+			return 0, errors.ErrUnsupported // asking again would flood the error statistics and the audit log
+		}
+		rate, _ := reply.(int64)
+		return rate, err
+	}
+}

@@ -1,0 +1,84 @@
+package integration
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"phonond/cmd/phononctl/backup"
+	"phonond/redisproto/command"
+)
+
+func TestTrafficCountsOnlyClientsOfAllNodes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, Region{Name: "us", Nodes: 3})
+		defer c.Close()
+		c.StartAll()
+		importer := c.Client("us-1")
+		defer importer.Close()
+		other := c.Client("us-2")
+		defer other.Close()
+		expect := func(after string, want int64) {
+			t.Helper()
+			synctest.Wait()
+			for _, name := range []string{"PHONON.IMPORT", "PHONON.RESTORE"} {
+				if got := importer.Do(name, "TRAFFIC"); got.IsError() || got.Int != want {
+					t.Errorf("after %s: %s TRAFFIC = %v, want %d", after, name, got, want)
+				}
+			}
+		}
+		time.Sleep(time.Second)
+		importer.Do("HELLO", "2", "SETNAME", command.BulkClientName)
+		importer.Do("SET", "key", "text")
+		session := other.Do("SESSION.OPEN", "5000").Str
+		for _, poll := range []string{
+			"PING", "INFO", "DBSIZE", "PHONON.STATUS", "BLPOP queue 0.01", "INCR key",
+			"SESSION.KEEPALIVE " + session, "REF.CLAIM resource worker SESSION " + session,
+		} {
+			other.Do(strings.Fields(poll)...)
+			expect(poll, 0)
+		}
+		other.Do("GET", "missing")
+		other.Do("SET", "key", "value")
+		expect("a read and a write", 2)
+		c.Stop("us-3")
+		time.Sleep(time.Second)
+		expect("a quiet second without one node", 0)
+	})
+}
+
+func TestRestoreInPlaceTakesSmallStepsOnlyBesideClients(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, Region{Name: "us", Nodes: 3})
+		defer c.Close()
+		c.StartAll()
+		operator := c.Client("us-1")
+		defer operator.Close()
+		other := c.Client("us-2")
+		defer other.Close()
+		keys := c.fill(other, 10_000)
+		var file bytes.Buffer
+		if _, err := c.save("us-1", &file); err != nil {
+			t.Fatal(err)
+		}
+		for reads, want := range map[int]string{0: "stage:calls=1,", 10: "stage:calls=5,"} {
+			operator.Do("FLUSHALL")
+			operator.Do("CONFIG", "RESETSTAT")
+			time.Sleep(time.Second)
+			for range reads {
+				other.Do("GET", "other")
+			}
+			j, done := c.backupJob("us-1")
+			_, _, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), "", false, backup.Unsaved)
+			done()
+			if stats := operator.Do("INFO", "commandstats").Str; err != nil || !strings.Contains(stats, want) {
+				t.Errorf("after %d reads: error %v, want %q in\n%s", reads, err, want, stats)
+			}
+			c.checkFilled(other, keys)
+		}
+	})
+}
