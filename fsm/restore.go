@@ -33,7 +33,7 @@ type stagedRestore struct {
 	number uint64 // identifies the restore; a later restore has a higher number
 	block  uint64 // number of the last block that was staged
 	// The staged items, in chunks. Hashes of reference holders (node lists) are applied after all other keys.
-	keys, nodelists []string
+	keys, nodelists chunkList
 	deleted         keyCursor // progress of deleting the live keys
 	// stored is the key of the last applied item, or nil if that item was skipped. More fragments of its value
 	// may follow.
@@ -153,16 +153,11 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	case s.Phase >= RestorePrepared:
 		return ErrRestoreEnded
 	default:
-		s.block, s.keys, s.nodelists = block, withChunk(s.keys, keys), withChunk(s.nodelists, nodelists)
+		s.block = block
+		s.keys = s.keys.with(string(keys))
+		s.nodelists = s.nodelists.with(string(nodelists))
 	}
 	return resp.Int(count)
-}
-
-func withChunk(chunks []string, chunk []byte) []string {
-	if len(chunk) == 0 {
-		return chunks
-	}
-	return append(slices.Clip(chunks), string(chunk)) // Clip, because earlier states share the array
 }
 
 func restoreAbortCmd(t *txn, args [][]byte) resp.Value {
@@ -188,16 +183,11 @@ func (t *txn) commitRestore() {
 }
 
 // bytes estimates the memory of the staged items.
-func (s *stagedRestore) bytes() (n int64) {
+func (s *stagedRestore) bytes() int64 {
 	if s == nil {
 		return 0
 	}
-	for _, chunks := range [][]string{s.keys, s.nodelists} {
-		for _, chunk := range chunks {
-			n += int64(len(chunk))
-		}
-	}
-	return n
+	return s.keys.bytes + s.nodelists.bytes
 }
 
 func encodeRestoring(e *codec.Encoder, s *stagedRestore) {
@@ -217,7 +207,7 @@ func encodeRestoring(e *codec.Encoder, s *stagedRestore) {
 		e.Byte(byte(s.stored.db))
 		e.Text(s.stored.key)
 	}
-	for _, chunks := range [][]string{s.keys, s.nodelists} {
+	for _, chunks := range [][]string{s.keys.chunks, s.nodelists.chunks} {
 		e.Uvarint(uint64(len(chunks)))
 		for _, chunk := range chunks {
 			e.Text(chunk)
@@ -239,9 +229,9 @@ func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	if s.deleted = (keyCursor{int(deleted), hash}); stored < command.Databases {
 		s.stored = &dbKey{int(stored), d.Text()}
 	}
-	for _, chunks := range []*[]string{&s.keys, &s.nodelists} {
+	for _, chunks := range []*chunkList{&s.keys, &s.nodelists} {
 		for range d.Repeat {
-			*chunks = append(*chunks, d.Text())
+			*chunks = chunks.with(d.Text())
 		}
 	}
 	return s

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/object"
@@ -113,9 +112,9 @@ func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 				t.delete([]byte(key))
 			}
 		})
-	case len(s.keys) > 0:
+	case s.keys.bytes > 0:
 		s.keys = t.applyChunks(s, s.keys)
-	case len(s.nodelists) > 0:
+	case s.nodelists.bytes > 0:
 		s.nodelists = t.applyChunks(s, s.nodelists)
 	default:
 		*s = stagedRestore{}
@@ -125,11 +124,8 @@ func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 }
 
 // applyChunks applies about one block's worth of chunks, and returns the rest.
-func (t *txn) applyChunks(s *stagedRestore, chunks []string) []string {
-	items := []byte(chunks[0])
-	for chunks = chunks[1:]; len(chunks) > 0 && len(items)+len(chunks[0]) <= BackupBlock; chunks = chunks[1:] {
-		items = append(items, chunks[0]...)
-	}
+func (t *txn) applyChunks(s *stagedRestore, chunks chunkList) chunkList {
+	items, rest := chunks.cutBlock()
 	t.expect(countItems(items))
 	for i, err := range backupItems(items, t.hasher()) {
 		if err != nil {
@@ -145,7 +141,7 @@ func (t *txn) applyChunks(s *stagedRestore, chunks []string) []string {
 			s.stored = nil
 		}
 	}
-	return slices.Clone(chunks) // the old array would keep the applied chunks in memory
+	return rest
 }
 
 func (s *stagedRestore) stores(db int, key string) bool {
