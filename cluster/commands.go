@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"slices"
@@ -78,9 +77,7 @@ func (n *Node) wireCommands() {
 		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
 		Libraries: c.functions.Parse, HasMirror: conf.Mirror.Has, Server: n.clients.Server, Tasks: &n.tasks, Log: n.log,
 	}
-	c.backup.Readers.Pacer = bulk.NewPacer(bulk.Backups, func(context.Context) (int64, error) {
-		return c.backup.ClientRate(), nil
-	})
+	c.backup.Readers.Pacer = bulk.NewPacer(bulk.Backups, bulk.CounterRate(n.requestsServed))
 	c.admin = admin.Commands{
 		Config: conf, Region: conf.Region, Version: n.cfg.Version, Started: n.started, Log: n.log, HasMirror: conf.Mirror.Has,
 		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
@@ -91,4 +88,14 @@ func (n *Node) wireCommands() {
 		Mirror:     func() mirrortoredis.Mirror { return n.replicas.Mirror },
 		Gossip:     func() []gossip.Member { return n.ports.gossip.Members() },
 	}
+}
+
+// requestsServed returns the number of client commands that this node has handled plus the requests that its
+// replicas have applied.
+func (n *Node) requestsServed() int64 {
+	total := n.clients.server.Stats().Commands.Load()
+	for _, s := range n.Statuses() {
+		total += s.Requests
+	}
+	return total
 }

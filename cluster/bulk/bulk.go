@@ -37,31 +37,31 @@ var (
 	// Loads is the policy of imports and restores. They share the log with clients, so even a single one notices them.
 	// The idle rate leaves room for health checks that use a key.
 	Loads = Policy{IdleRate: 3, PauseFactor: 1, MaxInterval: 20 * time.Millisecond}
-	// Backups is the policy of backups. They read a snapshot, and so compete with clients only for CPU time. A step
+	// Backups is the policy of backups. They read a snapshot, and so compete with clients only for its node's CPU. A step
 	// is the encoding of a block, which is about half of the block's cost.
 	Backups = Policy{IdleRate: 500, PauseFactor: 15, MaxInterval: 500 * time.Millisecond}
 )
 
-// RateFunc returns how many commands the clients of the whole cluster have sent in the last second. After it has
+// RateFunc returns the commands per second of the clients that the work competes with. After it has
 // returned [errors.ErrUnsupported], it is not called again.
 type RateFunc func(context.Context) (int64, error)
 
 // Pacer schedules the steps of bulk work. It is safe for concurrent use. A nil Pacer never yields.
 type Pacer struct {
-	policy  Policy
-	rate    RateFunc
-	turn    chan struct{} // full from the start of a step that yields until the next one may start
-	first   sync.Once
-	sampled chan struct{} // closed after the first sample
+	policy Policy
+	rate   RateFunc
+	turn   chan struct{} // full from the start of a step that yields until the next one may start
 
-	mu         sync.Mutex
-	nextSample time.Time // zero while a sample is in flight, or if the rate is unsupported
-	busyUntil  time.Time
+	mu          sync.Mutex
+	sampling    chan struct{} // closed by the sample in flight; nil if there is none
+	sampledAt   time.Time
+	unsupported bool
+	busyUntil   time.Time
 }
 
 // NewPacer returns a pacer that calls rate only while there is work.
 func NewPacer(policy Policy, rate RateFunc) *Pacer {
-	return &Pacer{policy: policy, rate: rate, turn: make(chan struct{}, 1), sampled: make(chan struct{})}
+	return &Pacer{policy: policy, rate: rate, turn: make(chan struct{}, 1)}
 }
 
 // Do runs a step that cannot be split.
@@ -111,42 +111,47 @@ func (p *Pacer) takeTurn(ctx context.Context, maxInterval time.Duration, step fu
 	return err
 }
 
-// yields reports whether clients are active. It waits for the first sample, so that work does not begin with a burst,
-// but for no other, so that a distant or silent node does not slow the work down.
+// yields reports whether clients are active. It waits for a sample only if there is no recent one: work must not begin
+// or resume with a burst, but a distant or silent node must not slow it down either.
 func (p *Pacer) yields(ctx context.Context) bool {
 	if p == nil {
 		return false
 	}
-	p.first.Do(func() {
-		go func() {
-			defer close(p.sampled)
-			p.sample(ctx)
-		}()
-	})
-	select {
-	case <-p.sampled:
-	case <-ctx.Done():
+	if sampled := p.refresh(ctx); sampled != nil {
+		select {
+		case <-sampled:
+		case <-ctx.Done():
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	if !p.nextSample.IsZero() && !now.Before(p.nextSample) {
-		p.nextSample = time.Time{}
+	return p.sampledAt.Before(p.busyUntil) && !p.unsupported
+}
+
+// refresh starts a sample if one is due. If the last one is stale, it returns a channel that the new one closes.
+func (p *Pacer) refresh(ctx context.Context) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	age := time.Since(p.sampledAt)
+	if age >= sampleEvery && p.sampling == nil && !p.unsupported {
+		p.sampling = make(chan struct{})
 		go p.sample(ctx)
 	}
-	return now.Before(p.busyUntil)
+	if age < holdFor {
+		return nil
+	}
+	return p.sampling
 }
 
 func (p *Pacer) sample(ctx context.Context) {
 	rate, err := p.rate(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	p.nextSample = now.Add(sampleEvery)
+	close(p.sampling)
+	p.sampling = nil
+	p.sampledAt = time.Now()
+	p.unsupported = errors.Is(err, errors.ErrUnsupported)
 	if err == nil && rate > p.policy.IdleRate {
-		p.busyUntil = now.Add(holdFor)
+		p.busyUntil = p.sampledAt.Add(holdFor)
 	}
 }

@@ -122,3 +122,18 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkResumesWithAFreshSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var perMilli int64
+		began := time.Now()
+		p := NewPacer(Backups, CounterRate(func() int64 { return perMilli * time.Since(began).Milliseconds() }))
+		for i, rate := range []int64{1, 1, 0, 1} {
+			perMilli = rate
+			if got := p.yields(t.Context()); got != (rate > 0) {
+				t.Errorf("step %d at %d commands/ms: yields = %v", i, rate, got)
+			}
+			time.Sleep(holdFor + time.Second)
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 )
 
 // RemoteRate returns a RateFunc that sends the subcommand TRAFFIC of command through do. If the node's release lacks
@@ -16,5 +17,19 @@ func RemoteRate(do func(context.Context, ...any) (any, error), command string) R
 		}
 		rate, _ := reply.(int64)
 		return rate, err
+	}
+}
+
+// CounterRate returns a RateFunc that briefly watches a counter of commands.
+func CounterRate(count func() int64) RateFunc {
+	const window = 50 * time.Millisecond
+	return func(ctx context.Context) (int64, error) {
+		before, began := count(), time.Now()
+		select {
+		case <-time.After(window):
+			return int64(float64(count()-before) / time.Since(began).Seconds()), nil
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
 	}
 }
