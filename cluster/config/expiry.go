@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // Certificate is a certificate whose expiry would make connections fail.
@@ -21,7 +21,7 @@ type Certificate struct {
 // String returns a phrase such as `the CA certificate "root"`.
 func (c Certificate) String() string {
 	if c.Issuer {
-		return transport.DescribeIssuer(c.Cert)
+		return pki.DescribeIssuer(c.Cert)
 	}
 	return "the certificate"
 }
@@ -49,7 +49,7 @@ func (c *Config) nodeChain(conf *tls.Config) []Certificate {
 // authorities returns the CAs in a file, the last to expire first. It omits those whose renewal is in the file too.
 func authorities(use, setting, file string) (list []Certificate) {
 	text, _ := readFile(file) // an unset file has no CAs, and the loader reports other errors
-	for _, cert := range transport.ParseCertificates(text) {
+	for _, cert := range pki.ParseCertificates(text) {
 		list = append(list, Certificate{cert, use, setting, true})
 	}
 	slices.SortStableFunc(list, lastExpiryFirst)
@@ -78,7 +78,7 @@ func ownChain(use, setting string, conf *tls.Config, roots []Certificate) []Cert
 	list := []Certificate{{conf.Certificates[0].Leaf, use, setting, false}}
 	for {
 		last := list[len(list)-1]
-		at := slices.IndexFunc(candidates, func(c Certificate) bool { return transport.IssuedBy(last.Cert, c.Cert) })
+		at := slices.IndexFunc(candidates, func(c Certificate) bool { return pki.IssuedBy(last.Cert, c.Cert) })
 		if at < 0 || slices.Contains(roots, last) {
 			return list
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // Identity returns the identity that the certificate of the given node must carry.
@@ -32,10 +32,10 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: ca}
-	named, err := transport.IdentityFromCert(cert.Leaf)
+	named, err := pki.IdentityFromCert(cert.Leaf)
 	self := c.Identity(c.Node)
 	if err == nil && named != self {
-		err = fmt.Errorf("%w: it names %s, this node is %s", transport.ErrIdentity, named.URI(), self.URI())
+		err = fmt.Errorf("%w: it names %s, this node is %s", pki.ErrIdentity, named.URI(), self.URI())
 	}
 	if err == nil {
 		// A node both dials and accepts connections, so its certificate must be valid for both.
@@ -60,7 +60,7 @@ func (c *Config) explainInvalid(conf *tls.Config, err error) error {
 			return fmt.Errorf("%s: %s: %v %s", cert.Setting, files[cert.Setting], cert, EndsSoon(cert.Cert, now))
 		}
 	}
-	return fmt.Errorf("cluster.tls.cert: %s: %w", c.Cluster.TLS.Cert, transport.NameInvalidIssuer(err))
+	return fmt.Errorf("cluster.tls.cert: %s: %w", c.Cluster.TLS.Cert, pki.NameInvalidIssuer(err))
 }
 
 // RESPTLS loads the certificates of resp.tls. It returns nil, nil if they are not set. It allows TLS 1.2 for

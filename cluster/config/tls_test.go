@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/cluster/transport"
 )
 
@@ -187,7 +188,7 @@ func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 		}
 	}
 	c := ca.node(t, "n1", "phonond://phonond/east/n2", nil)
-	if _, err := c.ClusterTLS(); !errors.Is(err, transport.ErrIdentity) {
+	if _, err := c.ClusterTLS(); !errors.Is(err, pki.ErrIdentity) {
 		t.Errorf("another node's certificate: %v", err)
 	}
 	if p, err := Default().ClusterTLS(); p != nil || err != nil {

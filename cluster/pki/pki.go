@@ -1,6 +1,6 @@
 // Package pki is a minimal certificate authority for phonond's provisioning commands. It issues certificates
 // for node-to-node connections, for the client port, and for clients. A CA is stored as two files, a
-// certificate and a key. The package never verifies connections.
+// certificate and a key. The package also reads the names in certificates. It never verifies connections.
 package pki
 
 import (
@@ -24,7 +24,6 @@ import (
 	"phonond/cluster/config/input"
 	"phonond/cluster/identity"
 	"phonond/cluster/storage/atomicfile"
-	"phonond/cluster/transport"
 )
 
 // Validity is a certificate's validity period.
@@ -97,7 +96,7 @@ func Renew(path string, end time.Time) error {
 	if err != nil {
 		return err
 	}
-	if !transport.IssuedBy(a.cert, a.cert) {
+	if !IssuedBy(a.cert, a.cert) {
 		return fmt.Errorf("%s.crt is an intermediate certificate: have %s renew it", path, a.cert.Issuer)
 	}
 	old, err := os.ReadFile(path + ".crt")

@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"phonond/cluster/pki"
 	"phonond/cluster/placement"
 )
 
@@ -164,7 +165,7 @@ func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 			return err
 		}
 		c.Conn = secure
-		id, err := IdentityFromCert(secure.ConnectionState().PeerCertificates[0])
+		id, err := pki.IdentityFromCert(secure.ConnectionState().PeerCertificates[0])
 		if err != nil {
 			return err
 		}

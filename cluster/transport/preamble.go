@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/cluster/placement"
 )
 
@@ -69,36 +70,19 @@ const (
 	preambleHead    = len(preambleMagic) + 1 + 1 + 16 + 8
 )
 
-// MaxName is the maximum length of a node id, region, group or cluster name, in bytes.
-const MaxName = 64
-
 // maxReplica is the maximum length of a replica name: a node id, a separator and a number.
-const maxReplica = MaxName + 21
+const maxReplica = pki.MaxName + 21
 
 var errPreamble = errors.New("not a phonond preamble")
-
-// ValidName reports whether s is a valid node id, region, group or cluster name: 1 to MaxName letters, digits,
-// dots, dashes and underscores. Such names are safe in certificate URIs, file names and log lines.
-func ValidName(s string) bool {
-	if s == "" || len(s) > MaxName || s == "." || s == ".." {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '-' || c == '_') {
-			return false
-		}
-	}
-	return true
-}
 
 // check validates the preamble's fields.
 func (p *Preamble) check() error {
 	switch {
 	case p.Service < Raft || p.Service > Relay:
 		return fmt.Errorf("%w: %v is unknown", errPreamble, p.Service)
-	case !ValidName(p.From) || !ValidName(p.Region):
+	case !pki.ValidName(p.From) || !pki.ValidName(p.Region):
 		return fmt.Errorf("%w: missing or invalid node id or region of the caller", errPreamble)
-	case p.Group != "" && !ValidName(p.Group) || p.To != "" && !ValidName(placement.ReplicaNode(p.To)) || p.Service != Raft && placement.ReplicaNode(p.To) != p.To:
+	case p.Group != "" && !pki.ValidName(p.Group) || p.To != "" && !pki.ValidName(placement.ReplicaNode(p.To)) || p.Service != Raft && placement.ReplicaNode(p.To) != p.To:
 		return fmt.Errorf("%w: invalid group or destination name", errPreamble)
 	case p.To == "" && p.Service != Hello:
 		return fmt.Errorf("%w: %v requires a destination node id", errPreamble, p.Service)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 )
 
 var samplePreamble = Preamble{Service: Raft, Cluster: identity.ClusterID{1, 2, 3}, Epoch: 1<<48 + 5,
@@ -42,7 +43,7 @@ func TestReadPreambleRejectsInvalidFields(t *testing.T) {
 		"line in group":  func(p *Preamble) { p.Group = "a\nb" },
 		"slash in name":  func(p *Preamble) { p.From = "a/b" },
 		"dots for name":  func(p *Preamble) { p.From = ".." },
-		"name too long":  func(p *Preamble) { p.To = strings.Repeat("x", MaxName+1) },
+		"name too long":  func(p *Preamble) { p.To = strings.Repeat("x", pki.MaxName+1) },
 		"region in utf8": func(p *Preamble) { p.Region = "éu" },
 	} {
 		p := samplePreamble
@@ -82,7 +83,7 @@ func FuzzReadPreamble(f *testing.F) {
 		r := bytes.NewReader(b)
 		p, err := readPreamble(r)
 		used := b[:len(b)-r.Len()]
-		if len(used) > preambleHead+4*(1+MaxName) {
+		if len(used) > preambleHead+4*(1+pki.MaxName) {
 			t.Fatalf("read %d bytes", len(used))
 		}
 		if err == nil && !bytes.Equal(p.append(nil), used) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"phonond/cluster/pki"
 )
 
 // ErrRefused matches every *RejectedError: the peer responded and rejected the connection without reading any service
@@ -24,7 +26,7 @@ var (
 	ErrWrongNode = errors.New("wrong node")
 	// ErrIdentity is returned, at either end, if a certificate does not match the node, region and cluster in
 	// the preamble.
-	ErrIdentity = errors.New("identity does not match the certificate")
+	ErrIdentity = pki.ErrIdentity
 	// ErrUnknownService is returned if the peer has not registered the service or group, or not yet.
 	ErrUnknownService = errors.New("unknown service or group")
 	// ErrStaleEpoch has a code on the wire, but no node sends it.

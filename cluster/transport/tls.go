@@ -5,39 +5,16 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"strings"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 )
 
 func checkIdentity(id identity.Node, secure bool) error {
-	if !ValidName(id.Node) || !ValidName(id.Region) || secure && !ValidName(id.ClusterName) {
+	if !pki.ValidName(id.Node) || !pki.ValidName(id.Region) || secure && !pki.ValidName(id.ClusterName) {
 		return fmt.Errorf("transport: node %q, region %q or cluster %q is not a valid name", id.Node, id.Region, id.ClusterName)
 	}
 	return nil
-}
-
-// IdentityFromCert returns the identity in a certificate, which must contain exactly one, in the canonical form of
-// [identity.Node.URI]. Errors wrap ErrIdentity.
-func IdentityFromCert(cert *x509.Certificate) (identity.Node, error) {
-	var id identity.Node
-	for _, uri := range cert.URIs {
-		if uri.Scheme != "phonond" {
-			continue
-		}
-		if id.Node != "" {
-			return id, fmt.Errorf("%w: the certificate names two nodes", ErrIdentity)
-		}
-		region, node, _ := strings.Cut(strings.TrimPrefix(uri.Path, "/"), "/")
-		id = identity.Node{ClusterName: uri.Host, Region: region, Node: node}
-		if checkIdentity(id, true) != nil || id.URI().String() != uri.String() {
-			return id, fmt.Errorf("%w: %q is not phonond://cluster/region/node", ErrIdentity, uri)
-		}
-	}
-	if id.Node == "" {
-		return id, fmt.Errorf("%w: the certificate names no node", ErrIdentity)
-	}
-	return id, nil
 }
 
 // tlsConfigs holds the TLS configurations for accepted and dialled connections.
@@ -85,7 +62,7 @@ func newTLSConfigs(base *tls.Config) (*tlsConfigs, error) {
 			Intermediates: chain,
 			KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		})
-		return NameInvalidIssuer(err)
+		return pki.NameInvalidIssuer(err)
 	}
 	return &tlsConfigs{accept, dial}, nil
 }

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/pki"
 	"phonond/cluster/placement"
 	"phonond/cluster/tasks"
 )
@@ -293,7 +294,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	if s := m.tlsConfigs.Load(); s != nil {
 		secure := tls.Server(c.Conn, s.accept)
 		if err := secure.HandshakeContext(m.ctx); err != nil {
-			return nil, NameInvalidIssuer(err)
+			return nil, pki.NameInvalidIssuer(err)
 		}
 		c.Conn = secure
 		caller = secure.ConnectionState().PeerCertificates[0]
@@ -327,7 +328,7 @@ func (m *Mux) sendRejection(c *conn, r *RejectedError) error {
 func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedError) {
 	self, p := m.cfg.Self, c.peer
 	if caller != nil {
-		id, err := IdentityFromCert(caller)
+		id, err := pki.IdentityFromCert(caller)
 		if err != nil {
 			return nil, reject(ErrIdentity, "%v", err)
 		}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // interoperate checks that two sets of a node's files accept each other's certificates.
@@ -21,7 +21,7 @@ func interoperate(t *testing.T, a, b map[string]string) {
 		for _, files := range [][2]map[string]string{{a, b}, {b, a}} {
 			roots := x509.NewCertPool()
 			roots.AppendCertsFromPEM([]byte(files[0][keyPairs[pair]]))
-			if _, err := transport.ParseCertificates([]byte(files[1][pair+".crt"]))[0].Verify(x509.VerifyOptions{Roots: roots}); err != nil {
+			if _, err := pki.ParseCertificates([]byte(files[1][pair+".crt"]))[0].Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 				t.Errorf("%s.crt: %v", pair, err)
 			}
 		}

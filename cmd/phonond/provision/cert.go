@@ -17,7 +17,6 @@ import (
 	"phonond/cluster/identity"
 	"phonond/cluster/pki"
 	"phonond/cluster/storage/atomicfile"
-	"phonond/cluster/transport"
 )
 
 var certHelp = cli.Page{
@@ -127,7 +126,7 @@ func parseCertNodes(args []string) (nodes []node, err error) {
 	for _, arg := range args {
 		name, hosts, _ := strings.Cut(arg, "=")
 		region, id, ok := strings.Cut(name, "/")
-		if !ok || !transport.ValidName(region) || !transport.ValidName(id) {
+		if !ok || !pki.ValidName(region) || !pki.ValidName(id) {
 			return nil, fmt.Errorf("%q is not REGION/NODE or REGION/NODE=HOST", arg)
 		}
 		if slices.ContainsFunc(nodes, func(n node) bool { return n.ID == id }) {
@@ -144,7 +143,7 @@ func (m *certGenerator) checkOptions() error {
 		return errors.New("--days must be from 1 to 3650")
 	}
 	for _, name := range append([]string{m.cluster}, m.clients...) {
-		if !transport.ValidName(name) {
+		if !pki.ValidName(name) {
 			return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-'", name)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 	"phonond/cluster/config/input"
 	"phonond/cluster/identity"
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // prepare checks the request against the certificates already in the directory, so that none is replaced by one
@@ -83,7 +83,7 @@ func (m *certGenerator) issued() (map[string]identity.Node, error) {
 		if cert == nil {
 			continue
 		}
-		if id, err := transport.IdentityFromCert(cert); err == nil { // a certificate without an identity is unusable anyway
+		if id, err := pki.IdentityFromCert(cert); err == nil { // a certificate without an identity is unusable anyway
 			all[e.Name()] = id
 		}
 	}
@@ -139,5 +139,5 @@ func readCertificates(path string) ([]*x509.Certificate, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return transport.ParseCertificates(input.Text(text)), nil
+	return pki.ParseCertificates(input.Text(text)), nil
 }

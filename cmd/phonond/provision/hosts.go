@@ -12,7 +12,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/config/input"
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // clientPort is the default RESP port.
@@ -36,7 +36,7 @@ func parseNodes(arg string) ([]node, error) {
 		name, list, _ := strings.Cut(part, "=")
 		region, id, named := strings.Cut(strings.TrimSpace(name), "/")
 		hosts := splitList(list)
-		if len(hosts) == 0 || named && !transport.ValidName(id) {
+		if len(hosts) == 0 || named && !pki.ValidName(id) {
 			return nil, fmt.Errorf("%q is not REGION=HOST,HOST or REGION/NODE=HOST", part)
 		}
 		for i, host := range hosts {

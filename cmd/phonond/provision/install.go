@@ -17,7 +17,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/config/cli"
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 var installHelp = cli.Page{
@@ -196,8 +196,8 @@ func (in installer) checkRenewal(from string) error {
 	if next == nil { // the configuration check reports a missing certificate
 		return err
 	}
-	was, _ := transport.IdentityFromCert(old) // the zero identity differs from every valid one
-	now, _ := transport.IdentityFromCert(next)
+	was, _ := pki.IdentityFromCert(old) // the zero identity differs from every valid one
+	now, _ := pki.IdentityFromCert(next)
 	switch {
 	case was != now:
 		return fmt.Errorf("this machine is %s, and the directory is for %s", was.URI(), now.URI())

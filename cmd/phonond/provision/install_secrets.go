@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 // keepNewer puts back into the staging directory each installed secret that may be newer than the staged one. It also
@@ -73,7 +73,7 @@ func foreign(certDir, pair, caDir string) bool {
 	cas, _ := readCertificates(filepath.Join(caDir, keyPairs[pair]))
 	for _, cert := range chain {
 		for _, ca := range cas {
-			if transport.IssuedBy(cert, ca) {
+			if pki.IssuedBy(cert, ca) {
 				return false
 			}
 		}

@@ -15,7 +15,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/config/input"
-	"phonond/cluster/transport"
+	"phonond/cluster/pki"
 )
 
 const (
@@ -78,7 +78,7 @@ func (p *plan) check() error {
 	}
 	ids, hosts := map[string]bool{}, map[string]bool{}
 	for _, n := range p.Nodes {
-		if !transport.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
+		if !pki.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
 			return fmt.Errorf("node %q needs a host and a unique id of at most %d characters: specify it as REGION/NODE=HOST", n.ID, config.MaxName)
 		}
 		host := n.Hosts[0]
