@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/placement"
+	"phonond/cluster/config"
 	"phonond/scripts/harness/clustertest"
 )
 
@@ -20,8 +20,8 @@ type adviceCase struct {
 }
 
 var (
-	threeNodes = operation{regions: []clustertest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1}}, goal: placement.GoalNode, first: "east-1"}
-	sixNodes   = operation{regions: []clustertest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 3}}, goal: placement.GoalNode, first: "east-1"}
+	threeNodes = operation{regions: []clustertest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1}}, goal: config.GoalNode, first: "east-1"}
+	sixNodes   = operation{regions: []clustertest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 3}}, goal: config.GoalNode, first: "east-1"}
 )
 
 func down(nodes ...string) func(*matrixHarness) {
@@ -53,7 +53,7 @@ func failRecord(s *matrixHarness) {
 	c.Do("REF.FAIL", "views", strconv.FormatInt(token, 10), "timeout", "MAXATTEMPTS", "1")
 }
 
-var withWitness = operation{regions: topology(2, 2, 1), goal: placement.GoalNode, first: "east-1"}
+var withWitness = operation{regions: topology(2, 2, 1), goal: config.GoalNode, first: "east-1"}
 
 var adviceCases = []adviceCase{
 	{cluster: threeNodes, prepare: ran("node pause"), asks: "status", advice: "node resume"},

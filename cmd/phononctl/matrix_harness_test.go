@@ -22,8 +22,6 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
-	"phonond/cluster/placement"
-	"phonond/cluster/storage"
 	"phonond/scripts/harness/clustertest"
 )
 
@@ -45,7 +43,6 @@ type matrixHarness struct {
 
 	mu         sync.Mutex
 	faulty     map[string]faultKind
-	disks      map[string]*storage.Storage
 	entries    map[entryID]bool
 	recording  bool
 	steps      []string
@@ -70,10 +67,11 @@ func withMatrixHarness(t *testing.T, op operation, test func(*matrixHarness)) {
 		s := &matrixHarness{
 			t: t, op: op, c: clustertest.New(t, op.regions...), dir: t.TempDir(), began: time.Now(),
 			lifecycle: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),
-			faulty: map[string]faultKind{}, disks: map[string]*storage.Storage{}, entries: map[entryID]bool{},
+			faulty: map[string]faultKind{}, entries: map[entryID]bool{},
 		}
 		s.c.Goal, s.c.Level, s.c.LeaderReturnDelay = op.goal, op.level, 3*time.Second
-		s.c.Space, s.c.Storage, s.c.Fatal = s.space, s.storage, s.exit
+		s.c.Space, s.c.Fatal = s.space, s.exit
+		s.c.WrapLogs(func(group string, log raft.LogStore) raft.LogStore { return countedLog{log, s, group} })
 		s.c.Configure = func(c *config.Config) {
 			c.MaxMemory = maxMemory
 			c.PlacementRules = config.Rules{{Prefix: "app:w", Region: "west"}, {Prefix: "other:w", Region: "west"}}
@@ -160,19 +158,6 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 	}
 	l.s.mu.Unlock()
 	return l.LogStore.StoreLogs(entries)
-}
-
-// storage returns a replica's in-memory storage, whose log counts steps.
-func (s *matrixHarness) storage(node, dir string) (*storage.Storage, error) {
-	group, _, err := placement.ParseReplicaDir(dir)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	path := node + "/" + dir
-	if s.disks[path] == nil {
-		s.disks[path] = storage.Memory()
-		s.disks[path].Logs = countedLog{s.disks[path].Logs, s, group}
-	}
-	return s.disks[path], err
 }
 
 // countedConn is a connection that counts phononctl's commands as steps before it sends them.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"phonond/client"
-	"phonond/cluster/placement"
+	"phonond/cluster/config"
 	"phonond/fsm/system"
 	"phonond/scripts/harness/clustertest"
 )
@@ -17,7 +17,7 @@ import (
 type operation struct {
 	name    string
 	regions []clustertest.Region
-	goal    placement.Goal
+	goal    clustertest.Goal
 	level   int // if not 0, the cluster is held at this feature level
 
 	// The targets of faults.
@@ -46,7 +46,7 @@ func topology(east, west, north int) []clustertest.Region {
 // operations lists the matrix rows. With survival goal region, no injected fault costs a group its quorum.
 var operations = []operation{
 	{
-		name: "restore", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "restore", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		prepare: func(s *matrixHarness) {
 			s.backUp()
 			s.do("FLUSHALL")
@@ -56,7 +56,7 @@ var operations = []operation{
 		outcome: byKeys("restore"),
 	},
 	{
-		name: "restore-in-place", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "restore-in-place", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		prepare: prepareReplace,
 		run: func(ctx context.Context, s *matrixHarness) {
 			s.try(ctx, "restore", "--replace", "--prefix", "app:", "--save", filepath.Join(s.dir, "saved"), s.backupFile())
@@ -64,7 +64,7 @@ var operations = []operation{
 		outcome: byKeys("restore"),
 	},
 	{
-		name: "move", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "move", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		background: true, prepare: prepareKeys, run: command("place app:e west"),
 		outcome: func(_ *matrixHarness, status client.Status) outcome {
 			switch {
@@ -77,7 +77,7 @@ var operations = []operation{
 		},
 	},
 	{
-		name: "import", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "import", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is enough capacity, "phononctl import`,
 		prepare: prepareImport,
 		run: func(ctx context.Context, s *matrixHarness) {
@@ -92,15 +92,15 @@ var operations = []operation{
 		},
 	},
 	{
-		name: "leave-node", regions: topology(3, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "east-3", otherRegion: "west",
+		name: "leave-node", regions: topology(3, 2, 1), goal: config.GoalRegion, first: "east-1", target: "east-3", otherRegion: "west",
 		leaving: []string{"east-1"}, background: true, prepare: prepareKeys, run: command("node leave east-1"), outcome: byMembers,
 	},
 	{
-		name: "leave-region", regions: topology(2, 2, 1), goal: placement.GoalNode, first: "west-1", target: "north-1", otherRegion: "north",
+		name: "leave-region", regions: topology(2, 2, 1), goal: config.GoalNode, first: "west-1", target: "north-1", otherRegion: "north",
 		leaving: []string{"west-1", "west-2"}, background: true, prepare: prepareKeys, run: command("region remove west --force"), outcome: byMembers,
 	},
 	{
-		name: "recover", regions: topology(2, 2, 2), goal: placement.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
+		name: "recover", regions: topology(2, 2, 2), goal: config.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
 		losesNodes: true, prepare: prepareLoss,
 		run: func(ctx context.Context, s *matrixHarness) {
 			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
@@ -108,7 +108,7 @@ var operations = []operation{
 		outcome: func(*matrixHarness, client.Status) outcome { return forward },
 	},
 	{
-		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
+		name: "upgrade", regions: topology(2, 2, 2), goal: config.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{partition}, waitsWith: "run an older release or are unreachable",
 		prepare: prepareKeys,
 		run: func(ctx context.Context, s *matrixHarness) {
@@ -135,7 +135,7 @@ func matrixRows() []operation {
 	rows := slices.Clone(operations)
 	for _, name := range []string{"restore", "restore-in-place", "move"} {
 		op := operationNamed(name)
-		op.name, op.regions, op.goal = name+"-2x2", op.regions[:2], placement.GoalNode
+		op.name, op.regions, op.goal = name+"-2x2", op.regions[:2], config.GoalNode
 		rows = append(rows, op)
 	}
 	return rows

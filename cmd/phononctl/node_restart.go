@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 const (
@@ -105,7 +105,7 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 			said = why
 			a.notify("waiting: %s", sanitize(why))
 		}
-		if !tasks.Sleep(ctx, restartPollInterval) {
+		if !poll.Sleep(ctx, restartPollInterval) {
 			return answer, err
 		}
 	}

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/placement"
+	"phonond/cluster/config"
 )
 
 // fiveVoters is a cluster whose groups keep their quorums with two nodes down.
-var fiveVoters = operation{regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1"}
+var fiveVoters = operation{regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1"}
 
 // TestManualsRestartLoopTakesDownOneNodeAtATime runs the manual's command before each restart. Like systemctl, a
 // restart returns before the node is back.

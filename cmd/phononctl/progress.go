@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/config/cli"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 	"phonond/cmd/phononctl/transfer"
 )
 
@@ -64,7 +64,7 @@ func (p *progress) follow(now func() transfer.Progress) (done func()) {
 	wg.Go(func() {
 		var meter rateMeter
 		meter.at(time.Now(), now())
-		for tasks.Sleep(ctx, p.every) {
+		for poll.Sleep(ctx, p.every) {
 			if n := now(); n.Total > 0 || n.Done > 0 {
 				p.draw(n, meter.at(time.Now(), n))
 			}

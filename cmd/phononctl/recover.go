@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 func (a *app) recoverGroup() *cobra.Command {
@@ -64,7 +64,7 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for a.group(ctx, group).Leader == "" {
-		if !tasks.Sleep(ctx, 200*time.Millisecond) {
+		if !poll.Sleep(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", group)
 		}
 	}

@@ -21,7 +21,6 @@ import (
 	"phonond/cluster/config/cli"
 	"phonond/cluster/config/input"
 	"phonond/cluster/membership"
-	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 )
 
@@ -81,7 +80,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
 	fs.IntVar(&d.port, "port", 6379, "client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 for HTTP and 20000 for Sentinel")
 	fs.StringVar(&d.dir, "dir", "", "`DIRECTORY` for the data; by default, data is kept in memory and lost on exit")
-	fs.StringVar(&d.goal, "goal", string(placement.GoalNode), "failure to survive: any one `node|region`")
+	fs.StringVar(&d.goal, "goal", config.GoalNode, "failure to survive: any one `node|region`")
 	fs.StringVar(&d.keys, "default-placement", "", "`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over all (default: as stored in --dir, or primary)")
 	fs.Var(&d.rules, "placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread")
 	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")

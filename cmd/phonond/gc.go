@@ -11,7 +11,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 // The garbage that may accumulate between two collections. Each collection scans every key, so less garbage costs
@@ -100,7 +100,7 @@ func (t *scavenger) due(now time.Time, clients int) bool {
 // scavenge returns unused memory to the OS until ctx is done.
 func scavenge(ctx context.Context, log *slog.Logger, clients func() int) {
 	var s scavenger
-	for tasks.Sleep(ctx, scavengeInterval) {
+	for poll.Sleep(ctx, scavengeInterval) {
 		if now := time.Now(); s.due(now, clients()) {
 			runtime.GC() // sync.Pool needs two collections to drop its objects; FreeOSMemory runs the second
 			debug.FreeOSMemory()

@@ -14,7 +14,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/bulk"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 	"phonond/fsm"
 )
 
@@ -106,7 +106,7 @@ func (j *Job) keepAlive(ctx context.Context, readers ...groupReader) (stop func(
 	var running sync.WaitGroup
 	for _, g := range readers {
 		running.Go(func() {
-			for range tasks.Ticks(ctx, keepAliveEvery) {
+			for poll.Sleep(ctx, keepAliveEvery) {
 				j.Client.Do(ctx, "PHONON.BACKUP", "READ", g.Reader, math.MaxInt32) // fails, but counts as a use
 			}
 		})

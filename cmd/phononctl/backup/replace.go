@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 	"phonond/fsm"
 )
 
@@ -188,7 +188,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
-		for tasks.Sleep(ctx, renewEvery) {
+		for poll.Sleep(ctx, renewEvery) {
 			r.step(ctx, "RENEW", r.id) // ignore errors: if the lease has expired, the next step of the restore fails
 		}
 	}()
@@ -211,7 +211,7 @@ func (r *replacement) await(ctx context.Context) (State, error) {
 		if err != nil || s.InPlace != r.id {
 			return s, err
 		}
-		if !tasks.Sleep(ctx, pollEvery) {
+		if !poll.Sleep(ctx, pollEvery) {
 			return s, ctx.Err()
 		}
 	}

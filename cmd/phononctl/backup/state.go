@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 // Prefixes of the error replies that a job distinguishes.
@@ -39,7 +39,7 @@ func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 	for deadline := time.Now().Add(retryFor); ; {
 		v, err := j.Client.Do(ctx, args...)
 		transient := errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) && !redis.HasErrorPrefix(err, "MISCONF")
-		if !transient || !j.reached.Load() || time.Now().After(deadline) || !tasks.Sleep(ctx, retryEvery) {
+		if !transient || !j.reached.Load() || time.Now().After(deadline) || !poll.Sleep(ctx, retryEvery) {
 			if err == nil {
 				j.reached.Store(true)
 			}

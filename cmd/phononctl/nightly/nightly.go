@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/cluster/tasks"
 	"phonond/cmd/backupconf"
+	"phonond/cmd/internal/poll"
 	"phonond/cmd/phononctl/backup"
 )
 
@@ -70,7 +70,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 			return r, err
 		}
 		j.Logf("attempt %d of %d failed, retrying in %v: %v", n, j.Attempts, backoff, err)
-		if !tasks.Sleep(ctx, backoff) {
+		if !poll.Sleep(ctx, backoff) {
 			return r, err
 		}
 	}
@@ -125,7 +125,7 @@ func (j *Job) lock(ctx context.Context) (*client.Process, error) {
 		if held && tries == 0 {
 			j.Logf("waiting for another machine, which holds the lock %s", lockKey)
 		}
-		if !held || !tasks.Sleep(ctx, pollInterval) {
+		if !held || !poll.Sleep(ctx, pollInterval) {
 			_ = p.Close(ctx) // if this fails, the session expires
 			return nil, err
 		}

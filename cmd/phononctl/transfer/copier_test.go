@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/route"
+	"phonond/scripts/harness/clustertest"
 )
 
 // twoPages is a source with two pages in each database.
@@ -102,7 +102,7 @@ func TestBatchesRespectSizeLimit(t *testing.T) {
 // RENAME requires the temporary key to be in the same slot as the final key. For the key {} that is impossible.
 func TestTempKeyHashesToSameSlotAsFinalKey(t *testing.T) {
 	for _, key := range []string{"User.123", "{tag}key", "a{tag}{b}", "a{b", "phonon_", "{}"} {
-		if temp := tempKey(key); temp == key || key != "{}" && string(route.Tag([]byte(temp))) != string(route.Tag([]byte(key))) {
+		if temp := tempKey(key); temp == key || key != "{}" && !clustertest.SameSlot(temp, key) {
 			t.Errorf("tempKey(%s) = %s, want another key in the same slot", key, temp)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"phonond/cluster/storage/atomicfile"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 // scanPosition is a position in the source: a database, and a SCAN cursor or an offset in a file.
@@ -170,7 +170,7 @@ func (c *Copier) took() int64 { return c.before + time.Since(c.began).Millisecon
 // checkpointLoop saves the state periodically until ctx is done, and then once more.
 func (c *Copier) checkpointLoop(ctx context.Context, fail func(error)) {
 	for more := true; more; {
-		more = tasks.Sleep(ctx, checkpointInterval)
+		more = poll.Sleep(ctx, checkpointInterval)
 		if err := c.save(); err != nil {
 			fail(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
-	"phonond/cluster/tasks"
+	"phonond/cmd/internal/poll"
 )
 
 // page is the result of one SCAN, or a range of a file.
@@ -116,7 +116,7 @@ func (c *Copier) retry(ctx context.Context, try func() error) error {
 		if end.Sub(now) < c.o.RetryTimeout-quietRetries {
 			c.reportRetry(now, err)
 		}
-		if !tasks.Sleep(ctx, wait) {
+		if !poll.Sleep(ctx, wait) {
 			return context.Cause(ctx)
 		}
 	}

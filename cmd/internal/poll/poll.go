@@ -1,0 +1,17 @@
+// Package poll has the pause of the commands' retry and polling loops.
+package poll
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep sleeps for d. It returns false as soon as ctx is done.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
