@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // adviceCase is a state in which a command suggests another.

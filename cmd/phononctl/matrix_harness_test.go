@@ -22,7 +22,7 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // matrixHarness is the cluster of one test case, and the phononctl processes that run against it.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // keySet maps "DATABASE KEY" to the key's DUMP.

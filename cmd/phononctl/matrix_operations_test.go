@@ -9,8 +9,8 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/fsm/system"
-	"phonond/scripts/harness/clustertest"
 )
 
 // operation is a long-running administrative operation, and a row of the test matrix.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // expect runs phononctl, and checks its exit code and a part of its output.

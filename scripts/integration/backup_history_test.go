@@ -8,8 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/scripts/harness/backupdiff"
-	"phonond/scripts/harness/clustertest"
 )
 
 // takeBackup creates a backup through a node, and returns the file and its parsed content.

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // backupJob returns a backup job that is connected to a node, as phononctl creates it.

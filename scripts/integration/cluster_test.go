@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // withCluster runs a test with a started cluster in virtual time.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 const (

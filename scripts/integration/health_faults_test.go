@@ -16,7 +16,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // faultCluster is a cluster of 2+2 nodes with HTTP ports. All keys live in group east, which east-1 leads.

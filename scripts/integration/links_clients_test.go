@@ -14,8 +14,8 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/placement"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // servedWithin is how soon after a link fails every node must serve every group again.

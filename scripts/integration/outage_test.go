@@ -12,7 +12,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 func closeOnOutage(c *config.Config) { c.RESP.CloseOnOutage = true }

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // subscribeOnAllNodes returns one subscriber per node.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // recover forces a group to continue without its quorum, as an operator does with PHONON.RECOVER.

@@ -10,8 +10,8 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/placement"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 const repairAfter = 10 * time.Second

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // awaitEvents waits until a subscriber has received the given events, in any order.

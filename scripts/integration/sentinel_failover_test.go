@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/placement"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 const (

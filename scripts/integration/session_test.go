@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // lockOwner returns the owner of the lock on key, or "" if it is free.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/clustertest"
 )
 
 // topology describes each node, by name, as "master 0-8191" or "replica of east-1", followed by " fail" if it has failed.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/fsm/system"
-	"phonond/scripts/harness/clustertest"
 )
 
 // TestRaisingFencingTokensIsRejectedDuringUpgrade checks that PHONON.RAISE-TOKENS is rejected until all nodes are upgraded,

@@ -19,9 +19,9 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/backupconf"
 	"phonond/cmd/phononctl/backup"
-	"phonond/scripts/harness/clustertest"
 )
 
 // site is a cluster in virtual time, and a directory that stands for a bucket.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 )
 
 // twoPages is a source with two pages in each database.

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
-	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
 )

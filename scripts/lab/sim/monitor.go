@@ -17,8 +17,8 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/status"
 	"phonond/cluster/tasks"
+	"phonond/cluster/test/clustertest"
 	"phonond/fsm"
-	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history/suite"
 )
 

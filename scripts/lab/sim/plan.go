@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
-	"phonond/scripts/harness/clustertest"
+	"phonond/cluster/test/clustertest"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"

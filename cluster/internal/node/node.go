@@ -1,8 +1,8 @@
-// Package cluster wires the subpackages into a [Node], one process of a phonond cluster. Command phonond and
-// the test harnesses call it. A node opens its data directory and ports, joins or bootstraps its cluster, opens
+// Package node wires the other areas into a [Node], one process of a phonond cluster. Packages cluster and launch and
+// the test harness call it. A node opens its data directory and ports, joins or bootstraps its cluster, opens
 // its replicas, and closes them all in reverse order. The package has no global state, so a test can run many
 // nodes in one process.
-package cluster
+package node
 
 import (
 	"cmp"

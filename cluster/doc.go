@@ -1,0 +1,2 @@
+// Package cluster runs a node of a phonond cluster.
+package cluster
