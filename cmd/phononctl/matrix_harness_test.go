@@ -21,7 +21,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
-	"phonond/cluster/membership"
+	"phonond/cluster/launch"
 	"phonond/cluster/test/clustertest"
 )
 
@@ -119,7 +119,7 @@ func (s *matrixHarness) close() {
 
 // exit handles a node's fatal error. Only a node that has left the cluster may exit.
 func (s *matrixHarness) exit(node string, err error) {
-	if !errors.Is(err, membership.ErrLeft) && !errors.Is(err, membership.ErrReplaced) {
+	if !errors.Is(err, launch.ErrLeft) && !errors.Is(err, launch.ErrReplaced) {
 		s.t.Errorf("node %s hit a fatal error: %v", node, err)
 	}
 	s.exiting.Go(func() { s.crash(node) })

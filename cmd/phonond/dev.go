@@ -20,8 +20,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/config/cli"
 	"phonond/cluster/config/input"
-	"phonond/cluster/membership"
-	"phonond/cluster/storage"
+	"phonond/cluster/launch"
 )
 
 var devHelp = cli.Page{
@@ -196,7 +195,10 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		wg.Wait()
 	}()
 	for _, conf := range d.configs(dir) {
-		n := &devNode{conf: conf, memory: map[string]*storage.Storage{}}
+		n := &devNode{conf: conf}
+		if d.dir == "" {
+			n.disk = new(launch.MemoryDisk)
+		}
 		if err := d.start(ctx, n); errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("%w: choose other ports with --port", err)
 		} else if err != nil {
@@ -223,7 +225,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 				if commands != nil {
 					fmt.Fprintf(d.stdout, "node %s is ready\n", n.conf.Node)
 				}
-			case errors.Is(e.err, membership.ErrLeft) || errors.Is(e.err, membership.ErrReplaced):
+			case errors.Is(e.err, launch.ErrLeft) || errors.Is(e.err, launch.ErrReplaced):
 				fmt.Fprintf(d.stdout, "node %s has left the cluster\n", n.conf.Node)
 				n.stop(nodeRemoved)
 			default:

@@ -4,14 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 	"time"
 
-	"phonond/cluster"
 	"phonond/cluster/config"
-	"phonond/cluster/hooks"
-	"phonond/cluster/storage"
-	"phonond/cluster/transport"
+	"phonond/cluster/launch"
 	"phonond/cmd/release"
 )
 
@@ -30,11 +26,9 @@ const (
 type devNode struct {
 	conf   *config.Config
 	state  nodeState
-	node   *cluster.Node      // nil while the node is down
+	node   *launch.DevNode    // nil while the node is down
 	cancel context.CancelFunc // cancels nodeEvent.running
-
-	mu     sync.Mutex
-	memory map[string]*storage.Storage // storage by replica; stands in for the disk when there is no --dir
+	disk   *launch.MemoryDisk // nil with --dir
 }
 
 // nodeEvent reports that a node has become ready, or has hit a fatal error.
@@ -48,17 +42,6 @@ type nodeEvent struct {
 func (n *devNode) port() string {
 	_, port, _ := net.SplitHostPort(n.conf.RESP.Listen)
 	return port
-}
-
-// memoryStorage returns the in-memory storage of a replica. It survives restarts, because a Raft member must not
-// forget its log or its votes.
-func (n *devNode) memoryStorage(replica string) (*storage.Storage, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.memory[replica] == nil {
-		n.memory[replica] = storage.Memory()
-	}
-	return n.memory[replica], nil
 }
 
 // start starts a node that is down. It returns once the ports are open; d.events reports the outcome.
@@ -78,27 +61,11 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 		case <-running.Done():
 		}
 	}
-	cfg := cluster.Config{
+	cfg := launch.DevConfig{
 		Config: n.conf, Version: release.Version(version), Log: logger(n.conf.Log, log), LogLevel: &logLevel,
 		Fatal: func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
 	}
-	network := hooks.Network{Network: transport.TCP()}
-	if d.dir == "" {
-		network.Hooks.Storage = n.memoryStorage
-	}
-	if len(d.latency) > 0 {
-		regionOf := map[string]string{}
-		for _, r := range n.conf.Regions {
-			for _, addr := range r.Hosts {
-				regionOf[addr] = r.Name
-			}
-		}
-		network.Network = transport.Delay(network.Network, func(addr string) time.Duration {
-			return d.latency[[2]string{n.conf.Region, regionOf[addr]}] / 2
-		})
-	}
-	cfg.Network = network
-	node, err := cluster.Start(cfg)
+	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf))
 	if err != nil {
 		cancel()
 		return err
@@ -106,6 +73,20 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 	n.node, n.state, n.cancel = node, nodeStarting, cancel
 	go func() { report(node.Ready(running)) }()
 	return nil
+}
+
+// delayFrom returns the one-way latency from a node to each address, or nil without --latency.
+func (d *devCluster) delayFrom(conf *config.Config) func(addr string) time.Duration {
+	if len(d.latency) == 0 {
+		return nil
+	}
+	regionOf := map[string]string{}
+	for _, r := range conf.Regions {
+		for _, addr := range r.Hosts {
+			regionOf[addr] = r.Name
+		}
+	}
+	return func(addr string) time.Duration { return d.latency[[2]string{conf.Region, regionOf[addr]}] / 2 }
 }
 
 // skipUnusableSentinel turns a node's Sentinel port off if it cannot be opened. Most users do not need it, and a

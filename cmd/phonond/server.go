@@ -22,7 +22,7 @@ import (
 	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/config/cli"
-	"phonond/cluster/membership"
+	"phonond/cluster/launch"
 	"phonond/cmd/release"
 	"phonond/fsm"
 )
@@ -89,7 +89,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	nc := cluster.Config{Config: conf, Version: release.Version(version), Log: log, LogLevel: &logLevel, Wall: wall(wallFile), Fatal: func(err error) {
-		if errors.Is(err, membership.ErrLeft) {
+		if errors.Is(err, launch.ErrLeft) {
 			leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
 			return
 		}
@@ -98,7 +98,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	nc.LoadConfig = func() (*config.Config, error) { return config.Load(args, environ) }
 	nc.CheckConfig = func() error {
 		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
-			return nil, membership.CheckIdentity(next.DataDir, next.Node, next.Region)
+			return nil, launch.CheckIdentity(next)
 		})
 		return err
 	}
@@ -148,7 +148,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		os.Exit(1)
 	}).Stop()
 	node.Stop(stopping)
-	if err := context.Cause(ctx); errors.Is(err, membership.ErrLeft) {
+	if err := context.Cause(ctx); errors.Is(err, launch.ErrLeft) {
 		log.Info("exiting after leaving the cluster", "reason", err)
 		writeFatalReason(log, conf.DataDir, err)
 		return exitCode(err)
@@ -256,7 +256,7 @@ const exitPermanent = 78
 
 // permanentErrors mean that the data directory must not serve again. Errors of the disk are not among them, nor
 // are other rejections by peers, which end when the peer is corrected.
-var permanentErrors = []error{membership.ErrLeft, membership.ErrReplaced, membership.ErrStaleDirectory, fsm.ErrDiverged}
+var permanentErrors = []error{launch.ErrLeft, launch.ErrReplaced, launch.ErrStaleDirectory, fsm.ErrDiverged}
 
 // exitCode returns the exit code of a node that stops because of err. In doubt it is 1, because a needless restart
 // costs less than a node that stays down.

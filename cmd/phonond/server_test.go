@@ -7,14 +7,14 @@ import (
 	"syscall"
 	"testing"
 
-	"phonond/cluster/membership"
+	"phonond/cluster/launch"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 )
 
 func TestOnlyPermanentErrorsPreventRestart(t *testing.T) {
 	for err, want := range map[error]int{
-		membership.ErrLeft: 78, membership.ErrReplaced: 78, membership.ErrStaleDirectory: 78, fsm.ErrDiverged: 78,
+		launch.ErrLeft: 78, launch.ErrReplaced: 78, launch.ErrStaleDirectory: 78, fsm.ErrDiverged: 78,
 		oplog.ErrEntry: 1, syscall.EIO: 1, syscall.ENOSPC: 1, syscall.EADDRNOTAVAIL: 1,
 	} {
 		if got := exitCode(fmt.Errorf("group east: %w", err)); got != want {

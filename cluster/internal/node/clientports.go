@@ -19,7 +19,7 @@ import (
 
 // clientPorts are the ports for clients and operators: RESP, Sentinel and HTTP.
 type clientPorts struct {
-	network Network
+	network transport.Network
 	log     *slog.Logger
 	tasks   *tasks.Tasks
 

@@ -6,7 +6,6 @@ import (
 
 	"phonond/cluster/clocksync"
 	"phonond/cluster/history"
-	"phonond/cluster/hooks"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
 	"phonond/cluster/rebalance"
@@ -68,7 +67,7 @@ func (n *Node) wireControllers(clocks *clocksync.Clocks) {
 		Groups: n.localGroups, OnFinish: n.commands.admin.AnnounceMigration, Limits: migration.DefaultLimits(),
 		KeyCommands: func() int64 { return n.clients.server.Meter().KeyCommands() },
 	}
-	if hook := hooks.Of(n.cfg.Network).Migration; hook != nil {
+	if hook := n.cfg.Hooks.Migration; hook != nil {
 		hook(&c.migrator.Limits)
 	}
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"phonond/cluster/group"
 	"phonond/cluster/group/scripts"
-	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
@@ -28,7 +27,7 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 	}
 	n.setElections(conf)
 	conf.Scripts, conf.Features = n.scriptHost(conf.Name, source.Publish), n.features(conf.Name)
-	if hook := hooks.Of(n.cfg.Network).Group; hook != nil {
+	if hook := n.cfg.Hooks.Group; hook != nil {
 		hook(conf)
 	}
 	opened, err := group.Open(*conf)

@@ -9,7 +9,6 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -30,55 +29,36 @@ import (
 	"phonond/cluster/status"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
+	"phonond/cluster/transport"
 	"phonond/fsm"
 	"phonond/fsm/system"
 )
 
-// Config configures a [Node].
+// Config is the public cluster.Config, which documents the fields, with the addition of Hooks.
 type Config struct {
-	Config  *config.Config // the settings; never modified
-	Version string         // version of the phonond binary
-	Log     *slog.Logger
-	// LogLevel is the minimum level of Log, which CONFIG SET loglevel changes. If nil, that parameter has no
-	// effect.
-	LogLevel *slog.LevelVar
-	// Fatal is called on an unrecoverable error. It should exit the process.
-	Fatal func(error)
-	// CheckConfig rereads the configuration files, and returns an error if the node would not start with them.
-	// It may be nil.
+	Config      *config.Config
+	Version     string
+	Log         *slog.Logger
+	LogLevel    *slog.LevelVar
+	Fatal       func(error)
 	CheckConfig func() error
-	// LoadConfig returns the settings with which the node would restart. It may be nil.
-	LoadConfig func() (*config.Config, error)
+	LoadConfig  func() (*config.Config, error)
 
-	// ClusterTLS and ClientTLS secure the cluster port and the client port. Nil means plaintext.
 	ClusterTLS *tls.Config
 	ClientTLS  *tls.Config
 	GossipKeys [][]byte
 
-	// Network opens the listeners and connections. Default: TCP.
-	Network Network
-	// Gossip replaces the gossip sockets, and Lookup the DNS resolver, in tests.
-	Gossip memberlist.Transport
-	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
-	// Wall is the wall clock. Default: [time.Now].
-	Wall func() time.Time
-	// Space returns the free and total bytes of the disk. Default: the data directory's file system.
-	Space func() (free, total uint64, err error)
-	// Memory lets tests fake the size of the live heap. If it is nil or returns 0, the real heap is measured.
-	Memory func() int64
-	// Uptime is a monotonic clock that keeps running while the machine is suspended. Tests replace it.
-	Uptime func() time.Duration
-	// Settle is how long a voter in a group's home region must stay healthy before leadership is transferred
-	// back to it. Default: 30 s.
-	Settle time.Duration
-	// Level caps the feature level of a new cluster. Upgrade tests lower it. Default: the highest.
-	Level int
-}
+	Network transport.Network
+	Gossip  memberlist.Transport
+	Lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
+	Wall    func() time.Time
+	Space   func() (free, total uint64, err error)
+	Memory  func() int64
+	Uptime  func() time.Duration
+	Settle  time.Duration
+	Level   int
 
-// Network opens all TCP connections of a node. Addresses have the form host:port.
-type Network interface {
-	Listen(addr string) (net.Listener, error)
-	Dial(ctx context.Context, addr string) (net.Conn, error)
+	Hooks Hooks
 }
 
 // Node is one process of the cluster. It connects its parts, and starts and stops them in order. No part holds the

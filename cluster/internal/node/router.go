@@ -3,7 +3,6 @@ package node
 import (
 	"slices"
 
-	"phonond/cluster/hooks"
 	"phonond/cluster/route"
 	"phonond/cluster/sessionlease"
 	"phonond/fsm/system"
@@ -21,7 +20,7 @@ func (n *Node) newRouter() *route.Router {
 		Regions: n.state.Regions, Replicas: n.state.LeaderCandidates, Voters: n.state.Voters, Generation: n.state.Generation,
 		Commands: dataCommands, Compile: b.scripts.Compile, LockScript: b.scripts.LockScript, FailScript: b.scripts.FailScript,
 		Supports: n.state.Supports, MayWait: b.everywhere.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
-		ProposerIdle: hooks.Of(n.cfg.Network).ProposerIdle,
+		ProposerIdle: n.cfg.Hooks.ProposerIdle,
 	})
 	n.state.Run = r.Run
 	r.Sessions = sessionlease.New(sessionlease.Config{

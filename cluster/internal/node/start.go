@@ -13,7 +13,6 @@ import (
 	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
-	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/route"
@@ -98,7 +97,7 @@ func (n *Node) load() error {
 		return err
 	}
 	stat := n.cfg.Space
-	if stat == nil && hooks.Of(n.cfg.Network).Storage == nil {
+	if stat == nil && n.cfg.Hooks.Storage == nil {
 		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
 	}
 	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)

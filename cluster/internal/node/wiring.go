@@ -12,7 +12,6 @@ import (
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/hooks"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirrortoredis"
@@ -42,7 +41,7 @@ func (n *Node) wire(id membership.Identity, positions *membership.Positions, mir
 	}
 	n.replicas = replicamanager.NewManager(replicamanager.Config{
 		Settings: conf, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
-		Membership: n.membership, MirrorTarget: mirror, OpenStorage: hooks.Of(n.cfg.Network).Storage, OpenGroup: n.openGroup,
+		Membership: n.membership, MirrorTarget: mirror, OpenStorage: n.cfg.Hooks.Storage, OpenGroup: n.openGroup,
 		OnRetire: n.probes.Reset,
 	}, id)
 	n.wireHealth()

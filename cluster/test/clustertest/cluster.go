@@ -20,10 +20,9 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/redis/go-redis/v9/logging"
 
-	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/group"
-	"phonond/cluster/hooks"
+	"phonond/cluster/internal/node"
 	"phonond/cluster/migration"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
@@ -51,7 +50,7 @@ type Cluster struct {
 	t       testing.TB
 	Net     *simnet.Network
 	created time.Time
-	nodes   map[string]*node
+	nodes   map[string]*member
 	dir     string
 	log     *slog.Logger
 	lines   logLines
@@ -92,10 +91,10 @@ type Network interface {
 // Spread is a value for Configure that spreads keys over all regions.
 func Spread(c *config.Config) { c.DefaultPlacement = config.PlacementSpread }
 
-// node is one node of the cluster, running or not.
-type node struct {
+// member is one node of the cluster, running or not.
+type member struct {
 	name, region string
-	running      atomic.Pointer[cluster.Node]
+	running      atomic.Pointer[node.Node]
 	gossip       memberlist.Transport // the running node's transport, kept because the node may stop before it takes ownership
 	wall         atomic.Int64         // the offset of the node's wall clock, in ns
 	drift        atomic.Int64         // the drift of the node's monotonic clock, in ppm
@@ -110,7 +109,7 @@ type node struct {
 func New(t testing.TB, regions ...Region) *Cluster {
 	logging.Disable() // go-redis logs every failed attempt during an outage, which would bury test failures
 	c := &Cluster{
-		t: t, created: time.Now(), Net: simnet.New(), nodes: map[string]*node{}, dir: t.TempDir(), LeaderReturnDelay: 30 * time.Second, Goal: placement.GoalNode,
+		t: t, created: time.Now(), Net: simnet.New(), nodes: map[string]*member{}, dir: t.TempDir(), LeaderReturnDelay: 30 * time.Second, Goal: placement.GoalNode,
 	}
 	c.log = slog.New(slog.NewTextHandler(&c.lines, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	t.Cleanup(func() {
@@ -122,7 +121,7 @@ func New(t testing.TB, regions ...Region) *Cluster {
 		conf := config.Region{Name: r.Name}
 		for i := range r.Nodes {
 			name := fmt.Sprintf("%s-%d", r.Name, i+1)
-			c.nodes[name] = &node{name: name, region: r.Name, disks: map[string]*storage.Storage{}}
+			c.nodes[name] = &member{name: name, region: r.Name, disks: map[string]*storage.Storage{}}
 			conf.Hosts = append(conf.Hosts, addr(name, ClusterPort))
 		}
 		c.regions = append(c.regions, conf)
@@ -229,12 +228,13 @@ func (c *Cluster) TryStart(name string) error {
 		ports = c.Network(host)
 	}
 	made := c.created
-	running, err := cluster.Start(cluster.Config{
+	running, err := node.Start(node.Config{
 		Config: conf, Version: "test", Log: c.log, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
-		Network: hooks.Network{Network: ports, Hooks: hooks.Hooks{
+		Network: ports,
+		Hooks: node.Hooks{
 			Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
 			Group:   c.adjustGroup, Migration: c.Migration, ProposerIdle: c.ProposerIdle,
-		}},
+		},
 		Space:  c.space(n),
 		Memory: n.memory.Load,
 		Fatal:  func(err error) { c.onFatal(n, err) },
@@ -264,14 +264,14 @@ func (c *Cluster) adjustGroup(conf *group.Config) {
 	}
 }
 
-func (c *Cluster) space(n *node) func() (free, total uint64, err error) {
+func (c *Cluster) space(n *member) func() (free, total uint64, err error) {
 	if c.Space == nil {
 		return nil
 	}
 	return func() (uint64, uint64, error) { return c.Space(n.name) }
 }
 
-func (c *Cluster) storage(n *node, name string) (*storage.Storage, error) {
+func (c *Cluster) storage(n *member, name string) (*storage.Storage, error) {
 	if c.Storage != nil {
 		return c.Storage(n.name, name)
 	}
@@ -284,7 +284,7 @@ func (c *Cluster) MemoryStorage(node, group string) *storage.Storage {
 }
 
 // disk returns the storage of a node for a group. It survives crashes.
-func (n *node) disk(name string) *storage.Storage {
+func (n *member) disk(name string) *storage.Storage {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.disks[name] == nil {
@@ -300,7 +300,7 @@ func (c *Cluster) DataDir(node string) string { return filepath.Join(c.dir, node
 func (c *Cluster) Add(name, region string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.nodes[name] = &node{name: name, region: region, disks: map[string]*storage.Storage{}}
+	c.nodes[name] = &member{name: name, region: region, disks: map[string]*storage.Storage{}}
 }
 
 // Forget removes a stopped node that will not come back.
@@ -343,7 +343,7 @@ func (c *Cluster) Restore(name string, old Disk) {
 	n.disks = old.groups
 }
 
-func (c *Cluster) onFatal(n *node, err error) {
+func (c *Cluster) onFatal(n *member, err error) {
 	if c.Fatal != nil {
 		c.Fatal(n.name, err)
 		return
@@ -402,7 +402,7 @@ func (c *Cluster) Close() {
 }
 
 // Node returns the node with that name, or nil if it is not running.
-func (c *Cluster) Node(name string) *cluster.Node { return c.nodes[name].running.Load() }
+func (c *Cluster) Node(name string) *node.Node { return c.nodes[name].running.Load() }
 
 // WaitReady waits until the given nodes reach a leader of every group.
 func (c *Cluster) WaitReady(names ...string) {

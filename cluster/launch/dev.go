@@ -1,0 +1,47 @@
+package launch
+
+import (
+	"sync"
+	"time"
+
+	"phonond/cluster/internal/node"
+	"phonond/cluster/storage"
+	"phonond/cluster/transport"
+)
+
+// DevNode and DevConfig have the methods and fields of cluster.Node and cluster.Config.
+type (
+	DevNode   = node.Node
+	DevConfig = node.Config
+)
+
+// StartDev starts a node. disk, unless nil, holds its replicas. delay, unless nil, returns the one-way latency to an
+// address.
+func StartDev(cfg DevConfig, disk *MemoryDisk, delay func(addr string) time.Duration) (*DevNode, error) {
+	if disk != nil {
+		cfg.Hooks.Storage = disk.open
+	}
+	if delay != nil {
+		cfg.Network = transport.Delay(transport.TCP(), delay)
+	}
+	return node.Start(cfg)
+}
+
+// MemoryDisk stands in for a node's disk. It outlives the node, because a Raft member must not forget its log or its
+// votes at a restart. The zero value is empty.
+type MemoryDisk struct {
+	mu       sync.Mutex
+	replicas map[string]*storage.Storage
+}
+
+func (d *MemoryDisk) open(replica string) (*storage.Storage, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.replicas == nil {
+		d.replicas = map[string]*storage.Storage{}
+	}
+	if d.replicas[replica] == nil {
+		d.replicas[replica] = storage.Memory()
+	}
+	return d.replicas[replica], nil
+}

@@ -1,0 +1,20 @@
+// Package launch gives the command phonond what it needs beyond the public API: the reasons for which a node must not
+// restart, and the nodes of "phonond dev". It is not API.
+package launch
+
+import (
+	"phonond/cluster/config"
+	"phonond/cluster/membership"
+)
+
+// The errors with which a node ends its membership, or refuses its data directory.
+var (
+	ErrLeft           = membership.ErrLeft
+	ErrReplaced       = membership.ErrReplaced
+	ErrStaleDirectory = membership.ErrStaleDirectory
+)
+
+// CheckIdentity returns an error if the data directory belongs to another node or region.
+func CheckIdentity(conf *config.Config) error {
+	return membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region)
+}
