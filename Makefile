@@ -33,38 +33,38 @@ export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
-PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples
+PROCESSES = ./scripts/lab/e2e ./cmd/internal/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples
 KUBERNETES = ./scripts/lab/e2e/kubernetes
-PLANTED = ./scripts/lab/sim/mutationtest
+PLANTED = ./cluster/test/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
 # The module of "make bench", which is outside the workspace.
 COMPARE = ./scripts/lab/bench/compare
 # Lists those other packages that match a pattern.
 OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(or $(shell $(GO_ALL) list $(1)),$(error go list found no packages)))
 # The lab's own tests are left to "make test-long", which saves "make test" from compiling the lab.
-LAB_TESTED = $(call OTHERS,./scripts/lab/...)
+LAB_TESTED = $(call OTHERS,./scripts/lab/... ./cluster/test/sim/...)
 TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
-LONGEST = ./cmd/phononctl ./scripts/integration ./cluster/mirrortoredis ./fsm ./cluster/group
+LONGEST = ./cmd/phononctl ./cluster/test/integration ./cluster/internal/mirrortoredis ./fsm ./cluster/internal/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
-SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./scripts/integration ./scripts/lab/sim
+SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./cluster/test/integration ./cluster/test/sim
 QUICK = $(filter-out $(SLOW) $(COMPARE),$(PACKAGES))
 SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
 
 # Packages whose tests, with -update, regenerate files in docs.
-GENERATE = ./cluster/config ./docs
+GENERATE = ./cluster/config ./cluster/test/reference
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
-RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
-RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
+RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cluster/internal/control/membership
+RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/peer/rpc ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/internal/group/storage ./cluster ./cluster/internal/peer/gossip ./cluster/internal/peer/transport/... ./cluster/internal/route/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
-RACE_IN_BUBBLES = ./scripts/integration ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
-# These tests take half of the time of cluster/group, so only "make check" runs them under the race detector.
+RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
+# These tests take half of the time of cluster/internal/group, so only "make check" runs them under the race detector.
 RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries|EveryCommandBehindSlowScriptIsSerializable)$$
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
@@ -102,7 +102,7 @@ quick: ## Runs the short tests of the packages that you changed, or of PACKAGES,
 	$(if $(filter unknown,$(PACKAGES)),$(error git cannot tell what has changed: name the packages, as in PACKAGES=./fsm))
 	$(if $(filter $(COMPARE),$(PACKAGES)),GOWORK=off $(GO) test -C $(COMPARE) .)
 	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
-	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/integration $(filter $(SLOW),$(PACKAGES)))
+	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./cluster/test/integration $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
 test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
@@ -117,7 +117,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archiv
 	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
 	cd $(COMPARE) && export GOWORK=off && $(GO) vet . && GOGC=400 GOMEMLIMIT=6GiB $(GO) run $(STATICCHECK) .
-	$(GO) test -count=1 -short $(GENERATE)
+	$(GO) test -count=1 -short $(GENERATE) ./docs
 
 .PHONY: race
 race: ## Runs the shorter concurrent tests under the race detector.

@@ -15,9 +15,9 @@ const maxFields, maxMethods = 25, 80
 
 // oversized lists the types that may exceed maxFields or maxMethods, with the reasons.
 var oversized = map[string]string{
-	"cluster/status.Status": "released programs select its fields directly, and it is a flat JSON object between nodes of all releases",
-	"cluster/health.Report": "a few fields beside an embedded status.Status",
-	"cluster/config.Config": "one field for each of the 25 top-level keys of the configuration file, and the warnings from loading it",
+	"cluster/status.Status":                  "released programs select its fields directly, and it is a flat JSON object between nodes of all releases",
+	"cluster/internal/control/health.Report": "a few fields beside an embedded status.Status",
+	"cluster/config.Config":                  "one field for each of the 25 top-level keys of the configuration file, and the warnings from loading it",
 }
 
 //test:long

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"phonond/fsm/codec"
+	"phonond/fsm/internal/codec"
 	"phonond/fsm/oplog"
 )
 

@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"phonond/fsm/cowtree"
-	"phonond/fsm/dict"
-	"phonond/fsm/expiry"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/cowtree"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"phonond/fsm/dict"
 	"phonond/fsm/errtext"
-	"phonond/fsm/expiry"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

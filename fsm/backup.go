@@ -8,9 +8,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 )
 
 // Backup is a point-in-time copy of a machine's keys, with their locks, permits and references, that any other

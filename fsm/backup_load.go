@@ -11,13 +11,13 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
 	"phonond/fsm/errtext"
-	"phonond/fsm/expiry"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

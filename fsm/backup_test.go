@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 

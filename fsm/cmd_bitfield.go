@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"math"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 

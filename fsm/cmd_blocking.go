@@ -3,8 +3,8 @@ package fsm
 import (
 	"slices"
 
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

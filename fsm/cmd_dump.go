@@ -4,9 +4,9 @@ import (
 	"errors"
 	"math"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

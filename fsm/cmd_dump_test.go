@@ -12,7 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/resp"

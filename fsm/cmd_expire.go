@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"math"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/fsm/expiry"
+	"phonond/fsm/internal/expiry"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

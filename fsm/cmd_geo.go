@@ -4,9 +4,9 @@ import (
 	"math"
 	"strconv"
 
-	"phonond/fsm/geo"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/geo"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

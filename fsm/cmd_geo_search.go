@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"phonond/fsm/geo"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/geo"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

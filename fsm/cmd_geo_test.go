@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )

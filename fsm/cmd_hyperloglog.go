@@ -3,7 +3,7 @@ package fsm
 import (
 	"slices"
 
-	"phonond/fsm/hyperloglog"
+	"phonond/fsm/internal/hyperloglog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -3,7 +3,7 @@ package fsm
 import (
 	"strconv"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

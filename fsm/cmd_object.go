@@ -2,10 +2,10 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
-	"phonond/fsm/hyperloglog"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/hyperloglog"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 )
 

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"strconv"
 
-	"phonond/fsm/dict"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"

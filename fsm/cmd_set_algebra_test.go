@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/fsm/heapsize"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

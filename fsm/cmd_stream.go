@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 )
 

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"phonond/fsm/numeric"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )

@@ -4,8 +4,8 @@ import (
 	"math"
 	"strconv"
 
-	"phonond/fsm/numeric"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )

@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -3,8 +3,8 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/numeric"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
 )

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"phonond/fsm/expiry"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"unsafe"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 

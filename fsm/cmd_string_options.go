@@ -3,8 +3,8 @@ package fsm
 import (
 	"math"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/fsm/dict"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/aggregate"
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/aggregate"
 	"phonond/fsm/errtext"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"phonond/fsm/aggregate"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

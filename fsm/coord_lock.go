@@ -3,11 +3,11 @@ package fsm
 import (
 	"math"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/expiry"
-	"phonond/fsm/heapsize"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

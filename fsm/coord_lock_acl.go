@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
+	"phonond/fsm/internal/holder"
 	"phonond/redisproto/resp"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"phonond/fsm/codec"
+	"phonond/fsm/internal/codec"
 	"phonond/redisproto/resp"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
+	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

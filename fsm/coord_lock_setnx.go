@@ -3,9 +3,9 @@ package fsm
 import (
 	"unique"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/expiry"
-	"phonond/fsm/holder"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/holder"
 )
 
 // plainLock records which client stored a string with SET NX, SETNX or a lock script, and when. Clients use

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

@@ -3,7 +3,7 @@ package fsm
 import (
 	"strconv"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

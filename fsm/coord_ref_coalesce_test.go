@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/holder"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -8,9 +8,9 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
-	"phonond/fsm/heapsize"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/heapsize"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

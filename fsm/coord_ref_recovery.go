@@ -3,7 +3,7 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 )
 

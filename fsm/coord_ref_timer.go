@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"math"
 
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 )
 
 // A node list may have a timer, which bounds how long the resource's payload stays unstored: see REF.MERGE MAXAGE.

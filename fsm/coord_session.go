@@ -3,9 +3,9 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
-	"phonond/fsm/heapsize"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
 	"phonond/redisproto/resp"
 )
 
@@ -17,7 +17,7 @@ import (
 // had none for its TTL.
 //
 // A session lives in its home group. In each other group where it holds keys, it has a sub-session with the
-// same id, which needs its own keep-alives. See package cluster/sessionlease.
+// same id, which needs its own keep-alives. See package cluster/internal/route/sessionlease.
 type sessionState struct {
 	id     string // "name@homegroup"; name is the ID option of SESSION.OPEN, or random
 	ttl    int64  // time in ms without a keep-alive after which the session expires

@@ -6,12 +6,12 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// Internal session commands, each addressed to a single group. Package cluster/sessionlease implements client
+// Internal session commands, each addressed to a single group. Package cluster/internal/route/sessionlease implements client
 // commands such as SESSION.OPEN with one or more of them.
 var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").

@@ -3,11 +3,11 @@ package fsm
 import (
 	"iter"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
-	"phonond/fsm/heapsize"
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -5,8 +5,8 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/holder"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/holder"
 )
 
 // sessionKeys indexes the grants in one database by session. Under the empty session id it lists the resources

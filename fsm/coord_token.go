@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/holder"
+	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"strconv"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // everywhere lists the read-everywhere prefixes, whose keys any replica may read locally: see package
-// cluster/group/everywhere. It is replicated, so that all replicas switch prefixes at the same entry. It is
+// cluster/internal/group/everywhere. It is replicated, so that all replicas switch prefixes at the same entry. It is
 // immutable: commands replace it.
 type everywhere struct {
 	prefixes []everywherePrefix

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"phonond/fsm/dict"
-	"phonond/fsm/expiry"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

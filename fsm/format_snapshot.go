@@ -8,10 +8,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
-	"phonond/fsm/expiry"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 

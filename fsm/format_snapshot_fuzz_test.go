@@ -12,10 +12,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/expiry"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

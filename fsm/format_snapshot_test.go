@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

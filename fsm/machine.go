@@ -1,5 +1,5 @@
 // Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
-// references, and the formats of snapshots and backups. Package cluster/group runs one [Machine] per Raft group.
+// references, and the formats of snapshots and backups. Package cluster/internal/group runs one [Machine] per Raft group.
 // The data structures and codecs are in the packages below this one, which know nothing of the machine.
 //
 // Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
@@ -32,9 +32,9 @@ import (
 	"sync"
 
 	"phonond/fsm/changefeed"
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/packed"
 	"phonond/fsm/oplog"
-	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

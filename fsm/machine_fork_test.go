@@ -70,7 +70,7 @@ func TestForkAdvancesToGivenTimestamp(t *testing.T) {
 func TestForksRunConcurrentlyWithApply(t *testing.T) {
 	r := newHarness(t)
 	r.run(everyType...)
-	var apply sync.RWMutex // write-locked during Apply, as package cluster/group does
+	var apply sync.RWMutex // write-locked during Apply, as package cluster/internal/group does
 	var forks sync.WaitGroup
 	for range 4 {
 		forks.Go(func() {

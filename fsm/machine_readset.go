@@ -3,7 +3,7 @@ package fsm
 import (
 	"bytes"
 
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )

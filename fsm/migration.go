@@ -12,7 +12,7 @@ import (
 )
 
 // MigrationPlan maps keys to their groups before and after a migration. An operator starts a migration by
-// changing the placement rules. Package cluster/route has the only implementation.
+// changing the placement rules. Package cluster/internal/route has the only implementation.
 type MigrationPlan interface {
 	// Of returns the groups that own a key before and after the migration. If they differ, it also returns the
 	// key's slot.

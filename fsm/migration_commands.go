@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

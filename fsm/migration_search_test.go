@@ -19,7 +19,7 @@ import (
 // interleaves the migration's steps in every order with clients' commands and with faults: a change of leader whose
 // last command arrives late, a cancellation, and a recovery of either group to any prefix of its log.
 //
-// The steps are those of package cluster/migration, which the simulation tests as it is.
+// The steps are those of package cluster/internal/control/migration, which the simulation tests as it is.
 
 var (
 	searchFaults  = flag.Int("search.faults", 1, "the most faults in one history of the exhaustive search")

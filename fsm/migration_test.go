@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/codec"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"phonond/fsm/changefeed"
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 )
 
 // change returns the change that the current command makes to a key.

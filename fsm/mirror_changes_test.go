@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
 
-// copier replicates one machine's changes to another, as package cluster/mirrortoredis does to Redis. It works in
+// copier replicates one machine's changes to another, as package cluster/internal/mirrortoredis does to Redis. It works in
 // steps, between which the source may change.
 type copier struct {
 	t       *testing.T

@@ -3,7 +3,7 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 )
 
 // EventClass is a set of classes of keyspace events, like the value of the setting

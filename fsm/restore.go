@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/codec"
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

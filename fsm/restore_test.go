@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 )
 

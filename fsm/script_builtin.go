@@ -4,8 +4,8 @@ import (
 	"math"
 	"strconv"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

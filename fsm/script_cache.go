@@ -3,7 +3,7 @@ package fsm
 import (
 	"github.com/tidwall/btree"
 
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 )
 
 // Limits of the script cache. Beyond them, the oldest scripts are evicted.

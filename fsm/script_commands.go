@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

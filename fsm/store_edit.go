@@ -3,8 +3,8 @@ package fsm
 import (
 	"slices"
 
-	"phonond/fsm/dict"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/object"
 )
 
 // editable is a collection of type T.

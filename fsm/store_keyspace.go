@@ -3,10 +3,10 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/cowtree"
-	"phonond/fsm/dict"
-	"phonond/fsm/expiry"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/cowtree"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 )
 

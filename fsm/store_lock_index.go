@@ -3,7 +3,7 @@ package fsm
 import (
 	"github.com/tidwall/btree"
 
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 )
 
 // lockIndex finds the keys of a database for which [record.isLock] is true. To save memory it stores only their hashes,

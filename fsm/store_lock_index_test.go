@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/dict"
 )
 
 // Two of the keys have the same hash. The database is often empty, and its clones must not see later writes.

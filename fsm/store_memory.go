@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"phonond/fsm/dict"
-	"phonond/fsm/heapsize"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
-	"phonond/fsm/packed"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

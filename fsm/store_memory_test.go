@@ -6,9 +6,9 @@ import (
 	"runtime"
 	"testing"
 
-	"phonond/fsm/heapsize"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/internal/packed"
 	"phonond/fsm/oplog"
-	"phonond/fsm/packed"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/collections"

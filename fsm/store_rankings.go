@@ -4,8 +4,8 @@ import (
 	"math"
 	"strings"
 
-	"phonond/fsm/cowtree"
-	"phonond/fsm/dict"
+	"phonond/fsm/internal/cowtree"
+	"phonond/fsm/internal/dict"
 )
 
 // rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It

@@ -5,8 +5,8 @@ import (
 	"math"
 	"strings"
 
-	"phonond/fsm/holder"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 )
 
 // nameSet is a 64-bit Bloom filter of client names. In a ranking, it lets a search for one client skip 99 % of the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 )
 
 // readyIndex orders the resources whose oldest completion is ready by its type, and then by name. With it, a worker's

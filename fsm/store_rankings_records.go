@@ -3,9 +3,9 @@ package fsm
 import (
 	"math"
 
-	"phonond/fsm/cowtree"
-	"phonond/fsm/dict"
-	"phonond/fsm/object"
+	"phonond/fsm/internal/cowtree"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/object"
 )
 
 // recordRankings orders and counts the resources that have unstored records. Entries are named after the resource.

@@ -3,9 +3,9 @@ package fsm
 import (
 	"slices"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/oplog"
-	"phonond/fsm/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"phonond/fsm/object"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )

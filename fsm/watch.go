@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"phonond/fsm/codec"
-	"phonond/fsm/dict"
-	"phonond/fsm/heapsize"
+	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
+	"phonond/redisproto/internal/clientconn"
 	"phonond/redisproto/resp"
 )
 

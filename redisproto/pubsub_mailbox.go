@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/redisproto/clientconn"
+	"phonond/redisproto/internal/clientconn"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )

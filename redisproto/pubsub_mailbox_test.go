@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/redisproto/clientconn"
+	"phonond/redisproto/internal/clientconn"
 	"phonond/redisproto/stats"
 )
 

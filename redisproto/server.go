@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/clientconn"
 	"phonond/redisproto/command"
+	"phonond/redisproto/internal/clientconn"
 	"phonond/redisproto/stats"
 )
 

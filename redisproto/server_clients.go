@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/clientconn"
+	"phonond/redisproto/internal/clientconn"
 )
 
 const (

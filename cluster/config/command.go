@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 var commandHelp = cli.Page{

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 	"phonond/redisproto/acl"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 )
 
 // Certificate is a certificate whose expiry would make connections fail.

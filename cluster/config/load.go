@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/config/cli"
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/cli"
+	"phonond/cluster/shared/input"
 )
 
 // Problem is one error in a configuration.

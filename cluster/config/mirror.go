@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 	"phonond/redisproto/command"
 	"phonond/redisproto/glob"
 )

@@ -7,8 +7,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/cluster/config/input"
-	"phonond/cluster/placement"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/shared/input"
 )
 
 // Region is a region with the peer addresses of its bootstrap nodes.

@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/cluster/placement"
+	"phonond/cluster/internal/placement"
 )
 
 // Placement is the placement of keys that match no rule.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cluster/placement"
+	"phonond/cluster/internal/placement"
 )
 
 const threeRegions = `

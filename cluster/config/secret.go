@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 	"phonond/redisproto/acl"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 )
 
 // Identity returns the identity that the certificate of the given node must carry.

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
-	"phonond/cluster/transport"
+	"phonond/cluster/internal/peer/transport"
+	"phonond/cluster/shared/pki"
 )
 
 // authority is a CA for tests.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/config/input"
-	"phonond/cluster/placement"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/shared/input"
 )
 
 // maxGossipKeys limits the number of gossip keys. A rotation needs two, and old ones may linger. An

@@ -14,7 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 )
 
 // value gets and sets a Config field as text, the form used by flags, variables and most values in the file.

@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/node"
-	"phonond/cluster/storage"
-	"phonond/cluster/transport"
+	"phonond/cluster/internal/peer/transport"
 )
 
 // DevNode and DevConfig have the methods and fields of cluster.Node and cluster.Config.

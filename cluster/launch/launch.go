@@ -4,7 +4,7 @@ package launch
 
 import (
 	"phonond/cluster/config"
-	"phonond/cluster/membership"
+	"phonond/cluster/internal/control/membership"
 )
 
 // The errors with which a node ends its membership, or refuses its data directory.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/cmd/backupconf"
+	"phonond/cmd/internal/backupconf"
+	"phonond/cmd/internal/infile"
+	"phonond/cmd/internal/nightly"
+	"phonond/cmd/internal/transfer"
 	"phonond/cmd/phononctl/backup"
-	"phonond/cmd/phononctl/infile"
-	"phonond/cmd/phononctl/nightly"
-	"phonond/cmd/phononctl/transfer"
 )
 
 func (a *app) backup() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/cmd/internal/infile"
 	"phonond/cmd/phononctl/backup"
-	"phonond/cmd/phononctl/infile"
 )
 
 // replaceFlags holds the flags of an in-place restore.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // The connection flags of redis-cli. cobra never sees them, because -h is also its flag for help.

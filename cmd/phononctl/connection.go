@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 )
 
 // connection holds the connection flags shared by all commands. The TLS flags are named as in redis-cli.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // topic is the help text of a command.

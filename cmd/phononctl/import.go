@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
-	"phonond/cluster/bulk"
-	"phonond/cmd/phononctl/infile"
-	"phonond/cmd/phononctl/transfer"
+	"phonond/cluster/shared/bulk"
+	"phonond/cmd/internal/infile"
+	"phonond/cmd/internal/transfer"
 	rediscommand "phonond/redisproto/command"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cmd/phononctl/transfer"
+	"phonond/cmd/internal/transfer"
 )
 
 // importRecord checks the cluster's capacity for an import, and registers the import there until it completes,

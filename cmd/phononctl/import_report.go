@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cmd/phononctl/transfer"
+	"phonond/cmd/internal/transfer"
 )
 
 // reportRows returns a report as the rows of a table.

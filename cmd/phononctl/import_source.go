@@ -19,10 +19,10 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/client"
-	"phonond/cluster/config/input"
-	"phonond/cmd/phononctl/infile"
-	"phonond/cmd/phononctl/transfer"
-	"phonond/cmd/phononctl/transfer/rdbfile"
+	"phonond/cluster/shared/input"
+	"phonond/cmd/internal/infile"
+	"phonond/cmd/internal/transfer"
+	"phonond/cmd/internal/transfer/rdbfile"
 	"phonond/redisproto/externalredis"
 )
 

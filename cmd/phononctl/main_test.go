@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"phonond/client/clienttest"
-	"phonond/cmd/phononctl/transfer"
+	"phonond/cmd/internal/transfer"
 	"phonond/cmd/release"
 )
 

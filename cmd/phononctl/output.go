@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // formats are the values of -o.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // table declares the columns of a table, in the order of its cells.

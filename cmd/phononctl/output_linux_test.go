@@ -19,9 +19,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"phonond/client/clienttest"
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
+	"phonond/cmd/internal/transfer"
 	"phonond/cmd/phononctl/backup"
-	"phonond/cmd/phononctl/transfer"
 )
 
 // onTerminal returns what show writes to a terminal of the given width.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/config/input"
+	"phonond/cluster/shared/input"
 )
 
 // placeFlags holds the mutually exclusive flags of place.

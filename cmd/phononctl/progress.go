@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/poll"
-	"phonond/cmd/phononctl/transfer"
+	"phonond/cmd/internal/transfer"
 )
 
 // progress shows the progress of a long command: as a bar on a terminal, else as lines.

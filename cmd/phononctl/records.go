@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 const recordsName = "records"

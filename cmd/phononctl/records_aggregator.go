@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // findAggregator reads the aggregator with a name: see [find].

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 // recordChange is what "records retry" and "records drop" do to one record, or to a list of dead letters.

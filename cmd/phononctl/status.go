@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 	"phonond/cluster/status"
 )
 

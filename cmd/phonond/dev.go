@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/config/cli"
-	"phonond/cluster/config/input"
 	"phonond/cluster/launch"
+	"phonond/cluster/shared/cli"
+	"phonond/cluster/shared/input"
 )
 
 var devHelp = cli.Page{

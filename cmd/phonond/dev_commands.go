@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/cluster/config/cli"
+	"phonond/cluster/shared/cli"
 )
 
 const devBanner = `type "kill NODE", "stop NODE", "start NODE", "nodes" or "help"; ctrl-C exits`

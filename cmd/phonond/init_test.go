@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"phonond/cluster"
-	"phonond/cmd/phonond/provision"
+	"phonond/cmd/internal/provision"
 	"phonond/scripts/harness/proctest"
 )
 

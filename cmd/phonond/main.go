@@ -13,8 +13,8 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
-	"phonond/cluster/config/cli"
-	"phonond/cmd/phonond/provision"
+	"phonond/cluster/shared/cli"
+	"phonond/cmd/internal/provision"
 	"phonond/cmd/release"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 )
 
 // Rotating the RESP certificate and password must not disconnect existing clients.

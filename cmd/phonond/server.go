@@ -21,8 +21,8 @@ import (
 
 	"phonond/cluster"
 	"phonond/cluster/config"
-	"phonond/cluster/config/cli"
 	"phonond/cluster/launch"
+	"phonond/cluster/shared/cli"
 	"phonond/cmd/release"
 	"phonond/fsm"
 )

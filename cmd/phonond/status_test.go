@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 )
 
 func TestStatusShowsExpiringCAAndSettingsThatAwaitRestart(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package changefeed lists the keys that a state machine has changed, and turns their values into Redis commands.
-// Package fsm fills a [Feed], and cluster/mirrortoredis drains it. Nothing here is replicated, or talks to Redis.
+// Package fsm fills a [Feed], and cluster/internal/mirrortoredis drains it. Nothing here is replicated, or talks to Redis.
 package changefeed
 
 import (
@@ -51,7 +51,7 @@ func New(covers func(db int, key string) bool, limit int) *Feed {
 }
 
 // Take removes and returns up to n of the oldest changes, in order. Call it and read the keys' values within
-// one Group.View of package cluster/group, so that both reflect the same state. If the changes cannot be
+// one Group.View of package cluster/internal/group, so that both reflect the same state. If the changes cannot be
 // written to the target, pass them to [Feed.Return] before the next Take.
 //
 // A change with All set means that the whole database must be copied. Taking one disables

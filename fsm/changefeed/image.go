@@ -4,10 +4,10 @@ import (
 	"iter"
 	"math"
 
-	"phonond/fsm/expiry"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 )
 

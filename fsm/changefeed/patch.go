@@ -3,10 +3,10 @@ package changefeed
 import (
 	"strconv"
 
-	"phonond/fsm/dict"
-	"phonond/fsm/numeric"
-	"phonond/fsm/object"
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/stream"
 )
 
 // maxPatchElements limits the elements that a patch may change, because it runs as one transaction, which

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"phonond/fsm/stream"
+	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/lua/vm"
+	"phonond/fsm/lua/internal/vm"
 	"phonond/redisproto/resp"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"phonond/fsm/lua/lib"
-	"phonond/fsm/lua/vm"
+	"phonond/fsm/lua/internal/lib"
+	"phonond/fsm/lua/internal/vm"
 	"phonond/redisproto/resp"
 )
 

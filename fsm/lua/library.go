@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/fsm/lua/lib"
-	"phonond/fsm/lua/vm"
+	"phonond/fsm/lua/internal/lib"
+	"phonond/fsm/lua/internal/vm"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/splitargs"
 )

@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"phonond/fsm/lua/lib"
-	"phonond/fsm/lua/vm"
+	"phonond/fsm/lua/internal/lib"
+	"phonond/fsm/lua/internal/vm"
 	"phonond/redisproto/resp"
 )
 

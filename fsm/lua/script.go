@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"phonond/fsm/lua/vm"
+	"phonond/fsm/lua/internal/vm"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/splitargs"
 )

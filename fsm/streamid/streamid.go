@@ -6,7 +6,7 @@ import (
 	"math"
 	"strconv"
 
-	"phonond/fsm/numeric"
+	"phonond/fsm/internal/numeric"
 )
 
 // ID is the id of a stream entry: a Unix time in ms and a sequence number. Ids increase monotonically.

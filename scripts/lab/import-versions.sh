@@ -12,4 +12,4 @@ for package in redis-server=6.2 redis-server=7.2 redis-server=7.4 redis-server=8
 	[ -x "$dir/bin/$program" ] || micromamba create -q -y -p "$dir" -c conda-forge "$package"
 	servers="$servers $dir/bin/$program"
 done
-exec go test -count=1 -v ./cmd/phononctl/transfer -run TestImportFromServerVersions -servers "$servers" "$@"
+exec go test -count=1 -v ./cmd/internal/transfer -run TestImportFromServerVersions -servers "$servers" "$@"

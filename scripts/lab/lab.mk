@@ -20,12 +20,12 @@ lab:
 SEEDS ?= 200
 FIRST ?= 1
 SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-exact -again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
-SIM_COVERED = ./cluster/group/...,./cluster/route,./cluster/rpc,./fsm,./fsm/dict,./fsm/expiry,./fsm/holder,./fsm/object,./fsm/oplog,./fsm/stream
+SIM_COVERED = ./cluster/internal/group/...,./cluster/internal/route,./cluster/internal/peer/rpc,./fsm,./fsm/internal/dict,./fsm/internal/expiry,./fsm/internal/holder,./fsm/internal/object,./fsm/oplog,./fsm/internal/stream
 
 .PHONY: sim
 sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their logs and replies.
-	overlay=$$($(GO_ALL) run ./scripts/lab/sim/replay/mkoverlay) && \
-		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./scripts/lab/sim
+	overlay=$$($(GO_ALL) run ./cluster/test/sim/replay/mkoverlay) && \
+		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./cluster/test/sim
 	exec bin/sim -test.run TestSeeds $(SIMFLAGS)
 
 # Example: SEARCH="-search.faults 1 -search.clients 3"
@@ -40,7 +40,7 @@ MIXED ?= -logs 2000
 
 .PHONY: mixed
 mixed: ## Applies generated logs with the state machines of releases and with today's, and compares them. Needs git history.
-	$(GO_ALL) test -count=1 -vet=off -timeout 1h -v ./scripts/lab/sim/mixedreleases $(MIXED)
+	$(GO_ALL) test -count=1 -vet=off -timeout 1h -v ./cluster/test/sim/mixedreleases $(MIXED)
 
 # The first seeds have passed many times, so they find only regressions. The others start at the current time.
 .PHONY: sim-release
@@ -53,7 +53,7 @@ LINKS ?= .
 
 .PHONY: links
 links: ## Fails each link and each cluster port of simulated clusters in turn, and checks that all nodes serve.
-	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./scripts/integration -run '(GroupWhileALinkFails|WhileAFirewallBlocksOne)/$(LINKS)' -all-links
+	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./cluster/test/integration -run '(GroupWhileALinkFails|WhileAFirewallBlocksOne)/$(LINKS)' -all-links
 
 # A regular expression that selects the defects to plant.
 DEFECTS ?= .
@@ -115,7 +115,7 @@ IMPORT_KEYS ?= 1000000
 
 .PHONY: import
 import: tools ## Imports IMPORT_KEYS keys from Redis, interrupts and resumes the import, and compares a server with its RDB file.
-	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run 'TestImportOfManyKeysResumesAfterKill|TestFileImportIsFastAndSmall' -keys $(IMPORT_KEYS) -file-keys $(IMPORT_KEYS)
+	$(GO) test -count=1 -timeout 1h -v ./cmd/internal/transfer -run 'TestImportOfManyKeysResumesAfterKill|TestFileImportIsFastAndSmall' -keys $(IMPORT_KEYS) -file-keys $(IMPORT_KEYS)
 
 # Example: IMPORT_VERSIONS=-update rewrites the golden RDB files.
 .PHONY: import-versions

@@ -10,10 +10,10 @@ import (
 	"fmt"
 	"os"
 
+	"phonond/cluster/test/snapshotbench"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/bench/backup"
 	"phonond/scripts/lab/bench/noisyneighbor"
-	"phonond/scripts/lab/bench/snapshot"
 	"phonond/scripts/lab/chaos"
 	"phonond/scripts/lab/compat/clients"
 	"phonond/scripts/lab/compat/commands"
@@ -54,7 +54,7 @@ var subcommands = []struct {
 	{"console", "opens every page of the web console in a browser, and tries its actions", console.Run},
 	{"alerts", "injects faults, and checks that a real Prometheus fires the expected alerts", alerts.Run},
 	{"backups", "measures the cost of a backup, against that of BGSAVE in redis-server", backup.Run},
-	{"snapshots", "measures the cost of a snapshot, the memory per key, and the restart time", snapshot.Run},
+	{"snapshots", "measures the cost of a snapshot, the memory per key, and the restart time", snapshotbench.Run},
 }
 
 func main() {

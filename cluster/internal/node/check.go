@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 
 	"phonond/cluster/config"
-	"phonond/cluster/membership"
-	"phonond/cluster/storage"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/group/storage"
 	"phonond/redisproto"
 )
 

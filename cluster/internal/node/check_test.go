@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"phonond/cluster/config"
-	"phonond/cluster/membership"
-	"phonond/cluster/metadata"
-	"phonond/cluster/migration"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/control/migration"
 )
 
 // oldCluster returns a cluster.json written by release 0.1.0, and that release's "phonond dev" configuration.

@@ -8,12 +8,12 @@ import (
 	"net"
 
 	"phonond/cluster/config"
-	"phonond/cluster/health"
-	"phonond/cluster/httpserver"
-	"phonond/cluster/httpserver/console"
-	"phonond/cluster/sentinel"
-	"phonond/cluster/tasks"
-	"phonond/cluster/transport"
+	"phonond/cluster/internal/commands/sentinel"
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/observe/console"
+	"phonond/cluster/internal/observe/httpserver"
+	"phonond/cluster/internal/peer/transport"
+	"phonond/cluster/internal/tasks"
 	"phonond/redisproto"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/tasks"
+	"phonond/cluster/internal/tasks"
 )
 
 // credentials holds the secrets that are in use. [Node.Renew] replaces them all at once.

@@ -1,13 +1,13 @@
 package node
 
 import (
-	"phonond/cluster/group"
-	"phonond/cluster/group/scripts"
-	"phonond/cluster/membership"
-	"phonond/cluster/migration"
-	"phonond/cluster/placement"
-	"phonond/cluster/rebalance"
-	"phonond/cluster/route"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/control/rebalance"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"

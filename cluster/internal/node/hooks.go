@@ -3,9 +3,9 @@ package node
 import (
 	"time"
 
-	"phonond/cluster/group"
-	"phonond/cluster/migration"
-	"phonond/cluster/storage"
+	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/storage"
 )
 
 // Hooks replace or adjust the parts of a node. Tests and "phonond dev" set them. Each may be zero.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"phonond/cluster/membership"
-	"phonond/cluster/metadata"
-	"phonond/cluster/migration"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/control/migration"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )

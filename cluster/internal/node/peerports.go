@@ -4,9 +4,9 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"phonond/cluster/gossip"
-	"phonond/cluster/membership"
-	"phonond/cluster/transport"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/peer/gossip"
+	"phonond/cluster/internal/peer/transport"
 	"phonond/fsm/system"
 )
 

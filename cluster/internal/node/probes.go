@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/metadata"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/redisproto/resp"
 )
 

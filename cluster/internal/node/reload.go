@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cluster/metadata"
+	"phonond/cluster/internal/control/metadata"
 )
 
 // Renew loads the certificates, passwords and gossip keys of a reloaded configuration. Other settings and open

@@ -3,8 +3,8 @@ package node
 import (
 	"slices"
 
-	"phonond/cluster/route"
-	"phonond/cluster/sessionlease"
+	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/route/sessionlease"
 	"phonond/fsm/system"
 )
 

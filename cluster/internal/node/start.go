@@ -10,15 +10,15 @@ import (
 	"path/filepath"
 	"time"
 
-	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
-	"phonond/cluster/gossip"
-	"phonond/cluster/membership"
-	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/route"
+	"phonond/cluster/internal/control/clocksync"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/peer/gossip"
+	"phonond/cluster/internal/peer/transport"
+	"phonond/cluster/internal/route"
 	"phonond/cluster/status"
-	"phonond/cluster/storage"
-	"phonond/cluster/transport"
 	"phonond/fsm/system"
 )
 

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"phonond/cluster/health"
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/status"
-	"phonond/cluster/transport"
 	"phonond/redisproto/resp"
 )
 

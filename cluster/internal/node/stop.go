@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/placement"
+	"phonond/cluster/internal/placement"
 )
 
 // leaveTimeout bounds the gossip broadcast that announces a shutdown.

@@ -21,12 +21,12 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
+	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/node"
-	"phonond/cluster/migration"
-	"phonond/cluster/placement"
-	"phonond/cluster/storage"
-	"phonond/scripts/harness/simnet"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/test/simnet"
 )
 
 // The ports of every node.

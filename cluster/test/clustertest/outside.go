@@ -6,9 +6,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/placement"
-	"phonond/cluster/route"
-	"phonond/cluster/storage"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
 )
 
 // This file serves the tests of phononctl, which cannot import the node's packages.

@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
-	"phonond/cluster/bulk"
+	"phonond/cluster/shared/bulk"
 	"phonond/cmd/internal/poll"
 	"phonond/fsm"
 )

@@ -3,7 +3,7 @@ package backup
 import (
 	"context"
 
-	"phonond/cluster/bulk"
+	"phonond/cluster/shared/bulk"
 	"phonond/fsm"
 )
 

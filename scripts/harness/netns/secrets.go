@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 )
 
 // Secrets are the certificates, gossip key and password that nodes require when they listen beyond loopback.

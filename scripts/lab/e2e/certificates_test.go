@@ -21,7 +21,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 	"phonond/scripts/harness/proctest"
 )
 

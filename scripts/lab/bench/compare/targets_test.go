@@ -54,8 +54,8 @@ func TestSamplesCountForTheStageAnywhereInTheirStack(t *testing.T) {
 	}
 	counts, all := samplesByStage(&profile.Profile{Sample: []*profile.Sample{
 		sample(1, "runtime.mallocgc", "github.com/hashicorp/raft.(*Raft).runFSM", "sync.(*WaitGroup).Go.func1"),
-		sample(2, "phonond/cluster/group/scripts.(*Runner).work", "phonond/cluster/group/proposer.(*Proposer).step"),
-		sample(4, "phonond/cluster/group/proposer.(*Proposer).stepLater"),
+		sample(2, "phonond/cluster/internal/group/scripts.(*Runner).work", "phonond/cluster/internal/group/proposer.(*Proposer).step"),
+		sample(4, "phonond/cluster/internal/group/proposer.(*Proposer).stepLater"),
 	}})
 	if !slices.Equal(counts, []int{1, 2, 0}) || all != 7 {
 		t.Errorf("%v of %d", counts, all)

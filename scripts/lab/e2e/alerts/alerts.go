@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
-	"phonond/cluster/pki"
+	"phonond/cluster/shared/pki"
 	"phonond/scripts/harness/proctest"
 )
 

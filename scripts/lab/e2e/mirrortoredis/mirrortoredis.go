@@ -7,7 +7,7 @@
 //   - steady: the targets' lag at a constant write rate
 //   - regions: partitions, migrations, recoveries and a restore in three regions; needs root and Prometheus
 //
-// Package cluster/mirrortoredis explains cursors, writers and takeovers.
+// Package cluster/internal/mirrortoredis explains cursors, writers and takeovers.
 package mirrortoredis
 
 import (

@@ -1,0 +1,109 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/control/clocksync"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
+	"phonond/redisproto/resp"
+)
+
+// clock implements PHONON.CLOCK [SET [DRYRUN]].
+//
+// SET replies with the groups whose wall time needed correcting.
+func (c *Commands) clock(args [][]byte) resp.Value {
+	set, dry := false, false
+	for i, a := range args[1:] {
+		switch word := strings.ToUpper(string(a)); {
+		case i == 0 && word == "SET":
+			set = true
+		case i == 1 && word == "DRYRUN":
+			dry = true
+		default:
+			return resp.ErrSyntax
+		}
+	}
+	c.Clock.Poll()
+	f := c.Clock.Clocks.Comparison()
+	if !set {
+		return c.listClocks(f)
+	}
+	if err := c.checkSetTime(f); err != nil {
+		return resp.Err("ERR the time cannot be set: " + err.Error())
+	}
+	var done []resp.Value
+	for _, g := range f.Groups {
+		if !g.Wrong {
+			continue
+		}
+		row := c.correctTime(g, dry)
+		if row.IsError() {
+			return row
+		}
+		done = append(done, row)
+	}
+	return resp.List(done...)
+}
+
+// correctTime sets a group's wall time. With dry, it only reports the effect.
+func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
+	expires, by := c.expiring(g.Name), -g.Ahead
+	if expires.IsError() {
+		return expires
+	}
+	if !dry {
+		var err error
+		if by, err = c.Clock.SetTime(g.Name); err != nil {
+			return route.ErrorReply(err)
+		}
+		if (by + g.Ahead).Abs() > clocksync.MaxSkew {
+			return resp.Err(fmt.Sprintf("ERR the time of group %s may not have been set as planned: its leader or its time changed meanwhile; "+
+				"check it with phononctl clock", g.Name))
+		}
+		c.Log.Info("an operator set the cluster wall time", "group", g.Name, "by", by)
+	}
+	return resp.Fields("group", g.Name, "moved_ms", by.Milliseconds(), "expiring_keys", expires.Int)
+}
+
+// checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
+func (c *Commands) checkSetTime(f *clocksync.Comparison) error {
+	if err := c.Survey.CheckSetTime(); err != nil {
+		return err
+	}
+	if !f.Agreed {
+		return errors.New("the nodes' clocks disagree and no majority agrees on the time: synchronize them with NTP first")
+	}
+	return nil
+}
+
+// expiring counts a group's keys that have a TTL.
+func (c *Commands) expiring(group string) resp.Value {
+	if group == placement.System {
+		return resp.Int(0)
+	}
+	reply := c.Router().RunOne(c.Peers.Ctx, 0, group, "keyspace")
+	if reply.IsError() {
+		return reply
+	}
+	total := int64(0)
+	for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
+		total += db.Elems[2].Int
+	}
+	return resp.Int64(total)
+}
+
+func (c *Commands) listClocks(f *clocksync.Comparison) resp.Value {
+	nodes := resp.ListOf(f.Clocks, func(c clocksync.Clock) resp.Value {
+		return resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(),
+			"error_ms", c.Error.Milliseconds(), "wrong", c.Wrong)
+	})
+	groups := resp.ListOf(f.Groups, func(g clocksync.Group) resp.Value {
+		return resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong)
+	})
+	now, _ := c.Clock.Clocks.Now()
+	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", nodes, "groups", groups)
+}

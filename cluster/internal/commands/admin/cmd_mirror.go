@@ -1,0 +1,281 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// mirrorRequest is the request of the "mirror" RPC.
+type mirrorRequest struct {
+	Do     string `json:"do"`     // "resync", "verify", or "" for status only
+	Region string `json:"region"` // the region whose nodes act; "" for all
+	// Moved marks a resync requested because keys have migrated. Current nodes skip such a request, since they
+	// detect migrations themselves. Release 0.2.1 and older ignore the field and resync.
+	Moved bool `json:"moved,omitempty"`
+}
+
+// mirrorReply is the reply of the "mirror" RPC.
+type mirrorReply struct {
+	Mirror   bool                       `json:"mirror"` // whether the node has a mirror configured
+	Copies   []mirrortoredis.Status     `json:"copies"`
+	Compared []mirrortoredis.Comparison `json:"compared"`
+}
+
+func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
+	m := c.Mirror()
+	if m == nil {
+		return mirrorReply{}
+	}
+	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
+		switch q.Do {
+		case "resync":
+			m.Resync()
+		case "verify":
+			m.Verify()
+		}
+	}
+	return mirrorReply{true, m.Status(), m.Verified()}
+}
+
+// queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
+func (c *Commands) queryMirrors(q mirrorRequest) map[string]mirrorReply {
+	return rpc.CallAllJSON[mirrorReply](c.Peers, "mirror", q)
+}
+
+// AnnounceMigration makes nodes of older releases resync their mirrors after a migration. Current nodes detect
+// migrations themselves.
+func (c *Commands) AnnounceMigration() { c.queryMirrors(mirrorRequest{Do: "resync", Moved: true}) }
+
+// queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
+// the command applies to.
+func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+	q := mirrorRequest{Do: do}
+	switch len(args) {
+	case 2:
+	case 3:
+		q.Region = string(args[2])
+	default:
+		return nil, nil, resp.ErrArity("phonon.mirror|" + strings.ToLower(string(args[1])))
+	}
+	replies = c.queryMirrors(q)
+	regions = c.mirrored(replies)
+	switch {
+	case regions == nil:
+		return nil, nil, resp.Err("ERR no region has a mirror: see the mirror setting")
+	case q.Region == "":
+		return replies, regions, errReply
+	case !slices.Contains(regions, q.Region):
+		return nil, nil, resp.Err(fmt.Sprintf("ERR region %q has no mirror; the regions with one are %s", q.Region, strings.Join(regions, ", ")))
+	}
+	return replies, []string{q.Region}, errReply
+}
+
+// queryReplicatedRegions is like queryMirroredRegions, but omits regions that lack a replica of some group. No
+// node there can feed that group to the mirror, so a retrying client would wait forever.
+func (c *Commands) queryReplicatedRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+	replies, all, errReply := c.queryMirroredRegions(do, args)
+	if errReply.IsError() {
+		return nil, nil, errReply
+	}
+	var reasons []string
+	for _, region := range all {
+		if reason := withoutReplicas(c.State.Load(), region); reason != "" {
+			reasons = append(reasons, fmt.Sprintf("the mirror of region %s is not kept up to date: %s", region, reason))
+		} else {
+			regions = append(regions, region)
+		}
+	}
+	if regions == nil {
+		errReply = resp.Err("ERR " + strings.Join(reasons, "; "))
+	}
+	return replies, regions, errReply
+}
+
+// withoutReplicas returns why a region is not assigned replicas of all groups, or "" if it is.
+func withoutReplicas(s *system.State, region string) string {
+	switch {
+	case slices.Contains(s.Witnesses, region):
+		return "it is a witness region"
+	case !slices.Contains(s.Homes(), region):
+		return "the region was removed"
+	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == region && !n.Leaving }):
+		return "the region has no nodes"
+	}
+	return ""
+}
+
+// mirrored returns the regions that have a mirror, as reported by their nodes. If none of a region's nodes
+// responds, this node's configuration decides.
+func (c *Commands) mirrored(replies map[string]mirrorReply) (regions []string) {
+	state := c.State.Load()
+	for _, region := range state.RegionNames() {
+		has, answered := c.HasMirror(region), false
+		for _, node := range state.Nodes {
+			if a, ok := replies[node.ID]; ok && node.Region == region {
+				has = a.Mirror || answered && has
+				answered = true
+			}
+		}
+		if has {
+			regions = append(regions, region)
+		}
+	}
+	return regions
+}
+
+// showMirrors implements PHONON.MIRROR STATUS [region].
+func (c *Commands) showMirrors(args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryMirroredRegions("", args)
+	if errReply.IsError() {
+		return errReply
+	}
+	list := resp.EmptyArray
+	for _, region := range regions {
+		var rows []resp.Value
+		for _, node := range c.Membership.Nodes() {
+			if node.Region == region {
+				a, answered := replies[node.ID]
+				rows = append(rows, mirrorRows(node, a, answered)...)
+			}
+		}
+		slices.SortStableFunc(rows, func(a, b resp.Value) int { return cmp.Compare(a.Field("group").Str, b.Field("group").Str) })
+		list.Elems = append(list.Elems, rows...)
+	}
+	return list
+}
+
+// mirrorRows returns a node's rows of PHONON.MIRROR STATUS: one per mirrored group, or one that explains why
+// there are none.
+func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Value) {
+	none := func(state, reason string) []resp.Value {
+		return []resp.Value{resp.Fields("region", node.Region, "node", node.ID, "group", "", "state", state, "error", reason)}
+	}
+	switch {
+	case !answered:
+		return none("unknown", "the node is unreachable")
+	case !a.Mirror:
+		return none("off", "the node has no mirror in its configuration")
+	}
+	for _, s := range a.Copies {
+		rows = append(rows, resp.Fields("region", node.Region, "node", node.ID, "group", s.Group, "target", s.Target,
+			"role", string(s.Role), "state", string(s.State), "writer", s.Writer, "lag_entries", s.LagEntries, "lag_ms", s.LagMs, "waiting", s.Waiting,
+			"copied", s.Copied, "deleted", s.Deleted, "commands", s.Commands, "resyncs", s.Resyncs, "error", s.Error, "error_ms", s.ErrorMs))
+	}
+	return rows
+}
+
+// resyncMirrors implements PHONON.MIRROR RESYNC [region].
+func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.startOnMirrors("resync", args) }
+
+// verifyMirrors implements PHONON.MIRROR VERIFY [region].
+func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.startOnMirrors("verify", args) }
+
+// startOnMirrors starts a resync or verification on the node that feeds each region's mirror, or on all nodes
+// of a region without such a node.
+func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryReplicatedRegions(do, args)
+	if errReply.IsError() {
+		return errReply
+	}
+	done := map[string]bool{}
+	for _, node := range c.State.Load().Nodes {
+		for _, s := range replies[node.ID].Copies {
+			if s.Role == mirrortoredis.Writer || s.Writer == "" {
+				done[node.Region+" "+s.Group] = true
+			}
+		}
+	}
+	for _, region := range regions {
+		for _, group := range c.State.Load().RegionNames() {
+			if !done[region+" "+group] {
+				return resp.Err(fmt.Sprintf("TRYAGAIN no reachable node is mirroring group %s in region %s: another node will take over within seconds", group, region))
+			}
+		}
+	}
+	return resp.OK
+}
+
+// showVerified implements PHONON.MIRROR VERIFIED [region].
+func (c *Commands) showVerified(args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryReplicatedRegions("", args)
+	if errReply.IsError() {
+		return errReply
+	}
+	list := resp.EmptyArray
+	for _, region := range regions {
+		for _, group := range c.State.Load().RegionNames() {
+			list.Elems = append(list.Elems, c.comparisons(region, group, replies)...)
+		}
+	}
+	return list
+}
+
+// comparisons returns the rows of PHONON.MIRROR VERIFIED for one region and group.
+func (c *Commands) comparisons(region, group string, replies map[string]mirrorReply) (rows []resp.Value) {
+	for _, node := range c.Membership.Nodes() {
+		for _, found := range replies[node.ID].Compared {
+			if node.Region == region && found.Group == group {
+				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,
+					"missing", found.Missing, "extra", found.Extra, "different", found.Different, "ttl", found.TTL, "examples", resp.Strs(found.Examples...),
+					"error", found.Error, "took_ms", found.TookMs, "uncovered", found.Uncovered, "uncovered_examples", resp.Strs(found.UncoveredExamples...)))
+			}
+		}
+	}
+	if rows == nil {
+		rows = []resp.Value{resp.Fields("region", region, "node", "", "group", group, "running", false, "error", "no reachable node has verified it")}
+	}
+	return rows
+}
+
+// maxMirrorLag is the mirror lag above which PHONON.STATUS warns.
+const maxMirrorLag = time.Minute
+
+// urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
+func urgency(s mirrortoredis.Status) int {
+	switch {
+	case s.State == mirrortoredis.Refused:
+		return 3
+	case s.LagMs > maxMirrorLag.Milliseconds():
+		return 2
+	case s.State != mirrortoredis.OK && s.State != mirrortoredis.Resync:
+		return 1
+	}
+	return 0
+}
+
+// mirrorWarnings returns the most urgent problem of each node whose mirror is failing or lagging.
+func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
+	for _, id := range slices.Sorted(maps.Keys(replies)) {
+		if len(replies[id].Copies) == 0 {
+			continue
+		}
+		worst := slices.MaxFunc(replies[id].Copies, func(a, b mirrortoredis.Status) int {
+			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.LagMs, b.LagMs))
+		})
+		text := ""
+		switch urgency(worst) {
+		case 3:
+			text = fmt.Sprintf("node %s: the mirror's Redis rejects this node", id)
+		case 2:
+			text = fmt.Sprintf("node %s: the mirror is %v behind, state %s", id, (time.Duration(worst.LagMs) * time.Millisecond).Round(time.Second), worst.State)
+		case 1:
+			text = fmt.Sprintf("node %s: the mirror is in state %s", id, worst.State)
+		default:
+			continue
+		}
+		if worst.State != mirrortoredis.OK && worst.State != mirrortoredis.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
+			text += ": " + worst.Error
+		}
+		list = append(list, text)
+	}
+	return list
+}

@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// upgradeStatus implements PHONON.UPGRADE STATUS.
+func (c *Commands) upgradeStatus([][]byte) resp.Value {
+	s := c.State.Load()
+	var behind []string
+	if s.Features < system.Features {
+		behind = c.Membership.Levels("").Behind(s)
+	}
+	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
+}
+
+// holdUpgrade implements PHONON.UPGRADE HOLD.
+func (c *Commands) holdUpgrade([][]byte) resp.Value {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	levels := c.Membership.Levels("")
+	check := func() error {
+		s, err := c.State.Latest(ctx)
+		if err != nil {
+			return err
+		}
+		return levels.CheckHold(s)
+	}
+	err := check()
+	if err == nil {
+		err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
+	}
+	if err == nil {
+		if err = check(); err != nil { // the upgrade finished concurrently: clear the hold just set, or it would block the next upgrade
+			err = errors.Join(err, c.State.Share(ctx, metadata.UpgradeHeldSetting, ""))
+		}
+	}
+	if err != nil {
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	}
+	return c.upgradeStatus(nil)
+}
+
+// finishUpgrade implements PHONON.UPGRADE FINISH.
+//
+// It undoes PHONON.UPGRADE HOLD even if some nodes are not upgraded yet; the cluster then waits for them.
+// Otherwise a node that lost its disk, and cannot rejoin during a hold, would block the upgrade forever.
+func (c *Commands) finishUpgrade([][]byte) resp.Value {
+	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
+	defer cancel()
+	if c.State.Load().Settings[metadata.UpgradeHeldSetting] != "" {
+		if err := c.State.Share(ctx, metadata.UpgradeHeldSetting, ""); err != nil {
+			return resp.Err("ERR " + resp.OneLine(err.Error()))
+		}
+	}
+	if s := c.State.Load(); s.Features < system.Features {
+		c.Membership.RaiseLevel()
+		c.State.AwaitAll(ctx, c.State.Load().Epoch)
+	}
+	return c.upgradeStatus(nil)
+}

@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm/system"
+)
+
+// goalWarnings says which failure would stop which group although the survival goal covers it. Groups at the same risk
+// share a warning. A group that has stopped already has a warning of its own.
+func goalWarnings(state *system.State, groups []health.GroupView, network health.Network) (list []string) {
+	type risk struct{ causes, failures string }
+	var risks []risk
+	names := map[risk][]string{}
+	for _, g := range groups {
+		s := g.Health.Survival(state, network)
+		if g.Leader == "" || g.Planned < 3 || s.Fatal() == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
+			continue
+		}
+		var failures []string
+		if len(s.FatalRegions) > 0 {
+			failures = append(failures, "region "+orList(s.FatalRegions))
+		}
+		if len(s.FatalNodes) > 0 {
+			failures = append(failures, "node "+orList(s.FatalNodes))
+		}
+		r := risk{whyUnmet(state, &g.Health, s), strings.Join(failures, ", or ")}
+		if names[r] == nil {
+			risks = append(risks, r)
+		}
+		names[r] = append(names[r], g.Name)
+	}
+	for _, r := range risks {
+		noun := "group"
+		if len(names[r]) > 1 {
+			noun = "groups"
+		}
+		list = append(list, fmt.Sprintf("the survival goal is not met, because %s: losing %s would stop %s %s", r.causes, r.failures, noun, strings.Join(names[r], ", ")))
+	}
+	return list
+}
+
+// whyUnmet names the causes of a group's fatal failures.
+func whyUnmet(state *system.State, g *health.Group, s health.Survival) string {
+	var causes []string
+	for _, r := range g.Replicas {
+		if r.Voter && r.Trouble != "" {
+			causes = append(causes, r.Node+" "+r.Risk)
+		}
+	}
+	slices.Sort(causes)
+	if s.Fatal() > g.Survival(state, health.Network{}).Fatal() {
+		causes = append(causes, "a link has failed")
+	}
+	switch {
+	case len(causes) > 0:
+		return strings.Join(causes, ", ")
+	case g.Voters < 3:
+		return "voters are missing"
+	}
+	return "one region has at least half of the voters"
+}
+
+// orList joins alternatives: "a, b or c".
+func orList(names []string) string {
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " or " + names[last]
+}
+
+// repairWarnings says what repair has done about nodes that are down, and what it will do and when.
+func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports) (list []string) {
+	var down, voters []string
+	suspended := metadata.RepairSuspended(state)
+	for _, node := range state.Nodes {
+		// A node that nobody can dial gets no entries, so repair treats it as down.
+		isDown := health.Down(groups, node.ID) || reports.Undialable(node.ID)
+		votes := slices.ContainsFunc(groups, func(g health.GroupView) bool { return slices.Contains(g.Voters, node.ID) })
+		planned := slices.ContainsFunc(state.Groups, func(g system.Group) bool { return slices.Contains(g.Voters, node.ID) })
+		if isDown {
+			down = append(down, node.ID)
+		}
+		switch {
+		case node.Leaving:
+		case node.Dead && !isDown && suspended != "":
+			list = append(list, fmt.Sprintf("node %s is up, but stays demoted: %s", node.ID, suspended))
+		case node.Dead && !isDown:
+			list = append(list, fmt.Sprintf("node %s is up, but stays demoted until it has caught up", node.ID))
+		case node.Dead && !planned && votes:
+			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: its votes are moving to other nodes", node.ID))
+		case node.Dead && !planned:
+			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: it has no votes until it is up again", node.ID))
+		case isDown && planned: // also a demoted node, if nothing could be moved
+			voters = append(voters, node.ID)
+		}
+	}
+	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
+		decider := groups[slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })].Leader
+		list = append(list, c.repairOutlook(state, down, voters, reports[decider]))
+	}
+	return list
+}
+
+// repairOutlook says whether and when repair will replace voters that are down. decider is the report of the
+// system group's leader, which repairs only what it has missed for the whole delay itself.
+func (c *Commands) repairOutlook(state *system.State, down, voters []string, decider health.NodeReport) string {
+	whom := strings.Join(voters, ", ")
+	helps, why := metadata.RepairOutlook(state, down, c.HasMirror)
+	switch {
+	case c.Config.RepairAfter == 0:
+		why = "repair_after is off"
+	case helps:
+		longest := time.Duration(0)
+		for _, id := range voters {
+			longest = max(longest, decider.DownFor(id))
+		}
+		if left := (c.Config.RepairAfter - longest).Round(time.Second); left > 0 {
+			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)", whom, left, c.Config.RepairAfter)
+		}
+		return fmt.Sprintf("repair is due to replace the votes of %s (repair_after is %v); if it does not, see the log of group system's leader", whom, c.Config.RepairAfter)
+	}
+	return fmt.Sprintf("the votes of %s stay where they are: %s", whom, why)
+}

@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/fsm/system"
+)
+
+// lateCompletion is how long a completion may wait before status warns. The alert PhonondCompletionLate has the
+// same threshold.
+const lateCompletion = 5 * time.Minute
+
+// recordCounts is what a leader reports about the records of its group.
+type recordCounts struct {
+	DeadLetters, Failing int
+	OldestCompletion     time.Duration
+}
+
+// localRecords returns the counts of the groups that this node leads.
+func (c *Commands) localRecords() map[string]recordCounts {
+	counts := map[string]recordCounts{}
+	for name, g := range c.Groups() {
+		if g.IsLeader() {
+			s, _ := g.Counts()
+			counts[name] = recordCounts{s.DeadLetters, s.Failing, time.Duration(s.OldestCompletion) * time.Millisecond}
+		}
+	}
+	return counts
+}
+
+// queryRecords returns the counts by node and group. It asks the nodes directly: a read through the router would
+// delay the status while a group has no leader.
+func (c *Commands) queryRecords() map[string]map[string]recordCounts {
+	if !c.State.Supports(system.FeatureJobs) {
+		return nil
+	}
+	return rpc.CallAllJSON[map[string]recordCounts](c.Peers, "records", nil)
+}
+
+// recordWarnings reports records that are not being stored. It names no resources, which the user may not be
+// allowed to read. A group without a reachable leader is not counted, and has a warning of its own.
+func recordWarnings(groups []health.GroupView, replies map[string]map[string]recordCounts) (list []string) {
+	var all recordCounts
+	for _, g := range groups {
+		n := replies[g.Leader][g.Name]
+		all = recordCounts{all.DeadLetters + n.DeadLetters, all.Failing + n.Failing, max(all.OldestCompletion, n.OldestCompletion)}
+	}
+	count := func(n int, noun string) string {
+		if n != 1 {
+			noun += "s"
+		}
+		return fmt.Sprint(n, " ", noun)
+	}
+	if all.DeadLetters > 0 {
+		list = append(list, fmt.Sprintf(`%s will not be stored until retried: "phononctl records --state dead" shows the errors; `+
+			`after fixing their cause, run "phononctl records retry --all", but check your database first: `+
+			`a retried record is stored after newer ones, and twice if a failed attempt has committed`, count(all.DeadLetters, "dead letter")))
+	}
+	if all.Failing > 0 {
+		list = append(list, fmt.Sprintf(`workers fail to store the records of %s, and keep trying: "phononctl records --failing" shows the errors`, count(all.Failing, "resource")))
+	}
+	if all.OldestCompletion > lateCompletion {
+		list = append(list, fmt.Sprintf(`a completion has waited %v to be stored: "phononctl records" lists the oldest records first; `+
+			`one that stays ready needs a running worker of its type`, all.OldestCompletion.Round(time.Second)))
+	}
+	return list
+}

@@ -1,0 +1,174 @@
+package backup
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/route"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// lastBackupSetting holds the time of the last successful backup, in Unix ms.
+const lastBackupSetting = "backup"
+
+// OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
+func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
+	o := b.Ownership()
+	ownership, err := json.Marshal(o)
+	if err != nil {
+		return resp.ErrInternal
+	}
+	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken(),
+		"group", o.Group, "ownership", string(ownership))
+}
+
+// open implements PHONON.BACKUP OPEN region [restore-id].
+func (c *Commands) open(args [][]byte) resp.Value {
+	if reply := c.unknownRegion(args[2]); reply.IsError() {
+		return reply
+	}
+	if reply := c.checkNotRestoring(args[3:]); reply.IsError() {
+		return reply
+	}
+	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
+}
+
+// checkNotRestoring replies with an error while a restore shuts clients out, unless the optional argument is its id.
+func (c *Commands) checkNotRestoring(optional [][]byte) resp.Value {
+	if id := c.currentRestore(); id != "" && (len(optional) == 0 || string(optional[0]) != id) {
+		return resp.Err("ERR the cluster's data is incomplete or about to be replaced, because a backup is being restored: see phononctl status")
+	}
+	return resp.OK
+}
+
+// readRequest is the request of the "backup" RPC. With neither Number nor Cut, it closes the reader.
+type readRequest struct {
+	Reader string          `json:"reader"`
+	Number int             `json:"number"`        // the block to read
+	Cut    []fsm.Ownership `json:"cut,omitempty"` // see [Readers.Restrict]
+}
+
+// handleRead returns a block, or an empty reply after the last block.
+func (c *Commands) handleRead(in []byte) ([]byte, error) {
+	var q readRequest
+	switch err := json.Unmarshal(in, &q); {
+	case err != nil:
+		return nil, err
+	case q.Cut != nil:
+		return nil, c.Readers.Restrict(q.Reader, q.Cut)
+	case q.Number == 0:
+		c.Readers.Close(q.Reader)
+		return nil, nil
+	}
+	return c.Readers.Read(c.Peers.Ctx, q.Reader, q.Number)
+}
+
+// callReader sends a request to the node that holds the reader, whose name has the form node/id.
+func (c *Commands) callReader(q readRequest) resp.Value {
+	var node string
+	node, q.Reader, _ = strings.Cut(q.Reader, "/")
+	in, err := json.Marshal(q)
+	if err != nil {
+		return resp.ErrInternal
+	}
+	block, err := c.Peers.Call(c.Peers.Ctx, node, "backup", in)
+	switch {
+	case err != nil:
+		return resp.Err(fmt.Sprintf("ERR the snapshot for this backup is gone from node %q: it was idle for a minute, or the node is down or has restarted", node))
+	case len(block) == 0:
+		return resp.Null
+	}
+	return resp.Str(string(block))
+}
+
+// read implements PHONON.BACKUP READ reader number.
+func (c *Commands) read(args [][]byte) resp.Value {
+	number, err := strconv.Atoi(string(args[3]))
+	if err != nil || number < 1 {
+		return resp.ErrNotInteger
+	}
+	return c.callReader(readRequest{Reader: string(args[2]), Number: number})
+}
+
+// close implements PHONON.BACKUP CLOSE reader.
+func (c *Commands) close(args [][]byte) resp.Value {
+	if reply := c.callReader(readRequest{Reader: string(args[2])}); reply.IsError() {
+		return reply
+	}
+	return resp.OK
+}
+
+// recordBackup implements PHONON.BACKUP DONE unix-time-milliseconds.
+func (c *Commands) recordBackup(args [][]byte) resp.Value {
+	if ms, err := strconv.ParseInt(string(args[2]), 10, 64); err != nil || ms < 0 {
+		return resp.ErrNotInteger
+	}
+	if err := c.State.Share(c.Peers.Ctx, lastBackupSetting, string(args[2])); err != nil {
+		return route.ErrorReply(err)
+	}
+	return resp.OK
+}
+
+// LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
+func LastBackup(s *system.State) time.Time {
+	if s != nil {
+		if ms, err := strconv.ParseInt(s.Settings[lastBackupSetting], 10, 64); err == nil {
+			return time.UnixMilli(ms)
+		}
+	}
+	return time.Time{}
+}
+
+// lastNightlySetting holds the time at which the last nightly backup was uploaded, in Unix ms. It is separate from
+// lastBackupSetting, or a manual backup would make the nightly job skip its upload.
+const lastNightlySetting = "backup-nightly"
+
+// lastLocalSetting is like lastNightlySetting, for jobs without an upload command.
+const lastLocalSetting = "backup-nightly-local"
+
+// nightly implements PHONON.BACKUP NIGHTLY [LOCAL] [DONE].
+func (c *Commands) nightly(args [][]byte) resp.Value {
+	setting, options := parseNightly(args)
+	switch {
+	case len(options) == 0:
+		return c.nightlyAge(setting)
+	case len(options) > 1 || !bytes.EqualFold(options[0], []byte("DONE")):
+		return resp.ErrSyntax
+	}
+	if _, err := c.State.Set(c.Peers.Ctx, setting, strconv.FormatInt(time.Now().UnixMilli(), 10)); err != nil {
+		return route.ErrorReply(err)
+	}
+	return resp.OK
+}
+
+// parseNightly returns the setting that a call selects, and its other options.
+func parseNightly(args [][]byte) (setting string, options [][]byte) {
+	if len(args) > 2 && bytes.EqualFold(args[2], []byte("LOCAL")) {
+		return lastLocalSetting, args[3:]
+	}
+	return lastNightlySetting, args[2:]
+}
+
+func recordsNightly(args [][]byte) bool {
+	_, options := parseNightly(args)
+	return len(options) > 0
+}
+
+// nightlyAge reads linearizably, because the next holder of the job's lock must see the previous holder's record.
+func (c *Commands) nightlyAge(setting string) resp.Value {
+	s, err := c.State.Latest(c.Peers.Ctx)
+	if err != nil {
+		return route.ErrorReply(err)
+	}
+	ms, err := strconv.ParseInt(s.Settings[setting], 10, 64)
+	if err != nil {
+		return resp.Null
+	}
+	return resp.Int64(time.Now().UnixMilli() - ms)
+}

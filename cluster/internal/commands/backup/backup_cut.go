@@ -1,0 +1,185 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// These limits keep PHONON.BACKUP BEGIN within phononctl's default timeout.
+const (
+	// ownerTimeout is how long a backup waits for a group that owns keys. It covers an election.
+	ownerTimeout = 10 * time.Second
+	// cutTimeout is how long a backup looks for an instant at which no keys change groups.
+	cutTimeout = 3 * time.Second
+)
+
+var (
+	// phononctl matches on the first words of errOlderLeader.
+	errOlderLeader = resp.Err("ERR a leader runs an older release; back up each group separately with PHONON.BACKUP OPEN")
+	errNoCut       = resp.Err("TRYAGAIN cannot take a consistent backup: keys kept moving between regions; retry after the migration")
+	errStale       = resp.Err("TRYAGAIN this node has not learned the latest key placement yet; retry shortly")
+	errAllDown     = resp.Err("ERR this node cannot reach the leader of any group: try another node, and see phononctl status")
+)
+
+// cut opens snapshots of the available groups that together hold each key once, even during a migration (ADR 47).
+type cut struct {
+	*Commands
+	state  *system.State   // the metadata from before the first snapshot
+	owners []string        // the groups that can own keys according to state
+	down   map[string]bool // the groups that did not answer
+}
+
+// snapshot is a group's open reader.
+type snapshot struct {
+	reply resp.Value // as of PHONON.BACKUP OPEN
+	fsm.Ownership
+}
+
+func (s snapshot) reader() string { return s.reply.Field("reader").Str }
+
+// open takes rounds of snapshots until two in a row have the same ownerships, which therefore all held at one instant
+// between the rounds. It returns the earlier round: in the later one, a source may have deleted keys that their
+// destination had not opened at the time of its own snapshot.
+func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
+	defer c.Table.Load().Progress().Hold()()
+	earlier, reply := c.round(ctx)
+	for deadline := time.Now().Add(cutTimeout); !reply.IsError(); {
+		var later []snapshot
+		later, reply = c.round(ctx)
+		if !reply.IsError() && slices.EqualFunc(earlier, later, sameOwnership) {
+			c.release(later)
+			reply = c.accept(earlier)
+			break
+		}
+		c.release(earlier)
+		if earlier = later; !reply.IsError() && time.Now().After(deadline) {
+			reply = errNoCut
+		}
+	}
+	if reply.IsError() {
+		c.release(earlier)
+		return nil, reply
+	}
+	return earlier, reply
+}
+
+// round opens a snapshot of each group that is not down. The caller must release them even after a failure.
+func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value) {
+	names := slices.DeleteFunc(c.state.RegionNames(), func(name string) bool { return c.down[name] })
+	for i, reply := range tasks.Map(names, func(name string) resp.Value {
+		timeout := rpc.Timeout
+		if slices.Contains(c.owners, name) {
+			timeout = ownerTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return c.Router().RunOne(ctx, 0, name, fsm.OpenBackup)
+	}) {
+		switch {
+		case reply.IsOutage():
+			c.down[names[i]] = true
+		case reply.IsError():
+			failure = reply
+		default:
+			s := snapshot{reply: reply}
+			if json.Unmarshal([]byte(s.reply.Field("ownership").Str), &s.Ownership) != nil {
+				failure = errOlderLeader
+			}
+			opened = append(opened, s)
+		}
+	}
+	if len(opened) == 0 && !failure.IsError() {
+		failure = errAllDown
+	}
+	return opened, failure
+}
+
+// accept makes the readers omit the copies of keys that another group owns.
+func (c *cut) accept(snapshots []snapshot) resp.Value {
+	// A later migration may have moved keys to a group that is not among the snapshots, and not known to be missing.
+	if slices.ContainsFunc(snapshots, func(s snapshot) bool { return s.Move > c.state.LastMigration }) {
+		if !c.refresh() || len(snapshots) < len(c.State.Load().Regions) {
+			return errStale
+		}
+	}
+	for _, reply := range tasks.Map(snapshots, func(s snapshot) resp.Value {
+		return c.callReader(readRequest{Reader: s.reader(), Cut: ownerships(snapshots)})
+	}) {
+		if reply.IsError() {
+			return reply
+		}
+	}
+	return resp.OK
+}
+
+// release closes readers in the background, so that the next round follows at once.
+func (c *cut) release(snapshots []snapshot) {
+	for _, s := range snapshots {
+		c.Tasks.Go(func() { c.callReader(readRequest{Reader: s.reader()}) })
+	}
+}
+
+func sameOwnership(a, b snapshot) bool {
+	a.Cleared = b.Cleared
+	return reflect.DeepEqual(a.Ownership, b.Ownership)
+}
+
+// withClearedOpen returns the ownerships of a cut in which each group has opened the slots that a source has cleared.
+// A recovered target may have lost that step, and its copies of the keys are the only ones.
+func withClearedOpen(cut []fsm.Ownership) []fsm.Ownership {
+	cut = slices.Clone(cut)
+	for i, target := range cut {
+		cut[i].Opened = map[string]int{}
+		maps.Copy(cut[i].Opened, target.Opened)
+		for _, source := range cut {
+			if source.Plan == target.Plan && source.Move == target.Move {
+				cut[i].Opened[source.Group] = max(target.Opened[source.Group], source.Cleared)
+			}
+		}
+	}
+	return cut
+}
+
+func ownerships(snapshots []snapshot) (list []fsm.Ownership) {
+	for _, s := range snapshots {
+		list = append(list, s.Ownership)
+	}
+	return list
+}
+
+// ownedBy returns a filter for the items of a group's snapshot, which accepts the valid copies. It is nil if all are valid.
+func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, err error) {
+	if !slices.ContainsFunc(cut, func(o fsm.Ownership) bool { return o.Move > 0 }) {
+		return nil, nil
+	}
+	cut = withClearedOpen(cut)
+	plans := make([]fsm.MigrationPlan, len(cut))
+	for i, o := range cut {
+		if o.Move > 0 {
+			if plans[i], err = migration.ParsePlan(o.Plan); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return func(item fsm.BackupItem) bool {
+		var own, highest uint64
+		for i := range cut {
+			claim := cut[i].Claim(plans[i], item.Key)
+			if highest = max(highest, claim); cut[i].Group == group {
+				own = claim
+			}
+		}
+		return own > 0 && own == highest
+	}, nil
+}

@@ -1,0 +1,120 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// This file holds the helpers shared by restores into an empty cluster and in-place restores.
+
+var errMoving = errors.New("keys are being moved to other regions: finish or cancel the migration first; see phononctl status")
+
+// errReply converts an error to a reply. Routing errors keep their prefix, which tells the client whether to
+// retry.
+func errReply(err error) resp.Value {
+	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
+		return route.ErrorReply(err)
+	}
+	return resp.Err("ERR " + err.Error())
+}
+
+func okUnless(err error) resp.Value {
+	if err != nil {
+		return errReply(err)
+	}
+	return resp.OK
+}
+
+// settingsOf returns the settings of s, allocating the map if necessary.
+func settingsOf(s *system.State) map[string]string {
+	if s.Settings == nil {
+		s.Settings = map[string]string{}
+	}
+	return s.Settings
+}
+
+func (c *Commands) unknownRegion(name []byte) resp.Value {
+	if regions := c.State.Load().RegionNames(); !slices.Contains(regions, string(name)) {
+		return resp.Err(fmt.Sprintf("ERR there is no region %q; the regions are %s", name, strings.Join(regions, ", ")))
+	}
+	return resp.OK
+}
+
+// capacity replies with an error unless the groups have enough capacity. The arguments are pairs of region and
+// bytes.
+func (c *Commands) capacity(args [][]byte) resp.Value {
+	if len(args)%2 != 0 {
+		return resp.ErrSyntax
+	}
+	bytes := map[string]int64{}
+	for pair := range slices.Chunk(args, 2) {
+		n, err := strconv.ParseUint(string(pair[1]), 10, 50)
+		if err != nil {
+			return resp.ErrNotInteger
+		}
+		if reply := c.unknownRegion(pair[0]); reply.IsError() {
+			return reply
+		}
+		bytes[string(pair[0])] = int64(n)
+	}
+	if len(bytes) == 0 {
+		return resp.OK
+	}
+	return okUnless(c.Survey.CheckCapacity(bytes))
+}
+
+// onAllGroups runs a command in every data group concurrently. It replies OK, or with an error if any group
+// fails.
+func (c *Commands) onAllGroups(args ...string) resp.Value {
+	calls := map[string][]string{}
+	for _, group := range c.State.Load().RegionNames() {
+		calls[group] = args
+	}
+	if reply := c.sumOfGroups(calls); reply.IsError() {
+		return reply
+	}
+	return resp.OK
+}
+
+// sendItems runs a command in each group that owns some of the items, with that group's items as the last
+// argument.
+func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
+	table, raw := c.Table.Load(), map[string][]byte{}
+	for _, i := range items {
+		if err := metadata.CheckFeatureLevel(c.State.Load(), i.Level()); err != nil {
+			return resp.Err("ERR the backup has records that cannot be restored during this upgrade: " + err.Error())
+		}
+		group := table.Region(i.Key)
+		raw[group] = append(raw[group], i.Raw...)
+	}
+	calls := map[string][]string{}
+	for group := range raw {
+		calls[group] = append(slices.Clip(args), string(raw[group]))
+	}
+	return c.sumOfGroups(calls)
+}
+
+// sumOfGroups runs one command per group concurrently. It replies with the sum of the replies, or with an error
+// if any group fails.
+func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
+	run := func(group string) resp.Value { return c.Router().RunOne(c.Peers.Ctx, 0, group, calls[group]...) }
+	total := resp.Int(0)
+	for _, reply := range tasks.Map(slices.Sorted(maps.Keys(calls)), run) {
+		if reply.IsError() {
+			return reply
+		}
+		total.Int += reply.Int
+	}
+	return total
+}

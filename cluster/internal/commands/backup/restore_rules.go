@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm/system"
+	"phonond/redisproto"
+	"phonond/redisproto/resp"
+)
+
+// rulesTimeout is how long a command waits for the groups to adopt restored rules. That migration has no keys to move.
+const rulesTimeout = 10 * time.Second
+
+var errAdoptingRules = resp.Err("TRYAGAIN the groups have not adopted the backup's placement rules yet: see phononctl status")
+
+// restoreRules implements PHONON.RESTORE RULES id prefix where [prefix where ...]. It is idempotent.
+func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.Value {
+	id, rules := string(args[2]), args[3:]
+	const maxRules = 2*placement.MaxRules + 1 // rules, read-everywhere prefixes, and the default
+	switch {
+	case id == "" || len(rules)%2 != 0 || len(rules)/2 > maxRules:
+		return resp.ErrSyntax
+	case !c.mayCall(client, "phonon.place", "prefix", "", "") || !c.mayCall(client, "phonon.place", "default", ""):
+		return resp.Err("NOPERM this user has no permissions to run the 'phonon.place' command")
+	case !c.awaitRules():
+		return errAdoptingRules
+	}
+	var reasons []string
+	if _, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		switch {
+		case !loading(s, id):
+			return errEnded
+		case s.Migration != nil:
+			return errMoving
+		}
+		reasons = addRules(s, rules, c.HasMirror)
+		return nil
+	}); err != nil {
+		return errReply(err)
+	}
+	// Any node may receive the next block, and routes its keys without asking their groups.
+	if !c.awaitRules() || len(c.State.AwaitAll(c.Peers.Ctx, c.State.Load().Epoch)) > 0 {
+		return errAdoptingRules
+	}
+	return resp.Strs(reasons...)
+}
+
+// awaitRules waits for the end of a migration that a restore has started. It returns false on timeout.
+func (c *Commands) awaitRules() bool {
+	for deadline := time.Now().Add(rulesTimeout); c.currentRestore() != "" && c.State.Load().Migration != nil; c.refresh() {
+		if time.Now().After(deadline) || !c.Tasks.Pause(restorePollInterval, true) {
+			return false
+		}
+	}
+	return true
+}
+
+// addRules starts one migration for all rules that fit the cluster. For each pair of prefix and target, it returns why
+// the rule does not fit, or "".
+func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reasons []string) {
+	planned := *s
+	for rule := range slices.Chunk(rules, 2) {
+		next := planned
+		if err := addRule(&next, string(rule[0]), string(rule[1]), mirrors); err != nil {
+			reasons = append(reasons, metadata.Reason(err))
+			continue
+		}
+		if next.Migration != nil {
+			next.FinishMigration()
+		}
+		planned, reasons = next, append(reasons, "")
+	}
+	if planned.LastMigration != s.LastMigration {
+		to := planned.KeyPlacement()
+		planned.Slots, planned.Rules, planned.Spread, planned.LastMigration = s.Slots, s.Rules, s.Spread, s.LastMigration
+		planned.StartMigration(to, nil)
+	}
+	*s = planned
+	return reasons
+}
+
+// addRule adds a rule, unless its prefix has one. The empty prefix stands for the default placement.
+func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) error {
+	switch everywhere := where == placement.Everywhere; {
+	case everywhere && slices.Contains(s.Everywhere, prefix):
+		return nil
+	case everywhere:
+		return errors.Join(metadata.CheckFeatureLevel(s, system.FeatureChunks), metadata.SetReadScope(s, prefix, where))
+	case slices.ContainsFunc(s.Rules, func(r system.Rule) bool { return r.Prefix == prefix }), prefix == "" && metadata.DefaultOwner(s) == "":
+		return nil
+	case s.Settings[metadata.MigrationPaused] != "":
+		return errors.New("key migration is paused")
+	case prefix != "" || where != metadata.Spread:
+		return metadata.PlacePrefix(s, prefix, where, mirrors)
+	case len(s.Homes()) == 1:
+		return errors.New("the cluster has only one region for keys")
+	}
+	return metadata.PlaceDefault(s, config.PlacementSpread, mirrors)
+}

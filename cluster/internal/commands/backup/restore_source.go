@@ -1,0 +1,69 @@
+package backup
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// This file records which cluster's backup was restored, so that its mirrors can be taken over (ADR 48).
+
+// sourceSetting holds the [metadata.Restored] of a restore that has not completed.
+const sourceSetting = "restore-source"
+
+// maxClusterID limits the length of the ids that a backup names.
+const maxClusterID = 64
+
+// source implements PHONON.RESTORE SOURCE id cluster-id origin-id [PARTIAL].
+func (c *Commands) source(args [][]byte) resp.Value {
+	r := metadata.Restored{ID: string(args[2]), Cluster: string(args[3]), Origin: string(args[4]), Partial: len(args) > 5}
+	switch {
+	case len(args) > 6 || r.Partial && !strings.EqualFold(string(args[5]), "PARTIAL"):
+		return resp.ErrSyntax
+	case r.Cluster == "" || r.Origin == "" || max(len(r.Cluster), len(r.Origin)) > maxClusterID:
+		return resp.Err("ERR invalid backup: the IDs of the clusters that it comes from must be 1 to 64 bytes long")
+	}
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if r.ID == "" || !loading(s, r.ID) && inPlaceOf(s.Settings).ID != r.ID {
+			return errEnded
+		}
+		// Older nodes would copy to a mirror before their replicas are complete.
+		if r.Cluster != s.ID && s.Features >= system.FeatureJobs {
+			s.Settings[sourceSetting] = r.String()
+		}
+		return nil
+	})
+	return okUnless(err)
+}
+
+// recordSource publishes the source of a restore, in the metadata change that completes it.
+func (c *Commands) recordSource(s *system.State, id string) error {
+	r := metadata.ParseRestored(s.Settings[sourceSetting])
+	if r.ID != id || id == "" {
+		return nil
+	}
+	r.TimeMs, r.Positions = time.Now().UnixMilli(), map[uint32][2]uint64{}
+	for _, group := range s.RegionNames() {
+		at := c.Router().RunOne(c.Peers.Ctx, 0, group, "position")
+		if at.IsError() {
+			return fmt.Errorf("group %s: %s", group, at.Str)
+		}
+		r.Positions[metadata.PositionKey(group)] = [2]uint64{uint64(at.Elems[0].Int), uint64(at.Elems[1].Int)}
+	}
+	delete(s.Settings, sourceSetting)
+	s.Settings[metadata.RestoredSetting] = r.String()
+	return nil
+}
+
+// origin returns the origin that this cluster's backups name, or "". A partial restore ends the chain: later backups
+// look complete, but lack keys that the origin's mirrors may hold.
+func origin(s *system.State) string {
+	if r := metadata.LastRestored(s); !r.Partial {
+		return r.Origin
+	}
+	return ""
+}

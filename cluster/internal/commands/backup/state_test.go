@@ -1,0 +1,82 @@
+package backup
+
+import (
+	"errors"
+	"math"
+	"strings"
+	"testing"
+
+	"phonond/cluster/internal/control/metadata"
+)
+
+func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
+	longest := inPlaceRestore{stepCommitted, strings.Repeat("x", maxID), math.MaxUint64, math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
+	if n := len(longest.String()); n > 4096 {
+		t.Errorf("encoded restore is %d bytes, want at most 4096", n)
+	}
+	for _, r := range []inPlaceRestore{longest, {stepStaging, "ABC", 0, 0, ""}, {stepFenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
+		if got := inPlaceOf(map[string]string{inPlaceSetting: r.String()}); got != r || parseRestoreID(r.String()) != r.ID {
+			t.Errorf("%+v encodes as %q, which decodes as %+v", r, r, got)
+		}
+	}
+	const stored = `fenced ABC 7 3 "user:"`
+	if got := inPlaceOf(map[string]string{inPlaceSetting: stored}); got != (inPlaceRestore{stepFenced, "ABC", 7, 3, "user:"}) {
+		t.Errorf("%s decodes as %+v", stored, got)
+	}
+}
+
+// If a restore by release 0.2.1 was interrupted and left keys missing, clients stay shut out until a new
+// restore succeeds.
+func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
+	const partial = `replacing old "user:"`
+	for _, tt := range []struct {
+		before, prefix string
+		begins         bool
+		rolledBack     string
+	}{
+		{"", "user:", true, ""}, {`held old ""`, "user:", true, ""}, {"old", "", false, ""}, {"", strings.Repeat("x", maxPrefix+1), false, ""},
+		{partial, "user:", true, partial}, {partial, "", true, partial}, {partial, "user:1", false, ""}, {partial, "other:", false, ""},
+	} {
+		for _, commit := range []bool{false, true} {
+			settings := map[string]string{metadata.RestoreSetting: tt.before}
+			if err := startInPlace(settings, inPlaceRestore{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
+				t.Errorf("startInPlace(prefix %q) after %q = %v, want success %v", tt.prefix, tt.before, err, tt.begins)
+			} else if err != nil {
+				continue
+			}
+			want := tt.rolledBack
+			if commit {
+				markCommitted(settings, "new", 0)
+				want = ""
+			}
+			if clearInPlace(settings, 0); settings[metadata.RestoreSetting] != want || settings[inPlaceSetting] != "" {
+				t.Errorf("after %q, prefix %q, committed %v: settings = %v, want restore %q", tt.before, tt.prefix, commit, settings, want)
+			}
+		}
+	}
+	for text, refused := range map[string]bool{"": false, "id": false, `held old ""`: true, partial: true} {
+		if err := checkNoInPlace(map[string]string{metadata.RestoreSetting: text}); (err != nil) != refused {
+			t.Errorf("checkNoInPlace(%q) = %v, want error %v", text, err, refused)
+		}
+	}
+}
+
+func TestCommittedRestoreCannotBeUndoneOrSuperseded(t *testing.T) {
+	settings := map[string]string{}
+	if err := errors.Join(startInPlace(settings, inPlaceRestore{ID: "a"}), startInPlace(settings, inPlaceRestore{ID: "b"})); err != nil {
+		t.Fatal(err)
+	}
+	if err := markCommitted(settings, "a", 0); !errors.Is(err, errEnded) {
+		t.Errorf("commit of a superseded restore = %v, want errEnded", err)
+	}
+	if err := errors.Join(markCommitted(settings, "b", 0), markFenced(settings, "b"), renewLease(settings, "b")); err != nil || inPlaceOf(settings).Step != stepCommitted {
+		t.Errorf("steps after the commit = %v with settings %v, want nil and still committed", err, settings)
+	}
+	if startInPlace(settings, inPlaceRestore{ID: "c"}) == nil || checkNoInPlace(settings) == nil {
+		t.Error("a new restore was allowed while one is committed")
+	}
+	clearInPlace(settings, 0)
+	if err := markCommitted(settings, "b", 0); err != nil || metadata.Restoring(settings) {
+		t.Errorf("commit retried after completion = %v with settings %v, want nil and no restore", err, settings)
+	}
+}

@@ -1,0 +1,190 @@
+package pubsub
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"time"
+
+	"phonond/cluster/internal/tasks"
+	"phonond/redisproto"
+)
+
+const (
+	// leaseDuration is how long after granting a lease this node assumes that the holder filters messages.
+	leaseDuration = time.Second
+	// reopenInterval is the delay before a stream that could not be established is tried again.
+	reopenInterval = time.Second
+	// maxUpdate is the size in bytes at which an update is split. Each topic counts as its name plus topicCost.
+	maxUpdate = 8 << 20
+	topicCost = 8
+)
+
+// export sends this node's table to one peer, as a stream of numbered updates with one in flight. Any error ends
+// the stream, and the next one starts with the whole table, so no update is ever repeated or skipped.
+//
+// Invariant: while the peer holds a lease, its copy has every change for which [Broker.Announce] has returned.
+//
+// Broker.mu guards the fields. acked and skipped are values of Broker.version.
+type export struct {
+	wake     signal
+	stream   uint64                   // the id of the open stream; 0 if there is none
+	unsent   map[redisproto.Topic]int // the counts for the next update; nil without a stream
+	acked    uint64                   // the peer has all changes up to this one
+	skipped  uint64                   // Announce gave up on this change; no lease is granted until it is acked
+	leaseEnd time.Duration            // when the peer's lease has expired, by Config.Uptime
+	stalled  bool                     // the peer is not acknowledging, so Announce waits only for its lease
+	progress tasks.Broadcast          // signalled when acked or stalled is set
+}
+
+func (e *export) setStalled(stalled bool) {
+	e.stalled = stalled
+	e.progress.Signal()
+}
+
+// SetSubscribers records the number of this node's subscribers of t, for the next [Broker.Announce].
+func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.local.set(t, count)
+	b.version++
+	for _, p := range b.members() {
+		if p.export.unsent != nil {
+			p.export.unsent[t] = count
+		}
+	}
+}
+
+// Announce sends the recorded subscriber counts to the other nodes. It waits until each node has them, or else
+// sends this node all messages, which takes at most replyTimeout plus leaseDuration.
+func (b *Broker) Announce(ctx context.Context) {
+	b.mu.RLock()
+	version, known, peers := b.version, b.peers.Load() != nil, b.members()
+	for _, p := range peers {
+		if len(p.export.unsent) > 0 {
+			tasks.Wake(p.export.wake)
+		}
+	}
+	b.mu.RUnlock()
+	now := b.cfg.Uptime()
+	if !known { // any node may hold a lease from the previous run
+		tasks.Sleep(ctx, b.priorLeaseEnd-now)
+	}
+	for _, p := range peers {
+		b.awaitPeer(ctx, p, version, now+replyTimeout)
+	}
+}
+
+// awaitPeer waits until p has acknowledged version. After the deadline, it waits only for p's lease to expire.
+func (b *Broker) awaitPeer(ctx context.Context, p *peer, version uint64, deadline time.Duration) {
+	for ctx.Err() == nil && p.ctx.Err() == nil {
+		b.mu.Lock()
+		left, progress := p.export.remaining(version, b.cfg.Uptime(), deadline), p.export.progress.Wait()
+		b.mu.Unlock()
+		if left <= 0 {
+			return
+		}
+		select {
+		case <-progress:
+		case <-time.After(left):
+		case <-ctx.Done():
+		case <-p.ctx.Done():
+		}
+	}
+}
+
+// remaining returns how much longer to wait for the acknowledgement of version. When it gives up, it stops the
+// renewal of the lease.
+func (e *export) remaining(version uint64, now, deadline time.Duration) time.Duration {
+	switch {
+	case e.acked >= version:
+		return 0
+	case e.stalled:
+	case now < deadline:
+		return deadline - now
+	default:
+		e.setStalled(true)
+	}
+	e.skipped = max(e.skipped, version)
+	return e.leaseEnd - now
+}
+
+// serveLease handles a lease request from another node.
+func (b *Broker) serveLease(in []byte) ([]byte, error) {
+	node, stream, err := decodeLeaseRequest(in)
+	p := b.peer(node)
+	if err != nil || p == nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := &p.export
+	if stream == 0 || stream != e.stream || e.acked < e.skipped {
+		tasks.Wake(e.wake) // if the peer has lost the stream, the next update fails and a new stream is opened
+		return nil, nil
+	}
+	e.leaseEnd = b.cfg.Uptime() + leaseDuration
+	return []byte(leaseGranted), nil
+}
+
+// exportLoop keeps a stream to p open.
+func (b *Broker) exportLoop(p *peer) {
+	for p.ctx.Err() == nil {
+		established := b.runStream(p)
+		b.mu.Lock()
+		p.export.stream, p.export.unsent = 0, nil
+		if !established {
+			p.export.setStalled(true)
+		}
+		b.mu.Unlock()
+		if !established {
+			p.export.wake.wait(p.ctx, time.After(reopenInterval))
+		}
+	}
+}
+
+// runStream opens a stream and sends updates until one fails. It reports whether p received the whole table.
+func (b *Broker) runStream(p *peer) (established bool) {
+	e := &p.export
+	u := update{node: b.cfg.Peers.Self, stream: rand.Uint64() | 1, more: true}
+	send := func() bool {
+		_, err := b.cfg.Peers.CallOnce(p.ctx, p.id, methodUpdate, appendUpdate(nil, u))
+		u.seq, u.counts = u.seq+1, nil
+		return err == nil
+	}
+	if !send() { // update 0 is empty, so that an unreachable node does not cost a copy of the table
+		return false
+	}
+	b.mu.Lock()
+	e.stream, e.unsent = u.stream, maps.Clone(b.local.channels)
+	maps.Copy(e.unsent, b.local.patterns)
+	e.setStalled(false)
+	b.mu.Unlock()
+	for {
+		b.mu.Lock()
+		counts, version := e.unsent, b.version
+		e.unsent = map[redisproto.Topic]int{}
+		b.mu.Unlock()
+		size := 0
+		for t, count := range counts {
+			if size >= maxUpdate {
+				if u.more, size = true, 0; !send() {
+					return established
+				}
+			}
+			u.counts = append(u.counts, topicCount{t, count})
+			size += len(t.Name) + topicCost
+		}
+		if u.more = false; !send() {
+			return established
+		}
+		established = true
+		b.mu.Lock()
+		e.acked = version
+		e.setStalled(false)
+		b.mu.Unlock()
+		if !e.wake.wait(p.ctx, nil) {
+			return true
+		}
+	}
+}

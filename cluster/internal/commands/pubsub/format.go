@@ -1,0 +1,147 @@
+package pubsub
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/redisproto"
+)
+
+// appendMessages encodes messages as described in docs/formats.md.
+func appendMessages(b []byte, messages []redisproto.Message) []byte {
+	b = binary.AppendUvarint(b, uint64(len(messages)))
+	for i := range messages {
+		m := &messages[i]
+		kind := byte(0)
+		if m.Shard {
+			kind = 1
+		}
+		b = rpc.AppendString(rpc.AppendString(append(b, kind), m.Channel), m.Payload)
+	}
+	return b
+}
+
+func decodeMessages(b []byte) ([]redisproto.Message, error) {
+	d := rpc.Decoder{Rest: b}
+	n := d.Uvarint()
+	messages := make([]redisproto.Message, 0, min(n, 1024)) // cap the capacity, since n comes from the network
+	for range n {
+		kind := d.Byte()
+		if d.Err != nil || kind > 1 {
+			return nil, errors.New("malformed Pub/Sub message")
+		}
+		messages = append(messages, redisproto.Message{Shard: kind == 1, Channel: string(d.Bytes()), Payload: string(d.Bytes())})
+	}
+	return messages, d.End()
+}
+
+// appendCounts encodes the number of subscribers per message.
+func appendCounts(b []byte, counts []int) []byte {
+	for _, n := range counts {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+// decodeCounts decodes the counts for the given number of messages.
+func decodeCounts(b []byte, messages int) ([]int, error) {
+	d := rpc.Decoder{Rest: b}
+	counts := make([]int, messages)
+	for i := range counts {
+		counts[i] = int(uint32(d.Uvarint()))
+	}
+	return counts, d.End()
+}
+
+// The RPC methods that share subscriber counts. A node of an older release fails them.
+const (
+	methodUpdate = "subscribers"
+	methodLease  = "subscribers-lease"
+)
+
+// update is one step of an [export] stream. Update 0 is empty and opens the stream. The following ones carry the
+// whole table, and then its changes.
+type update struct {
+	node        string // the sender
+	stream, seq uint64
+	more        bool // the receiver lacks more counts than this update carries
+	counts      []topicCount
+}
+
+// topicCount is the number of subscribers of a topic; 0 removes the topic.
+type topicCount struct {
+	redisproto.Topic
+	count int
+}
+
+// The kinds of topic on the wire.
+const (
+	kindChannel = iota
+	kindShard
+	kindPattern
+)
+
+func appendUpdate(b []byte, u update) []byte {
+	more := byte(0)
+	if u.more {
+		more = 1
+	}
+	b = append(binary.AppendUvarint(appendStream(b, u.node, u.stream), u.seq), more)
+	for _, c := range u.counts {
+		kind := byte(kindChannel)
+		switch {
+		case c.Shard:
+			kind = kindShard
+		case c.Pattern:
+			kind = kindPattern
+		}
+		b = binary.AppendUvarint(rpc.AppendString(append(b, kind), c.Name), uint64(c.count))
+	}
+	return b
+}
+
+func decodeUpdate(b []byte) (update, error) {
+	d := rpc.Decoder{Rest: b}
+	u := update{node: string(d.Bytes()), stream: d.Uvarint(), seq: d.Uvarint(), more: d.Byte() != 0}
+	for len(d.Rest) > 0 {
+		kind := d.Byte()
+		if kind > kindPattern {
+			return update{}, errors.New("unknown kind of subscription")
+		}
+		t := redisproto.Topic{Shard: kind == kindShard, Pattern: kind == kindPattern, Name: string(d.Bytes())}
+		u.counts = append(u.counts, topicCount{t, int(uint32(d.Uvarint()))})
+	}
+	return u, d.End()
+}
+
+// appendStream encodes the sending node and a stream id, which are a lease request and the start of an update.
+func appendStream(b []byte, node string, stream uint64) []byte {
+	return binary.AppendUvarint(rpc.AppendString(b, node), stream)
+}
+
+func decodeLeaseRequest(b []byte) (node string, stream uint64, err error) {
+	d := rpc.Decoder{Rest: b}
+	node, stream = string(d.Bytes()), d.Uvarint()
+	return node, stream, d.End()
+}
+
+// leaseGranted is the reply that grants a lease. A refusal is empty.
+const leaseGranted = "\x01"
+
+// appendQuery encodes the arguments of PUBSUB.
+func appendQuery(b []byte, query [][]byte) []byte {
+	for _, arg := range query {
+		b = rpc.AppendString(b, arg)
+	}
+	return b
+}
+
+func decodeQuery(b []byte) ([][]byte, error) {
+	d := rpc.Decoder{Rest: b}
+	var query [][]byte
+	for len(d.Rest) > 0 {
+		query = append(query, d.Bytes())
+	}
+	return query, d.End()
+}

@@ -1,0 +1,66 @@
+// Package pubsub delivers to clients on all nodes what is not replicated state: Pub/Sub messages, keyspace
+// notifications, and the invalidations of CLIENT TRACKING. Package cluster calls it for the Redis server and the
+// groups. It never writes to a Raft log, so messages are delivered at most once.
+//
+// Each node exports its subscriber counts to every other node ([export]), which keeps a copy ([imported]). A
+// publisher counts receivers in these copies. It withholds a message from a node only under a lease from that
+// node, and the node confirms a subscription only once every copy contains it or has no lease. So a stale copy
+// can cause a wrong count, but no lost message.
+package pubsub
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/tasks"
+	"phonond/redisproto"
+)
+
+// Config holds the parts of the node that a [Broker] uses.
+type Config struct {
+	Peers  *rpc.Peers
+	Groups func() map[string]*group.Group // the local replicas
+	State  *metadata.State
+	Tasks  *tasks.Tasks
+	Alive  func(node string) bool    // whether any node hears from it, as far as gossip knows
+	Uptime func() time.Duration      // a monotonic clock that keeps running during machine suspend
+	Server func() *redisproto.Server // returns the server with this node's clients
+}
+
+// Broker delivers messages and invalidations between this node's clients and the other nodes.
+type Broker struct {
+	// Lost counts unacknowledged messages, once per destination node. Dropped counts keyspace events that arrived
+	// too fast to be published.
+	Lost, Dropped atomic.Int64
+
+	cfg         Config
+	feed        *Feed        // the change feed of the groups that this node leads
+	recovering  sync.RWMutex // held by Recovered, so that no change of a replaced leader follows its reset of feed
+	invalidator invalidator
+	started     chan struct{} // closed by Start
+	// priorLeaseEnd is when any lease that an earlier run of this node granted has expired.
+	priorLeaseEnd time.Duration
+	peers         atomic.Pointer[[]*peer] // the other nodes; nil before SetNodes, and replaced under mu
+
+	mu      sync.RWMutex // also guards each peer's export
+	local   table        // the subscribers on this node
+	version uint64       // the number of changes to local
+}
+
+// New returns a broker and registers its RPC handlers.
+func New(cfg Config) *Broker {
+	b := &Broker{feed: newFeed(), cfg: cfg, started: make(chan struct{}), priorLeaseEnd: cfg.Uptime() + leaseDuration, local: newTable()}
+	b.invalidator.Config, b.invalidator.feed = cfg, b.feed
+	cfg.Peers.OnNotify = b.receive
+	cfg.Peers.Register(map[string]rpc.Handler{
+		"pubsub": b.serveQuery, "changes": b.invalidator.serveChanges, methodUpdate: b.serveUpdate, methodLease: b.serveLease,
+	})
+	return b
+}
+
+// Start starts the exchange of subscriber counts. The node must be serving RPCs.
+func (b *Broker) Start() { close(b.started) }

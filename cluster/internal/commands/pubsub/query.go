@@ -1,0 +1,72 @@
+package pubsub
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/tasks"
+	"phonond/redisproto/resp"
+)
+
+// Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes. It returns the replies that arrive
+// in time, the local one first, and an error reply unless they cover all clients.
+func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, incomplete resp.Value) {
+	answers = []resp.Value{b.cfg.Server().HandleQuery(query)}
+	if !b.cfg.Peers.Started() {
+		return answers, resp.Err("TRYAGAIN this node is starting, so the clients of other nodes are unknown")
+	}
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+	defer cancel()
+	others := b.members()
+	var silent []string
+	for i, a := range tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) }) {
+		switch {
+		case a.err == nil:
+			answers = append(answers, a.value)
+		case !errors.Is(a.err, rpc.ErrStopped):
+			silent = append(silent, others[i].id)
+		}
+	}
+	if len(silent) > 0 && !b.mayOmit(query, silent) {
+		incomplete = resp.Err("TRYAGAIN the reply would be incomplete: no answer from node " + strings.Join(silent, ", ") + ", which may have clients")
+	}
+	return answers, incomplete
+}
+
+// mayOmit reports whether a reply is complete without the silent nodes. That holds for CLIENT if they are a minority
+// that no node hears from, because their clients cannot use the cluster. Otherwise RQ, whose workers list the clients
+// when they start, could not start any while a machine is off. A subscription can be a lock, and so counts regardless.
+func (b *Broker) mayOmit(query [][]byte, silent []string) bool {
+	minority := 2*len(silent) < len(b.members())+1
+	return bytes.EqualFold(query[0], []byte("CLIENT")) && minority && !slices.ContainsFunc(silent, b.cfg.Alive)
+}
+
+type answer struct {
+	value resp.Value
+	err   error
+}
+
+func (b *Broker) ask(ctx context.Context, node string, query [][]byte) answer {
+	out, err := b.cfg.Peers.Ask(ctx, node, "pubsub", appendQuery(nil, query))
+	if err != nil {
+		return answer{err: err}
+	}
+	v, rest, err := resp.DecodeBinary(out)
+	if err == nil && len(rest) > 0 {
+		err = errors.New("trailing bytes after the reply")
+	}
+	return answer{v, err}
+}
+
+// serveQuery handles a [Broker.Query] from another node.
+func (b *Broker) serveQuery(in []byte) ([]byte, error) {
+	query, err := decodeQuery(in)
+	if err != nil {
+		return nil, err
+	}
+	return b.cfg.Server().HandleQuery(query).AppendBinary(nil), nil
+}

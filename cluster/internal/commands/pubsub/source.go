@@ -1,0 +1,73 @@
+package pubsub
+
+import (
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm"
+	"phonond/redisproto"
+	"phonond/redisproto/command"
+)
+
+// Source is the only way from a replica to subscribers and tracking clients. A node that knows that a recovery has
+// replaced the replica, be it this one or another, delivers nothing from it. No method blocks.
+type Source struct {
+	broker *Broker
+	origin rpc.Origin
+}
+
+var _ group.Feed = Source{}
+
+// Source returns the source for a local replica of a group.
+func (b *Broker) Source(group, replica string) Source {
+	return Source{b, rpc.Origin{Group: group, Replica: placement.ReplicaNumber(replica)}}
+}
+
+func (s Source) replaced() bool { return s.broker.cfg.Peers.Replaced(s.origin) }
+
+// broadcast is like [Broker.Publish], but never waits.
+func (s Source) broadcast(messages []redisproto.Message) {
+	if !s.replaced() {
+		s.broker.send(s.origin, messages)
+		s.broker.cfg.Server().Deliver(messages)
+	}
+}
+
+// Publish broadcasts the messages that a script has published.
+func (s Source) Publish(messages []scripts.Message) {
+	sent := make([]redisproto.Message, len(messages))
+	for i, m := range messages {
+		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
+	}
+	s.broadcast(sent)
+}
+
+// Notifier returns a notifier for the replica's events. channels returns the current notify-keyspace-events setting.
+func (s Source) Notifier(channels func() fsm.EventClass) *Notifier {
+	return newNotifier(channels, s.broadcast, &s.broker.Dropped)
+}
+
+// HasSubscribers implements [group.Feed].
+func (s Source) HasSubscribers() bool { return s.broker.feed.HasSubscribers() }
+
+// BecameLeader implements [group.Feed]. It resets the feed, which lacks the group's earlier changes.
+func (s Source) BecameLeader() { s.broker.feed.Reset() }
+
+// Changed implements [group.Feed].
+func (s Source) Changed(keys []command.KeyChange, all bool) {
+	s.broker.recovering.RLock()
+	defer s.broker.recovering.RUnlock()
+	if !s.replaced() {
+		s.broker.feed.Changed(keys, all)
+	}
+}
+
+// Recovered must be called after this node has applied metadata with a new recovery. It discards the changes that
+// a replaced leader has left in the feed, and invalidates all cached keys, whose values may be lost.
+func (b *Broker) Recovered() {
+	b.recovering.Lock()
+	b.feed.Reset()
+	b.recovering.Unlock()
+	b.cfg.Server().InvalidateAll()
+}

@@ -1,0 +1,86 @@
+// Package scripting connects the Lua engine to a node. Groups call it to run scripts and functions, and the
+// Redis server calls it for the FUNCTION commands. It never accesses keys itself: the group executes the
+// commands that a script issues.
+package scripting
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/fsm"
+	"phonond/fsm/lua"
+	"phonond/redisproto/resp"
+)
+
+// Scripts runs the scripts and functions of all groups on a node.
+type Scripts struct {
+	*lua.Engine
+	log       *slog.Logger
+	functions *atomic.Pointer[functions]
+	// mayCall reports whether a user may execute a command: see [redisproto.Server.MayCall].
+	mayCall func(user string, args [][]byte) (allowed, known bool)
+	// refresh fetches the latest libraries from the system group.
+	refresh func()
+}
+
+// New returns a Scripts with no functions; [Scripts.Follow] installs them.
+func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args [][]byte) (allowed, known bool), refresh func()) Scripts {
+	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
+	s := Scripts{engine, log, new(atomic.Pointer[functions]), mayCall, refresh}
+	s.functions.Store(&functions{})
+	return s
+}
+
+// lockForms returns the built-in lock scripts, which the state machine runs without an interpreter, keyed by
+// their normalized form.
+var lockForms = sync.OnceValue(func() map[string]string {
+	engine, forms := lua.New(lua.Limits{}), map[string]string{}
+	for _, text := range fsm.LockScripts() {
+		forms[engine.NormalForm(text, text)] = text
+	}
+	return forms
+})
+
+func (s Scripts) LockScript(sha, text string) string {
+	if form := s.NormalForm(sha, text); form != "" {
+		return lockForms()[form]
+	}
+	return ""
+}
+
+func (s Scripts) Flags(text string) scripts.Flags {
+	f, _ := s.Engine.Flags(text)
+	return scripts.Flags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
+}
+
+func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+	return s.Engine.Run(ctx, host{s, user, call}, sha, text, keys, argv)
+}
+
+// FailScript returns the reply of a script if all of its commands return errReply. It accesses no key.
+func (s Scripts) FailScript(sha, text string, keys, argv [][]byte, errReply resp.Value) resp.Value {
+	reply, _ := s.Run(context.Background(), "", func([][]byte) resp.Value { return errReply }, sha, text, keys, argv)
+	return reply
+}
+
+// host is the environment in which the Lua engine runs one script.
+type host struct {
+	scripts Scripts
+	user    string // the ACL user; "" for unrestricted access
+	call    func([][]byte) resp.Value
+}
+
+func (h host) Call(args [][]byte) resp.Value { return h.call(args) }
+
+func (h host) Allowed(args [][]byte) (allowed, known bool) { return h.scripts.mayCall(h.user, args) }
+
+// scriptLevels maps the levels of redis.log to slog levels.
+var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
+
+func (h host) Log(level int, message string) {
+	h.scripts.log.Log(context.Background(), scriptLevels[min(max(level, 0), len(scriptLevels)-1)], "script log message", "message", message)
+}

@@ -1,0 +1,186 @@
+package sentinel
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm/system"
+)
+
+// tracker derives views from the nodes' reports.
+type tracker struct {
+	self      string
+	settings  config.Sentinel
+	downAfter time.Duration
+	leaders   map[string]leader // by group
+	peers     map[string]peer   // by node
+	started   time.Time
+	complete  bool      // a leader has been known for every name, or downAfter has passed since started
+	observed  time.Time // when the last report arrived
+}
+
+// leader is the latest known leader of a group.
+type leader struct {
+	node       string
+	substitute string // the node that it wants named instead, if any
+	epoch      epoch
+	confirmed  time.Time // when it last reported that it leads
+	// everSelf is set if this node has been the group's master. Clients stay with a former master in the master's region.
+	everSelf bool
+	// replaced is set if a recovery has replaced its generation. The valid one can have a lower number, if the group
+	// was recovered on the losing side of a partition.
+	replaced bool
+}
+
+type peer struct {
+	sentinel, replica string
+	down              []string // see [report.Down]
+	heard             time.Time
+}
+
+func newTracker(self string, settings config.Sentinel, downAfter time.Duration, now time.Time) *tracker {
+	return &tracker{self: self, settings: settings, downAfter: downAfter, started: now, leaders: map[string]leader{}, peers: map[string]peer{}}
+}
+
+// observe records a report. It ignores the claim of a deposed leader, so an answer never goes back in time.
+func (t *tracker) observe(r report, now time.Time) {
+	t.discountStall(now)
+	p := t.peers[r.node]
+	if p.heard = now; !r.partial {
+		p.sentinel, p.replica, p.down = r.Sentinel, r.Replica, r.Down
+	}
+	t.peers[r.node] = p
+	for group, e := range r.Leads {
+		if old := t.leaders[group]; old.replaced || !e.before(old.epoch) {
+			t.leaders[group] = leader{r.node, r.Substitute, e, now, old.everSelf || r.node == t.self || r.Substitute == t.self, false}
+		}
+	}
+}
+
+// maxReportGap is the longest time between two reports while this process runs, since it polls itself too.
+const maxReportGap = 3 * pollHold
+
+// discountStall ignores the time in which this process did not run, and so could not hear from anyone.
+func (t *tracker) discountStall(now time.Time) {
+	gap := now.Sub(t.observed)
+	if t.observed = now; gap <= maxReportGap {
+		return
+	}
+	for group, l := range t.leaders {
+		l.confirmed = l.confirmed.Add(gap)
+		t.leaders[group] = l
+	}
+	for node, p := range t.peers {
+		p.heard = p.heard.Add(gap)
+		t.peers[node] = p
+	}
+}
+
+// leaderTimeout returns how long a group may be without a leader before its names are down. While a quorum of its voters
+// responds, an election is probably in progress, which may take a second round.
+func (t *tracker) leaderTimeout(g *system.Group, now time.Time) time.Duration {
+	if t.responding(g.Voters, maxReportGap, now) >= quorum(g) {
+		return electionFactor * t.downAfter
+	}
+	return t.downAfter
+}
+
+// responding returns how many of the nodes have reported within the given time.
+func (t *tracker) responding(nodes []string, within time.Duration, now time.Time) (n int) {
+	for _, node := range nodes {
+		if now.Sub(t.peers[node].heard) < within {
+			n++
+		}
+	}
+	return n
+}
+
+func quorum(g *system.Group) int { return len(g.Voters)/2 + 1 }
+
+// view returns the current view. It forgets deleted groups, whose terms start over if they are created again.
+func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) *view {
+	maps.DeleteFunc(t.leaders, func(group string, _ leader) bool { return state.Group(group) == nil })
+	for group, l := range t.leaders {
+		l.replaced = metadata.NumberOutdated(state, group, l.epoch.Generation)
+		t.leaders[group] = l
+	}
+	v := &view{cutOff: true}
+	for _, n := range nodes {
+		p := t.peers[n.ID]
+		if p.sentinel != "" && n.ID != t.self {
+			v.sentinels = append(v.sentinels, newInstance(n.ID, p.sentinel, p.heard, t.downAfter, now))
+		}
+		if p.replica != "" && t.settings.Replicas {
+			v.replicas = append(v.replicas, newInstance(n.ID, p.replica, p.heard, t.downAfter, now))
+		}
+	}
+	primary := state.Slots[0].Region // the group of the keys that match no rule; the first one if they are spread
+	add := func(name, group string) {
+		m, ok := t.master(state.Group(group), nodes, now)
+		if !ok || v.master(name) != nil {
+			return
+		}
+		m.name = name
+		v.masters = append(v.masters, m)
+		v.cutOff = v.cutOff && m.down
+		if m.down && t.leaders[group].everSelf {
+			v.divert, v.disconnect = true, v.disconnect || group == primary
+		}
+	}
+	for _, name := range t.settings.Names {
+		if state.Group(name) == nil || name == placement.System {
+			add(name, primary)
+		}
+	}
+	for _, g := range state.Groups {
+		if g.Name != placement.System {
+			add(g.Name, g.Name)
+		}
+	}
+	if v.cutOff && (v.divert || t.settings.Replicas && slices.ContainsFunc(v.masters, master.known)) {
+		v.divert, v.disconnect = true, true
+	}
+	// Right after the start, another sentinel's answer is better than a guess.
+	t.complete = t.complete || now.Sub(t.started) >= t.downAfter || !slices.ContainsFunc(v.masters, func(m master) bool { return !m.known() })
+	v.cutOff = v.cutOff || !t.complete
+	return v
+}
+
+// master returns a group's master, without a name. ok is false if the group has no node.
+func (t *tracker) master(g *system.Group, nodes []system.Node, now time.Time) (m master, ok bool) {
+	if g == nil {
+		return m, false
+	}
+	l := t.leaders[g.Name]
+	m = master{group: g.Name, term: l.epoch.Term, voters: len(g.Voters), quorum: quorum(g), usable: t.responding(g.Voters, t.downAfter, now)}
+	if n, known := firstOf(nodes, l.substitute, l.node); known {
+		m.instance, m.region, m.leader = newInstance(n.ID, n.RESPAddr, l.confirmed, t.leaderTimeout(g, now), now), n.Region, l.node
+	} else if n, ok = firstOf(nodes, slices.Concat(g.Leaders, g.Voters)...); ok {
+		m.instance, m.region = newInstance(n.ID, n.RESPAddr, t.started, 0, now), n.Region
+	} else {
+		return m, false
+	}
+	if m.down {
+		m.downVotes = 1
+		for id, p := range t.peers {
+			if id != t.self && now.Sub(p.heard) < t.downAfter && slices.Contains(p.down, g.Name) {
+				m.downVotes++
+			}
+		}
+	}
+	return m, true
+}
+
+// firstOf returns the first of the ids that is a member with a client port.
+func firstOf(nodes []system.Node, ids ...string) (system.Node, bool) {
+	for _, id := range ids {
+		if i := slices.IndexFunc(nodes, func(n system.Node) bool { return n.ID == id && n.RESPAddr != "" }); i >= 0 {
+			return nodes[i], true
+		}
+	}
+	return system.Node{}, false
+}

@@ -1,0 +1,192 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
+)
+
+var (
+	// ErrStopping is returned by the probes once the node has been told to stop.
+	ErrStopping = errors.New("the node is stopping")
+	// ErrNoGroup is returned by a probe of a group that does not exist.
+	ErrNoGroup = errors.New("there is no such group")
+)
+
+const (
+	readinessTTL  = time.Second     // how long a readiness result is cached
+	leaderTimeout = time.Second     // how long the readiness probe waits for the leaders' status
+	serveTimeout  = 2 * time.Second // bounds the serving probe's reads: several intercontinental round trips
+)
+
+// Probes implements the readiness and serving probes of a node.
+type Probes struct {
+	Tasks  *tasks.Tasks
+	Survey *Survey
+	// Running reports whether the node has opened its replicas. No other callback is called before then.
+	Running func() bool
+	Groups  func() map[string]*group.Group // the local replicas
+	// Complete returns an error while an assigned replica has not joined its group.
+	Complete func() error
+	// Essential returns the groups without which the node is useless to clients.
+	Essential func() []string
+	// RejectsClients returns why the node pauses or rejects clients that another node would serve.
+	RejectsClients func() error
+
+	stopping atomic.Bool
+	reset    atomic.Bool // set when earlier readiness results must be discarded
+
+	mu        tasks.Mutex // lets concurrent probes and scrapes share one evaluation
+	readiness Readiness
+	checked   time.Time
+	result    error
+}
+
+// Stop makes both probes fail with [ErrStopping].
+func (p *Probes) Stop() { p.stopping.Store(true) }
+
+// Reset makes the node unready again, as at startup. It is called when a group's recovery discards a replica.
+func (p *Probes) Reset() { p.reset.Store(true) }
+
+// Unready says that the node is stopping, or that an assigned replica has not joined its group. Otherwise it returns "".
+func (p *Probes) Unready() string {
+	if p.stopping.Load() {
+		return ErrStopping.Error()
+	}
+	if err := p.Complete(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// up returns an error if the node serves no clients at all.
+func (p *Probes) up() error {
+	switch {
+	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
+		return ErrStopping
+	case !p.Running():
+		return metadata.ErrStarting
+	}
+	return p.Survey.Gated()
+}
+
+// Ready returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
+// instead returns nil if that group is readable and writable.
+func (p *Probes) Ready(ctx context.Context, name string) error {
+	if name == "" {
+		if err := p.up(); err != nil {
+			return err
+		}
+		return p.cachedReadiness()
+	}
+	if err := p.Serving(ctx, name); err != nil {
+		return err
+	}
+	for _, g := range p.Survey.Groups() {
+		if g.Name == name && !g.Health.Writable {
+			return fmt.Errorf("group %s cannot be written: %s", name, g.Health.Why)
+		}
+	}
+	return nil
+}
+
+func (p *Probes) cachedReadiness() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.reset.Swap(false) {
+		p.readiness, p.checked = Readiness{}, time.Time{}
+	}
+	if p.checked.IsZero() || time.Since(p.checked) >= readinessTTL {
+		p.result = p.readiness.Next(time.Now(), p.problems())
+		p.checked = time.Now()
+	}
+	return p.result
+}
+
+// Run evaluates readiness whenever the node is not ready yet, even if nothing probes it. Otherwise the first probe
+// might arrive during an outage, when no leader can confirm that the node has caught up.
+func (p *Probes) Run() {
+	for p.Tasks.Pause(readinessTTL, false) {
+		p.mu.Lock()
+		pending := p.reset.Load() || p.checked.IsZero() || p.result != nil
+		p.mu.Unlock()
+		if pending {
+			_ = p.Ready(p.Tasks.Ctx, "") // the result is cached for the next probe
+		}
+	}
+}
+
+// problems compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
+// the rest unready.
+func (p *Probes) problems() (list []Problem) {
+	if err := p.Complete(); err != nil {
+		list = append(list, Problem{Syncing, err.Error()})
+	}
+	groups := p.Groups()
+	leaders := p.leaderStatuses(groups)
+	for name, g := range groups {
+		local := g.Status()
+		list = append(list, CheckLocal(&local, leaders[name]))
+	}
+	return list
+}
+
+// leaderStatuses returns the status of each group's leader by group name, omitting leaders that do not respond.
+func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*status.Status {
+	ctx, cancel := context.WithTimeout(p.Tasks.Ctx, leaderTimeout)
+	defer cancel()
+	nodes := map[string]bool{}
+	for _, g := range groups {
+		nodes[g.Leader()] = true
+	}
+	delete(nodes, "")
+	leaders := map[string]*status.Status{}
+	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []status.Status {
+		all, _ := p.Survey.Node(ctx, id) // ignore the error: without the leader's response, readiness is Unknown
+		return all
+	})...) {
+		if s.Serving {
+			leaders[s.Group] = &s
+		}
+	}
+	return leaders
+}
+
+// Serving returns nil if a load balancer should send clients to this node, or, given a group name, clients of that
+// group. Full memory and full disks do not count: reads and deletes still work, and no other node would do better.
+func (p *Probes) Serving(ctx context.Context, name string) error {
+	if err := p.up(); err != nil {
+		return err
+	}
+	if name != "" && p.Survey.State.Load().Group(name) == nil {
+		return ErrNoGroup
+	}
+	if err := p.RejectsClients(); err != nil {
+		return fmt.Errorf("node %s: %w", p.Survey.Peers.Self, err)
+	}
+	if name != "" {
+		return p.Survey.State.Ping(ctx, name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
+	defer cancel()
+	for _, name := range p.Essential() {
+		// Fail fast, because scrapes run this probe too and should not block during an outage. A replica that has not
+		// joined its group yet never knows the leader.
+		if g := p.Groups()[name]; g != nil && g.Leader() == "" && len(g.Servers()) > 0 {
+			return fmt.Errorf("group %s has no leader that this node can reach", name)
+		}
+		if err := p.Survey.State.Ping(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,275 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/status"
+	"phonond/fsm"
+	"phonond/fsm/system"
+)
+
+// Survey collects the status of replicas from all nodes.
+type Survey struct {
+	Peers *rpc.Peers
+	State *metadata.State
+	Local func() []status.Status // returns the status of each local replica
+	// Gated returns an error while all groups reject client commands, as during a restore.
+	Gated func() error
+	// Paused returns why this node is holding back its own clients' writes, or nil.
+	Paused func() error
+	Report func() NodeReport // returns this node's report
+	// Starting returns what another node waits for before it opens its replicas, or "".
+	Starting func(ctx context.Context, node string) string
+}
+
+// GroupView is the status of a group, assembled from the reports of its replicas.
+type GroupView struct {
+	Name, Home, Leader string
+	Term, Epoch        uint64
+	LastLog            uint64 // the leader's last log index
+	Token              uint64 // the highest fencing token on any replica
+	Replicas           []Report
+	Voters, DownVoters []string          // the current voters, and those of them that did not report
+	UnreachableNodes   []string          // all unreachable nodes of the cluster, with or without a replica of this group
+	Running            []string          // those of UnreachableNodes that are known to be running
+	NodeStates         map[string]string // the state of each node of the cluster, such as [status.NodeDown]
+	Removed            []string          // nodes that have a replica but were removed from the cluster
+	Planned            int               // the number of voters that the metadata assigns
+	Health             Group
+	// HiddenLeader is a leader that this node cannot reach, and Followers are the nodes that hear from it. Leader is
+	// then "".
+	HiddenLeader string
+	Followers    []string
+
+	asker string // this node
+}
+
+// Handlers returns the RPC handlers of this package by method name.
+func (s *Survey) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
+		// returns the status of the local replicas
+		"status": rpc.JSON(func(struct{}) ([]status.Status, error) { return s.Local(), nil }),
+		// returns this node's failed links, and whether it is ready
+		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Report(), nil }),
+		// fails if this node does not support the named command
+		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
+	}
+}
+
+// Node returns the status of each replica on a node, omitting replicas that predate a recovery.
+func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, err error) {
+	if node == s.Peers.Self {
+		all = s.Local()
+	} else {
+		if all, err = rpc.CallJSON[[]status.Status](ctx, s.Peers, node, "status", nil); err != nil {
+			return nil, err
+		}
+	}
+	state := s.State.Load()
+	return slices.DeleteFunc(all, func(r status.Status) bool { return metadata.ReplicaOutdated(state, r.Group, r.Replica) }), nil
+}
+
+// Nodes returns the status of the replicas on every reachable node, by node id.
+func (s *Survey) Nodes() map[string][]status.Status { return rpc.CallAll(s.Peers, s.Node) }
+
+// Groups returns the status and health of all groups. It does not tell a node that is starting from one that is down.
+func (s *Survey) Groups() []GroupView { return s.groups(func() NodeReports { return nil }) }
+
+// GroupsAndReports is like [Survey.Groups], but also collects the nodes' reports, which show who is starting.
+func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
+	var wg sync.WaitGroup
+	wg.Go(func() { reports = s.reports() })
+	groups = s.groups(func() NodeReports { wg.Wait(); return reports })
+	return groups, reports
+}
+
+func (s *Survey) groups(reports func() NodeReports) []GroupView {
+	state, began := s.State.Load(), time.Now()
+	statuses := s.Nodes()
+	list := s.assess(state, statuses, reports())
+	if slices.ContainsFunc(list, func(g GroupView) bool { return g.WhyHidden() != "" }) {
+		return s.assess(state, s.surveyAgain(statuses, began), reports())
+	}
+	return list
+}
+
+func (s *Survey) assess(state *system.State, statuses map[string][]status.Status, reports NodeReports) (list []GroupView) {
+	gated := s.Gated()
+	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
+	running := s.running(unreachable, statuses)
+	states := nodeStates(state.NodeIDs(), unreachable, running, reports)
+	for _, spec := range state.Groups {
+		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable, Running: running, NodeStates: states, asker: s.Peers.Self}
+		latest := g.findVoters(&spec, statuses)
+		ids := spec.Replicas()
+		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
+			if !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+		for _, id := range ids {
+			g.add(state, id, statuses)
+		}
+		g.Health = Evaluate(g.Name, g.Leader, g.Replicas)
+		g.findHiddenLeader()
+		if why := g.WhyHidden(); why != "" {
+			g.Health.markHidden(why)
+		}
+		g.Health.RejectAll(gated)
+		if err := s.Paused(); err != nil {
+			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
+		}
+		list = append(list, g)
+	}
+	return list
+}
+
+// add adds a node's replica to the view.
+func (g *GroupView) add(state *system.State, id string, statuses map[string][]status.Status) {
+	all, up := statuses[id]
+	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), NodeState: cmp.Or(g.NodeStates[id], status.NodeUnreachable), Unreachable: !up}
+	if node := state.Node(id); node != nil {
+		r.Region = node.Region
+	} else {
+		g.Removed = append(g.Removed, id)
+	}
+	for _, s := range all {
+		if s.Group == g.Name {
+			r.Status, r.Reported = s, true
+		}
+	}
+	r.Opening = up && !r.Reported
+	g.Replicas = append(g.Replicas, r)
+	g.Epoch = max(g.Epoch, r.Epoch)
+	g.Token = max(g.Token, r.Token)
+	if r.State == "leader" && r.Term >= g.Term {
+		g.Leader, g.LastLog = id, r.LastLog
+	}
+	g.Term = max(g.Term, r.Term)
+}
+
+// findVoters takes the voters from the most up-to-date replica, whose status it returns, and records which of
+// them are down. During a membership change, they differ from the voters in the metadata.
+func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.Status) (latest status.Status) {
+	here := map[string]bool{}
+	for id, all := range statuses {
+		for _, s := range all {
+			if s.Group != g.Name || len(s.Voters) == 0 {
+				continue
+			}
+			here[id] = true
+			if s.Term > latest.Term || s.Term == latest.Term && s.LastLog >= latest.LastLog {
+				latest = s
+			}
+		}
+	}
+	g.Voters, g.Planned = latest.Voters, len(spec.Voters)
+	if len(g.Voters) == 0 {
+		g.Voters = spec.Voters
+	}
+	for _, id := range g.Voters {
+		if !here[id] {
+			g.DownVoters = append(g.DownVoters, id)
+		}
+	}
+	return latest
+}
+
+// WhyNoLease explains why a leader configured for lease reads holds no lease.
+func (g *GroupView) WhyNoLease() string {
+	var unreachable, unset []string
+	for _, r := range g.Replicas {
+		switch {
+		case !r.Voter || r.Node == g.Leader:
+		case r.Unreachable:
+			unreachable = append(unreachable, r.Node)
+		case r.Reported && !r.Leases:
+			unset = append(unset, r.Node)
+		}
+	}
+	why := "too few voters have granted it a lease"
+	if len(unreachable) > 0 {
+		why += "; these are unreachable: " + strings.Join(unreachable, ", ")
+	}
+	if len(unset) > 0 {
+		why += "; these do not have the setting: " + strings.Join(unset, ", ")
+	}
+	if len(unreachable)+len(unset) == 0 {
+		why += " yet, which takes a moment after a leader change"
+	}
+	return why
+}
+
+// NodeWarnings returns a warning for each node that is out of memory, or that pauses or rejects its clients.
+func NodeWarnings(groups []GroupView) (list []string) {
+	seen := map[string]bool{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if !r.Reported || seen[r.Node] {
+				continue
+			}
+			seen[r.Node] = true
+			if r.MemoryFull {
+				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so any group that it leads "+
+					"rejects writes with OOM: delete keys, or raise max_memory on all nodes", r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20))
+			}
+			if r.ClientRefusal != "" {
+				list = append(list, fmt.Sprintf("node %s: %s", r.Node, r.ClientRefusal))
+			}
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// CheckSetTime returns an error unless every node supports [fsm.SetTime], and none can roll back to a release that does
+// not. A node exits if it finds an unknown command in its log. From the level of repair on, no node need be asked.
+func (s *Survey) CheckSetTime() error {
+	const command = fsm.SetTime
+	if s.State.Supports(system.FeatureRepair) {
+		return nil
+	}
+	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
+		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
+		return struct{}{}, err
+	})
+	state := s.State.Load()
+	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok })
+	if len(missing) > 0 {
+		slices.Sort(missing)
+		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s", strings.Join(missing, ", "))
+	}
+	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
+}
+
+// knows handles the RPC that asks whether this node supports a command. An error means no, since releases
+// without the RPC also return one. phonon.restore|hold counts as supported: release 0.2.1 asks for it before
+// an in-place restore (see package backup).
+func knows(command []byte) error {
+	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
+		return errors.New("unsupported command")
+	}
+	return nil
+}
+
+// LastToken returns the highest fencing token of any group that any reachable node has seen.
+func (s *Survey) LastToken() (last uint64) {
+	for _, replicas := range s.Nodes() {
+		for _, r := range replicas {
+			if r.Group != placement.System { // skip the system group, which issues no fencing tokens
+				last = max(last, r.Token)
+			}
+		}
+	}
+	return last
+}

@@ -1,0 +1,318 @@
+package membership
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/peer/gossip"
+	"phonond/fsm/system"
+	"phonond/redisproto/resp"
+)
+
+// newMembership returns the Membership of a node that is configured but not running.
+func newMembership(t *testing.T, self system.Node) *Membership {
+	t.Helper()
+	conf := config.Default()
+	conf.Cluster.Name = "test"
+	conf.Regions = config.Regions{
+		{Name: "east", Hosts: []string{"e1:7379", "e2:7379"}},
+		{Name: "west", Hosts: []string{"w1:7379"}},
+	}
+	log := slog.New(slog.DiscardHandler)
+	book, err := gossip.OpenAddressBook("", log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	positions, err := OpenPositions(t.TempDir(), self.Identity)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Membership{
+		Config: conf, Log: log, Book: book, Positions: positions, State: &metadata.State{Follow: func(resp.Value) {}},
+		Self: func() system.Node { return self }, Running: func() bool { return false },
+	}
+}
+
+// testGenesis returns the bootstrap record of a three-node cluster.
+func testGenesis(t *testing.T) *Genesis {
+	t.Helper()
+	g, _, err := Bootstrap(newMembership(t, three[0]).Config, three, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func testNode(id, region string) system.Node {
+	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
+}
+
+// three holds the nodes in the configuration that these tests use.
+var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
+
+func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
+	cluster := testGenesis(t)
+	all := []hello{{Node: three[0]}, {Node: three[1]}, {Node: three[2]}}
+	for _, tc := range []struct {
+		name        string
+		self        system.Node
+		replies     []hello
+		missing     []string
+		wantGenesis bool   // whether decide returns a genesis
+		refused     string // substring of the error; "" for no error
+	}{
+		{"all there, and the first", three[0], all, nil, true, ""},
+		{"all there, but not the first", three[2], all, nil, false, ""},
+		{"one is missing", three[0], all[:2], []string{"w1:7379"}, false, ""},
+		{"nobody answers", three[0], nil, []string{"e1:7379", "e2:7379", "w1:7379"}, false, ""},
+		{"another has the cluster, others are missing", three[2], []hello{{Node: three[0], Genesis: cluster}}, []string{"e2:7379"}, true, ""},
+		{"another has the cluster", three[0], []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]}, nil, true, ""},
+		{"refused", three[0], []hello{all[0], {Node: three[1], Rejected: "not a member"}, all[2]}, nil, false, "not a member"},
+		{"two with one id", three[0], []hello{all[0], {Node: testNode("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
+		{"two addresses of one node", three[0], append([]hello{all[1]}, all...), nil, true, ""},
+		{"not listed", testNode("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			n := newMembership(t, tc.self)
+			g, err := n.decide(tc.replies, tc.missing)
+			if tc.refused != "" {
+				if !errors.Is(err, errRejected) || !strings.Contains(err.Error(), tc.refused) {
+					t.Errorf("decide = %v, want an error with %q", err, tc.refused)
+				}
+				return
+			}
+			if err != nil || (g != nil) != tc.wantGenesis {
+				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.wantGenesis)
+			}
+			if g != nil && (len(g.State.Nodes) != 3 || len(g.State.ID) != 32) {
+				t.Errorf("metadata = %+v, want 3 nodes and an id", g.State)
+			}
+		})
+	}
+}
+
+// Only a node of release 0.1.0, which reports no feature level, keeps a new cluster at the base level.
+func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
+	n := newMembership(t, testNode("e1", "east"))
+	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
+		replies := []hello{{Node: three[0], Features: system.Features}, {Node: three[1], Features: oldest}, {Node: three[2], Features: system.Features}}
+		g, err := n.decide(replies, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if g.State.Features != want {
+			t.Errorf("with a node of level %d, initial feature level = %d, want %d", oldest, g.State.Features, want)
+		}
+	}
+}
+
+func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
+	first := newMembership(t, testNode("e1", "east"))
+	cluster := testGenesis(t)
+	mark, spreading := first.settingsHash(), first.bootstrapSettings()
+	spreading["default_placement"] = "spread"
+	for _, tc := range []struct {
+		name    string
+		cluster bool // whether the replying node has a cluster
+		ask     hello
+		refused string
+		genesis bool
+	}{
+		{"before the cluster", false, hello{Node: three[1], Plan: mark}, "", false},
+		{"other settings", false, hello{Node: three[1], Plan: "x", Settings: spreading},
+			"node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
+		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()}, "", false},
+		{"other settings, 0.1.0", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
+		{"a member", true, hello{Node: three[1], Plan: mark}, "", true},
+		{"settings changed since", true, hello{Node: three[1], Plan: "x"}, "", true},
+		{"back with its cluster", true, hello{Node: three[1], Cluster: cluster.State.ID}, "", true},
+		{"of another cluster", true, hello{Node: three[1], Cluster: "ffff"}, "data directory of another cluster", false},
+		{"unknown to this starting node", true, hello{Node: testNode("x9", "west"), Cluster: cluster.State.ID}, "", false},
+		{"for a cluster with another name", true, hello{Node: testNode("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
+		{"identity differs from this starting node's record", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			n := newMembership(t, testNode("e1", "east"))
+			if tc.cluster {
+				n.Genesis.Store(cluster)
+			}
+			a := n.reply(tc.ask)
+			if (a.Rejected == "") != (tc.refused == "") || !strings.Contains(a.Rejected, tc.refused) {
+				t.Errorf("Rejected = %q, want %q", a.Rejected, tc.refused)
+			}
+			if (a.Genesis != nil) != tc.genesis {
+				t.Errorf("Genesis = %v, want one: %v", a.Genesis, tc.genesis)
+			}
+			if tc.cluster && a.Rejected == "" && (a.Wait == "") != tc.genesis {
+				t.Errorf("Wait = %q, want a reason exactly if there is no genesis", a.Wait)
+			}
+			if a.Node != n.Self() || (a.Cluster != "") != tc.cluster {
+				t.Errorf("reply misdescribes its sender: %+v", a)
+			}
+			// The replying node stores only the addresses of members. Otherwise any node could hijack another's
+			// id.
+			if _, known := n.Book.Addr(tc.ask.Node.ID); known != tc.genesis {
+				t.Errorf("caller is in the address book = %v, want %v", known, tc.genesis)
+			}
+		})
+	}
+}
+
+func TestBootstrapSettingsIgnoreRuleOrder(t *testing.T) {
+	n, m := newMembership(t, testNode("e1", "east")), newMembership(t, testNode("e2", "east"))
+	n.Config.PlacementRules = config.Rules{{Prefix: "a", Region: "east"}, {Prefix: "b", Region: "west"}}
+	m.Config.PlacementRules = config.Rules{{Prefix: "b", Region: "west"}, {Prefix: "a", Region: "east"}}
+	if a := n.reply(m.hello()); a.Rejected != "" {
+		t.Errorf("reordered rules were rejected: %s", a.Rejected)
+	}
+	cluster := testGenesis(t)
+	m.Genesis.Store(cluster)
+	if a := n.reply(m.hello()); a.Rejected != "" {
+		t.Errorf("a node that already has a cluster was rejected: %s", a.Rejected)
+	}
+	m.Config.PlacementRules[0].Region = "east"
+	if a := n.reply(m.hello()); !strings.Contains(a.Rejected, "placement_rules (a=east;b=east on e2, a=east;b=west on e1)") {
+		t.Errorf("rejection of different rules = %q, want it to name both", a.Rejected)
+	}
+}
+
+func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
+	same := newMembership(t, testNode("w1", "west")).settingsHash()
+	if got := newMembership(t, testNode("e1", "east")).settingsHash(); got != same {
+		t.Error("nodes of one cluster have different hashes")
+	}
+	for name, change := range map[string]func(c *config.Config){
+		"name":      func(c *config.Config) { c.Cluster.Name = "other" },
+		"regions":   func(c *config.Config) { c.Regions[1].Hosts = []string{"w2:7379"} },
+		"order":     func(c *config.Config) { slices.Reverse(c.Regions) },
+		"witnesses": func(c *config.Config) { c.WitnessRegions = []string{"west"} },
+		"goal":      func(c *config.Config) { c.SurvivalGoal = config.GoalRegion },
+		"rules":     func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "p", Region: "west"}} },
+		"mirrors":   func(c *config.Config) { c.Mirror = config.Mirrors{"west": {}} },
+	} {
+		n := newMembership(t, testNode("e1", "east"))
+		if change(n.Config); n.settingsHash() == same {
+			t.Errorf("changing %s does not change the hash", name)
+		}
+	}
+	n := newMembership(t, testNode("e1", "east"))
+	if n.Config.DataDir = "/elsewhere"; n.settingsHash() != same {
+		t.Error("changing the data directory changes the hash")
+	}
+}
+
+func TestPeerHandshakeRoundTripsAndRejectsMalformedInput(t *testing.T) {
+	h := hello{Node: three[0], Plan: "p", Cluster: "c", Rejected: "r", Genesis: &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}}}
+	var b bytes.Buffer
+	if err := writeHello(&b, h); err != nil {
+		t.Fatal(err)
+	}
+	whole := b.Bytes()
+	got, err := readHello(bytes.NewReader(whole))
+	if err != nil || got.Node != h.Node || got.Genesis.Seed != h.Genesis.Seed || got.Rejected != h.Rejected {
+		t.Errorf("readHello = %+v, %v; want the hello that was written", got, err)
+	}
+	for name, in := range map[string][]byte{
+		"nothing": nil, "half": whole[:len(whole)/2], "oversized length": binary.BigEndian.AppendUint32(nil, helloMax+1),
+		"no JSON": append(binary.BigEndian.AppendUint32(nil, 3), "{{{"...),
+	} {
+		if got, err := readHello(bytes.NewReader(in)); err == nil {
+			t.Errorf("%s: readHello = %+v, want an error", name, got)
+		}
+	}
+}
+
+// A running node may learn from a handshake that it was removed. It must not exit immediately, as it would for
+// a stale data directory, because its clients are waiting for replies.
+func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		running   bool
+		replaced  bool // whether a process with a different data directory has taken over the node's id
+		immediate bool
+	}{
+		{"removed while it runs", true, false, false},
+		{"removed before it started", false, false, true},
+		{"replaced while it runs", true, true, true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			n, peer := newMembership(t, testNode("e1", "east")), newMembership(t, testNode("e2", "east"))
+			cluster := testGenesis(t)
+			later := cluster.State
+			later.Revoked = []system.Identity{{Node: n.Self().ID, DirID: n.Self().Identity}}
+			later.Nodes = slices.DeleteFunc(slices.Clone(three), func(o system.Node) bool { return o.ID == n.Self().ID })
+			if tc.replaced {
+				later.Nodes = append(later.Nodes, system.Node{ID: n.Self().ID, Region: "east", Identity: "another"})
+			}
+			for _, node := range []*Membership{n, peer} {
+				node.Genesis.Store(cluster)
+				node.State.Store(&later)
+			}
+			n.Running = func() bool { return tc.running }
+			immediate := false
+			n.Fatal = func(err error) { immediate = immediate || errors.Is(err, ErrReplaced) }
+			a := peer.reply(n.hello())
+			if n.onHello(a); !a.Replaced || immediate != tc.immediate {
+				t.Errorf("exits immediately = %v after rejection %q, want %v", immediate, a.Rejected, tc.immediate)
+			}
+		})
+	}
+}
+
+// A node that joined after bootstrap must not pass its own replica numbers on to a founding member.
+func TestLateJoinerDoesNotSendBootstrapRecordToFoundingMember(t *testing.T) {
+	first := testGenesis(t)
+	s := first.State
+	s.LastNumber = 7
+	s.Groups = slices.Clone(s.Groups)
+	s.Groups[0].Numbers = map[string]uint64{"w1": 7}
+	joined := first.forNode(&s, "w1")
+	if want := map[string]uint64{s.Groups[0].Name: 7}; !maps.Equal(joined.Numbers, want) || joined.Seed != first.Seed {
+		t.Errorf("replica numbers = %v, want %v", joined.Numbers, want)
+	}
+	if got := first.forNode(&s, "e2"); got != first {
+		t.Errorf("genesis for a founding member = %+v, want the original", got)
+	}
+	n := newMembership(t, testNode("w1", "west"))
+	n.Genesis.Store(joined)
+	if a := n.reply(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
+		t.Errorf("reply to a founding member = %+v, want Wait and no genesis", a)
+	}
+}
+
+// Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 0.1.0 are
+// compatible with nodes that spread keys.
+func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
+	mark := func(by config.Placement, regions int) string {
+		n := newMembership(t, testNode("e1", "east"))
+		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]
+		return n.settingsHash()
+	}
+	released := func(regions int) string {
+		c := newMembership(t, testNode("e1", "east")).Config
+		b, err := json.Marshal(struct{ Name, Regions, Witnesses, Goal, Rules, Mirrors any }{
+			c.Cluster.Name, c.Regions[:regions], c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum := sha256.Sum256(b)
+		return hex.EncodeToString(sum[:8])
+	}
+	if mark("", 2) != mark(config.PlacementPrimary, 2) || mark("", 2) == mark(config.PlacementSpread, 2) {
+		t.Error("an unset default_placement must hash like primary, and unlike spread")
+	}
+	if mark(config.PlacementSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
+		t.Error("the hash must match that of 0.1.0 exactly when the placement is the same")
+	}
+}

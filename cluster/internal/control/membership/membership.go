@@ -1,0 +1,123 @@
+// Package membership bootstraps a cluster and admits, replaces and removes its nodes. It also owns the member
+// identity in a node's data directory, detects stale copies of that directory, and coordinates recovery from a
+// loss of quorum. Packages cluster, admin and replicamanager call it. It never changes a group's Raft configuration:
+// it changes the cluster metadata, and package rebalance follows.
+package membership
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/clocksync"
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/peer/gossip"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/peer/transport"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
+)
+
+// Membership is one node's side of the membership protocol.
+type Membership struct {
+	Config *config.Config
+	// Level caps the feature level of a new cluster; 0 means this release's highest.
+	Level int
+	// Users are the initial ACL users if this node bootstraps a cluster.
+	Users  map[string]string
+	Log    *slog.Logger
+	Fatal  func(error)          // called on an unrecoverable error
+	Uptime func() time.Duration // a monotonic clock that keeps running during suspend
+
+	Tasks     *tasks.Tasks
+	Mux       *transport.Mux
+	Book      *gossip.AddressBook
+	Clocks    *clocksync.Clocks
+	Positions *Positions
+	State     *metadata.State
+	Peers     *rpc.Peers
+	Survey    *health.Survey
+
+	Self     func() system.Node             // returns this node's current record
+	Running  func() bool                    // reports whether this node has opened its replicas
+	Groups   func() map[string]*group.Group // returns the local replicas by group name
+	Clock    func() clocksync.Report        // reads this node's clock
+	DiskFull func() bool
+
+	// Waits holds the reasons why the cluster has not admitted this node yet. Rejections holds, by address, the
+	// reasons why configured nodes reject it.
+	Waits      atomic.Pointer[[]string]
+	Rejections atomic.Pointer[map[string]string]
+	// Genesis is the cluster's bootstrap record, or nil until the node has joined.
+	Genesis atomic.Pointer[Genesis]
+}
+
+// Handlers returns the RPC handlers of this package by method name.
+func (m *Membership) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{
+		// returns the highest feature level that this node supports
+		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
+		// returns the last log position of a local replica
+		"end": m.handleLogEnd,
+		// returns how long ago this node last heard from each of the given nodes
+		"heard": rpc.JSON(m.handleHeard),
+		// records the log positions and votes that the calling node reports
+		"position": rpc.Action(func(s positionReport) error {
+			m.Positions.record(s)
+			m.catchUp(s)
+			return nil
+		}),
+	}
+}
+
+// Learn records a node's addresses in the address book.
+func (m *Membership) Learn(s system.Node) {
+	if s.ID != m.Self().ID {
+		m.Book.Learn(GossipMember(s))
+	}
+}
+
+// GossipMember converts a node record for package gossip.
+func GossipMember(s system.Node) gossip.Member {
+	return gossip.Member{
+		ID: s.ID, Region: s.Region, ClusterAddr: s.ClusterAddr, RESPAddr: s.RESPAddr, GossipAddr: s.GossipAddr,
+		Version: s.Version, Incarnation: s.Incarnation,
+	}
+}
+
+// Nodes returns the nodes of the cluster, sorted by region and id, with the last known address
+// of each.
+func (m *Membership) Nodes() []system.Node {
+	state := m.State.Load()
+	list := slices.Clone(state.Nodes)
+	heard := map[string]int{}
+	for i, node := range list {
+		heard[node.ID] = i
+	}
+	for _, known := range m.Book.All() {
+		if i, ok := heard[known.ID]; ok && known.Incarnation >= list[i].Incarnation {
+			list[i].ClusterAddr, list[i].RESPAddr, list[i].GossipAddr = known.ClusterAddr, known.RESPAddr, known.GossipAddr
+			list[i].Version, list[i].Incarnation = known.Version, known.Incarnation
+		}
+	}
+	if i, ok := heard[m.Self().ID]; ok {
+		list[i] = m.Self()
+	}
+	order := map[string]int{}
+	for i, r := range m.Config.Regions.Names() {
+		order[r] = i
+	}
+	slices.SortFunc(list, func(a, b system.Node) int {
+		if a.Region != b.Region {
+			return order[a.Region] - order[b.Region]
+		}
+		return cmp.Compare(a.ID, b.ID)
+	})
+	return list
+}

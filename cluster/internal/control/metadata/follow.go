@@ -1,0 +1,101 @@
+package metadata
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+const (
+	// FollowTimeout is how long a node waits for other nodes to apply a metadata change.
+	FollowTimeout = 2 * time.Second
+	// followPollInterval is how often the local system replica is read during such a wait.
+	followPollInterval = 5 * time.Millisecond
+)
+
+// Refresh reads the metadata from the system group's leader and applies it.
+func (s *State) Refresh(ctx context.Context) (text resp.Value, err error) {
+	if text, err = s.Read(ctx); err == nil {
+		s.Follow(text)
+	}
+	return text, err
+}
+
+// Await polls the local system replica until this node has applied the metadata of the given epoch and has
+// finished the requests that it forbids ([State.Busy]). It returns false if ctx is done first.
+func (s *State) Await(ctx context.Context, epoch uint64) bool {
+	poll := time.NewTicker(followPollInterval)
+	defer poll.Stop()
+	for now := s.Load(); now.Epoch < epoch || s.Busy(now); now = s.Load() {
+		if local := s.Local(); local != nil {
+			s.Follow(local.Read(Call("SYS.STATE"))[0])
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-poll.C:
+		}
+	}
+	return true
+}
+
+// AwaitAll waits until every reachable node has applied the metadata of the given epoch. It returns the nodes that have
+// not confirmed. Calls are serialized, because a node serves only a few RPCs concurrently.
+func (s *State) AwaitAll(ctx context.Context, epoch uint64) (missing []string) {
+	s.awaiting.Lock()
+	defer s.awaiting.Unlock()
+	return s.Propagate(ctx, epoch)
+}
+
+// Propagate is like [State.AwaitAll], but does not queue behind other calls.
+func (s *State) Propagate(ctx context.Context, epoch uint64) (missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, FollowTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
+	missing = tasks.Map(append(others, s.Peers.Self), func(node string) string {
+		if node == s.Peers.Self {
+			if !s.Await(ctx, epoch) {
+				return node
+			}
+		} else if _, err := s.Peers.Call(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
+			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up", "other", node, "error", err)
+			return node
+		}
+		return ""
+	})
+	slices.Sort(missing)
+	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
+}
+
+// Handlers returns the RPC handlers of this package by method name.
+func (s *State) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{"follow": func(in []byte) ([]byte, error) {
+		epoch, err := strconv.ParseUint(string(in), 10, 64)
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(s.Peers.Ctx, FollowTimeout)
+		defer cancel()
+		if !s.Await(ctx, epoch) {
+			return nil, ctx.Err()
+		}
+		return nil, nil
+	}}
+}
+
+// Ping performs a linearizable read in a group, along the same path as client commands.
+func (s *State) Ping(ctx context.Context, group string) (err error) {
+	if group == placement.System {
+		_, err = s.Read(ctx)
+	} else {
+		_, err = s.Run(ctx, group, fsm.Call("DBSIZE"))
+	}
+	return err
+}

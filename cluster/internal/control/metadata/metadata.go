@@ -1,0 +1,162 @@
+// Package metadata manages the cluster metadata, which is the state of the system group: nodes, regions,
+// groups, key placement, users, settings and the feature level. [State] caches it on each node and changes it
+// by compare-and-swap through the system group's leader. The other functions are pure: they plan a change on a
+// [system.State]. Packages admin, membership, rebalance and replicamanager call it. It never moves a replica or a key
+// itself.
+package metadata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// State gives access to the cluster metadata. Load returns this node's cached copy, which may be stale and must
+// not be modified. It is nil until the node has joined its cluster.
+type State struct {
+	atomic.Pointer[system.State]
+	// Run executes commands in a group.
+	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
+	// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
+	Follow func(text resp.Value)
+	// Local returns this node's replica of the system group, or nil.
+	Local func() *group.Group
+	// Busy reports whether this node is still executing requests that the given metadata forbids.
+	Busy  func(*system.State) bool
+	Peers *rpc.Peers
+	Log   *slog.Logger
+
+	awaiting tasks.Mutex // serializes AwaitAll
+}
+
+// Supports reports whether the cluster's feature level is at least level.
+func (s *State) Supports(level int) bool {
+	now := s.Load()
+	return now != nil && now.Features >= level
+}
+
+// ErrStarting is returned until the node has opened its replicas.
+var ErrStarting = errors.New("the node is starting: it has not found its cluster yet")
+
+// Call builds a request with one command for the system group.
+func Call(args ...string) []command.Call { return []command.Call{system.Commands().Call(args...)} }
+
+// Read returns the encoded metadata from the system group's leader. The value is null if there is no metadata
+// yet.
+func (s *State) Read(ctx context.Context) (resp.Value, error) {
+	replies, err := s.Run(ctx, placement.System, Call("SYS.STATE"))
+	if err != nil {
+		return resp.Value{}, err
+	}
+	return replies[0], nil
+}
+
+// Latest returns the metadata by a linearizable read.
+func (s *State) Latest(ctx context.Context) (*system.State, error) {
+	text, err := s.Read(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot change cluster metadata while the system group has no leader: restart its nodes with their data directories; if most of them are lost, run phononctl recover system (%w)", err)
+	}
+	if text.Kind != resp.Bulk {
+		return nil, ErrStarting
+	}
+	return system.Decode(text.Str)
+}
+
+// Change applies change to the latest metadata, stores the result by compare-and-swap, and returns it. change
+// is called again after each conflict. If it modifies nothing, nothing is written. Change then waits until this
+// node has applied the result or ctx is done, because an operator's next command often goes to the same node
+// and must see it.
+func (s *State) Change(ctx context.Context, change func(now *system.State) error) (*system.State, error) {
+	for {
+		now, err := s.Latest(ctx)
+		if err != nil {
+			return nil, err
+		}
+		before := now.Encode()
+		if err := change(now); err != nil {
+			return nil, err
+		}
+		if now.Encode() == before {
+			return now, nil
+		}
+		if err := CheckFeatureLevel(now, system.FeatureMembers); err != nil {
+			return nil, err
+		}
+		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", strconv.FormatUint(now.Epoch, 10), now.Encode()))
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("the system group did not store the change in time: %w", err)
+		case replies[0].IsError():
+			return nil, errors.New(strings.TrimPrefix(replies[0].Str, "ERR "))
+		case replies[0].Int > 0:
+			now.Epoch = uint64(replies[0].Int)
+			s.Await(ctx, now.Epoch)
+			return now, nil
+		}
+	}
+}
+
+// ChangeOrPreview is like Change, but returns both the old and the new metadata. If dry is set, it stores
+// nothing.
+func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
+	_, err = s.Change(ctx, func(now *system.State) (err error) {
+		if before, err = system.Decode(now.Encode()); err != nil {
+			return err
+		}
+		if err = change(before, now); err != nil {
+			return err
+		}
+		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // report a too low feature level here, because Decode's error would not help an operator
+			return early
+		}
+		if after, err = system.Decode(now.Encode()); dry && err == nil {
+			*now = *before
+		}
+		return err
+	})
+	return before, after, err
+}
+
+// Set stores a cluster-wide setting, and returns the epoch of metadata that includes it. It does not wait for
+// nodes to apply it.
+func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err error) {
+	replies, err := s.Run(ctx, placement.System, Call("SYS.SETTING", name, value))
+	if err != nil {
+		return 0, err
+	}
+	if v := replies[0]; v.Kind != resp.Integer {
+		return 0, errors.New(v.Str)
+	}
+	return uint64(replies[0].Int), nil
+}
+
+// Share stores a cluster-wide setting and waits until every reachable node has applied it.
+func (s *State) Share(ctx context.Context, name, value string) error {
+	epoch, err := s.Set(ctx, name, value)
+	if err == nil {
+		s.AwaitAll(ctx, epoch)
+	}
+	return err
+}
+
+// NoGroup returns the error reply for an unknown group name.
+func (s *State) NoGroup(name []byte) resp.Value {
+	names := []string{}
+	for _, g := range s.Load().Groups {
+		names = append(names, g.Name)
+	}
+	return resp.Err(fmt.Sprintf("ERR there is no group %q; the groups are %s", name, strings.Join(names, ", ")))
+}

@@ -1,0 +1,141 @@
+package migration
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/system"
+)
+
+// This file keeps a migration consistent when one of its groups is recovered: see [fsm.Attempt].
+
+// Latest describes the latest migration in s to a group that is being recovered.
+func Latest(s *system.State) (fsm.LatestMigration, error) {
+	latest := fsm.LatestMigration{Number: s.LastMigration, Began: s.LastMigration}
+	if s.Migration == nil {
+		latest.Text = finalPlan(s)
+	} else {
+		latest.Text, latest.Moving = encodePlan(s), s.Migration.RollbackStep() != system.RollbackSettle
+		if s.Migration.RollbackStep() == system.RollbackHalt {
+			latest.Began--
+		}
+	}
+	var err error
+	latest.Plan, err = ParsePlan(latest.Text)
+	return latest, err
+}
+
+// finalPlan returns a plan that keeps all keys where s places them.
+func finalPlan(s *system.State) string {
+	final := *s
+	final.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
+	return encodePlan(&final)
+}
+
+// recoveryGenerations returns the value of [migration.generations].
+func recoveryGenerations(s *system.State) map[string]uint64 {
+	if s.Features < system.FeatureAttempts {
+		return nil
+	}
+	generations := map[string]uint64{}
+	for _, g := range s.Groups {
+		if g.Name != placement.System && g.RecoveryGen != 0 {
+			generations[g.Name] = g.RecoveryGen
+		}
+	}
+	return generations
+}
+
+func (m *migration) anyRecovered() bool { return len(m.generations) > 0 }
+
+// attempt returns the first argument of this attempt's commands to a group.
+func (m *migration) attempt(to string) string {
+	a := fsm.Attempt{Number: m.move}
+	if m.generations != nil {
+		a.From = m.from.Name()
+		a.Source, a.Target = m.generations[a.From], m.generations[to]
+	}
+	return a.String()
+}
+
+// beginAttempt has all targets admit this attempt, and tells the source how far they have opened its keys.
+func (m *migration) beginAttempt() error {
+	source := m.from.Name()
+	if m.generations == nil {
+		return nil
+	}
+	// The local replica must not lend the name of a recovery to the state that the recovery has replaced.
+	if metadata.ReplicaOutdated(m.State.Load(), source, m.from.Replica()) {
+		return errDeposed
+	}
+	at, err := m.stateOf(source) // a deposed leader's own state could have closed fewer slots
+	if err != nil {
+		return err
+	}
+	if at.Number != m.move {
+		return errStopped
+	}
+	options := []string{strconv.Itoa(at.released), strconv.Itoa(at.Closed)}
+	if at.token != 0 {
+		options = append(options, "RECOVERED")
+	}
+	type answer struct {
+		opened int64
+		err    error
+	}
+	opened := int64(0)
+	for _, a := range tasks.Map(m.others(), func(to string) answer {
+		reply, err := m.send(to, append([]string{fsm.MoveAttempt, m.attempt(to)}, options...)...)
+		return answer{reply.Int, err}
+	}) {
+		opened, err = max(opened, a.opened), errors.Join(err, a.err)
+	}
+	if err != nil || at.token == 0 {
+		return err
+	}
+	return m.exec(source, fsm.MoveConfirm, m.attempt(source), strconv.FormatInt(opened, 10))
+}
+
+// accountForRecoveries corrects the outcome of a halt for groups that were recovered during the migration. Such a group
+// may have lost the step that opened some slots. If their source has deleted keys in them, they count as moved nevertheless.
+func (m *Migrator) accountForRecoveries(r *system.Rollback, groups []string) error {
+	states := map[string]groupState{}
+	for _, name := range groups {
+		var err error
+		if states[name], err = m.stateOf(name); err != nil {
+			return err
+		}
+		r.Token = max(r.Token, states[name].token)
+	}
+	recovered := slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return states[name].token == 0 })
+	for from, source := range states {
+		for _, to := range recovered {
+			if to != from && source.released > r.Moved[from][to] {
+				setMoved(r, from, to, source.released)
+			}
+		}
+	}
+	return nil
+}
+
+// resolveRecovered applies the outcome of the last migration to locally led groups that were recovered before it ended.
+func (m *Migrator) resolveRecovered(s *system.State) {
+	if s.LastMigration == 0 {
+		return
+	}
+	text := finalPlan(s)
+	for name, g := range m.Groups() {
+		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
+			continue
+		}
+		one := migration{Migrator: m, from: g, move: s.LastMigration, text: text}
+		if err := one.resolve(); err != nil && m.Tasks.Ctx.Err() == nil {
+			m.Log.Warn("failed to update key ownership in a recovered group", "group", name, "error", err)
+		}
+	}
+}

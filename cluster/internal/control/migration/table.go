@@ -1,0 +1,109 @@
+package migration
+
+import (
+	"encoding/json"
+	"maps"
+
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
+	"phonond/fsm"
+	"phonond/fsm/system"
+)
+
+// RoutingTable builds the routing table for s. It keeps the progress in the table now, which may be nil.
+func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
+	table, err := placesOf(s, now)
+	if err != nil {
+		return nil, err
+	}
+	homes := map[string]string{}
+	for _, g := range s.Groups {
+		homes[g.Name] = g.Home
+	}
+	if s.Features >= system.FeatureAttempts {
+		table = table.WithStamps()
+	}
+	return table.WithHomes(homes), nil
+}
+
+func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
+	if s.Migration == nil {
+		table, err := newTable(s.Epoch, s.KeyPlacement())
+		if err != nil {
+			return nil, err
+		}
+		return table.AfterMigration(s.LastMigration), nil
+	}
+	places, err := planOf(s).places(s.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	progress := func(number uint64) *route.Progress {
+		if now != nil && now.Progress().Move() == number {
+			return now.Progress()
+		}
+		return route.NewProgress(number)
+	}
+	if n := s.Migration.Number; s.Migration.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
+		return places.During(progress(n - 1).Halt()), nil
+	}
+	return places.During(progress(s.Migration.Number)), nil
+}
+
+func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
+	ranges := func(list []system.Slots) (ranges []placement.Range) {
+		for _, r := range list {
+			ranges = append(ranges, placement.Range(r))
+		}
+		return ranges
+	}
+	rules := make([]placement.Rule, len(p.Rules))
+	for i, r := range p.Rules {
+		rules[i] = placement.Rule(r)
+	}
+	return route.NewTable(epoch, ranges(p.Slots), ranges(p.Spread), rules)
+}
+
+// migrationPlan describes a migration to the groups. Its JSON form is stored in their logs and snapshots.
+type migrationPlan struct {
+	Before system.KeyPlacement `json:"before"`
+	After  system.KeyPlacement `json:"after"`
+	// Halted and Return are set only while a cancelled migration is rolled back.
+	Halted map[string]map[string]int `json:"halted,omitzero"`
+	Return bool                      `json:"return,omitempty"`
+}
+
+// planOf returns the plan of the current migration.
+func planOf(s *system.State) migrationPlan {
+	t := migrationPlan{Before: s.KeyPlacement(), After: s.Migration.Destination()}
+	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
+		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
+		maps.Copy(t.Halted, r.Moved) // copy instead of assigning: r.Moved is nil if no key had moved, but Halted must not be nil
+	}
+	return t
+}
+
+func (t migrationPlan) places(epoch uint64) (p route.Places, err error) {
+	p.Halted, p.Return = t.Halted, t.Return
+	if p.Before, err = newTable(epoch, t.Before); err == nil {
+		p.After, err = newTable(epoch, t.After)
+	}
+	return p, err
+}
+
+func encodePlan(s *system.State) string {
+	text, err := json.Marshal(planOf(s))
+	if err != nil {
+		panic(err) // this type can always be encoded
+	}
+	return string(text)
+}
+
+// ParsePlan decodes a migration plan for the state machine.
+func ParsePlan(text string) (fsm.MigrationPlan, error) {
+	var t migrationPlan
+	if err := json.Unmarshal([]byte(text), &t); err != nil {
+		return nil, err
+	}
+	return t.places(0)
+}

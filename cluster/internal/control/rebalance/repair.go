@@ -1,0 +1,299 @@
+package rebalance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
+)
+
+// Repairer marks nodes as dead when nobody has heard from them for a delay, and as alive when they have returned.
+// It acts only on the system group's leader, and changes only the metadata: [Leader.ChangeMembers] moves the votes.
+// While all nodes answer, it sends nothing, because every node has a replica of the system group, and Raft knows
+// when each last responded.
+type Repairer struct {
+	Node      string        // this node's id
+	Delay     time.Duration // repair_after; with 0, existing marks are still cleared
+	Log       *slog.Logger
+	Tasks     *tasks.Tasks
+	State     *metadata.State
+	Survey    *health.Survey
+	HasMirror metadata.HasMirror
+
+	// LastHeard returns how long ago any node last heard from each of the given ones, if that is known.
+	LastHeard func(silent []string) map[string]time.Duration
+	// Record adds an event about a node to the cluster's history.
+	Record func(node, what string)
+
+	watch   watch
+	pending time.Time // since when an unfinished membership change has held up a decision; zero if none does
+	waits   string    // the last logged reason for waiting
+}
+
+const (
+	// decisionTimeout bounds storing a decision, which rests on what was observed just before.
+	decisionTimeout = 5 * time.Second
+	// returnDelay is how long a dead node must answer before its mark is cleared. It is short, because a group with
+	// three voters tolerates less than it would without repair once the node is back.
+	returnDelay = 3 * time.Second
+)
+
+// Run checks the nodes periodically, until this node stops.
+func (r *Repairer) Run() {
+	for r.Tasks.Pause(r.interval(), false) {
+		g := r.State.Local()
+		if g == nil {
+			continue
+		}
+		term, leads := g.LeaderTerm()
+		if !leads || term != r.watch.term {
+			r.watch, r.pending, r.waits = watch{term: term}, time.Time{}, ""
+		}
+		if !leads {
+			continue
+		}
+		waits := ""
+		if err := r.check(g); err != nil {
+			waits = metadata.Reason(err)
+		}
+		if waits != "" && waits != r.waits && r.Tasks.Ctx.Err() == nil {
+			r.Log.Warn("repair is waiting", "reason", waits)
+		}
+		r.waits = waits
+	}
+}
+
+// interval returns the time until the next check. While a node is marked, decisions are due without a delay.
+func (r *Repairer) interval() time.Duration {
+	if len(metadata.DeadNodes(r.State.Load())) > 0 {
+		return time.Second
+	}
+	return min(max(r.Delay/60, time.Second), 5*time.Second)
+}
+
+// check makes at most one decision. The error says what holds up a decision that is due.
+func (r *Repairer) check(g *group.Group) error {
+	s, now := r.State.Load(), time.Now()
+	contact := map[string]time.Duration{r.Node: 0}
+	for _, p := range g.Peers() {
+		if known, twice := contact[p.Node]; p.Contact >= 0 && (!twice || p.Contact < known) { // a node has two replicas while one replaces the other
+			contact[p.Node] = p.Contact
+		}
+	}
+	silent, dead := r.watch.observe(s, contact, now), metadata.DeadNodes(s)
+	suspects := slices.DeleteFunc(slices.Clone(silent), func(id string) bool { return slices.Contains(dead, id) })
+	var held error
+	if back := r.returned(dead, now); len(back) > 0 {
+		if held = r.markAlive(s, back); held == nil {
+			return nil
+		}
+	}
+	if r.Delay == 0 {
+		return held
+	}
+	// A repair may have taken the vote of a live node. That node does not wait for the delay to replace one that is down.
+	if len(dead) > 0 && len(suspects) > 0 && r.wouldMove(s, silent, metadata.Substitute) {
+		moved, err := r.substitute(s)
+		if moved {
+			return nil
+		}
+		held = cmp.Or(held, err)
+	}
+	if len(suspects) > 0 && s.Features >= system.FeatureRepair {
+		r.askPeers(suspects)
+	}
+	if metadata.LargeOutage(s, silent) {
+		r.watch.outage = time.Now()
+		if slices.ContainsFunc(suspects, func(id string) bool { return now.Sub(r.watch.nodes[id].heard) >= r.Delay }) {
+			return errLargeOutage
+		}
+		return nil
+	}
+	if i := slices.IndexFunc(suspects, func(id string) bool { return r.watch.silence(id, now) >= r.Delay }); i >= 0 {
+		return r.repair(s, suspects[i])
+	}
+	// A repair that found no node to take over may find one later.
+	if len(dead) > 0 && r.wouldMove(s, silent, metadata.Repair) {
+		return r.repair(s, "")
+	}
+	if held == nil {
+		r.pending = time.Time{}
+	}
+	return held
+}
+
+var errLargeOutage = errors.New("a third of the nodes are down")
+
+// wouldMove reports whether change moves a vote or a replica, if the nodes that are not silent have room.
+func (r *Repairer) wouldMove(s *system.State, silent []string, change func(*system.State, placement.Health, metadata.HasMirror) error) bool {
+	after := *s
+	return change(&after, placement.Health{Down: silent}, r.HasMirror) == nil && len(metadata.DescribeChanges(s, &after)) > 0
+}
+
+// askPeers records when other nodes last heard from the given ones.
+func (r *Repairer) askPeers(silent []string) {
+	ages := r.LastHeard(silent)
+	for id, age := range ages {
+		r.watch.hear(id, time.Now().Add(-age))
+	}
+}
+
+// returned returns the dead nodes that have answered for long enough. It waits for any that has just begun to, because
+// the new plan would count on that node being down.
+func (r *Repairer) returned(dead []string, now time.Time) (back []string) {
+	for _, id := range dead {
+		switch since := r.watch.nodes[id].steady; {
+		case since.IsZero():
+		case now.Sub(since) < returnDelay:
+			return nil
+		default:
+			back = append(back, id)
+		}
+	}
+	return back
+}
+
+// repair moves the votes of the dead nodes, after marking the node id as dead, unless id is "".
+func (r *Repairer) repair(s *system.State, id string) error {
+	if why := metadata.RepairSuspended(s); why != "" {
+		return errors.New(why)
+	}
+	v := r.survey(s)
+	if err := r.awaitChanges(s, v); err != nil {
+		return err
+	}
+	if metadata.LargeOutage(s, v.absent) {
+		return errLargeOutage
+	}
+	if id != "" && (!slices.Contains(v.health.Down, id) || r.watch.silence(id, time.Now()) < r.Delay) {
+		return nil
+	}
+	moves, err := r.decide(v.health.Down, func(_, s *system.State) error {
+		if id == "" {
+			return metadata.Repair(s, v.health, r.HasMirror)
+		}
+		return metadata.MarkDead(s, id, v.health, r.HasMirror)
+	})
+	switch {
+	case err != nil:
+		return err
+	case id != "":
+		r.Log.Warn("demoted a node that has been down for longer than repair_after", "other", id, "repair_after", r.Delay, "moves", cmp.Or(moves, "none"))
+		r.Record(id, fmt.Sprintf("the node was demoted after being down for %v: %s", r.Delay, cmp.Or(moves, "no other node can take over")))
+	case moves != "":
+		r.Log.Info("moved the votes of demoted nodes", "moves", moves)
+		r.Record("", "repair moved the votes of demoted nodes: "+moves)
+	}
+	if len(v.full) > 0 && moves == "" {
+		return errors.New(strings.Join(slices.Sorted(maps.Values(v.full)), "; "))
+	}
+	return nil
+}
+
+// substitute moves the votes of nodes that are down to learners beside them, and reports whether it has moved any.
+func (r *Repairer) substitute(s *system.State) (moved bool, err error) {
+	if why := metadata.RepairSuspended(s); why != "" {
+		return false, errors.New(why)
+	}
+	v := r.survey(s)
+	if err := r.awaitChanges(s, v); err != nil {
+		return false, err
+	}
+	moves, err := r.decide(v.health.Down, func(_, s *system.State) error { return metadata.Substitute(s, v.health, r.HasMirror) })
+	if moves != "" {
+		r.Log.Info("moved the votes of nodes that are down", "moves", moves)
+		r.Record("", "repair moved the votes of nodes that are down, because another is demoted: "+moves)
+	}
+	return moves != "", err
+}
+
+// markAlive clears the marks of those nodes in back whose replicas have caught up. Otherwise the plan could give up
+// a current replica for one that is still being copied. It returns an error if it clears none.
+func (r *Repairer) markAlive(s *system.State, back []string) error {
+	if why := metadata.RepairSuspended(s); why != "" {
+		return errors.New(why)
+	}
+	returned := strings.Join(back, ", ")
+	for _, g := range r.Survey.Groups() {
+		for _, replica := range g.Health.Replicas {
+			if replica.Trouble != "" {
+				back = slices.DeleteFunc(back, func(id string) bool { return id == replica.Node })
+			}
+		}
+	}
+	if len(back) == 0 {
+		return fmt.Errorf("these demoted nodes are up, but lag or have a low disk: %s", returned)
+	}
+	v := r.survey(s)
+	if err := r.awaitChanges(s, v); err != nil {
+		return err
+	}
+	moves, err := r.decide(back, func(before, s *system.State) error {
+		if err := metadata.MarkAlive(s, back, v.absent, r.HasMirror); err != nil {
+			return err
+		}
+		return health.CheckCopies(v.nodes, before, s)
+	})
+	if err != nil {
+		return err
+	}
+	for _, id := range back {
+		r.Log.Info("a demoted node has returned", "other", id, "moves", cmp.Or(moves, "none"))
+		r.Record(id, "the node has returned, and may vote again: "+cmp.Or(moves, "no vote moves"))
+	}
+	return nil
+}
+
+// awaitChanges returns an error while a group has not completed a membership change, so that repairs happen one at a
+// time. It does not wait for a change that needs a node that is down, and gives up after another delay.
+func (r *Repairer) awaitChanges(s *system.State, v view) error {
+	for _, g := range s.Groups {
+		if lead, ok := v.leaders[g.Name]; !ok || metadata.MembersMatch(s, g.Name, lead.Members()) || v.stuck(&g) {
+			continue
+		}
+		if r.pending.IsZero() {
+			r.pending = time.Now()
+		}
+		if time.Since(r.pending) < r.Delay {
+			return fmt.Errorf("group %s is changing its members", g.Name)
+		}
+		return nil
+	}
+	r.pending = time.Time{}
+	return nil
+}
+
+// decide changes the metadata, unless it has come to forbid that, or one of the observed nodes has started again. It
+// returns a description of the moves.
+func (r *Repairer) decide(observed []string, change func(before, s *system.State) error) (moves string, err error) {
+	ctx, cancel := context.WithTimeout(r.Tasks.Ctx, decisionTimeout)
+	defer cancel()
+	before, after, err := r.State.ChangeOrPreview(ctx, false, func(before, s *system.State) error {
+		if why := metadata.RepairSuspended(s); why != "" {
+			return errors.New(why)
+		}
+		if !r.watch.unchanged(s, observed) {
+			return errors.New("a node has just started or left")
+		}
+		return change(before, s)
+	})
+	if err != nil {
+		return "", err
+	}
+	if after.Encode() != before.Encode() {
+		r.pending = time.Time{}
+	}
+	return strings.Join(metadata.DescribeChanges(before, after), "; "), nil
+}

@@ -1,0 +1,189 @@
+// Package admission decides which requests a leader accepts. The [Budget] bounds the memory of pending requests, and
+// the [Controller] checks disk space and the node's memory limit. A rejected request was not applied.
+package admission
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/status"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+)
+
+// spaceMaxAge is how long a voter's report of its free space is valid.
+const spaceMaxAge = 10 * time.Second
+
+// Controller rejects writes for which there is no disk space or memory. The exported fields must be set before use.
+type Controller struct {
+	Replica    string
+	State      *applied.State
+	Lead       *leadership.Tracker
+	Log        *slog.Logger
+	Voters     func() []string
+	Space      func() status.Space // the free space on this node's disk
+	MemoryFull func() bool         // whether this node has reached its memory limit
+	Changed    func()              // called when the group's space level changes; it must not block or take a lock
+
+	mu        sync.Mutex
+	byNode    map[string]reportedSpace              // the voters' latest reports
+	rejection atomic.Pointer[groupapi.NoSpaceError] // why the group rejects some or all writes, or nil
+}
+
+type reportedSpace struct {
+	node string
+	status.Space
+	at time.Time
+}
+
+// NoteSpace records a voter's disk space report.
+func (c *Controller) NoteSpace(node string, now status.Space) {
+	c.mu.Lock()
+	if c.byNode == nil {
+		c.byNode = map[string]reportedSpace{}
+	}
+	was := c.byNode[node].Level
+	c.byNode[node] = reportedSpace{node, now, time.Now()}
+	c.mu.Unlock()
+	if now.Level != was {
+		c.Update()
+	}
+}
+
+// VoterSpace returns a voter's latest disk space report, or unlimited space if the report is missing or stale.
+func (c *Controller) VoterSpace(node string) status.Space {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if h, ok := c.byNode[node]; ok && time.Since(h.at) < spaceMaxAge {
+		return h.Space
+	}
+	return storage.UnlimitedSpace()
+}
+
+// Update recomputes which writes the leader accepts, and returns the reason if it rejects any. An
+// entry needs disk space on the leader and on a quorum of voters. So the group's space level (ok, low or full)
+// is the worse of the leader's and that of the quorum with the most space, which counts as its fullest disk.
+// For example, with three voters that are ok, low and full, that quorum is low.
+//
+// Voters without a recent report are ignored. If the rest are not a quorum, only the leader's disk counts; the
+// group may then be unable to commit, but raft detects that itself.
+func (c *Controller) Update() *groupapi.NoSpaceError {
+	mine := c.Space()
+	known := []reportedSpace{{node: c.Replica, Space: mine}}
+	voters := c.Voters()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, node := range voters {
+		if h, ok := c.byNode[node]; ok && node != c.Replica && time.Since(h.at) < spaceMaxAge {
+			known = append(known, h)
+		}
+	}
+	slices.SortStableFunc(known, func(a, b reportedSpace) int { return cmp.Compare(a.Level, b.Level) })
+	level := mine.Level
+	if quorum := len(voters)/2 + 1; quorum <= len(known) {
+		level = max(level, known[quorum-1].Level)
+	}
+	var now *groupapi.NoSpaceError
+	if level != status.SpaceOK {
+		now = &groupapi.NoSpaceError{Level: level}
+		for _, h := range known {
+			addDisk(now, h.node, h.Space)
+		}
+	}
+	was := c.rejection.Swap(now)
+	if levelOf(was) != level {
+		c.Changed()
+		switch {
+		case c.Lead.Current() == nil:
+		case now != nil:
+			c.Log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)", "level", level, "disks", now.Where)
+		default:
+			c.Log.Info("disk space recovered; accepting all writes again")
+		}
+	}
+	return now
+}
+
+// addDisk lists a replica's node in the error if its disk is low on space or full.
+func addDisk(e *groupapi.NoSpaceError, replica string, s status.Space) {
+	if s.Level == status.SpaceOK {
+		return
+	}
+	if e.Where != "" {
+		e.Where += ", "
+	}
+	e.Where += fmt.Sprintf("%s (%d MiB free)", placement.ReplicaNode(replica), s.Free>>20)
+}
+
+func levelOf(e *groupapi.NoSpaceError) status.SpaceLevel {
+	if e == nil {
+		return status.SpaceOK
+	}
+	return e.Level
+}
+
+// SpaceError returns the reason why the group rejects some or all writes, or nil.
+func (c *Controller) SpaceError() *groupapi.NoSpaceError { return c.spaceError(c.Space()) }
+
+// spaceError is SpaceError for the given free space on this node. That of the other voters comes from their latest
+// reports.
+func (c *Controller) spaceError(mine status.Space) *groupapi.NoSpaceError {
+	if v := c.rejection.Load(); levelOf(v) == status.SpaceOK && mine.Level == status.SpaceOK {
+		return nil
+	}
+	return c.Update()
+}
+
+// DisksFull returns an error while the group rejects all writes.
+func (c *Controller) DisksFull() error {
+	if why := c.SpaceError(); levelOf(why) == status.SpaceFull {
+		return why
+	}
+	return nil
+}
+
+// SampleWrite is a typical client write. Health reports use it to ask whether writes would be accepted.
+var SampleWrite = (&oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)
+
+// Admit returns an error if there is not enough disk space or memory for an encoded request. Health reports call it with
+// [SampleWrite], so they reflect every check added here.
+func (c *Controller) Admit(request []byte) error {
+	if c.MemoryFull() && c.grows(request) {
+		return groupapi.ErrNoMemory
+	}
+	mine := c.Space()
+	why := c.spaceError(mine)
+	switch {
+	case levelOf(why) == status.SpaceFull, levelOf(why) == status.SpaceLow && c.grows(request):
+		return why
+	case raftshim.DiskUsage(len(request)) > mine.Room:
+		why := &groupapi.NoSpaceError{Level: status.SpaceLow}
+		mine.Level = status.SpaceLow // the free space does not suffice for this request
+		addDisk(why, c.Replica, mine)
+		return why
+	}
+	return nil
+}
+
+// grows reports whether a request may grow the state. Registering a proposer does not count, although it takes
+// a little space: deletions need a registered proposer, and must work while disks are low on space.
+func (c *Controller) grows(request []byte) bool {
+	r, _, err := oplog.DecodeRequest(request)
+	if err != nil {
+		return true // unreachable: the leader queues only valid requests
+	}
+	m := c.State.RLock()
+	defer c.State.RUnlock()
+	return slices.ContainsFunc(r.Calls, m.Grows)
+}

@@ -1,0 +1,169 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/lockstats"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/waiters"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+)
+
+// applier is the state machine that raft sees. It applies committed entries, and tells the components what they changed.
+type applier struct {
+	cfg        *Config
+	log        *slog.Logger
+	stopped    context.Context
+	raft       *raftshim.Raft
+	state      *applied.State
+	lead       *leadership.Tracker
+	locks      *lockstats.Tracker
+	waiters    *waiters.Service
+	renewLease func()
+	abort      func(error) // see [Group.abort]
+
+	feed  changeBatch             // guarded by the state's lock
+	watch atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
+	stats counters
+}
+
+var _ raft.ConfigurationStore = (*applier)(nil)
+
+type watcher struct {
+	changed  func(db int, key string)
+	replaced func()
+}
+
+// Apply applies a committed entry, and returns an [applied.Result] or an error. Raft calls it sequentially.
+func (a *applier) Apply(l *raft.Log) any {
+	a.raft.AwaitDurable(l.Index)
+	result, err := a.apply(l)
+	if err != nil {
+		return err
+	}
+	a.waiters.ServeReadyKeys()
+	a.state.NoteApplied(l.Index)
+	return result
+}
+
+func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
+	e, size, err := applied.Decode(a.raft, l)
+	m := a.state.Lock()
+	defer a.state.Unlock()
+	if a.state.Failed() || a.raft.Err() != nil {
+		return result, groupapi.ErrStopped
+	}
+	if err == nil {
+		clock, began := m.Clock(), time.Now()
+		a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
+		result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
+		result.Outcomes, err = a.applyTraced(m, l, e)
+		observe(a.cfg.Timers.Apply, began)
+		if m.Clock() > clock || len(e.Requests) > 0 && !result.Void {
+			a.state.NoteArrival(l.Index, a.raft.ArrivalTime(l.Index))
+		}
+	}
+	if err != nil {
+		if a.state.Fail() {
+			a.lead.Abandon() // before the lock is released, so that no new request sees a partly applied entry
+			go a.abort(fmt.Errorf("entry %d in %s: %w", l.Index, a.cfg.Storage.Path, err))
+		}
+		return result, groupapi.ErrStopped
+	}
+	a.feed.flush(a.cfg.Feed)
+	a.refresh()
+	// Only the replica that proposed the entry reports its keyspace events, and only if it has not been deposed.
+	// Otherwise clients could see old events after those of the new leader.
+	if events := m.TakeEvents(); len(events) > 0 && a.cfg.Events != nil && a.lead.Led(l.Term) && a.raft.CurrentTerm() == l.Term {
+		a.cfg.Events(events)
+	}
+	a.locks.Follow(m, a.lead.Led(l.Term))
+	a.stats.bytes.Add(int64(size))
+	a.stats.entries.Add(1)
+	a.stats.requests.Add(int64(len(e.Requests)))
+	return result, nil
+}
+
+// applyTraced applies an entry to the state machine.
+func (a *applier) applyTraced(m fsm.Machine, l *raft.Log, e *oplog.Entry) ([]fsm.Outcome, error) {
+	if a.cfg.Tracer == nil {
+		return m.Apply(l.Index, l.Term, e)
+	}
+	traced := a.cfg.Tracer.Applying(m, e, a.raft.State(), a.raft.CurrentTerm())
+	outcomes, err := m.Apply(l.Index, l.Term, e)
+	if err == nil {
+		traced()
+	}
+	return outcomes, err
+}
+
+// refresh runs under the state's lock, after an entry or a snapshot has changed the state.
+func (a *applier) refresh() {
+	if a.state.Refresh() {
+		a.renewLease()
+	}
+}
+
+// changed is the state machine's callback for each key that an entry stores or deletes.
+func (a *applier) changed(db int, key string, by string) {
+	defer func() {
+		// Recover here, or the state machine would blame the command and roll it back on this replica only.
+		if p := recover(); p != nil {
+			a.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s", a.cfg.Name, p, debug.Stack()))
+		}
+	}()
+	a.waiters.KeyChanged(db, key)
+	a.feed.changed(key, by)
+	if w := a.watch.Load(); w != nil {
+		w.changed(db, key)
+	}
+}
+
+// swapped implements [fsm.Config.Swapped].
+func (a *applier) swapped(one, other int) {
+	a.waiters.Swapped(one, other)
+	if w := a.watch.Load(); w != nil && one != other {
+		w.replaced()
+	}
+}
+
+// StoreConfiguration is called for membership changes. The state machine does not store the
+// members. But without this method, raft could not take a snapshot right after such a change.
+func (a *applier) StoreConfiguration(index uint64, _ raft.Configuration) {
+	a.state.NoteApplied(index)
+}
+
+// changeBatch collects the changes of one entry for the [Feed].
+type changeBatch struct {
+	wanted bool
+	keys   []command.KeyChange
+	all    bool
+}
+
+func (f *changeBatch) changed(key, by string) {
+	if f.wanted {
+		f.keys = append(f.keys, command.KeyChange{Key: key, By: by})
+	}
+}
+
+func (f *changeBatch) replaced() { f.all = f.wanted }
+
+// flush passes the keys changed by the entry that was just applied to the feed.
+func (f *changeBatch) flush(to Feed) {
+	if len(f.keys) > 0 || f.all {
+		to.Changed(f.keys, f.all)
+	}
+	f.keys, f.all = nil, false
+}

@@ -1,0 +1,265 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math"
+	"runtime"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/status"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+)
+
+// Config is the configuration of a group on one node.
+type Config struct {
+	Name    string           // "system", or the region that the group is named after
+	Node    string           // this node's ID, which never changes
+	Replica string           // this replica's name (see [placement.ReplicaName]); defaults to Node
+	Machine fsm.Config       // the state machine's configuration
+	Storage *storage.Storage // log, votes and snapshots; [Group.Close] closes it
+	Stream  raft.StreamLayer
+	// Servers is the initial membership, identical on every node. It is used only to bootstrap empty storage. A
+	// replica that joins later leaves it empty and waits for the leader to send the log.
+	Servers []raft.Server
+	// CheckPosition, if not nil, receives the last vote and log entry on disk before the storage is used. An
+	// error aborts [Open].
+	CheckPosition func(Position) error
+	Timing        Timing
+	Limits        Limits
+	// OpenContext, if not nil, cancels [Open], which can take a while to restore the last snapshot.
+	OpenContext context.Context
+	// Fatal is called when the replica cannot continue: a disk write failed or hung, an entry is corrupt or has
+	// an unknown format, or the state has diverged from the leader's. The process must then exit; until it
+	// does, the replica applies no entries and serves no requests. Fatal is called at most once, from any
+	// goroutine.
+	Fatal func(error)
+	// Peers sends RPCs to the other replicas. If it is nil, all reads go through the leader's log.
+	Peers groupapi.Peers
+	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
+	// exited. If it is nil, failover waits for the election timeout.
+	FailoverOrder func(leader string) []string
+	// OnLeaderChange, if not nil, is called whenever [Group.LeaderChanged] fires. It must not block.
+	OnLeaderChange func()
+	// Events, if not nil, receives the keyspace events of each entry. It is called only on the node that
+	// proposed the entry, and only if no other leader has been elected since. It must not block.
+	Events func([]fsm.Event)
+	// Feed, if not nil, is notified of the keys that change while this replica is the leader.
+	Feed Feed
+	// Scripts runs the scripts of clients, and checks their commands.
+	Scripts scripts.Host
+	// Space returns the free space on Storage's disk. It is called before every write and must be fast. If it
+	// is nil, space is unlimited.
+	Space func() status.Space
+	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
+	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
+	// nil, memory is unlimited.
+	MemoryFull func() bool
+	Features   Features
+	Clocks     leadership.Clocks
+	Timers     Timers
+	Tracer     Tracer // nil outside the simulation
+	Log        *slog.Logger
+}
+
+// Features tells a leader what all nodes of the cluster support.
+type Features struct {
+	// CanChunk reports whether all nodes support requests split over several entries. Nil means that they do.
+	CanChunk func() bool
+	// CanDrain reports whether all nodes can release a session's locks over several entries
+	// ([fsm.SessionStop]). Nil means that they can.
+	CanDrain func() bool
+	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued no
+	// token first raises its counter: see [fsm.FirstToken]. Nil means never.
+	CanRaiseTokens func() bool
+	// Level returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
+	Level func() int
+}
+
+// withDefaults replaces the optional fields that are unset.
+func (c Config) withDefaults() Config {
+	started := time.Now()
+	c.Replica, c.Limits = cmp.Or(c.Replica, c.Node), c.Limits.withDefaults()
+	setDefault(&c.MemoryFull, false)
+	setDefault(&c.Space, storage.UnlimitedSpace())
+	setDefault(&c.Features.CanChunk, true)
+	setDefault(&c.Features.CanDrain, true)
+	setDefault(&c.Features.CanRaiseTokens, false)
+	setDefault(&c.Features.Level, 0)
+	if c.Clocks.Uptime == nil {
+		c.Clocks.Uptime = func() time.Duration { return time.Since(started) }
+	}
+	return c
+}
+
+func setDefault[T any](f *func() T, result T) {
+	if *f == nil {
+		*f = func() T { return result }
+	}
+}
+
+func (c *Config) raftConfig() *raft.Config {
+	conf := raft.DefaultConfig()
+	conf.LocalID = raft.ServerID(c.Replica)
+	conf.ShutdownOnRemove = false                    // keep raft running until this package stops it, after its users have stopped
+	conf.HeartbeatTimeout = c.Timing.InitialElection // until there is a leader: see [leadership.Elections.SetTimeout]
+	conf.ElectionTimeout = c.Timing.InitialElection
+	conf.LeaderLeaseTimeout = min(c.Timing.Lease, c.Timing.Election)
+	// Disable raft's snapshot trigger, which counts only entries. The snapshotter replaces it.
+	conf.SnapshotThreshold, conf.SnapshotInterval = math.MaxInt64, time.Hour
+	conf.NoLegacyTelemetry = true
+	return conf
+}
+
+// Tracer observes a replica, so that the simulation can check it. The methods must not call the group.
+type Tracer interface {
+	// Submitted is called for each attempt of a request, and answered just before the attempt gets its result.
+	Submitted(r groupapi.Request) (answered func(error))
+	// Applying is called before m applies an entry, and applied afterwards. state and term are the replica's; in the
+	// state [raft.Shutdown], the entry may be uncommitted: see [Group.Recover].
+	Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func())
+	// Recovered is called with the state from which the group restarts after a recovery.
+	Recovered(s fsm.Snapshot)
+}
+
+// Feed receives the keys that change while this replica is the leader, so that client-side caches can be
+// invalidated (CLIENT TRACKING). Its methods must not block.
+type Feed interface {
+	// HasSubscribers reports whether changes should be collected. It is called for each entry.
+	HasSubscribers() bool
+	// Changed is called after an entry has changed keys. If all is true, any key may have changed.
+	Changed(keys []command.KeyChange, all bool)
+	// BecameLeader is called when this replica becomes the leader, before any call of Changed.
+	BecameLeader()
+}
+
+// Timing holds the timeouts of a group.
+type Timing struct {
+	// Election is the election timeout. A follower that hears nothing from its leader campaigns after a random
+	// time between Election and twice Election. Default 1 s.
+	//
+	// Voters outside the home region use a shorter timeout, which makes a home voter win. They campaign first
+	// and lose, because the home voters still follow the old leader. When a home voter campaigns later, they
+	// have already given up on that leader and vote for it.
+	Election time.Duration
+	// InitialElection replaces Election until the replica has seen a leader. When all nodes start together, the
+	// first candidate wins, so voters outside the home region use a longer timeout here. Default 1 s.
+	InitialElection time.Duration
+	// HomeElection is the election timeout of the voters in the group's home region. When the leader exits, all
+	// voters derive from it the time at which each campaigns. Default 1 s.
+	HomeElection time.Duration
+	// Lease is how long a leader stays in power without responses from a quorum. It must not exceed any voter's
+	// Election. Default 500 ms.
+	Lease time.Duration
+	// RPC is the timeout of a message between replicas. Default 10 s.
+	RPC time.Duration
+	// DiskStall is how long a disk write may take before the disk counts as hung and the node stops. Default 10
+	// s.
+	DiskStall time.Duration
+	// LeaseGrant is how long a voter promises not to elect another leader, so that the leader can read locally:
+	// see [reads.Lease]. It must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the
+	// longest such promise that the replica may have made before it was restarted.
+	LeaseGrant, PriorLeaseGrant time.Duration
+}
+
+// pollTimeout returns how long a leader waits for the other replicas' heartbeat responses.
+func (t Timing) pollTimeout() time.Duration { return t.Lease / 2 }
+
+// DefaultTiming suits replicas with round trips of up to about 140 ms between them.
+func DefaultTiming() Timing {
+	return Timing{
+		Election: time.Second, InitialElection: time.Second, HomeElection: time.Second,
+		Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
+	}
+}
+
+// The timeouts of voters outside the home region, as multiples of the home voters' timeouts.
+const (
+	awayElection = 0.6
+	awayFirst    = 2
+)
+
+// ForVoter returns the timing for one voter. election is the home voters' election timeout, which should be at
+// least seven round trips. home reports whether the voter is in the home region.
+func (t Timing) ForVoter(election time.Duration, home bool) Timing {
+	t.Election, t.InitialElection, t.HomeElection, t.Lease = election, election, election, election/2
+	if !home {
+		t.Election, t.InitialElection = time.Duration(float64(election)*awayElection), awayFirst*election
+	}
+	return t
+}
+
+// Limits bound the log and the queue of a group.
+type Limits struct {
+	// A snapshot is taken after SnapshotInterval (if anything was written), SnapshotEntries entries or
+	// SnapshotBytes bytes of entries, whichever comes first. Defaults: 2 minutes, 65536 and 64 MiB.
+	SnapshotInterval time.Duration
+	SnapshotEntries  int64
+	SnapshotBytes    int64
+	// TrailingBytes is roughly how much log is kept after a snapshot, so that a lagging follower can catch up
+	// without one. Default 128 MiB.
+	TrailingBytes int64
+	// CatchUpBytes is roughly how much additional log the leader retains for a reachable follower that still
+	// needs it, such as one installing a snapshot. Default 1 GiB.
+	CatchUpBytes int64
+	// TrailingEntries is the minimum number of entries kept after a snapshot, regardless of their size. Default
+	// 256.
+	TrailingEntries uint64
+	// QueueBytes limits the size of the requests that the leader has accepted and not yet answered. Further requests
+	// fail with [groupapi.ErrBusy]: see [admission.Budget]. Default 64 MiB.
+	QueueBytes int64
+
+	// Only the simulation changes the following thresholds, to reach with few requests what otherwise takes a heavy
+	// load. 0 selects the default.
+
+	EntryBytes    int           // the size limit of an entry, and the smallest size of a chunk
+	EntryRequests int           // the most requests in an entry
+	EntryWaiters  int           // [waiters.Service.PerKey]
+	SlowScript    time.Duration // [scripts.Config.SlowAfter]
+	SlowScripts   int64         // [scripts.Config.MaxSlow]
+	DrainGrants   int           // [fsm.DrainLimit]
+	Pipeline      raftshim.PipelineLimits
+}
+
+// withDefaults replaces the thresholds that are 0.
+func (l Limits) withDefaults() Limits {
+	l.EntryBytes, l.EntryRequests = cmp.Or(l.EntryBytes, proposer.MaxEntryBytes), cmp.Or(l.EntryRequests, 4096)
+	l.SlowScript, l.SlowScripts = cmp.Or(l.SlowScript, 4*time.Millisecond), cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
+	l.EntryWaiters, l.DrainGrants = cmp.Or(l.EntryWaiters, 64), cmp.Or(l.DrainGrants, fsm.DrainLimit)
+	return l
+}
+
+// DefaultLimits returns the default [Limits].
+func DefaultLimits() Limits {
+	return Limits{
+		SnapshotInterval: 2 * time.Minute, SnapshotEntries: 65536, SnapshotBytes: 64 << 20,
+		TrailingBytes: 128 << 20, CatchUpBytes: 1 << 30, TrailingEntries: 256, QueueBytes: 64 << 20,
+	}
+}
+
+// Observer records durations in seconds. A Prometheus histogram implements it.
+type Observer interface{ Observe(seconds float64) }
+
+// Timers record the latency of the stages of a write. Each may be nil.
+type Timers struct {
+	LogWrite Observer // time to write entries to disk
+	Apply    Observer // time to apply an entry
+	Commit   Observer // on the leader: time from proposing an entry to replying to its requests
+}
+
+func observe(o Observer, began time.Time) {
+	if o != nil {
+		o.Observe(time.Since(began).Seconds())
+	}
+}

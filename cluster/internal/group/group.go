@@ -1,0 +1,167 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"phonond/cluster/internal/group/admission"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/lockstats"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/reads"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/group/sessions"
+	"phonond/cluster/internal/group/waiters"
+	"phonond/cluster/internal/tasks"
+)
+
+// Group is one replica of a Raft group. The package comment describes its components and their locks.
+type Group struct {
+	cfg   Config
+	log   *slog.Logger
+	tasks tasks.Tasks // the goroutines of all components
+
+	raft  *raftshim.Raft
+	state applied.State
+	locks *lockstats.Tracker
+
+	lead      leadership.Tracker
+	terms     *leadership.Terms
+	elections *leadership.Elections
+
+	budget    admission.Budget
+	admission *admission.Controller
+	queue     *proposer.Queue
+	proposer  *proposer.Proposer
+
+	reader     *reads.Reader
+	lease      *reads.Lease
+	everywhere *reads.Everywhere
+
+	sessions *sessions.Expirer
+	waiters  *waiters.Service
+	scripts  *scripts.Runner
+
+	applier   *applier
+	snapshots *snapshotter
+	members   *membership
+	logEnds   logEnds
+}
+
+// Open starts the replica. If Open cannot read the storage, it returns an error and leaves the
+// storage unchanged.
+func Open(cfg Config) (*Group, error) {
+	g := &Group{cfg: cfg.withDefaults(), log: cfg.Log.With("group", cfg.Name)}
+	g.tasks.Ctx, g.tasks.Cancel = context.WithCancel(context.Background())
+	ctx := g.tasks.Ctx
+	if cfg.OpenContext != nil {
+		defer context.AfterFunc(cfg.OpenContext, g.tasks.Cancel)()
+	}
+	g.wire()
+	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier); err != nil {
+		g.tasks.Cancel()
+		g.raft.Close()
+		return nil, fmt.Errorf("group %s: %w", cfg.Name, err)
+	}
+	g.logEnds.begin(g.raft.LastIndex())
+	g.tasks.Go(g.elections.WatchLeader)
+	g.tasks.Go(g.elections.WatchForFailover)
+	g.tasks.Go(g.proposer.Run)
+	g.tasks.Go(g.snapshots.run)
+	g.tasks.Go(g.poll)
+	g.tasks.Go(g.sessions.Run)
+	g.tasks.Go(func() { g.lease.Maintain(ctx) })
+	g.tasks.Go(func() { g.everywhere.Run(ctx) })
+	return g, nil
+}
+
+// Name returns the group's name.
+func (g *Group) Name() string { return g.cfg.Name }
+
+// Replica returns the name of this replica.
+func (g *Group) Replica() string { return g.cfg.Replica }
+
+// fatal stops the replica after an unrecoverable error, unless it has already failed.
+func (g *Group) fatal(err error) {
+	if g.state.Fail() {
+		g.abort(err)
+	}
+}
+
+// abort fails the requests of a replica whose state is marked as failed, and calls Config.Fatal. It may block, and no
+// lock may be held.
+func (g *Group) abort(err error) {
+	g.lead.Abandon() // a period that begins after this line finds the state failed, and ends itself
+	g.sessions.End(nil)
+	g.waiters.FailAll()
+	g.state.End(groupapi.ErrStopped)
+	g.cfg.Fatal(fmt.Errorf("group %s: %w", g.cfg.Name, err))
+}
+
+// Drain rejects new requests and waits for those in flight.
+func (g *Group) Drain() {
+	g.tasks.Cancel()
+	g.queue.Close(groupapi.ErrStopped)
+	g.scripts.Close(groupapi.ErrStopped)
+	g.waiters.FailAll()
+	// This includes the entries in flight, whose futures would never complete once raft has shut down
+	// (hashicorp/raft#498).
+	g.tasks.Wait()
+}
+
+// Close stops the replica and closes its storage. The replica remains a member of the group.
+//
+// On the leader, call [Group.TransferLeadership] first, or the group is leaderless until the next election.
+// Also close the peer connections first, because Close waits for raft's goroutines, which may be blocked on
+// them.
+func (g *Group) Close() error { return errors.Join(g.halt(), g.raft.Close()) }
+
+// Isolate disconnects the replica from its group, so that it acknowledges no entries and grants no votes. Only
+// Close or Recover may be called afterwards.
+func (g *Group) Isolate() { g.raft.Disconnect() }
+
+// halt stops everything but the storage.
+func (g *Group) halt() error {
+	g.Drain()
+	defer g.state.End(groupapi.ErrStopped)
+	return g.raft.Stop()
+}
+
+// IsLeader reports whether this replica is leader and serves requests.
+func (g *Group) IsLeader() bool { return g.lead.Current() != nil }
+
+// LeaderTerm returns the term in which this replica is leader. ok is as [Group.IsLeader].
+func (g *Group) LeaderTerm() (term uint64, ok bool) {
+	if lead := g.lead.Current(); lead != nil {
+		return lead.Term, true
+	}
+	return 0, false
+}
+
+// TermWithLeader returns this replica's term if it knows of a leader in it, else 0.
+func (g *Group) TermWithLeader() uint64 {
+	if term := g.raft.CurrentTerm(); g.Leader() != "" && g.raft.CurrentTerm() == term {
+		return term
+	}
+	return 0
+}
+
+// IsFirstLeader reports whether this replica is the leader and has seen no other since it started. That is the
+// case after the whole group starts, but not after a failover.
+func (g *Group) IsFirstLeader() bool { return g.lead.IsFirstLeader() }
+
+// Leader returns the ID of the node that this replica believes to be the leader, or "".
+func (g *Group) Leader() string { return g.elections.Leader() }
+
+// LeaderChanged returns a channel that is closed when the results of [Group.Leader] or
+// [Group.IsLeader] may have changed.
+func (g *Group) LeaderChanged() <-chan struct{} { return g.lead.Changed() }
+
+// SetElectionTimeout changes the election timeout after the group's home region has changed: see [Timing.ForVoter].
+func (g *Group) SetElectionTimeout(d time.Duration) { g.elections.SetTimeout(d) }

@@ -1,0 +1,96 @@
+package leadership
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/placement"
+)
+
+// Fast failover: a voter campaigns early when the leader's process has exited, where Raft alone would wait for
+// a randomized election timeout.
+//
+// When a process exits, its connections close and its host refuses new ones. If the leader has also been silent
+// for a while, it is presumed dead. A power failure or a partition gives no such signal, so the election
+// timeout still applies to them.
+//
+// An election is always safe. If the old leader is in fact alive, it steps down and clients see a short pause.
+
+const (
+	// probeTimeout is the dial timeout for checking whether the leader's host refuses connections.
+	probeTimeout = time.Second
+	// The leader counts as silent after HomeTimeout/silenceDivisor without contact, in which time a live
+	// leader sends one or two heartbeats.
+	silenceDivisor = 5
+	// The candidates in FailoverOrder campaign HomeTimeout/turnDivisor apart.
+	turnDivisor = 7
+)
+
+// WatchForFailover starts an election whenever the leader's process has exited, until the group stops.
+func (e *Elections) WatchForFailover() {
+	for {
+		select {
+		case <-e.Raft.Hangups():
+		case <-e.Tasks.Ctx.Done():
+			return
+		}
+		addr, dead := e.Raft.LeaderWithID()
+		if dead == "" || string(dead) == e.Replica || e.FailoverOrder == nil {
+			continue
+		}
+		turn := slices.Index(e.FailoverOrder(placement.ReplicaNode(string(dead))), e.Node)
+		if since := time.Now(); turn >= 0 && e.refusesConnections(addr) {
+			e.campaignInTurn(dead, turn, since)
+		}
+	}
+}
+
+// campaignInTurn starts an election when this replica's turn comes, unless the old leader reappears or another
+// is elected first. since is when the leader was found dead.
+func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
+	election, term := e.HomeTimeout, e.Raft.CurrentTerm()
+	gone := func(d time.Duration) bool { return e.leaderless(dead, d) && !e.Raft.LastContact().After(since) }
+	if !gone(election / silenceDivisor) {
+		return
+	}
+	// Voters reject candidates until their promises not to replace the old leader (lease grants) expire.
+	for left := e.Raft.GrantRemaining(); left > 0; left = e.Raft.GrantRemaining() {
+		if !gone(left) {
+			return
+		}
+	}
+	if !gone(time.Duration(turn) * election / turnDivisor) {
+		return
+	}
+	if e.Raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
+		return
+	}
+	if !e.Raft.Campaign() {
+		return
+	}
+	e.Log.Info("leader's process has exited; starting an election", "leader", dead)
+	e.leaderless(dead, election/turnDivisor) // wait until raft has forgotten the old leader
+}
+
+// refusesConnections reports whether dialing a replica fails with ECONNREFUSED, which means that its process is
+// not running.
+func (e *Elections) refusesConnections(addr raft.ServerAddress) bool {
+	c, err := e.Stream.Dial(addr, probeTimeout)
+	if err == nil {
+		c.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// leaderless sleeps for d, and reports whether the group is still running without a new leader.
+func (e *Elections) leaderless(dead raft.ServerID, d time.Duration) bool {
+	if !e.Tasks.Pause(d, false) || e.Tasks.Ctx.Err() != nil {
+		return false
+	}
+	_, leader := e.Raft.LeaderWithID()
+	return leader == "" || leader == dead
+}

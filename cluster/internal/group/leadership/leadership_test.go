@@ -1,0 +1,62 @@
+package leadership
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"phonond/cluster/internal/group/applied"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+)
+
+func TestEndOfEarlierPeriodLeavesCurrentOne(t *testing.T) {
+	var calls []string
+	var lead Tracker
+	note := func(name string) func(*Period) {
+		return func(*Period) { calls = append(calls, fmt.Sprint(name, " ", lead.Current() != nil)) }
+	}
+	lead.Prepare, lead.Begun, lead.Ended = note("prepare"), note("begun"), note("ended")
+	first, second := &Period{Term: 2}, &Period{Term: 2}
+	lead.Begin(first)
+	changed := lead.Changed()
+	lead.End(first)
+	<-changed
+	lead.Begin(second)
+	if lead.End(first); lead.Current() != second || !lead.Led(2) {
+		t.Error("ending a period twice ended its successor")
+	}
+	lead.End(nil)
+	if once := []string{"prepare false", "begun true", "ended false"}; !slices.Equal(calls, slices.Repeat(once, 2)) {
+		t.Errorf("callbacks, with whether a period was current: %q; want twice %q", calls, once)
+	}
+}
+
+func TestTimeReplyFollowsLargeBackwardClockStep(t *testing.T) {
+	var given uniqueTimes
+	now := time.Now().UnixMicro()
+	if at := given.next(now); at != now {
+		t.Errorf("next = %d, want %d", at, now)
+	}
+	if at := given.next(now); at != now+1 {
+		t.Errorf("next = %d, want %d", at, now+1)
+	}
+	if hour := time.Hour.Microseconds(); given.next(now-hour) != now-hour {
+		t.Error("next did not follow a backward step of one hour")
+	}
+}
+
+func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
+	encode := func(e oplog.Entry) []byte { return applied.AppendChecksum(e.Append(nil)) }
+	for name, data := range map[string][]byte{
+		"first entry": encode(oplog.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
+		"tick":        encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
+		"request":     encode(oplog.Entry{Requests: []oplog.Request{{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("DEL", "k")}}}),
+		"corrupt":     []byte("x"),
+	} {
+		if got, want := OpensTerm(data), name == "first entry"; got != want {
+			t.Errorf("OpensTerm(%s) = %v, want %v", name, got, want)
+		}
+	}
+}

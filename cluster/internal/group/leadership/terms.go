@@ -1,0 +1,207 @@
+package leadership
+
+import (
+	"context"
+	"log/slog"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/everywhere"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+)
+
+// Clocks are the clocks of a replica's node.
+type Clocks struct {
+	// Uptime is a monotonic clock that should keep running during machine suspend. The default clock does not.
+	Uptime func() time.Duration
+	// WallTime returns the wall-clock time to record in an entry, in Unix ms. last is the time that the group
+	// would record if it just continued from its earlier entries. TTLs do not depend on wall-clock time.
+	WallTime func(last int64) int64
+	// SyncWallTime, if not nil, is called when this replica becomes leader. It blocks until WallTime has the
+	// clock readings that it needs, or ctx is done.
+	SyncWallTime func(ctx context.Context)
+}
+
+// Terms begins a [Period] once raft has made this replica the leader. The exported fields must be set before use.
+type Terms struct {
+	Replica string
+	Raft    *raftshim.Raft
+	Peers   groupapi.Peers // may be nil
+	State   *applied.State
+	Lead    *Tracker
+	Tasks   *tasks.Tasks
+	Log     *slog.Logger
+	Clocks  Clocks
+	// PollTimeout is how long a new leader waits for the clock readings of other nodes.
+	PollTimeout time.Duration
+	// CanRaiseTokens reports whether the leader may log [fsm.RaiseTokens].
+	CanRaiseTokens func() bool
+	// NoteSpace receives the free disk space of the replicas that a new leader polls.
+	NoteSpace func(replica string, s status.Space)
+
+	beginning atomic.Bool // the first entry of a term is in flight
+	elected   atomic.Int64
+}
+
+// Elected returns how often this replica has become leader.
+func (t *Terms) Elected() int64 { return t.elected.Load() }
+
+// RaftChanged handles raft's report that this replica has gained or lost the leadership.
+func (t *Terms) RaftChanged(leads bool) {
+	t.Lead.End(nil)
+	if leads {
+		t.elected.Add(1)
+		t.Begin()
+	}
+}
+
+// Begin tries to begin a period, in the background. It does nothing while another attempt is in progress, so the
+// caller must retry for as long as raft reports this replica as the leader and there is no period.
+func (t *Terms) Begin() {
+	if t.beginning.Swap(true) {
+		return
+	}
+	t.Tasks.Go(func() {
+		defer t.beginning.Store(false)
+		p := t.prepare()
+		if p == nil {
+			return
+		}
+		t.Lead.Begin(p)
+		// A replica that fails, or a leadership that raft takes away, before this check may have missed p.
+		if t.State.Failed() || t.Raft.State() != raft.Leader || t.Raft.CurrentTerm() != p.Term {
+			t.Lead.End(p)
+			return
+		}
+		t.Log.Info("leading", "term", p.Term)
+		t.Lead.signal()
+	})
+}
+
+// prepare commits the first entry of a term, after which this replica has every acknowledged write. It then recovers
+// the clocks. It returns nil if the leadership was lost meanwhile.
+func (t *Terms) prepare() *Period {
+	// After the whole group has restarted, the log is not applied yet, and may raise the epoch. The first entry would
+	// then be void, and the term would lose its one chance to step the wall time over the downtime.
+	if !t.Lead.sawOtherLeader.Load() && t.Raft.Barrier(0).Error() != nil {
+		return nil
+	}
+	term := t.Raft.CurrentTerm()
+	first, ok := t.commit(term)
+	if !ok {
+		return nil
+	}
+	var wallTimeSync sync.WaitGroup
+	wallTimeSync.Go(t.syncWallTime)
+	clock, start := t.recoverClock()
+	wallTimeSync.Wait() // only the term's first timestamped entry may make the wall time jump forward
+	if !t.raiseFirstToken(term) {
+		return nil
+	}
+	p := &Period{Term: term, Clock: clock, Start: start, Ledger: everywhere.NewLedger(t.Clocks.Uptime, term, first)}
+	// Wait until the cluster clock has passed every time that an earlier leader may have returned for TIME.
+	if ahead := t.State.Clock().Logged + maxTimeLead.Milliseconds() - p.Now(); ahead > 0 {
+		t.Tasks.Pause(time.Duration(ahead)*time.Millisecond, false)
+	}
+	return p
+}
+
+// commit proposes an entry before the leader serves requests, and waits until it is applied. The entry does not advance
+// the cluster clock, whose value is known only after all earlier entries are applied.
+func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok bool) {
+	m := t.State.RLock()
+	e := oplog.Entry{Term: term, Stamp: m.Clock(), Wall: t.Clocks.WallTime(m.Clock() + m.Offset()), Epoch: m.Epoch(), Requests: requests}
+	t.State.RUnlock()
+	f := t.Raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
+	if f.Error() != nil {
+		return 0, false
+	}
+	result, ok := f.Response().(applied.Result)
+	return f.Index(), ok && !result.Void
+}
+
+// OpensTerm reports whether data encodes the first entry of a term, which is written even to a full disk.
+func OpensTerm(data []byte) bool {
+	e, err := applied.DecodeChecked(data)
+	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0
+}
+
+// raiseFirstToken raises the token counter of a new group, before the group serves any request. It returns false if
+// the leadership was lost meanwhile.
+func (t *Terms) raiseFirstToken(term uint64) bool {
+	m := t.State.RLock()
+	token, unused := fsm.FirstToken(m, t.Clocks.WallTime(m.Clock()+m.Offset()))
+	t.State.RUnlock()
+	if !unused || !t.CanRaiseTokens() {
+		return true
+	}
+	_, ok := t.commit(term, oplog.Request{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))})
+	return ok
+}
+
+// syncWallTime waits for Clocks.SyncWallTime to read the nodes' clocks, as long as recoverClock waits.
+func (t *Terms) syncWallTime() {
+	if t.Clocks.SyncWallTime == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.Tasks.Ctx, t.PollTimeout)
+	defer cancel()
+	t.Clocks.SyncWallTime(ctx)
+}
+
+// recoverClock returns the value from which a new leader continues the cluster clock, and the local time at
+// which that value held. It runs before the leader accepts requests, because the clock must not jump after a
+// lock is granted.
+//
+// The local estimate is too low if the last entry arrived late, for example after a restart. So recoverClock
+// polls the other replicas and takes the highest estimate. The clock loses time only if that entry arrived late
+// at every replica that responds.
+func (t *Terms) recoverClock() (clock int64, at time.Time) {
+	mine := t.State.Clock()
+	clock, at = mine.Estimate, time.Now()
+	if t.Peers == nil {
+		return clock, at
+	}
+	servers := t.Raft.Servers()
+	responses := make(chan groupapi.HeartbeatResponse, len(servers))
+	for _, s := range servers {
+		if string(s.ID) == t.Replica {
+			responses <- groupapi.HeartbeatResponse{}
+			continue
+		}
+		t.Peers.Heartbeat(string(s.ID), false, func(p groupapi.HeartbeatResponse, err error) {
+			if err != nil {
+				p = groupapi.HeartbeatResponse{}
+			} else {
+				// Refresh the replica's disk space, whose last report may date from an earlier leadership.
+				t.NoteSpace(string(s.ID), p.Space)
+			}
+			responses <- p
+		})
+	}
+	timeout := time.NewTimer(t.PollTimeout)
+	defer timeout.Stop()
+	for range servers {
+		select {
+		case p := <-responses:
+			if now := time.Now(); p.Index >= mine.Basis && p.Clock > clock+now.Sub(at).Milliseconds() {
+				clock, at = p.Clock, now
+			}
+		case <-timeout.C:
+			return clock, at
+		case <-t.Tasks.Ctx.Done():
+			return clock, at
+		}
+	}
+	return clock, at
+}

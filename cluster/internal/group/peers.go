@@ -1,0 +1,120 @@
+package group
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/status"
+)
+
+// pollInterval is how often the leader asks the voters for their free space.
+const pollInterval = time.Second
+
+// poll sends heartbeats to the voters while this replica is the leader, to learn their free space and round-trip
+// times. On every replica, it also samples the end of the log, and preallocates the vote file while there is space, so
+// that the node can still vote on a full disk.
+func (g *Group) poll() {
+	t := time.NewTicker(pollInterval)
+	defer t.Stop()
+	preallocateFailed := false
+	for {
+		select {
+		case <-t.C:
+		case <-g.tasks.Ctx.Done():
+			return
+		}
+		g.logEnds.note(g.raft.LastIndex())
+		if g.IsLeader() && g.cfg.Peers != nil {
+			voters := g.raft.OtherVoters()
+			for _, node := range voters {
+				asked := time.Now()
+				g.cfg.Peers.Heartbeat(node, false, func(p groupapi.HeartbeatResponse, err error) {
+					if err == nil {
+						g.queue.NoteRoundTrip(node, time.Since(asked))
+						g.admission.NoteSpace(node, p.Space)
+					}
+				})
+			}
+			g.queue.SizeChunks(voters)
+		}
+		g.admission.Update()
+		if g.cfg.Space().Level == status.SpaceOK {
+			if err := g.raft.Preallocate(); err != nil && !preallocateFailed {
+				preallocateFailed = true // log the preallocation failure only once
+				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
+			}
+		}
+	}
+}
+
+// Heartbeat handles a heartbeat from the leader. If lease is true, the response includes a lease grant if
+// possible.
+func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
+	var granted time.Duration
+	if lease && g.cfg.Timing.LeaseGrant > 0 {
+		granted = g.raft.GrantLease(g.cfg.Timing.LeaseGrant) // before the term is read, so that no vote can come in between
+	}
+	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	clock := g.state.Clock()
+	p.Clock, p.Index = clock.Estimate, clock.Applied
+	return p
+}
+
+// HandleLeaseMessage handles a message that another replica sent with [groupapi.Peers.Send]. It does not block.
+func (g *Group) HandleLeaseMessage(b []byte, done func(reply []byte, err error)) {
+	g.everywhere.Handle(b, done)
+}
+
+// Peers returns the progress of the other replicas, or nil if this replica is not the leader.
+func (g *Group) Peers() []status.Peer {
+	if !g.IsLeader() {
+		return nil
+	}
+	var list []status.Peer
+	for _, s := range g.raft.Servers() {
+		if string(s.ID) != g.cfg.Replica {
+			name, p := string(s.ID), g.raft.Progress(s.ID)
+			list = append(list, status.Peer{
+				Node: placement.ReplicaNode(name), Replica: name, Voter: s.Suffrage == raft.Voter,
+				Last: p.Match, Filling: p.Installing, Space: g.admission.VoterSpace(name), Contact: p.Contact,
+			})
+		}
+	}
+	return list
+}
+
+// recentEnds is how many seconds [status.Status.Recent] trails the last log index, which is sampled once per second.
+const recentEnds = 3
+
+// logEnds holds the latest samples of the last log index, one per second. Under load every follower lags by the
+// entries in flight, so it counts as up to date if it has reached the oldest sample.
+type logEnds struct {
+	mu   sync.Mutex
+	ends [recentEnds]uint64 // samples of the last log index, oldest first
+}
+
+// begin fills all samples when the replica opens, so that its log never appears empty.
+func (l *logEnds) begin(end uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.ends {
+		l.ends[i] = end
+	}
+}
+
+func (l *logEnds) note(end uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	copy(l.ends[:], l.ends[1:])
+	l.ends[recentEnds-1] = end
+}
+
+func (l *logEnds) oldest() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ends[0]
+}

@@ -1,0 +1,270 @@
+package proposer
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/raftshim"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+)
+
+// proposed is an entry that was handed to raft.
+type proposed struct {
+	data    []byte
+	lead    *leadership.Period
+	intents fsm.Buckets
+	calls   []*Proposal
+	reads   []func(error)
+	// done is closed once the requests and reads of this entry, and of all earlier ones, are complete. If the
+	// entry failed, the leadership has ended by then.
+	done chan struct{}
+}
+
+// finished reports whether e.done is closed. A nil entry is finished.
+func (e *proposed) finished() bool {
+	if e == nil {
+		return true
+	}
+	select {
+	case <-e.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// send proposes the next entry, and reports whether there was one. due means that a key is about to expire or
+// the clock must be logged, which needs an entry even if nothing is queued.
+func (p *Proposer) send(due bool) bool {
+	next := &NextEntry{Lead: p.Lead.Current()}
+	if next.Lead == nil {
+		p.Fail(groupapi.ErrNotLeader)
+		return false
+	}
+	if err := p.Admission.DisksFull(); err != nil {
+		p.Fail(err)
+		return false
+	}
+	batch := p.takeScripts(next)
+	calls, reads := p.Queue.take()
+	logged := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
+	var writes []*Proposal
+	var scriptReads []ScriptRead
+	if batch != nil {
+		writes, scriptReads = batch.Run(next)
+	}
+	level := p.levelToLog(logged, writes, calls)
+	if len(writes) > 0 && level > next.level(logged) { // at another level, the log could refuse what a script was told it had written
+		for _, w := range writes {
+			w.Rerun()
+		}
+		writes, due = nil, true
+	}
+	p.writeLeadingChunks(next, writes)
+	if due && len(writes)+len(calls)+len(reads) == 0 {
+		p.ticked = time.Now()
+	}
+	calls = p.withWaiters(next, writes, calls)
+	if len(calls)+len(reads) == 0 && !due {
+		for _, r := range scriptReads {
+			r.Confirm()
+		}
+		return false
+	}
+	for _, r := range scriptReads {
+		reads = append(reads, r.Finish)
+	}
+	e := &proposed{lead: next.Lead, calls: calls, reads: reads, done: make(chan struct{})}
+	p.addLeaderCommands(e, level)
+	e.data = p.encode(next, e.calls)
+	p.propose(e)
+	return true
+}
+
+// takeScripts returns the scripts for the next entry, or nil. It gives next a preview if one is needed.
+func (p *Proposer) takeScripts(next *NextEntry) ScriptBatch {
+	batch := p.Scripts.Take()
+	if batch == nil && !p.wantPreview {
+		return nil
+	}
+	var err error
+	if next.Preview, err = p.previewState(next.Lead); next.Preview != nil {
+		next.InFlight = p.last.done
+	}
+	if err != nil && batch != nil {
+		batch.Fail(err)
+		return nil
+	}
+	return batch
+}
+
+// stamp sets the times of the next entry, and returns the feature level in the applied state.
+func (p *Proposer) stamp(next *NextEntry) (level int) {
+	next.Timestamp = next.Lead.Now()
+	m := p.State.RLock()
+	defer p.State.RUnlock()
+	next.Wall = p.Terms.Clocks.WallTime(next.Timestamp + m.Offset())
+	return m.Level()
+}
+
+// withWaiters returns the requests of the next entry: the writes of scripts, the blocked calls that it may serve, and
+// the other queued requests.
+func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*Proposal {
+	calls := queued[:0]
+	var blocked []*Proposal
+	for _, c := range queued {
+		if c.Waiter != nil {
+			blocked = append(blocked, c)
+		} else {
+			calls = append(calls, c)
+		}
+	}
+	blocked = p.Waiters.Select(slices.Concat(writes, calls), blocked, next.Timestamp)
+	p.wantPreview = len(blocked) > p.ManyWaiters
+	return slices.Concat(writes, blocked, calls)
+}
+
+// levelToLog returns the feature level that an entry with the given requests must raise the group to, or 0. logged is
+// the level in the applied state. Every entry raises the level until one is applied, so that no command runs at the
+// old level in the meantime.
+func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
+	level := p.FeatureLevel()
+	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
+		level = max(level, neededLevel(writes), neededLevel(calls))
+	}
+	if level < fsm.FirstLoggedLevel || level <= logged {
+		return 0
+	}
+	return level
+}
+
+// level returns the feature level of the state that the entry will find.
+func (next *NextEntry) level(logged int) int {
+	if next.Preview != nil {
+		return next.Preview.Level()
+	}
+	return logged
+}
+
+// addLeaderCommands puts the leader's own commands first in an entry. level is the result of [Proposer.levelToLog].
+func (p *Proposer) addLeaderCommands(e *proposed, level int) {
+	if level != 0 {
+		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
+	}
+	if p.State.Guarded() { // older releases cannot decode an entry that declares write intents
+		e.intents = e.lead.Ledger.Declare()
+	}
+	if len(e.intents) > 0 {
+		declare := command.Call{Args: [][]byte{[]byte(fsm.DeclareIntents), e.intents.Append(nil)}}
+		e.calls = slices.Insert(e.calls, 0, leaderProposal([]command.Call{declare}))
+	}
+}
+
+// neededLevel returns the highest feature level that any of the calls requires.
+func neededLevel(requests []*Proposal) (level int) {
+	for _, r := range requests {
+		for _, c := range r.Calls {
+			level = max(level, c.Spec.Level(c.Args))
+		}
+	}
+	return level
+}
+
+// encode returns a log entry that contains the given requests.
+func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
+	requests, bytes := make([][]byte, len(calls)), entryOverhead
+	for i, c := range calls {
+		requests[i] = c.Request
+		bytes += len(c.Request)
+	}
+	e := oplog.Entry{Term: next.Lead.Term, Stamp: next.Timestamp, Wall: next.Wall}
+	m := p.State.RLock()
+	e.Epoch, e.CheckIndex, e.CheckDigest = m.Epoch(), m.Index(), m.Digest()
+	p.State.RUnlock()
+	return applied.AppendChecksum(e.AppendEncoded(make([]byte, 0, bytes), requests...))
+}
+
+// propose hands an entry to raft, and completes it in the background.
+func (p *Proposer) propose(e *proposed) {
+	sent, previous := time.Now(), p.last
+	p.sent, p.last = sent, e
+	p.Queue.entryProposed(len(e.data))
+	f := p.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
+	await := func() {
+		err := outcome(f)
+		if err != nil {
+			p.Lead.End(e.lead)
+		} else {
+			p.Committed(sent)
+			p.Queue.observeCommit(time.Since(sent), e.calls)
+		}
+		if previous != nil {
+			<-previous.done // complete entries in log order, in which scripts publish their messages
+		}
+		p.complete(e, f, err)
+		p.Queue.entryDone(len(e.data))
+	}
+	if !p.awaiter.Try(await) {
+		p.Tasks.Go(await)
+	}
+}
+
+// outcome waits until an entry is applied. If it is not, outcome returns [groupapi.ErrNotLeader] if it never will be,
+// and [groupapi.ErrUncertain] otherwise.
+func outcome(f raft.ApplyFuture) error {
+	switch err := f.Error(); {
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
+		errors.Is(err, raftshim.ErrDiskFull): // the entry was not written, and raft stepped down
+		return groupapi.ErrNotLeader
+	case err != nil:
+		return groupapi.ErrUncertain
+	}
+	switch result, ok := f.Response().(applied.Result); {
+	case !ok: // the replica has failed and does not apply entries
+		return groupapi.ErrUncertain
+	case result.Void:
+		return groupapi.ErrNotLeader
+	}
+	return nil
+}
+
+// complete completes the requests and reads of an entry. err is the result of [outcome].
+func (p *Proposer) complete(e *proposed, f raft.ApplyFuture, err error) {
+	defer close(e.done)
+	calls, reads := e.calls, e.reads
+	e.calls, e.reads = nil, nil // the proposer keeps the last entry
+	if err != nil {
+		Fail(calls, err)
+		finish(reads, err)
+		return
+	}
+	if len(e.intents) > 0 {
+		e.lead.Ledger.Applied(e.intents, f.Index())
+	}
+	outcomes := f.Response().(applied.Result).Outcomes
+	for i, c := range calls {
+		if c.complete != nil {
+			c = c.complete
+		}
+		switch out := &outcomes[i]; {
+		case out.Status != fsm.NoIntent:
+			c.Done(answer.Logged(*out))
+		case c.Once:
+			c.Done(answer.Failed(&NoIntentError{out.Missing}))
+		default:
+			p.Queue.Propose(e.lead, c, out.Missing)
+		}
+	}
+	finish(reads, nil)
+	p.rearm()
+}

@@ -1,0 +1,199 @@
+package proposer
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"phonond/cluster/internal/group/admission"
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
+)
+
+// MaxEntryBytes is the default size limit of a log entry. Every write waits for the entries before it, so entries must
+// be quick to write.
+const MaxEntryBytes = 256 << 10
+
+// overlapBytes is how many bytes must be queued before an entry is proposed out of turn. Smaller batches wait and keep
+// growing, which pays off because an entry's fixed cost on each replica equals that of about fifty small requests.
+const overlapBytes = 16 << 10
+
+// QueueConfig holds the limits of a [Queue], and the parts of a group that it uses.
+type QueueConfig struct {
+	State     *applied.State
+	Lead      *leadership.Tracker
+	Admission *admission.Controller
+	// CanChunk reports whether all nodes support requests split over several entries.
+	CanChunk                  func() bool
+	EntryBytes, EntryRequests int // the bounds of one entry
+}
+
+// Queue holds the requests that wait for the next log entry, including reads that go through the log. It is how the
+// other components reach the [Proposer].
+type Queue struct {
+	cfg         QueueConfig
+	wake        chan struct{} // signalled when the proposer has work
+	chunkTarget atomic.Int64  // the chunk size in bytes; 0 means EntryBytes
+
+	mu          sync.Mutex
+	calls       []*Proposal
+	queuedCalls int             // the number of commands in calls
+	large       []*largeRequest // requests being proposed in chunks, oldest first
+	reads       []func(error)
+	bytes       int64
+	flow        flow
+	roundTrips  roundTrips
+	closed      error
+}
+
+// NewQueue returns an empty queue.
+func NewQueue(cfg QueueConfig) *Queue {
+	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), roundTrips: roundTrips{}}
+	q.flow.MinSpacing = minEntrySpacing
+	return q
+}
+
+// Submit admits a client's request, and proposes it under the current leadership. c.Done receives the outcome,
+// possibly before Submit returns.
+func (q *Queue) Submit(c *Proposal) {
+	lead := q.cfg.Lead.Current()
+	if lead == nil {
+		c.Done(answer.Failed(groupapi.ErrNotLeader))
+		return
+	}
+	if c.Clock {
+		done, inTx := c.Done, oplog.RequestKind(c.Request[0]) == oplog.Exec
+		exact := func(replies []resp.Value) []resp.Value { return q.cfg.Lead.ExactTimes(c.Calls, replies, inTx) }
+		c.Done = func(a answer.Answer) { done(a.Refine(exact)) }
+	}
+	if err := q.cfg.Admission.Admit(c.Request); err != nil {
+		c.Done(answer.Failed(err))
+		return
+	}
+	q.Propose(lead, c, q.cfg.State.Predict(c.Calls))
+}
+
+// Propose queues a request for the next entry. If it writes everywhere keys in the given buckets, it first waits until
+// no replica reads those locally; other requests do not wait. If lead has ended, the request fails with
+// [groupapi.ErrNotLeader].
+func (q *Queue) Propose(lead *leadership.Period, c *Proposal, buckets fsm.Buckets) {
+	if len(buckets) > 0 {
+		if c.intent == nil {
+			c.intent = new(Intent)
+		}
+		c.intent.Widen(lead, buckets, &c.Done, func() { q.Propose(lead, c, nil) })
+	} else if err := q.add(lead, c); err != nil {
+		c.Done(answer.Failed(err))
+	}
+}
+
+// add checks lead under the lock. A period ends before the queue is failed, so a request that passes the check is
+// either proposed or failed.
+func (q *Queue) add(lead *leadership.Period, c *Proposal) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case q.closed != nil:
+		return q.closed
+	case q.cfg.Lead.Current() != lead:
+		return groupapi.ErrNotLeader
+	}
+	q.bytes += int64(len(c.Request))
+	if len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil && q.cfg.CanChunk() {
+		q.large = append(q.large, &largeRequest{Proposal: c})
+	} else {
+		q.calls, q.queuedCalls = append(q.calls, c), q.queuedCalls+len(c.Calls)
+	}
+	q.signalIfWorthwhile()
+	return nil
+}
+
+// AfterNextEntry calls done once an entry that is proposed after this call is applied, or with an error.
+func (q *Queue) AfterNextEntry(done func(error)) {
+	err := q.cfg.Admission.DisksFull()
+	if err == nil {
+		q.mu.Lock()
+		if err = q.closed; err == nil {
+			q.reads = append(q.reads, done)
+			q.signalIfWorthwhile()
+		}
+		q.mu.Unlock()
+	}
+	if err != nil {
+		done(err)
+	}
+}
+
+// RequestEntry tells the proposer that [Scripts] or [Waiters] have something for the next entry. With backlog, they had
+// more than the last entry could take, so the next one need not wait for its turn.
+func (q *Queue) RequestEntry(backlog bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.flow.requested, q.flow.backlog = true, q.flow.backlog || backlog
+	q.signalIfWorthwhile()
+}
+
+// Wake makes the proposer look for work, although nothing was added to the queue. It takes no lock.
+func (q *Queue) Wake() { tasks.Wake(q.wake) }
+
+// take dequeues as many requests as fit into one entry, one chunk of a large request, and all reads.
+// The reads arrived before the entry is proposed, so they are linearizable once it is applied.
+func (q *Queue) take() ([]*Proposal, []func(error)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n, bytes := 0, int64(0)
+	for n < len(q.calls) && n < q.cfg.EntryRequests {
+		s := int64(len(q.calls[n].Request))
+		if n > 0 && bytes+s > int64(q.cfg.EntryBytes) {
+			break
+		}
+		bytes += s
+		n++
+	}
+	calls, reads := q.calls[:n:n], q.reads
+	q.calls, q.reads = q.calls[n:], nil
+	q.bytes, q.queuedCalls = q.bytes-bytes, q.queuedCalls-countCalls(calls)
+	if len(q.large) > 0 {
+		calls = append(calls, q.nextChunk())
+	}
+	if len(q.calls) == 0 {
+		q.calls = nil
+	}
+	if len(q.calls)+len(q.large) > 0 {
+		q.Wake()
+	}
+	return calls, reads
+}
+
+func countCalls(requests []*Proposal) (n int) {
+	for _, r := range requests {
+		n += len(r.Calls)
+	}
+	return n
+}
+
+// fail empties the queue and completes everything in it with err. None of it was applied.
+func (q *Queue) fail(err error) {
+	q.mu.Lock()
+	calls, large, reads := q.calls, q.large, q.reads
+	q.calls, q.large, q.reads, q.bytes, q.queuedCalls = nil, nil, nil, 0, 0
+	q.mu.Unlock()
+	for _, l := range large {
+		calls = append(calls, l.Proposal)
+	}
+	Fail(calls, err)
+	finish(reads, err)
+}
+
+// Close fails all requests in the queue, and all that are added later.
+func (q *Queue) Close(err error) {
+	q.mu.Lock()
+	q.closed = err
+	q.mu.Unlock()
+	q.fail(err)
+}

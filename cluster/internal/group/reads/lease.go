@@ -1,0 +1,143 @@
+package reads
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/tasks"
+)
+
+// Lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
+// promised not to elect another leader. Each promise is called a grant: see [raftshim.Raft.GrantLease].
+//
+// The leader measures each grant from before it sent the request, and shortens it to allow for clock drift. It
+// checks the lease after reading the state, so process pauses are harmless.
+//
+// The exported fields must be set before use.
+type Lease struct {
+	Raft   Raft
+	Peers  groupapi.Peers
+	Lead   *leadership.Tracker
+	Grant  time.Duration // how long a voter's promise lasts; 0 disables leases
+	Uptime func() time.Duration
+
+	until atomic.Int64 // expiry on the Uptime clock, in ns; 0 if there is no lease
+
+	mu        sync.Mutex
+	lead      *leadership.Period       // the leadership to which the voters granted the lease
+	grants    map[string]time.Duration // by replica: when its promise not to elect another leader expires
+	grantsEnd time.Duration            // when all the voters' promises not to vote will have expired, even unconfirmed ones
+	suspended bool                     // set during a leadership transfer
+}
+
+// driftDivisor bounds the tolerated clock drift between voters: one part in driftDivisor.
+const driftDivisor = 50
+
+// Maintain periodically requests lease grants while this replica is the leader, until ctx is done.
+func (l *Lease) Maintain(ctx context.Context) {
+	if l.Grant == 0 || l.Peers == nil {
+		return
+	}
+	again := time.NewTimer(0)
+	defer again.Stop()
+	for {
+		changed := l.Lead.Changed()
+		if lead := l.Lead.Current(); lead != nil {
+			l.requestGrants(lead)
+		}
+		again.Reset(l.Grant / 3)
+		select {
+		case <-again.C:
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (l *Lease) requestGrants(lead *leadership.Period) {
+	voters := l.Raft.OtherVoters()
+	l.mu.Lock()
+	if l.lead != lead {
+		l.lead, l.grants = lead, map[string]time.Duration{}
+		l.until.Store(0)
+	}
+	if l.suspended || len(voters) == 0 { // a sole voter needs no lease
+		l.mu.Unlock()
+		return
+	}
+	asked := l.Uptime()
+	l.noteGrant(asked, l.Grant)
+	l.mu.Unlock()
+	for _, v := range voters {
+		l.Peers.Heartbeat(v, true, func(p groupapi.HeartbeatResponse, err error) {
+			if err == nil && p.LeaseGrant > 0 {
+				l.handleGrant(lead, v, p, asked)
+			}
+		})
+	}
+}
+
+// noteGrant records that a voter may have promised, at the given uptime, not to vote for the lease duration.
+func (l *Lease) noteGrant(at, lease time.Duration) {
+	l.grantsEnd = max(l.grantsEnd, at+lease+lease/driftDivisor)
+}
+
+// handleGrant records a voter's grant, and extends the lease as far as a quorum of grants allows.
+func (l *Lease) handleGrant(lead *leadership.Period, voter string, p groupapi.HeartbeatResponse, asked time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.noteGrant(l.Uptime(), p.LeaseGrant)
+	if l.lead != lead || l.suspended || p.Term != lead.Term {
+		return
+	}
+	l.grants[voter] = max(asked+p.LeaseGrant-p.LeaseGrant/driftDivisor, l.grants[voter])
+	var all []time.Duration
+	for _, v := range l.Raft.OtherVoters() {
+		all = append(all, l.grants[v])
+	}
+	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
+	if need := (len(all) + 1) / 2; need > 0 { // need is how many other voters form a quorum with the leader
+		l.until.Store(int64(all[need-1]))
+	}
+}
+
+// Drop invalidates the lease before a membership change. After two changes, a quorum of the old voters
+// need not overlap a quorum of the new ones.
+func (l *Lease) Drop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.until.Store(0)
+}
+
+// Suspend invalidates the lease and waits until all grants have expired, so that the voters may vote.
+// Calling resume allows a new lease.
+func (l *Lease) Suspend(ctx context.Context) (resume func()) {
+	set := func(off bool) (wait time.Duration) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.suspended = off; off {
+			l.until.Store(0)
+		}
+		return l.grantsEnd - l.Uptime()
+	}
+	// A voter's promise not to vote may arrive late, which extends the wait.
+	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) {
+		tasks.Sleep(ctx, wait)
+	}
+	return func() { set(false) }
+}
+
+// Valid reports whether lead still holds its lease.
+func (l *Lease) Valid(lead *leadership.Period) bool {
+	return l.Grant > 0 && int64(l.Uptime()) < l.until.Load() && l.Lead.Current() == lead && l.Raft.CurrentTerm() == lead.Term
+}
+
+// Recent reports whether the leader holds a lease, or did a moment ago.
+func (l *Lease) Recent() bool { return l.Grant > 0 && l.until.Load() > int64(l.Uptime()-l.Grant) }

@@ -1,0 +1,92 @@
+// Package reads makes a group's reads linearizable without writing to the log. The leader's [Reader] confirms its
+// leadership with a ReadIndex round, unless it holds a [Lease]. With [Everywhere], followers too serve some keys.
+package reads
+
+import (
+	"time"
+
+	"phonond/cluster/internal/group/admission"
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/pacer"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Raft is what reads need to know of the replica's consensus state.
+type Raft interface {
+	CurrentTerm() uint64
+	CommitIndex() uint64
+	OtherVoters() []string
+}
+
+// Config holds the parts of a group that a [Reader] uses.
+type Config struct {
+	Raft      Raft
+	Peers     groupapi.Peers // if nil, all reads go through the log
+	State     *applied.State
+	Lead      *leadership.Tracker
+	Admission *admission.Controller
+	Lease     *Lease
+	// AfterNextEntry calls done once an entry that is proposed after the call is applied, or with an error.
+	AfterNextEntry func(done func(error))
+	// Execute executes read-only calls on the applied state.
+	Execute func(calls []command.Call) []resp.Value
+	// RoundTimeout is how long a ReadIndex round may take before its reads go through the log instead.
+	RoundTimeout time.Duration
+}
+
+// Reader confirms that a leader's state is recent enough for a linearizable read.
+type Reader struct {
+	cfg    Config
+	rounds rounds
+}
+
+// NewReader returns a reader.
+func NewReader(cfg Config) *Reader {
+	return &Reader{cfg, rounds{pacer: pacer.Pacer{MinSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}}}
+}
+
+// confirmedRead is permission to serve a linearizable read: see [Reader.Begin].
+type confirmedRead struct {
+	cfg   *Config
+	lead  *leadership.Period // the leadership whose lease must outlast the read; nil if a ReadIndex round confirmed it
+	clock bool               // whether the replies depend on the current time
+	done  func(groupapi.Result)
+}
+
+// Begin calls done with a deferred read once read-only calls can be served linearizably. Without a valid lease it
+// uses [Reader.ReadIndex]. clock is true if the replies depend on the time.
+func (r *Reader) Begin(clock bool, done func(groupapi.Result)) {
+	lead, next := r.cfg.Lead.Current(), r.cfg.State.NextDeadline()
+	read := &confirmedRead{cfg: &r.cfg, clock: clock, done: done}
+	if lead != nil && !clock && r.cfg.Lease.Valid(lead) && (next == 0 || lead.Now() <= next) {
+		read.lead = lead
+		r.cfg.State.WhenApplied(r.cfg.Raft.CommitIndex(), read.confirmed)
+		return
+	}
+	r.ReadIndex(clock, read.confirmed)
+}
+
+func (r *confirmedRead) confirmed(err error) {
+	if err != nil {
+		r.done(groupapi.Result{Err: err})
+		return
+	}
+	r.done(groupapi.Result{Deferred: r})
+}
+
+// Read executes read-only calls. It fails with ErrNotLeader if the lease has expired, because a new leader may
+// have changed the state.
+func (r *confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
+	replies := r.cfg.Execute(calls)
+	if r.lead != nil && !r.cfg.Lease.Valid(r.lead) {
+		return nil, groupapi.ErrNotLeader
+	}
+	if r.clock {
+		replies = r.cfg.Lead.ExactTimes(calls, replies, false)
+	}
+	return answer.Confirm(nil).Replies(replies...).Unpack()
+}

@@ -1,0 +1,177 @@
+package scripts
+
+import (
+	"sync"
+	"time"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/redisproto/resp"
+)
+
+// maxScriptBatch limits the script requests evaluated for one entry.
+const maxScriptBatch = 512
+
+// scriptBatch is a batch of script requests whose results the proposer waits for.
+type scriptBatch struct {
+	runner   *Runner
+	requests []*evaluation
+
+	mu       sync.Mutex
+	waiting  []*evaluated // script requests that have not started yet
+	done     []*evaluated
+	closed   bool // the proposer has stopped waiting for this batch
+	finished chan struct{}
+}
+
+// Fail fails the batch's requests instead of running them.
+func (b *scriptBatch) Fail(err error) {
+	for _, e := range b.requests {
+		e.Done(answer.Failed(err))
+	}
+}
+
+// next returns the next script request to start, or nil if none is left or the batch is closed.
+func (b *scriptBatch) next() *evaluated {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed || len(b.waiting) == 0 {
+		return nil
+	}
+	t := b.waiting[0]
+	b.waiting = b.waiting[1:]
+	return t
+}
+
+// add adds a result to the batch. It returns false if the proposer has stopped waiting.
+func (b *scriptBatch) add(t *evaluated) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.closed {
+		b.done = append(b.done, t)
+	}
+	return !b.closed
+}
+
+// close marks the end of the proposer's wait. It returns the results so far and the script requests that were
+// not started.
+func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	for _, t := range b.waiting {
+		left = append(left, t.evaluation)
+	}
+	return b.done, left
+}
+
+// fork prepares the batch to run on a copy of the state that the next entry will find.
+func (b *scriptBatch) fork(next *proposer.NextEntry) {
+	state := next.Preview
+	if state == nil {
+		state = b.runner.cfg.State.RLock()
+		defer b.runner.cfg.State.RUnlock()
+	}
+	fork := state.Fork(next.Timestamp, next.Wall)
+	// Only an entry can expire a key, and a ReadIndex round does not know the deadlines that are still in flight.
+	expired := next.Preview != nil && fork.StateVersion() != state.StateVersion()
+	b.finished = make(chan struct{})
+	for _, e := range b.requests {
+		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight}
+		t.run = speculation{runner: b.runner, fork: fork, clock: expired}
+		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
+			t.replies, t.replayed = out.Replies, true
+		}
+		b.waiting = append(b.waiting, t)
+	}
+}
+
+// workerIdleTimeout is how long a worker waits for another batch of scripts.
+const workerIdleTimeout = time.Second
+
+// work runs batches of scripts until it is idle. Growing a new goroutine's stack costs more than a small script.
+func (r *Runner) work(b *scriptBatch) {
+	idle := time.NewTimer(workerIdleTimeout)
+	defer idle.Stop()
+	for {
+		r.run(b)
+		idle.Reset(workerIdleTimeout)
+		select {
+		case b = <-r.idleWorker:
+		case <-idle.C:
+			return
+		case <-r.cfg.Tasks.Ctx.Done():
+			return
+		}
+	}
+}
+
+// run runs the script requests of a batch in order, until their writes fill a log entry.
+func (r *Runner) run(b *scriptBatch) {
+	defer close(b.finished)
+	size, alone, began := 0, true, time.Now()
+	for t := b.next(); t != nil; t = b.next() {
+		t.pristine = alone
+		r.try(t)
+		if !b.add(t) {
+			r.finishSlow(t)
+			return
+		}
+		size, alone = size+t.run.size+int(resp.Size(t.replies)), alone && len(t.run.effects) == 0
+		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
+		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
+		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.
+		if t.run.undone || t.err != nil || t.run.reads.Exclusive() || size > r.cfg.EntryBytes ||
+			r.cfg.Awaited(t.run.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
+			return
+		}
+	}
+}
+
+// evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
+// were not started.
+func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
+	unlimited := b.requests[0].holdsLog
+	select {
+	case r.idleWorker <- b:
+	default: // every worker is busy
+		r.cfg.Tasks.Go(func() { r.work(b) })
+	}
+	var over <-chan time.Time
+	if !unlimited {
+		timer := time.NewTimer(r.cfg.SlowAfter)
+		defer timer.Stop()
+		over = timer.C
+	}
+	select {
+	case <-b.finished:
+	case <-over:
+	}
+	done, left := b.close()
+	r.putBack(left)
+	if len(done)+len(left) < len(b.requests) {
+		r.slow.Add(1) // the script counts as slow until finishSlow has handled its result
+	}
+	return done
+}
+
+// Run implements [proposer.ScriptBatch].
+func (b *scriptBatch) Run(next *proposer.NextEntry) (calls []*proposer.Proposal, reads []proposer.ScriptRead) {
+	b.fork(next)
+	r := b.runner
+	done := r.evaluate(b)
+	for _, t := range done {
+		switch c, read := r.effects(t); {
+		case c != nil && len(c.Request) > r.cfg.EntryBytes && len(done) > 1:
+			// The entries of its chunks would precede the batch's, and could expire keys, which shifts the versions
+			// that the other requests have read from the fork.
+			t.holdsLog = true
+			r.evaluateAgain(t.evaluation)
+		case c != nil:
+			calls = append(calls, c)
+		case read:
+			reads = append(reads, t)
+		}
+	}
+	return calls, reads
+}

@@ -1,0 +1,134 @@
+package scripts
+
+import (
+	"strings"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// builtinScript is a request whose only script is equivalent to a well-known lock script, such as Redlock's
+// unlock. That one is logged instead and runs as Go code, so the leader need not run Lua on a copy of the
+// state.
+type builtinScript struct {
+	runner *Runner
+	*evaluation
+	call command.Call
+}
+
+// asBuiltin returns the request as a builtinScript, or nil if the Lua interpreter must run it.
+func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
+	calls := e.Request.Calls
+	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != oplog.Run || len(e.Request.Reads) > 0 {
+		return nil
+	}
+	c := calls[0]
+	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
+		return nil // only running the client's own script enforces read-only mode and ACLs
+	}
+	sha, text, known := r.Cached(c, true)
+	if !known {
+		return nil
+	}
+	like := r.cfg.Host.Engine.LockScript(sha, text)
+	if like == "" {
+		return nil
+	}
+	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
+	return &builtinScript{r, e, command.Call{Spec: r.cfg.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client}}
+}
+
+// Cached returns the SHA1 and text of the script that a call runs. known is false unless the script is cached;
+// the first EVAL of a script always runs in the interpreter, which caches it for EVALSHA. If wait is false,
+// known is also false while an entry is being applied.
+func (r *Runner) Cached(c command.Call, wait bool) (sha, text string, known bool) {
+	if c.Spec.Scripting == command.RunFunction {
+		return "", "", false
+	}
+	sha = strings.ToLower(string(c.Args[1]))
+	if c.Spec.Scripting == command.RunText {
+		sha = fsm.ScriptSHA(c.Args[1])
+	}
+	var m fsm.Machine
+	if wait {
+		m = r.cfg.State.RLock()
+	} else if m = r.cfg.State.TryRLock(); m == nil {
+		return sha, "", false
+	}
+	defer r.cfg.State.RUnlock()
+	text, known = m.Script([]byte(sha))
+	return sha, text, known
+}
+
+// try returns the script's reply on the current state, whether it would change anything, and the versions of
+// its keys. If the script would fail, ok is false and the client's own script must be evaluated: the error has
+// to name a line of that script, and writes made before the error have to persist, whereas failing built-in
+// code changes nothing.
+func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
+	m := n.runner.cfg.State.RLock()
+	defer n.runner.cfg.State.RUnlock()
+	if m.Misrouted([]command.Call{n.call}) != nil || m.Fenced(n.call) {
+		return reply, false, false, nil // fall back to running the client's script, which produces the right error
+	}
+	if reply, changes = m.TryLockScript(n.call); reply.IsError() {
+		return reply, false, false, nil
+	}
+	keys, _ := n.call.Spec.Keys(nil, n.call.Args)
+	for _, key := range keys {
+		reads = append(reads, command.KeyVersion{DB: n.call.DB, Key: key, Version: m.Version(n.call.DB, key)})
+	}
+	return reply, changes, true, reads
+}
+
+// run serves the script like a read if it would change nothing, and otherwise proposes the well-known script.
+func (n *builtinScript) run() {
+	_, changes, ok, _ := n.try()
+	if !ok || changes {
+		n.propose()
+		return
+	}
+	n.runner.cfg.Reader.Confirm(false, func(c answer.Confirmation) {
+		// A delayed first attempt may find that a retry has been applied, and a further retry may have joined it.
+		if reply, changes, ok, _ := n.try(); ok && !changes && !n.applied() || !c.OK() {
+			n.Done(c.Replies(reply))
+			return
+		}
+		n.propose()
+	})
+}
+
+// applied reports whether the state machine has the replies of this request.
+func (n *builtinScript) applied() bool {
+	m := n.runner.cfg.State.RLock()
+	defer n.runner.cfg.State.RUnlock()
+	_, ok := m.CachedOutcome(n.Request.ProposerID, n.Request.Seq)
+	return ok
+}
+
+// propose proposes the built-in lock script. If one of its keys changes before the entry is applied, it might
+// fail, so the client's own script is then run in the interpreter instead.
+func (n *builtinScript) propose() {
+	_, _, ok, reads := n.try()
+	if !ok || n.runner.cfg.Admission.MemoryFull() || n.runner.cfg.Admission.SpaceError() != nil {
+		n.evaluate()
+		return
+	}
+	r := n.Request
+	r.Calls, r.Reads = []command.Call{n.call}, reads
+	n.runner.cfg.Queue.Submit(&proposer.Proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(a answer.Answer) {
+		if a.Status() == fsm.Conflict {
+			n.evaluate()
+			return
+		}
+		n.Done(a)
+	}})
+}
+
+func (n *builtinScript) evaluate() {
+	n.skipBuiltin = true
+	n.runner.schedule(n.evaluation)
+}

@@ -1,0 +1,245 @@
+package scripts
+
+import (
+	"context"
+	"crypto/sha1"
+	"errors"
+	"strings"
+
+	"phonond/cluster/internal/group/admission"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// speculation runs one request on a fork (a private copy of the state), to capture its reads, writes and
+// replies.
+type speculation struct {
+	runner *Runner
+	ctx    context.Context
+	fork   fsm.Fork
+
+	reads       fsm.ReadSet
+	clock       bool // whether the replies depend on the current time
+	effects     []command.Call
+	messages    []Message
+	audited     []auditedCall
+	begun       int   // number of writes recorded before the current script started
+	size        int   // total size of the recorded writes, in bytes
+	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
+	inTx        bool  // whether the calls are a MULTI/EXEC transaction
+	replyBudget int64 // bytes left until the replies reach their size limit
+	undone      bool  // a script was rolled back
+	running     *runningScript
+	// aborted holds, by call index, the errors of the scripts that were killed or hit a limit, in this run or an
+	// earlier one. They do not run again. index is that of the current call.
+	aborted map[int]resp.Value
+	index   int
+}
+
+// Size limits for the writes and replies of a request with scripts, both of which go into the log.
+const (
+	maxEffects     = 64 << 20 // maximum total size of the writes of a request's scripts, in bytes
+	maxScriptReply = 16 << 20 // maximum total size of the replies, which the state machine stores for deduplication
+)
+
+var (
+	errEffectsTooLarge = errors.New("script wrote more than 64 MiB and was rolled back; split it into smaller scripts")
+	errLongReply       = resp.Err("ERR the script's reply exceeds 16 MiB, so the script was rolled back; return less data")
+	errLongReplies     = resp.Err("ERR this reply was dropped: the replies exceed 16 MiB; other commands ran, so repeat only this one")
+)
+
+// executeAll executes calls and returns their replies. inTx is true for MULTI/EXEC, whose calls must share one entry.
+// Otherwise execution stops after a script is rolled back, the effects fill an entry, or the reply budget runs
+// out. The remaining replies are empty, and the router resends those calls.
+func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
+	replies := make([]resp.Value, len(calls))
+	t.replyBudget, t.inTx = maxScriptReply, inTx
+	t.fork.Track(&t.reads)
+	for i, c := range calls {
+		if !inTx {
+			if t.undone || t.size > t.runner.cfg.EntryBytes {
+				break
+			}
+			t.timeMicros = 0
+		}
+		cmd := t.runner.cfg.Table.Lookup(c.Args)
+		c.Spec, t.index = cmd, i
+		switch {
+		case c.Spec.Scripting == command.RunFunction:
+			replies[i] = t.function(c)
+		case fsm.IsSpeculative(c):
+			replies[i] = t.script(c)
+		default:
+			replies[i] = t.call(c)
+		}
+		size := replies[i].Size()
+		if size > t.replyBudget && !c.Spec.Has(command.Write) {
+			if replies[i] = errLongReplies; !inTx && i > 0 {
+				replies[i] = resp.Value{}
+				break
+			}
+		}
+		t.replyBudget -= size
+	}
+	return replies
+}
+
+// call executes a call that is not inside a script.
+func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
+
+// record executes a call with the function try, and records its writes.
+func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
+	t.clock = t.clock || c.Spec.Has(command.Clock)
+	before := t.fork.StateVersion()
+	reply := try(c)
+	if leadership.IsTimeCommand(c) {
+		return t.time(reply)
+	}
+	// The log must have every built-in script that the fork has, or an EVALSHA would fail there after its client was
+	// told that it ran. But a failed EVAL is not logged, and the request that cached the script may be rejected.
+	switch {
+	case c.Spec.Scripting == command.RunText && reply.IsError() && t.fork.Wrote(before):
+		t.add(t.loadOf(c.Args[1]))
+	case c.Spec.Scripting == command.RunSHA && !reply.IsError():
+		text, _ := t.fork.Script(c.Args[1])
+		t.add(t.loadOf([]byte(text)))
+	}
+	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting) {
+		if effect, ok := t.runner.cfg.Table.Effect(c, reply); ok {
+			t.add(effect)
+		}
+	}
+	return reply
+}
+
+// maxMergedDelKeys limits the keys of a DEL merged from several calls. With more keys, the state machine would
+// need a map for them.
+const maxMergedDelKeys = 8
+
+// add records a write for the log. It merges consecutive DELs of one script, which are cheaper as one call.
+func (t *speculation) add(c command.Call) {
+	t.size += admission.ArgBytes(c.Args)
+	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
+		last := &t.effects[n-1]
+		if last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client && len(last.Args)+len(c.Args)-2 <= maxMergedDelKeys {
+			last.Args = append(last.Args, c.Args[1:]...)
+			return
+		}
+	}
+	t.effects = append(t.effects, c)
+}
+
+// time returns the TIME reply, which is frozen during a script or transaction.
+func (t *speculation) time(reply resp.Value) resp.Value {
+	if reply.IsError() {
+		return reply
+	}
+	if t.timeMicros == 0 {
+		t.timeMicros = t.runner.cfg.Lead.UniqueTime(reply)
+	}
+	return leadership.TimeReply(t.timeMicros)
+}
+
+// request encodes the log request that applies the scripts' writes on every replica.
+func (t *speculation) request(of *oplog.Request, replies []resp.Value) []byte {
+	r := oplog.Request{
+		Kind: oplog.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
+		Reads: of.Reads, Calls: t.effects, Replies: replies,
+	}
+	t.reads.Guard(&r)
+	return r.Append(nil)
+}
+
+// script runs the script of EVAL, EVALSHA or their _RO variants.
+func (t *speculation) script(c command.Call) resp.Value {
+	bySHA := c.Spec.Scripting == command.RunSHA
+	if bySHA && len(c.Args[1]) != 2*sha1.Size {
+		return resp.ErrNoScript
+	}
+	keys, argv, errReply := fsm.ScriptArgs(c.Args)
+	if errReply.IsError() {
+		return errReply
+	}
+	sha, text := strings.ToLower(string(c.Args[1])), string(c.Args[1])
+	known := true
+	if bySHA {
+		text, known = t.fork.Script(c.Args[1])
+		if !known {
+			t.reads.Pin()
+			return resp.ErrNoScript
+		}
+	} else {
+		sha = fsm.ScriptSHA(c.Args[1])
+		_, known = t.fork.Script([]byte(sha))
+	}
+	if errReply := t.runner.cfg.Host.Engine.Compile(sha, text); errReply.IsError() {
+		return errReply
+	}
+	if !known {
+		t.call(t.loadOf(c.Args[1]))
+	}
+	return t.execute(c, t.runner.cfg.Host.Engine.Flags(text), func(ctx context.Context, s *scriptCalls) (resp.Value, bool) {
+		return t.runner.cfg.Host.Engine.Run(ctx, s.user, s.call, sha, text, keys, argv)
+	})
+}
+
+// execute runs the script or function of a call, if its flags allow that.
+func (t *speculation) execute(c command.Call, flags Flags, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
+	only := c.Spec.Has(command.ReadOnlyScript)
+	if only && flags.Declared && !flags.NoWrites {
+		return errScriptWrites
+	}
+	s := &scriptCalls{
+		speculation: t, db: c.DB, client: c.Client, user: c.User(), readOnly: only || flags.NoWrites,
+		noMemory: !flags.AllowOOM && t.runner.cfg.Admission.MemoryFull(), marked: c.TrackingID() != "",
+	}
+	if s.noMemory && flags.Declared && !s.readOnly {
+		return resp.ErrNoMemory
+	}
+	return t.attempt(s, run)
+}
+
+// attempt runs a script, and rolls its changes back if it does not run to completion.
+func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
+	if reply, ok := t.aborted[t.index]; ok {
+		t.undone = true
+		return reply
+	}
+	ctx, stop := context.WithCancelCause(t.ctx)
+	defer stop(nil)
+	s.stop = stop
+	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
+	audited := len(t.audited)
+	t.begun = effects
+	if t.inTx { // later calls in the transaction need a copy of the state without the script's changes
+		before = t.fork.Copy()
+	}
+	reply, complete := run(ctx, s)
+	switch {
+	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
+		reply = resp.Err(context.Cause(ctx).Error())
+	case !complete || ctx.Err() != nil:
+		if t.aborted == nil {
+			t.aborted = map[int]resp.Value{}
+		}
+		t.aborted[t.index] = reply
+	case reply.Size() > t.replyBudget:
+		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
+			reply = resp.Value{} // the router resends the call in a new request, whose replies may again use the full size limit
+		}
+	default:
+		return reply
+	}
+	t.effects, t.messages, t.size, t.fork, t.undone = t.effects[:effects], t.messages[:messages], size, before, true
+	t.audited = t.audited[:audited]
+	return reply
+}
+
+// loadOf returns a SCRIPT LOAD call for text, because EVAL also caches its script.
+func (t *speculation) loadOf(text []byte) command.Call {
+	args := [][]byte{[]byte("SCRIPT"), []byte("LOAD"), text}
+	return command.Call{Spec: t.runner.cfg.Table.Lookup(args), Args: args}
+}

@@ -1,0 +1,123 @@
+package sessions
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
+)
+
+func (e *Expirer) drainLimit() string { return strconv.Itoa(e.cfg.DrainGrants) }
+
+// endSessions closes expired sessions. Those that hold everywhere (locally readable) keys are closed in the
+// background, because the replicas must be notified first and the other sessions should not wait for that.
+func (e *Expirer) endSessions(lead *leadership.Period, ids []string) {
+	ids, everywhereIDs, buckets := e.splitEverywhere(ids)
+	if len(everywhereIDs) > 0 {
+		e.cfg.Tasks.Go(func() { e.stopSessions(lead, everywhereIDs, buckets) })
+	}
+	e.stopSessions(lead, ids, nil)
+}
+
+// splitEverywhere separates the sessions that are about to release locally readable keys from the rest.
+func (e *Expirer) splitEverywhere(ids []string) (plain, everywhereIDs []string, buckets fsm.Buckets) {
+	if e.cfg.State.Everywhere() == nil {
+		return ids, nil, nil
+	}
+	for _, id := range ids {
+		if b := e.cfg.State.RLock().SessionBuckets(id); len(b) > 0 {
+			everywhereIDs, buckets = append(everywhereIDs, id), buckets.Union(b)
+		} else {
+			plain = append(plain, id)
+		}
+		e.cfg.State.RUnlock()
+	}
+	return plain, everywhereIDs, buckets
+}
+
+// stopSessions proposes closing sessions and waits for the outcome. Below feature level 5, one entry must
+// release all locks of a session that it closes, so the sessions may be spread over several entries.
+func (e *Expirer) stopSessions(lead *leadership.Period, ids []string, buckets fsm.Buckets) {
+	for len(ids) > 0 {
+		var err error
+		n := len(ids)
+		if e.cfg.CanDrain() {
+			err = e.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", e.drainLimit())
+		} else {
+			n = e.sessionsPerEntry(ids)
+			err = e.proposeForSessions(lead, buckets, "session.end", ids[:n], "expired")
+		}
+		if err != nil {
+			e.failed(ids[:n])
+		}
+		ids = ids[n:]
+	}
+}
+
+// sessionsPerEntry returns how many of the sessions ids one entry can close: those that together hold at most
+// [fsm.DrainLimit] locks and other grants, but at least 1.
+func (e *Expirer) sessionsPerEntry(ids []string) (n int) {
+	m := e.cfg.State.RLock()
+	defer e.cfg.State.RUnlock()
+	for grants := 0; n < len(ids); n++ {
+		if grants += m.SessionKeys(ids[n], fsm.DrainLimit+1, nil); grants > fsm.DrainLimit {
+			break
+		}
+	}
+	return max(n, 1)
+}
+
+// drainSessions proposes one entry that releases some locks of closed sessions, and reports whether it was
+// applied. The cursor rotates through the sessions, so that a large one does not starve small ones.
+func (e *Expirer) drainSessions(cursor *uint64) (drained bool, err error) {
+	lead := e.cfg.Lead.Current()
+	if lead == nil {
+		return false, nil
+	}
+	var ids []string
+	ids, *cursor = e.cfg.State.RLock().Draining(*cursor, maxSessionsPerEntry)
+	e.cfg.State.RUnlock()
+	ids, everywhereIDs, buckets := e.splitEverywhere(ids)
+	if len(everywhereIDs) > 0 && !e.drainingEverywhere.Swap(true) {
+		e.cfg.Tasks.Go(func() { e.drainEverywhere(lead, everywhereIDs, buckets) })
+	}
+	if len(ids) == 0 {
+		return false, nil
+	}
+	err = e.proposeForSessions(lead, nil, fsm.SessionDrain, ids, e.drainLimit())
+	return err == nil, err
+}
+
+// drainEverywhere is like drainSessions for locks on locally readable keys. It then wakes the session expirer.
+func (e *Expirer) drainEverywhere(lead *leadership.Period, ids []string, buckets fsm.Buckets) {
+	if e.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, e.drainLimit()) != nil {
+		e.cfg.Tasks.Pause(expirerMaxSleep, false)
+	}
+	e.drainingEverywhere.Store(false)
+	e.Wake()
+}
+
+// proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
+// the given leadership has ended, it proposes nothing.
+func (e *Expirer) proposeForSessions(lead *leadership.Period, buckets fsm.Buckets, name string, ids []string, args ...string) error {
+	req := oplog.Request{Kind: oplog.FromLeader}
+	for _, id := range ids {
+		req.Calls = append(req.Calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
+	}
+	done := make(chan error, 1)
+	call := &proposer.Proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(a answer.Answer) {
+		replies, err := a.Unpack()
+		if at := slices.IndexFunc(replies, resp.Value.IsError); err == nil && at >= 0 {
+			err = errors.New(replies[at].Str)
+		}
+		done <- err
+	}}
+	e.cfg.Propose(lead, call, buckets)
+	return <-done
+}

@@ -1,0 +1,80 @@
+package sessions
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/leadertest"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+)
+
+// Time during which the process was suspended does not count toward a TTL, since clients may have sent
+// keep-alives in that time.
+func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := leadertest.New(fsm.Config{})
+		k, lead := NewExpirer(Config{State: &l.State}), l.Lead.Current()
+		k.Begin(lead)
+		k.Changed(fsm.Session{ID: "s@eu", TTL: 5000}, false)
+		time.Sleep(4 * time.Second)
+		k.Touch("s@eu")
+		time.Sleep(30 * time.Second)
+		k.noteSuspension(29 * time.Second)
+		if _, ended, _ := k.next(); len(ended) != 0 {
+			t.Fatalf("sessions %q expired during a suspension", ended)
+		}
+		time.Sleep(4 * time.Second)
+		by, ended, sleep := k.next()
+		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || sleep != 0 {
+			t.Fatalf("next = %q, sleep %v; want s@eu, 0", ended, sleep)
+		}
+		if k.Touch("s@eu") {
+			t.Error("keep-alive was accepted for an expiring session")
+		}
+		k.failed(ended)
+		if !k.Touch("s@eu") {
+			t.Error("keep-alive was rejected after the expiry failed")
+		}
+		k.End(lead)
+		if _, ended, sleep := k.next(); len(ended) != 0 || sleep != 0 {
+			t.Errorf("next after losing the leadership = %q, sleep %v; want none, 0", ended, sleep)
+		}
+	})
+}
+
+func TestFailedExpiryIsProposedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e *Expirer
+		l := leadertest.New(fsm.Config{SessionChanged: func(s fsm.Session, ended bool) { e.Changed(s, ended) }})
+		running, began := &tasks.Tasks{Ctx: t.Context()}, time.Now()
+		proposed := make(chan time.Duration, 3)
+		e = NewExpirer(Config{
+			State: &l.State, Lead: &l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
+			Propose: func(_ *leadership.Period, p *proposer.Proposal, _ fsm.Buckets) {
+				if proposed <- time.Since(began); len(proposed) == 1 {
+					p.Done(answer.Failed(groupapi.ErrNoSpace))
+				} else {
+					p.Done(answer.Logged(l.Apply(p.Request)[0]))
+				}
+			},
+		})
+		l.Do("SESSION.PUT s@eu 5000 name meta client bound 0")
+		l.Do("LOCK.ACQUIRE k me 60000 SESSION s@eu")
+		e.Begin(l.Lead.Current())
+		running.Go(e.Run)
+		time.Sleep(10 * time.Second)
+		if n, first, second := len(proposed), <-proposed, <-proposed; n != 2 || first != 5*time.Second || second != 6*time.Second {
+			t.Errorf("%d proposals, the first after %v and %v; want two, after 5s and 6s", n, first, second)
+		}
+		if held := l.Do("EXISTS k").Int; held != 0 || e.Count() != 0 {
+			t.Errorf("%d locks and %d sessions remain, want none", held, e.Count())
+		}
+	})
+}

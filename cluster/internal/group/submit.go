@@ -1,0 +1,114 @@
+package group
+
+import (
+	"slices"
+
+	"phonond/cluster/internal/group/admission"
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
+// proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
+func (g *Group) Submit(r groupapi.Request, done func(groupapi.Result)) {
+	if g.cfg.Tracer == nil {
+		g.dispatch(r, done)
+		return
+	}
+	answered := g.cfg.Tracer.Submitted(r)
+	g.dispatch(r, func(res groupapi.Result) {
+		answered(res.Err)
+		done(res)
+	})
+}
+
+func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
+	class, size := admission.Charge(&r)
+	if size > 0 {
+		if err := g.budget.Take(class, size); err != nil {
+			done(groupapi.Result{Err: err})
+			return
+		}
+	}
+	reply := func(a answer.Answer) {
+		g.budget.Release(class, size)
+		replies, err := a.Unpack()
+		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == admission.Script})
+	}
+	clock := slices.ContainsFunc(r.Calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
+	switch {
+	case r.Wait != nil:
+		g.waiters.Submit(r.Wait, reply)
+	case class == admission.Script:
+		g.scripts.Submit(r.Request, r.Retry, reply)
+	case r.Encoded != nil:
+		g.submitWrite(&r, clock, reply)
+	case size == 0:
+		g.submitRead(r.Calls, clock, done)
+	default:
+		g.submitRead(r.Calls, clock, func(res groupapi.Result) {
+			g.budget.Release(class, size)
+			done(res)
+		})
+	}
+}
+
+// submitRead records the session keep-alives among calls and starts a linearizable read.
+func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.Result)) {
+	for _, c := range calls {
+		if c.Spec.Has(command.KeepAlive) && !g.sessions.Touch(string(c.Args[1])) {
+			done(groupapi.Result{Err: groupapi.ErrNotLeader}) // the session is being expired; the retry will see the outcome
+			return
+		}
+	}
+	g.reader.Begin(clock, done)
+}
+
+// submitWrite proposes a write, unless it is a no-op such as SET NX on an existing key. A no-op is served like
+// a read, after a ReadIndex round. A retry always goes through the log: the earlier attempt may be the one that
+// created the key.
+func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.Answer)) {
+	p := &proposer.Proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
+	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
+		g.queue.Submit(p)
+		return
+	}
+	g.reader.Confirm(clock, func(c answer.Confirmation) {
+		if replies, ok := g.noOpReplies(p.Calls); ok || !c.OK() {
+			done(c.Replies(replies...))
+		} else {
+			g.queue.Submit(p)
+		}
+	})
+}
+
+// noOpReplies returns the replies to calls if none of them would change the state. ok is false otherwise, or if
+// there are no calls.
+func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
+	m := g.state.RLock()
+	defer g.state.RUnlock()
+	for i, c := range calls {
+		reply, ok := m.NoOp(c)
+		if !ok {
+			return nil, false
+		}
+		if replies == nil {
+			replies = make([]resp.Value, len(calls))
+		}
+		replies[i] = reply
+	}
+	return g.lead.ExactTimes(calls, replies, false), replies != nil
+}
+
+// EndWait ends a blocking call whose client has stopped waiting: see [waiters.Service.End].
+func (g *Group) EndWait(wait *groupapi.Wait) { g.waiters.End(wait) }
+
+// CancelWait ends a blocking call whose client is gone: see [waiters.Service.Cancel].
+func (g *Group) CancelWait(wait *groupapi.Wait) { g.waiters.Cancel(wait) }
+
+// Scripts returns the component that runs this replica's scripts.
+func (g *Group) Scripts() *scripts.Runner { return g.scripts }

@@ -1,0 +1,256 @@
+package waiters
+
+import (
+	"errors"
+	"slices"
+
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+)
+
+// errNotProposed means that a blocking call was left out of an entry, because it needs none.
+var errNotProposed = errors.New("blocking call not proposed")
+
+// maxWaitersPerEntry limits the waiters in one entry, because the state machine checks all of them after each call.
+const maxWaitersPerEntry = 1024
+
+// Select implements [proposer.Waiters]. It considers the ready keys, and those that the entry writes, releases or
+// expires.
+//
+// For each key it selects as many waiters as the entry could serve. It also selects those that are in an entry
+// in flight, in case that entry does not serve them, and those in the argument queued, unless they already have
+// a reply. No call is selected twice: the state machine would let both copies wait, and then serve both.
+func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []*proposer.Proposal {
+	t := &s.table
+	readyKeys := t.takeReadyKeys()
+	if t.count.Load() == 0 {
+		proposer.Fail(queued, errNotProposed)
+		return nil
+	}
+	readyKeys = append(readyKeys, s.expiredBy(timestamp)...)
+	released := s.releasedBy(calls)
+	var unused []*proposer.Proposal
+	c := selection{t: t, timestamp: timestamp}
+	defer func() { // after t.mu is released
+		proposer.Fail(unused, errNotProposed)
+		if c.late {
+			s.addReadyKeys(readyKeys...)
+		}
+	}()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.selections++
+	proposals := map[*waiter]*proposer.Proposal{}
+	for _, p := range queued {
+		w := p.Waiter.(*waiter)
+		if t.byID[w.id] != w || w.state == stateAnswered || proposals[w] != nil {
+			unused = append(unused, p)
+			continue
+		}
+		if proposals[w] = p; w.selectedIn != t.selections {
+			c.take(w)
+		}
+	}
+	for _, k := range released {
+		c.addQueued(t.queued[k])
+	}
+	for _, k := range readyKeys {
+		c.add(t.pops[k], s.PerKey)
+		c.addGroups(t.streams[k], s.PerKey)
+		c.addQueued(t.queued[k])
+	}
+	for _, request := range calls {
+		for i := range request.Calls {
+			if call := &request.Calls[i]; call.Spec.Has(command.Write) {
+				c.addWokenBy(call, s.PerKey)
+			}
+		}
+	}
+	requests := make([]*proposer.Proposal, len(c.waiters))
+	for i, w := range c.byAge() {
+		if requests[i] = proposals[w]; requests[i] == nil {
+			w.joinEntry()
+			requests[i] = s.proposal(w)
+		}
+	}
+	return requests
+}
+
+// expiredBy returns the keys and locks that an entry with the given timestamp would expire.
+func (s *Service) expiredBy(timestamp int64) (expired []applied.Key) {
+	if next := s.State.NextDeadline(); next == 0 || next >= timestamp {
+		return nil
+	}
+	m := s.State.RLock()
+	defer s.State.RUnlock()
+	m.Due(timestamp, func(db int, key string) { expired = append(expired, applied.Key{DB: db, Name: key}) })
+	return expired
+}
+
+// releasedBy returns the keys that calls release on behalf of closed sessions, up to [fsm.DrainLimit] locks and
+// other grants. Waiters on any further keys go into the next entry: see [Service.ServeReadyKeys].
+func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key) {
+	grants := 0
+	for _, c := range calls {
+		for i := range c.Calls {
+			call := &c.Calls[i]
+			if call.Spec.Wakes != command.SessionWaiters {
+				continue
+			}
+			m := s.State.RLock()
+			grants += m.SessionKeys(string(call.Args[1]), fsm.DrainLimit-grants, func(db int, key string) {
+				released = append(released, applied.Key{DB: db, Name: key})
+				if completions, ok := fsm.CompletionsOf(key); ok {
+					released = append(released, applied.Key{DB: db, Name: completions})
+				}
+			})
+			s.State.RUnlock()
+		}
+	}
+	return released
+}
+
+// selection collects the waiters for one entry. t.mu must be held until it is complete.
+type selection struct {
+	// timestamp is the entry's. Scripts may have run since it was read. A call for a lock that has arrived meanwhile is
+	// late: its TTL would start before its client asked. So the entry takes place without it, as it would have at its
+	// timestamp, even if the call has an earlier queue position than a waiter that the entry serves.
+	timestamp int64
+	late      bool
+
+	t       *table
+	waiters []*waiter
+	bytes   int
+	keys    [][]byte            // a buffer for addWokenBy
+	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
+}
+
+// addWokenBy selects the waiters that a write may serve. perKey is [Service.PerKey].
+func (c *selection) addWokenBy(call *command.Call, perKey int) {
+	t := c.t
+	c.keys, _ = call.Spec.Keys(c.keys[:0], call.Args)
+	switch call.Spec.Wakes {
+	case command.AllWaiters:
+		for _, queue := range t.pops {
+			c.add(queue, perKey)
+		}
+		for _, queue := range t.streams {
+			c.addGroups(queue, perKey)
+		}
+		fallthrough
+	case command.QueuedCalls:
+		for _, queue := range t.queued {
+			c.addQueued(queue)
+		}
+	case command.EveryDatabase:
+		for db := range command.Databases {
+			k := applied.Key{DB: db, Name: string(c.keys[len(c.keys)-1])}
+			c.add(t.pops[k], 1)
+			c.addGroups(t.streams[k], 1)
+		}
+	}
+	for _, key := range c.keys {
+		k := applied.Key{DB: call.DB, Name: string(key)}
+		c.add(t.pops[k], max(len(call.Args)-2, 1)) // every argument after the key may be an element, as in RPUSH
+		c.addGroups(t.streams[k], 1)
+		c.addQueued(t.queued[k])
+		if call.Spec.Has(command.Blocking) {
+			c.add(t.queued[k], 1) // the call must not overtake the waiter behind those that the entry serves
+		}
+	}
+}
+
+// add selects waiters from the front of queue until it has n that are not already in flight. In-flight waiters
+// along the way are selected but not counted. For a call such as BLMOVE, which pushes to another key, add also
+// selects that key's first waiter.
+func (c *selection) add(queue []*waiter, n int) {
+	for _, w := range queue {
+		switch {
+		case n == 0, len(c.waiters) >= maxWaitersPerEntry, c.bytes > proposer.MaxEntryBytes:
+			return
+		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
+			continue
+		case w.call.Queued && w.arrived > c.timestamp:
+			c.late = true
+			continue
+		}
+		if w.state == stateWaiting {
+			n--
+		}
+		c.take(w)
+	}
+}
+
+func (c *selection) take(w *waiter) {
+	w.selectedIn = c.t.selections
+	if w.call.Queued && len(w.keys) > 1 {
+		for _, k := range w.keys {
+			c.addAhead(k, w)
+		}
+	}
+	c.waiters = append(c.waiters, w)
+	c.bytes += len(w.request)
+	for _, k := range w.targets {
+		c.add(c.t.pops[k], 1)
+	}
+}
+
+// addAhead selects the waiters that stand before w in the lock queue of k, up to the first exclusive one. The state
+// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the
+// others. An older call of the same client holds the place for w, as in [Service.waitersAhead].
+func (c *selection) addAhead(k applied.Key, w *waiter) {
+	if c.passed == nil {
+		c.passed = map[applied.Key]int{}
+	}
+	queue := c.t.queued[k]
+	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
+		if c.add(queue[i:i+1], 1); !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
+			return
+		}
+		c.passed[k] = max(c.passed[k], i+1)
+	}
+}
+
+// addGroups selects the first n waiters of each consumer group, since consumer groups read a stream
+// independently. Plain XREAD needs no entry.
+func (c *selection) addGroups(queue []*waiter, n int) {
+	var taken map[string]int
+	for _, w := range queue {
+		if !w.call.Grouped || w.selectedIn == c.t.selections || taken[w.call.Group] == n {
+			continue
+		}
+		if w.state == stateWaiting {
+			if taken == nil {
+				taken = map[string]int{}
+			}
+			taken[w.call.Group]++
+		}
+		c.add([]*waiter{w}, 1)
+	}
+}
+
+// addQueued selects the waiters of a lock queue that can be served together: a leading run of shared requests,
+// or else the first waiter alone. Urgent waiters are selected regardless of their position.
+func (c *selection) addQueued(queue []*waiter) {
+	n := 1
+	for n < len(queue) && queue[n-1].call.Shared && queue[n].call.Shared {
+		n++
+	}
+	c.add(queue, n)
+	if c.t.urgent == 0 {
+		return
+	}
+	for _, w := range queue {
+		if w.urgent {
+			c.add([]*waiter{w}, 1)
+		}
+	}
+}
+
+// byAge returns the selected waiters, oldest first.
+func (c *selection) byAge() []*waiter {
+	slices.SortStableFunc(c.waiters, func(x, y *waiter) int { return x.wait.Since.Compare(y.wait.Since) })
+	return c.waiters
+}

@@ -1,0 +1,155 @@
+package waiters
+
+import (
+	"slices"
+	"time"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/everywhere"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/proposer"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+)
+
+// followUp does the work that is left after a change to the waiter table: it sends replies and proposes a call.
+// No lock may be held.
+func (s *Service) followUp(next followUp) {
+	s.deliver(next)
+	if next.known || next.cancelled != nil {
+		s.ServeReadyKeys()
+	}
+}
+
+// deliver is [Service.followUp] without the recheck of other waiters.
+func (s *Service) deliver(next followUp) {
+	if next.replaced != nil {
+		next.replaced.reply(answer.Failed(groupapi.ErrUncertain))
+	}
+	if next.cancelled != nil {
+		next.cancelled.reply(next.cancelled.confirmation.Blocked())
+	}
+	if wait := next.confirm; wait != nil {
+		s.Confirm(func(c answer.Confirmation) { s.endWait(wait.Wait, c) })
+	}
+	if w := next.propose; w != nil {
+		if buckets := s.State.Predict([]command.Call{w.call.Call}); len(buckets) > 0 {
+			s.proposeWaiterAfter(w, buckets)
+		} else {
+			s.Queue.Propose(s.Lead.Current(), s.proposal(w), nil)
+		}
+	}
+}
+
+// proposal wraps a waiter's call for the next entry. The caller must have called [waiter.joinEntry].
+func (s *Service) proposal(w *waiter) *proposer.Proposal {
+	return &proposer.Proposal{Request: w.request, Once: true, Waiter: w, Done: func(a answer.Answer) { s.entryDone(w, a) }}
+}
+
+// proposeWaiterAfter queues a blocked call once replicas have stopped reading the given key buckets locally.
+// The caller must have called [waiter.joinEntry]. [Service.Select] decides whether and where the call is
+// proposed, because another entry may serve it in the meantime and younger waiters must not precede it.
+func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
+	lead := s.Lead.Current()
+	if lead == nil {
+		s.entryDone(w, answer.Failed(groupapi.ErrNotLeader))
+		return
+	}
+	lead.Ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
+		c := &proposer.Proposal{Request: w.request, Once: true, Waiter: w, Done: func(a answer.Answer) {
+			if !unserved(a) || !s.awaitsOrdinaryKey(w) || !s.table.keepIntent(w, i) {
+				i.Close()
+			}
+			s.entryDone(w, a)
+		}}
+		if ready {
+			s.Queue.Propose(lead, c, nil)
+		} else {
+			c.Done(answer.Failed(groupapi.ErrNotLeader))
+		}
+	})
+}
+
+// awaitsOrdinaryKey reports whether w waits for a key outside the read-everywhere prefixes.
+func (s *Service) awaitsOrdinaryKey(w *waiter) bool {
+	c := s.State.Everywhere()
+	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })
+}
+
+// unserved reports whether a proposal has left its blocking call waiting.
+func unserved(a answer.Answer) bool { return a.Status() == fsm.Waiting || a.Err() == errNotProposed }
+
+// entryDone handles the outcome of an entry that contained the call of a waiter. An unserved call gets that outcome
+// only if its client has stopped waiting.
+func (s *Service) entryDone(w *waiter, a answer.Answer) {
+	if missing := proposer.MissingIntents(a.Err()); missing != nil {
+		s.proposeWaiterAfter(w, missing.Union(s.State.Predict([]command.Call{w.call.Call})))
+		return
+	}
+	receiver, recheck := s.table.entryDone(w, unserved(a))
+	if receiver != nil {
+		if replies := a.Replies(); w.call.Queued && len(replies) > 0 && !replies[0].IsError() {
+			s.Waited(w.keys, time.Since(receiver.Since))
+		}
+		receiver.reply(a)
+	}
+	if recheck {
+		s.ServeReadyKeys()
+	}
+}
+
+// ServeReadyKeys finds the marked keys whose waiters can be served, and requests an entry for those waiters. A
+// key is marked when an entry changes it or a waiter leaves its queue.
+func (s *Service) ServeReadyKeys() {
+	keys := s.table.takeMarked()
+	if len(keys) == 0 || s.Lead.Current() == nil {
+		return
+	}
+	left := keys[:0]
+	var readers []*waiter
+	m := s.State.RLock()
+	holds, ready := memoize(m.Holds), memoize(m.Ready)
+	for _, k := range keys {
+		next := s.table.next(k, holds)
+		now, servable := s.readableNow(m, k, ready)
+		readers = append(readers, now...)
+		if servable || m.Poppable(k.DB, k.Name) || next != nil && ready(next) || s.table.anyUrgent(k) {
+			left = append(left, k)
+		}
+	}
+	s.State.RUnlock()
+	s.addReadyKeys(left...)
+	s.replyToReaders(false, readers...)
+	s.replyToFailing()
+	s.decideDeferred()
+}
+
+// replyToFailing tells the waiters whose sessions have ended, wherever they stand in their queues. It answers them as
+// reads, because an entry serves no waiter that is behind another, not even with an error.
+func (s *Service) replyToFailing() {
+	list := s.table.takeFailing()
+	if len(list) == 0 {
+		return
+	}
+	s.Confirm(func(c answer.Confirmation) {
+		for _, w := range list {
+			m := s.State.RLock()
+			errReply := m.ErrorReply(w.call)
+			receiver := s.table.removeFailing(w, errReply.IsError() || !c.OK())
+			s.State.RUnlock()
+			if receiver != nil {
+				receiver.reply(c.Replies(errReply))
+			}
+		}
+		s.ServeReadyKeys()
+	})
+}
+
+// addReadyKeys asks the proposer for an entry that retries the calls blocked on the given keys.
+func (s *Service) addReadyKeys(keys ...applied.Key) {
+	if len(keys) > 0 {
+		s.table.addReadyKeys(keys)
+		s.Queue.RequestEntry(false)
+	}
+}

@@ -1,0 +1,312 @@
+package waiters
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/everywhere"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+)
+
+// requestID identifies a request by its proposer and sequence number.
+type requestID struct{ proposerID, seq uint64 }
+
+// waiter is a blocked call in the leader's table.
+type waiter struct {
+	id      requestID
+	call    *fsm.BlockingCall
+	request []byte        // the call as encoded in log entries
+	keys    []applied.Key // the distinct keys that the call waits on; the waiter is in the queue of each
+	targets []applied.Key // the other keys of a pop call, such as the list to which BLMOVE moves an element
+
+	arrived       int64 // when the first attempt reached this leader, on the cluster clock
+	state         state
+	wait          *attempt           // the latest attempt, which receives the reply
+	entries       int                // how many entries in flight contain the call
+	selectedIn    uint64             // number of the last [selection] of waiters for an entry that included this one
+	ready         bool               // an XREAD that could be served on arrival, possibly with an error
+	served        bool               // an entry in flight serves the call, as a preview has shown
+	urgent        bool               // serve regardless of queue position: see [table.markUrgent]
+	failing       bool               // its session has ended, so it blocks no one: see [Service.replyToFailing]
+	deferred      bool               // listed in table.deferred
+	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
+	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [table.keepIntent]
+}
+
+type state uint8
+
+const (
+	// stateWaiting: the waiter is in its queues, and no entry in flight contains its call.
+	stateWaiting state = iota
+	// stateInFlight: the waiter is in its queues, and an entry in flight contains its call. It gets no reply
+	// until that entry's outcome is known, unless the leadership is lost.
+	stateInFlight
+	// stateAnswered: the waiter has left its queues, but an entry in flight still contains its call. It stays
+	// in the table until that entry's outcome is known, so that a resend of the call gets that outcome.
+	stateAnswered
+)
+
+func newWaiter(w *attempt) *waiter {
+	c := w.Call
+	r := oplog.Request{Kind: oplog.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
+	added := &waiter{id: requestID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
+	if !c.Queued {
+		all, _ := c.Spec.Keys(nil, c.Args)
+		added.targets = distinct(c.DB, all, added.keys)
+	}
+	return added
+}
+
+// distinct returns the keys in all, without duplicates and without those in except.
+func distinct(db int, all [][]byte, except []applied.Key) []applied.Key {
+	keys := make([]applied.Key, 0, len(all))
+	for _, key := range all {
+		if k := (applied.Key{DB: db, Name: string(key)}); !slices.Contains(keys, k) && !slices.Contains(except, k) {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
+// table holds the leader's waiters. It is empty on followers.
+type table struct {
+	count      atomic.Int64 // number of waiters without a reply; may be read without mu
+	mu         sync.Mutex
+	byID       map[requestID]*waiter
+	pops       map[applied.Key][]*waiter // pop calls by key, oldest first
+	streams    map[applied.Key][]*waiter // XREAD and XREADGROUP calls by key, oldest first
+	queued     map[applied.Key][]*waiter // lock and other queued calls by key, oldest first
+	bySession  map[string][]*waiter      // the waiters whose calls name a session
+	positions  map[positionID]*queuePosition
+	marked     map[applied.Key]struct{} // keys whose waiters must be rechecked: see [Service.ServeReadyKeys]
+	ready      map[applied.Key]struct{} // keys whose waiters go into the next entry; they stay while the disks are full
+	deferred   []*waiter                // ended calls whose replies depend on a pending grant: see behindGrant
+	failing    []*waiter                // the failing waiters that still need a ReadIndex round
+	urgent     int                      // number of waiters that must be served out of turn
+	selections uint64                   // how many times waiters have been selected for an entry
+}
+
+// followUp is the work left for [Service.followUp] once the locks are released.
+type followUp struct {
+	known     bool     // the waiter is in the table and will get a reply
+	replaced  *attempt // the attempt that a resend has replaced; it gets ErrUncertain
+	cancelled *attempt // the attempt that ends unserved, as its confirmation allows
+	confirm   *attempt // the ended attempt that needs a ReadIndex round before it can be cancelled
+	propose   *waiter  // the waiter to include in the next entry
+}
+
+// add puts a waiter in the table, unless the call was rejected. If a waiter
+// with the same ID exists, its reply is redirected to the new attempt instead.
+func (t *table) add(w *waiter, is readiness, rejected bool) followUp {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if old := t.byID[w.id]; old != nil {
+		return t.replace(old, w.wait, is)
+	}
+	if !rejected {
+		t.enter(w)
+	}
+	return followUp{}
+}
+
+// addReady is like add for a waiter that will not wait: it is servable, or its client has stopped waiting.
+func (t *table) addReady(w *waiter, is readiness) followUp {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if old := t.byID[w.id]; old != nil {
+		return t.replace(old, w.wait, is)
+	}
+	t.enter(w)
+	next := followUp{known: true}
+	t.end(w, is, &next)
+	return next
+}
+
+// enter inserts a new waiter. t.mu must be held.
+func (t *table) enter(w *waiter) {
+	if t.byID == nil {
+		t.byID, t.bySession = map[requestID]*waiter{}, map[string][]*waiter{}
+		t.pops, t.streams, t.queued = map[applied.Key][]*waiter{}, map[applied.Key][]*waiter{}, map[applied.Key][]*waiter{}
+	}
+	t.byID[w.id] = w
+	t.enqueue(w)
+}
+
+// replace redirects a waiter's reply to a new attempt of the same call. t.mu must be held.
+func (t *table) replace(w *waiter, receiver *attempt, is readiness) followUp {
+	next := followUp{known: true}
+	if w.state == stateAnswered {
+		w.wait, w.state = receiver, stateInFlight
+		t.enqueue(w)
+	} else {
+		next.replaced, w.wait = w.wait, receiver
+		w.keepAge()
+	}
+	if receiver.Ended {
+		t.end(w, is, &next)
+	}
+	return next
+}
+
+// end handles a client that has stopped waiting. If its call is in flight, the entry's outcome is the reply.
+// Otherwise the call is proposed if it can be served, and cancelled if it is still blocked after a ReadIndex round.
+// t.mu must be held.
+func (t *table) end(w *waiter, is readiness, next *followUp) {
+	switch {
+	case w.state == stateInFlight:
+	case is == servable:
+		w.joinEntry()
+		next.propose = w
+	case !w.wait.confirmation.Decided():
+		if !w.wait.confirming {
+			w.wait.confirming, next.confirm = true, w.wait
+		}
+	case is == behindGrant:
+		if !w.deferred {
+			w.deferred, t.deferred = true, append(t.deferred, w)
+			t.mark(w.keys[0]) // the older waiter may have left since the caller looked
+			next.known = true
+		}
+	default:
+		t.leavePosition(w, true)
+		next.cancelled = t.remove(w)
+	}
+}
+
+// endWait ends the blocked call whose client has stopped waiting. It does nothing if the call was resent since.
+func (t *table) endWait(wait *groupapi.Wait, is readiness, c answer.Confirmation) (next followUp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w := t.waiterOf(wait); w != nil {
+		if wait.Ended = true; c.Decided() {
+			w.wait.confirmation = c
+		}
+		t.end(w, is, &next)
+	}
+	return next
+}
+
+// listDeferred returns the ended calls that were behind a pending grant, and still have no reply.
+func (t *table) listDeferred() []*waiter {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.deferred)
+}
+
+// endAgain repeats end for a deferred waiter, unless it has left the table.
+func (t *table) endAgain(w *waiter, is readiness) (next followUp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[w.id] == w && w.deferred && w.wait.Ended {
+		t.end(w, is, &next)
+	}
+	return next
+}
+
+// find returns the waiter whose current attempt is wait, or nil.
+func (t *table) find(wait *groupapi.Wait) *waiter {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.waiterOf(wait)
+}
+
+// waiterOf returns the waiter whose current attempt is wait, or nil. t.mu must be held.
+func (t *table) waiterOf(wait *groupapi.Wait) *waiter {
+	w := t.byID[requestID{wait.ProposerID, wait.Seq}]
+	if w == nil || w.wait.Wait != wait || w.state == stateAnswered {
+		return nil
+	}
+	return w
+}
+
+// joinEntry records that one more entry in flight contains the waiter's call. The table's lock must be held.
+func (w *waiter) joinEntry() {
+	w.entries++
+	w.state = stateInFlight
+}
+
+// entryDone records the outcome of an entry that contained a waiter's call. unserved is true if the entry did
+// not serve it. receiver is the attempt to reply to, or nil if the waiter stays queued or already has a reply.
+// recheck is true if other waiters may have become ready.
+func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	w.entries--
+	if t.byID[w.id] != w { // the leadership was lost, and all waiters were failed
+		return nil, false
+	}
+	if unserved && w.state == stateInFlight && !(w.wait.Ended && w.entries == 0) {
+		if w.entries == 0 {
+			w.state = stateWaiting
+		}
+		if w.call.Grouped { // the XREADGROUP call's consumer group may have been deleted
+			t.mark(w.keys[0])
+		}
+		if w.failing {
+			t.markFailing(w)
+		}
+		return nil, w.call.Grouped || w.failing
+	}
+	t.leavePosition(w, unserved)
+	if w.call.Queued && !unserved {
+		for _, other := range t.queued[w.keys[0]] {
+			if other != w && other.call.Identity == w.call.Identity {
+				t.markUrgent(other)
+				recheck = true
+			}
+		}
+	}
+	return t.remove(w), recheck || unserved || len(t.deferred) > 0
+}
+
+// remove takes a waiter out of its queues, and out of the table unless its call is still in flight. It returns
+// the attempt to reply to, or nil if the waiter already has a reply. t.mu must be held.
+func (t *table) remove(w *waiter) (receiver *attempt) {
+	if w.state != stateAnswered {
+		t.dequeue(w)
+		w.intent.Close()
+		receiver, w.state = w.wait, stateAnswered
+	}
+	if w.entries == 0 {
+		delete(t.byID, w.id)
+	}
+	return receiver
+}
+
+// keepIntent keeps a waiter's write intent open until its reply, and reports whether it did. While the replicas
+// are being notified of the write, a younger call may take a key outside the read-everywhere prefixes that the
+// waiter also needs. With the intent kept open, the waiter is overtaken in this way at most once.
+func (t *table) keepIntent(w *waiter, i *everywhere.Intent) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[w.id] != w || w.state == stateAnswered || w.intent != nil {
+		return false
+	}
+	w.intent = i
+	return true
+}
+
+// clear empties the table and returns the attempts that still need a reply.
+func (t *table) clear() []*attempt {
+	if t.count.Load() == 0 {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var left []*attempt
+	for _, w := range t.byID {
+		if w.state != stateAnswered {
+			left = append(left, w.wait)
+		}
+	}
+	t.byID, t.pops, t.streams, t.queued, t.bySession = nil, nil, nil, nil, nil
+	t.positions, t.marked, t.deferred, t.failing, t.urgent = nil, nil, nil, nil, 0
+	t.count.Store(0)
+	return left
+}

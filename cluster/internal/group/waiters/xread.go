@@ -1,0 +1,118 @@
+package waiters
+
+import (
+	"phonond/cluster/internal/group/answer"
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/fsm"
+)
+
+// Blocked XREAD calls wait in the waiter table like others, but need no log entry because they change nothing.
+// The leader serves them as reads after an entry has changed one of their keys. It does the same for XREADGROUP
+// calls whose stream or consumer group was deleted, which get an error.
+
+// waitToRead serves an XREAD call, immediately or once it is ready.
+func (s *Service) waitToRead(wait *attempt) {
+	if wait.Ended {
+		s.followUp(s.table.dropReader(requestID{wait.ProposerID, wait.Seq}))
+		s.Confirm(func(c answer.Confirmation) { wait.reply(s.readBlocking(c, wait.Call, true)) })
+		return
+	}
+	added := newWaiter(wait)
+	m := s.State.RLock()
+	_, added.ready = m.ReadNow(wait.Call, true)
+	// As in [Service.Submit], the waiter must be in the table before another entry is applied.
+	next := s.table.add(added, blocked, false)
+	s.State.RUnlock()
+	s.followUp(next)
+	if w := s.table.find(wait.Wait); added.ready && w != nil {
+		s.replyToReaders(true, w)
+	}
+	if s.Lead.Current() == nil {
+		s.FailAll() // the leadership was lost, possibly before the waiter entered the table
+	}
+}
+
+// readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call.
+func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
+	m := s.State.RLock()
+	defer s.State.RUnlock()
+	if reply, ready := m.ReadNow(call, arrive); ready {
+		return c.Replies(reply)
+	}
+	return c.Blocked()
+}
+
+// replyToReaders runs a ReadIndex round and then replies to the blocked XREAD calls that have data. The others
+// keep waiting unless their clients have stopped. arrive is true for newly arrived calls.
+func (s *Service) replyToReaders(arrive bool, list ...*waiter) {
+	if len(list) == 0 {
+		return
+	}
+	s.Confirm(func(c answer.Confirmation) {
+		for _, w := range list {
+			a := s.readBlocking(c, w.call, arrive)
+			if receiver := s.table.removeReader(w, !unserved(a)); receiver != nil {
+				receiver.reply(a)
+			}
+		}
+	})
+}
+
+// readableNow returns the calls blocked on stream k that can be served without a log entry, and reports whether
+// a log entry could serve any of the others.
+func (s *Service) readableNow(m fsm.Machine, k applied.Key, ready func(*waiter) bool) (now []*waiter, recheck bool) {
+	for _, w := range s.table.ofStream(k) {
+		if _, ok := m.ReadNow(w.call, false); ok {
+			now = append(now, w)
+		} else if w.call.Grouped && !recheck {
+			recheck = ready(w)
+		}
+	}
+	return now, recheck
+}
+
+// ofStream returns the XREAD and XREADGROUP calls waiting on k.
+func (t *table) ofStream(k applied.Key) (list []*waiter) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, w := range t.streams[k] {
+		if w.state == stateWaiting {
+			list = append(list, w)
+		}
+	}
+	return list
+}
+
+// removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the Wait to reply
+// to. It returns nil if the waiter stays, already has a reply, or is in an entry in flight.
+func (t *table) removeReader(w *waiter, ready bool) *attempt {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[w.id] != w || w.state != stateWaiting || !ready && !w.wait.Ended {
+		return nil
+	}
+	return t.remove(w)
+}
+
+// endReader records that the client of an XREAD has stopped waiting, and returns its waiter. It returns nil if
+// the call has been resent or already has a reply.
+func (t *table) endReader(wait *groupapi.Wait) *waiter {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	w := t.waiterOf(wait)
+	if w != nil {
+		wait.Ended = true
+	}
+	return w
+}
+
+// dropReader removes an XREAD waiter whose call has been resent.
+func (t *table) dropReader(id requestID) (next followUp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w := t.byID[id]; w != nil {
+		next.replaced = t.remove(w)
+	}
+	return next
+}

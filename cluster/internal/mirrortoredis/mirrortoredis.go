@@ -1,0 +1,293 @@
+// Package mirrortoredis copies the cluster's keys and values to an ordinary Redis, the target, for readers that only
+// speak to Redis. Each region can have its own target. Package cluster owns a node's mirror, and cmd/phononctl
+// shows its status. The mirror never writes to the cluster.
+//
+// # How a copy works
+//
+// Copying is asynchronous: client writes never wait for it. As a group applies log entries, its state machine
+// records the names of the changed keys in a change list ([changefeed.Feed]). The mirror reads their current values
+// from the local replica and writes them to the target.
+//
+// Writer: for each group, one node in the region copies the keys. The others stand by.
+//
+// Cursor: the target holds one hash per group that names the writer and the state version up to which all
+// changes have been copied. Every transaction updates the cursor, and has no effect if the cursor changed since
+// the sender last read it. This fences off paused writers and delayed packets.
+//
+// Takeover: the writer updates the cursor every second, even when idle. After three seconds without an update,
+// a standby node makes itself the writer. Its replica must be at least as new as the one that last wrote to the
+// target, or readers would see values go back in time.
+//
+// Sweep: the change list may have gaps, for example after a restart or after the target was flushed. The writer
+// then scans whole databases, deleting keys that exist only in the target and sending keys that may be missing
+// or stale. Until the sweep finishes, the cursor keeps the version from before the gap, so the next writer
+// sweeps again if this one fails. A full resync sweeps every database and sends all keys.
+//
+// Migrations and recoveries change which group owns which keys. Every writer then does a full resync: see
+// ownership.go. For restores, see restore.go (in place) and succession.go (into another cluster).
+//
+// For the rationale, see docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md; for the cursor's fields,
+// docs/formats.md.
+//
+// # Files
+//
+// Each group has a copier, which decides whether this node is the writer (copier.go). The writer takes changes
+// from the list (step.go), turns them into commands (batch.go), and commits those with the cursor (commit.go)
+// over its connection (connection.go). sweep.go implements sweeps, verify.go is the operator's read-only
+// comparison of target and cluster, and coverage.go finds payloads that the settings omit.
+package mirrortoredis
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
+)
+
+// Target specifies the Redis to write to and the keys to copy.
+type Target struct {
+	Addresses          []string // host:port; only an address that responds as a master is used
+	Username, Password string
+	TLS                *tls.Config // TLS settings for the target; nil for plaintext
+	// Databases maps cluster databases to target databases; those not in the map are not copied. Nil maps each
+	// database to the same number.
+	Databases map[int]int
+	// Include and Exclude select the keys to copy, with glob patterns as in KEYS. The default is
+	// [DefaultInclude] with no exclusions.
+	Include, Exclude []string
+	Prefix           string // prepended to every key
+	RateLimit        int    // maximum commands per second, 0 for no limit
+}
+
+// database maps a cluster database to the target's. It returns false if the database is not copied.
+func (t *Target) database(db int) (int, bool) {
+	if t.Databases == nil {
+		return db, true
+	}
+	to, ok := t.Databases[db]
+	return to, ok
+}
+
+// selection returns a checksum of the settings that select keys and of the target's missing databases. If the
+// cursor holds a different checksum, keys may be missing from a seemingly complete copy, so a full resync is
+// needed.
+func (t *Target) selection(missingDBs []int) string {
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
+	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
+		// Releases up to 0.2.1 skip string keys named phonon_<UUID>, so their copies are incomplete.
+		fmt.Fprint(h, " uuid")
+	}
+	return strconv.FormatUint(h.Sum64(), 36)
+}
+
+// cursorDB returns the target database that holds the mirror's progress hashes (cursors).
+func (t *Target) cursorDB() int {
+	cursorDB := -1
+	for db := range command.Databases {
+		if to, ok := t.database(db); ok && (cursorDB < 0 || to < cursorDB) {
+			cursorDB = to
+		}
+	}
+	return max(cursorDB, 0)
+}
+
+// Source is a group's replica on this node.
+type Source interface {
+	Name() string
+	// View calls f with the group's state machine. No entry is applied until f returns, so f must
+	// be quick.
+	View(f func(fsm.State))
+	// Now returns this node's estimate of the cluster clock, in ms.
+	Now() int64
+	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
+	SinceLeader() time.Duration
+	// Generation identifies the group's last disaster recovery that the replica has seen; 0 if there was none.
+	Generation() uint64
+	// Outdated reports whether this node knows of a disaster recovery later than the one with the given number.
+	Outdated(generation uint64) bool
+}
+
+// Layout is this node's view of all groups. It may be stale.
+type Layout interface {
+	// Groups returns the names of the groups that can hold keys.
+	Groups() []string
+	// Owner returns the name of the group that owns a key.
+	Owner(key []byte) string
+	// Moving reports whether a key migration between groups is in progress.
+	Moving() bool
+	// Migrated reports whether a key migration has ever begun. It is at least as current as Owner.
+	Migrated() bool
+	// Restored returns the last completed restore of another cluster's backup, or the zero value.
+	Restored() Restore
+	// RestoredAt returns the position from which a group's replicas hold all keys of that restore.
+	RestoredAt(group string) (epoch, index uint64)
+}
+
+// Config configures a [Mirror].
+type Config struct {
+	Cluster string // the cluster's id
+	Node    string // the id of this node
+	Target  Target
+	Layout  Layout
+	Log     *slog.Logger
+}
+
+// ErrConfig is returned by New if the configuration has no address, cluster id or layout.
+var ErrConfig = errors.New("mirror: invalid configuration")
+
+// Mirror copies the keys of the groups added to it. It is safe for concurrent use.
+//
+// It is an interface so that importers do not see the Redis client: see "Build time" in docs/contributing.md.
+type Mirror interface {
+	// Wanted reports whether a key's name and database select it for copying.
+	Wanted(db int, key string) bool
+	// Add starts copying the keys of a group. c is the list in which the group's state machine records
+	// its changes.
+	Add(s Source, c *changefeed.Feed)
+	// Remove stops copying a group's keys on this node, and waits until the copier has stopped reading the replica.
+	Remove(group string)
+	// Status returns the state of each group's copy.
+	Status() (list []Status)
+	// Resync requests a full resync of each group for which this node is the writer, or sees no writer.
+	//
+	// It also permits the mirror to replace and delete keys that were in the target before the first copy, and a
+	// restored cluster to take over a target that it would not take over unasked.
+	Resync()
+	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
+	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
+	// the results.
+	Verify()
+	// Verified returns the last comparison of each group that this node has compared.
+	Verified() (list []Comparison)
+	// Renew replaces the user name, password and TLS configuration for new connections.
+	Renew(username, password string, conf *tls.Config)
+	// Close stops copying. A transaction that was sent may or may not be executed. Another node takes
+	// over.
+	Close()
+}
+
+type mirror struct {
+	cfg         Config
+	filter      filter
+	ctx         context.Context
+	cancel      context.CancelFunc
+	tasks       sync.WaitGroup
+	mu          sync.Mutex
+	copiers     []*copier   // one copier per group, sorted by group name
+	ours        atomic.Bool // set once the target was found to hold a progress hash (cursor) of this cluster
+	credentials atomic.Pointer[credentials]
+
+	predecessorTimeout time.Duration
+}
+
+// credentials holds renewed credentials, which override those in Target.
+type credentials struct {
+	username, password string
+	tls                *tls.Config
+}
+
+func (m *mirror) Renew(username, password string, conf *tls.Config) {
+	m.credentials.Store(&credentials{username, password, conf})
+}
+
+// target returns the target with the current credentials.
+func (m *mirror) target() *Target {
+	t := m.cfg.Target
+	if l := m.credentials.Load(); l != nil {
+		t.Username, t.Password, t.TLS = l.username, l.password, l.tls
+	}
+	return &t
+}
+
+// New returns a mirror that copies nothing until [Mirror.Add] is called.
+func New(cfg Config) (Mirror, error) {
+	if len(cfg.Target.Addresses) == 0 || cfg.Cluster == "" || cfg.Layout == nil {
+		return nil, ErrConfig
+	}
+	if len(cfg.Target.Include) == 0 {
+		cfg.Target.Include = DefaultInclude
+	}
+	logging.Disable() // go-redis would duplicate the node's log on stderr
+	m := &mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}, predecessorTimeout: predecessorTimeout}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	return m, nil
+}
+
+func (m *mirror) Wanted(db int, key string) bool {
+	_, ok := m.cfg.Target.database(db)
+	return ok && m.filter.copies(key)
+}
+
+func (m *mirror) Add(s Source, c *changefeed.Feed) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	k := newCopier(m, s, c)
+	at, _ := slices.BinarySearchFunc(m.copiers, s.Name(), func(c *copier, name string) int { return strings.Compare(c.group, name) })
+	m.copiers = slices.Insert(m.copiers, at, k)
+	ctx, stop := context.WithCancel(m.ctx)
+	k.stop = stop
+	m.tasks.Go(func() {
+		defer close(k.stopped)
+		k.run(ctx)
+	})
+}
+
+func (m *mirror) Remove(group string) {
+	m.mu.Lock()
+	i := slices.IndexFunc(m.copiers, func(c *copier) bool { return c.group == group })
+	if i < 0 {
+		m.mu.Unlock()
+		return
+	}
+	c := m.copiers[i]
+	m.copiers = slices.Delete(slices.Clone(m.copiers), i, i+1)
+	m.mu.Unlock()
+	c.stop()
+	<-c.stopped
+}
+
+func (m *mirror) Close() {
+	m.cancel()
+	m.tasks.Wait()
+}
+
+func (m *mirror) Status() (list []Status) {
+	for _, c := range m.all() {
+		list = append(list, c.status())
+	}
+	return list
+}
+
+func (m *mirror) Resync() {
+	for _, c := range m.all() {
+		if c.isWriterOrVacant() {
+			c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
+			c.resync.Store(true)
+			tasks.Wake(c.woken)
+		}
+	}
+}
+
+func (m *mirror) cursorKey(group string) string { return m.cfg.Target.Prefix + cursorKey + group }
+
+func (m *mirror) all() []*copier {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.copiers)
+}

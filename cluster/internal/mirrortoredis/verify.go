@@ -1,0 +1,236 @@
+package mirrortoredis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/fsm/changefeed"
+	"phonond/redisproto/command"
+)
+
+func (m *mirror) Verify() {
+	for _, c := range m.all() {
+		mine, start := c.isWriterOrVacant(), false
+		c.comparison.update(func(r *Comparison) {
+			switch start = mine && !r.Running; {
+			case start:
+				*r = Comparison{Group: c.group, Node: m.cfg.Node, Running: true}
+			case !mine:
+				*r = Comparison{}
+			}
+		})
+		if start {
+			m.tasks.Go(func() { c.verify(m.ctx) })
+		}
+	}
+}
+
+func (m *mirror) Verified() (list []Comparison) {
+	for _, c := range m.all() {
+		if r := c.comparison.load(); r.Group != "" {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// Comparison limits.
+const (
+	maxExamples  = 20
+	verifyBytes  = 4 << 20          // maximum size of the values read per pipeline
+	verifyRounds = 5                // how often keys that keep changing are rechecked
+	catchUpTime  = 30 * time.Second // how long a comparison waits for the copy to catch up
+)
+
+// verifier compares the target with the keys of one group.
+type verifier struct {
+	*copier
+	conn *connection // separate from copier.conn, which the copier uses concurrently
+}
+
+// verify compares all keys. A key that differs is only a suspect, because its last change may still be in
+// flight. Suspects are rechecked once the copy has caught up.
+func (c *copier) verify(ctx context.Context) {
+	began := time.Now()
+	err := c.verifyAll(ctx)
+	c.comparison.update(func(r *Comparison) {
+		r.Running, r.TookMs, r.Keys = false, time.Since(began).Milliseconds(), r.Compared
+		if err != nil {
+			r.Error = err.Error()
+		}
+	})
+}
+
+func (c *copier) verifyAll(ctx context.Context) error {
+	if age, reason := c.replicaAge(); age >= staleAfter { // matching a stale replica would prove nothing
+		return errors.New(reason)
+	}
+	conn, err := dial(ctx, c.mirror.target(), c.cursorKey())
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+	v := &verifier{c, conn}
+	c.comparison.update(func(r *Comparison) { r.Keys = v.keys() })
+	var suspects []dbKey
+	for db := range command.Databases {
+		if err := v.findUncovered(ctx, db); err != nil {
+			return err
+		}
+		if to, ok := c.mirror.cfg.Target.database(db); ok {
+			found, err := v.database(ctx, db, to)
+			if err != nil {
+				return err
+			}
+			suspects = append(suspects, found...)
+		}
+	}
+	for round := 1; len(suspects) > 0; round++ {
+		if err := v.catchUp(ctx); err != nil {
+			return err
+		}
+		if suspects, err = v.recheck(ctx, suspects, round == verifyRounds); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keys returns how many keys the group has, whether they are copied or not.
+func (v *verifier) keys() (n uint64) {
+	v.source.View(func(m fsm.State) {
+		for db := range command.Databases {
+			n += uint64(size(m, db))
+		}
+	})
+	return n
+}
+
+// size returns how many keys a database has.
+func size(m fsm.State, db int) int {
+	return int(m.Read(command.Call{DB: db, Args: [][]byte{[]byte("DBSIZE")}}).Int)
+}
+
+// database compares the keys of one database, then looks for keys that the target should not have.
+func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, err error) {
+	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
+		var list []item
+		v.source.View(func(m fsm.State) {
+			cursor = m.Images(db, cursor, pageSize, func(key string, i changefeed.Image) {
+				if v.isCopied(m, db, key, i) {
+					list = append(list, item{key, i})
+				}
+			})
+		})
+		differing, err := v.differing(ctx, to, list)
+		if err != nil {
+			return nil, err
+		}
+		for key := range differing {
+			suspects = append(suspects, dbKey{db, key})
+		}
+		v.comparison.update(func(r *Comparison) { r.Compared += uint64(len(list)) })
+	}
+	for from := ""; from != "0"; {
+		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"))
+		if err != nil {
+			return nil, err
+		}
+		for n := 0; n < len(keys); n += pageSize {
+			v.source.View(func(m fsm.State) {
+				for _, key := range keys[n:min(n+pageSize, len(keys))] {
+					if v.isExtra(m, db, key) {
+						suspects = append(suspects, dbKey{db, key})
+					}
+				}
+			})
+		}
+		from = next
+	}
+	return suspects, nil
+}
+
+// catchUp waits until all changes that this node has applied are in the target, and no resync is due.
+func (v *verifier) catchUp(ctx context.Context) error {
+	var epoch, version uint64
+	v.source.View(func(m fsm.State) { epoch, version = m.Epoch(), m.StateVersion() })
+	for began := time.Now(); ; {
+		if err := v.conn.watch(ctx); err != nil {
+			return err
+		}
+		if at := v.conn.cursor; sameGeneration(at.generation, v.replicaGeneration()) && at.epoch >= epoch && at.version >= version {
+			if due, err := v.resyncDue(ctx); !due || err != nil {
+				return err
+			}
+		}
+		if time.Since(began) > catchUpTime {
+			return fmt.Errorf("timed out waiting for the mirror to catch up: see \"phononctl mirror status\"")
+		}
+		if !tasks.Sleep(ctx, heartbeatInterval/4) { // do not use copier.wait, which would consume the copier's wake-up signal
+			return ctx.Err()
+		}
+	}
+}
+
+// resyncDue reports whether a key migration or recovery has finished for which no resync has started yet.
+func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
+	if v.mirror.cfg.Layout.Moving() {
+		return false, nil
+	}
+	var own string
+	v.source.View(func(m fsm.State) { own = m.Ownership() })
+	others, err := v.readOthers(ctx, v.conn)
+	return v.conn.cursor.basis != basisOf(own, others), err
+}
+
+// recheck compares the suspects again, and counts those that still differ. Keys that changed during
+// the comparison are returned for the next round; in the last round they are ignored.
+func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (remain []dbKey, err error) {
+	for n := 0; n < len(suspects); n += pageSize {
+		for _, s := range suspects[n:min(n+pageSize, len(suspects))] {
+			to, _ := v.mirror.cfg.Target.database(s.db)
+			var i changefeed.Image
+			var toCopy bool
+			v.source.View(func(m fsm.State) { i, toCopy = payload(m, s.db, s.key) })
+			differs, err := v.compareKey(ctx, to, s.key, i, toCopy)
+			if err != nil {
+				return nil, err
+			}
+			if differs == same {
+				continue
+			}
+			changed := false
+			v.source.View(func(m fsm.State) {
+				now, there := payload(m, s.db, s.key)
+				changed = !m.Serves([]byte(s.key)) || there != toCopy || there && now.Version() != i.Version()
+			})
+			if changed || differs == missing && i.ExpireAt() != 0 && v.expires(i) { // i may be nil for an extra key
+				if !last {
+					remain = append(remain, s)
+				}
+				continue
+			}
+			v.comparison.update(func(r *Comparison) { r.found(differs, s) })
+		}
+	}
+	return remain, nil
+}
+
+// expires reports whether a key is about to expire, or may just have expired in the target.
+func (v *verifier) expires(i changefeed.Image) bool {
+	var now int64
+	clock := v.source.Now()
+	v.source.View(func(m fsm.State) { now = clock + m.Offset() })
+	return i.ExpireAt() <= now+ttlTolerance
+}
+
+func (r *Comparison) found(d difference, s dbKey) {
+	*map[difference]*uint64{missing: &r.Missing, extra: &r.Extra, different: &r.Different, ttl: &r.TTL}[d]++
+	if len(r.Examples) < maxExamples {
+		r.Examples = append(r.Examples, fmt.Sprintf("database %d, %.200q: %s", s.db, s.key, d))
+	}
+}

@@ -1,0 +1,202 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/lockstats"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
+	"phonond/redisproto"
+	"phonond/redisproto/stats"
+)
+
+// Source provides a node's values for the history. Only Down may block.
+type Source struct {
+	Server  func() *redisproto.Server // returns nil until the client port is open
+	Groups  func() map[string]*group.Group
+	Memory  *health.Memory
+	Disk    *storage.SpaceMonitor
+	Mirrors func() []mirrortoredis.Status
+	// Down returns the nodes that are down. ok is false if another node is responsible for recording them.
+	Down          func() (nodes []string, ok bool)
+	TracksRecords func() bool // whether the feature level lets groups track records
+}
+
+// Sampler periodically samples a node into a [Recorder].
+type Sampler struct {
+	Source
+	Recorder
+
+	mu      sync.Mutex
+	commits map[string]*Percentiles // commit latencies, by group
+	syncs   map[string]*Percentiles
+
+	cpu     time.Duration // the CPU time at the previous sample
+	calls   []int64       // the command latency histogram at the previous sample
+	waits   map[string]lockstats.Histogram
+	entries map[string]int64
+	elected map[string]int64
+}
+
+// NewSampler returns a sampler. Call [Sampler.Run] to start it.
+func NewSampler(s Source, uptime func() time.Duration) *Sampler {
+	return &Sampler{Source: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Percentiles{}, syncs: map[string]*Percentiles{}}
+}
+
+// Timers returns the observers of a group's commit latency and log sync latency.
+func (s *Sampler) Timers(name string) (commits, syncs *Percentiles) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.commits[name] == nil {
+		s.commits[name], s.syncs[name] = new(Percentiles), new(Percentiles)
+	}
+	return s.commits[name], s.syncs[name]
+}
+
+// Run samples until ctx is done.
+func (s *Sampler) Run(ctx context.Context) {
+	s.waits, s.entries, s.elected = map[string]lockstats.Histogram{}, map[string]int64{}, map[string]int64{}
+	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
+	s.values() // sets the baseline for the first deltas
+	last := s.Uptime() / SampleInterval
+	for now := range tasks.Ticks(ctx, time.Second) {
+		s.elections(now)
+		if slot := s.Uptime() / SampleInterval; slot != last {
+			last = slot
+			s.Record(now, s.values())
+		}
+	}
+}
+
+// elections records an event for each group that has elected this node since the last call.
+func (s *Sampler) elections(now time.Time) {
+	for name, g := range s.Groups() {
+		elected, term := g.Elections()
+		if elected > s.elected[name] {
+			s.AddEvent(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node became leader of group %s in term %d", name, term)})
+		}
+		s.elected[name] = elected
+	}
+}
+
+// values returns a sample that covers the time since the last call.
+func (s *Sampler) values() map[Name]int64 {
+	seconds := int64(SampleInterval / time.Second)
+	v := s.resources()
+	if server := s.Server(); server != nil {
+		calls := server.Meter().LatencyHistogram()
+		since := make([]int64, len(calls))
+		total := int64(0)
+		for i, n := range calls {
+			if i < len(s.calls) {
+				since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT resets the counters
+			}
+			total += since[i]
+		}
+		s.calls = calls
+		top := func(i int) int64 { return stats.BucketBound(i).Microseconds() }
+		v[Name{What: "commands"}] = total / seconds
+		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
+		v[Name{What: "clients"}] = int64(server.ClientCount())
+	}
+	for name, g := range s.Groups() {
+		commits, syncs := s.Timers(name)
+		_, _, v[Name{"sync-p99", name}] = syncs.Take()
+		_, _, commit := commits.Take()
+		entries := g.Entries()
+		if g.IsLeader() {
+			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
+			c, sessions := g.Counts()
+			for what, n := range map[string]int{
+				"sessions": sessions, "waiting": g.Waiters(), "locks": c.Locks, "lock-waiters": c.Waiters, "references": c.References, "completions": c.Completions,
+			} {
+				v[Name{what, name}] = int64(n)
+			}
+			if s.TracksRecords() {
+				v[Name{"dead-letters", name}], v[Name{"failing", name}] = int64(c.DeadLetters), int64(c.Failing)
+				v[Name{"oldest-record", name}], v[Name{"oldest-completion", name}] = c.OldestRecord*1000, c.OldestCompletion*1000
+			}
+			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.LockStats().Wait)
+		}
+		s.entries[name] = entries
+	}
+	for _, m := range s.Mirrors() {
+		if m.Role == "writer" {
+			v[Name{"mirror-lag", m.Group}] = m.LagMs * 1000
+		}
+	}
+	return v
+}
+
+// resources samples the node's CPU, memory and disk. It omits what is unknown or unlimited.
+func (s *Sampler) resources() map[Name]int64 {
+	v := map[Name]int64{{What: "memory"}: s.Memory.Used().Heap}
+	if limit := s.Memory.Limit.Load(); limit > 0 {
+		v[Name{What: "memory-limit"}] = limit
+	}
+	if size := s.Disk.Size(); size > 0 {
+		v[Name{What: "disk-free"}], v[Name{What: "disk-size"}] = int64(s.Disk.Space().Free), size
+	}
+	if s.Memory.Measure != nil { // simulated nodes share a process, and must not send figures that differ in a replay
+		return v
+	}
+	if p := health.ReadProcess(); p.Resident > 0 {
+		cores, used := int64(runtime.GOMAXPROCS(0)), p.System+p.User-s.cpu
+		s.cpu += used
+		v[Name{What: "cpu"}] = int64(used) / cores / int64(SampleInterval/10_000) // in hundredths of a percent of all cores
+		v[Name{What: "cores"}], v[Name{What: "memory-resident"}] = cores, p.Resident
+	}
+	return v
+}
+
+// lockWait returns the p99 lock wait time since the last call, in µs.
+func (s *Sampler) lockWait(name string, now lockstats.Histogram) int64 {
+	since, last := make([]int64, len(now.Counts)), s.waits[name]
+	for i, n := range now.Counts {
+		since[i] = n - last.Counts[i]
+	}
+	s.waits[name] = now
+	bounds := lockstats.HistogramBounds()
+	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
+}
+
+// livenessInterval is how often the nodes' states are checked.
+const livenessInterval = 2 * time.Second
+
+// Watch records nodes going down and coming up again, until ctx is done. Only one node of the cluster
+// does so at a time: see [Source].
+func (s *Sampler) Watch(ctx context.Context) {
+	var before []string
+	for range tasks.Ticks(ctx, livenessInterval) {
+		down, ok := s.Down()
+		if !ok {
+			before = nil
+			continue
+		}
+		s.compare(before, down, time.Now())
+		before = down
+	}
+}
+
+// compare records the differences between two sets of nodes that are down as events.
+func (s *Sampler) compare(before, down []string, now time.Time) {
+	for _, node := range down {
+		if !slices.Contains(before, node) {
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeDown})
+		}
+	}
+	for _, node := range before {
+		if !slices.Contains(down, node) {
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeUp + " again"})
+		}
+	}
+}

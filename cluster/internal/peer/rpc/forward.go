@@ -1,0 +1,147 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// generationMark separates a group's name from the number of its last recovery. No group name contains it.
+const generationMark = "#"
+
+// GroupAddress returns the name of a group as used in frames. The address of a recovered group includes its
+// recovery generation, so that a request is executed only in the generation that its sender knows.
+func GroupAddress(name string, generation uint64) string {
+	if generation > 0 {
+		return name + generationMark + strconv.FormatUint(generation, 10)
+	}
+	return name
+}
+
+// Forward sends a request to the peer's replica; address is a [GroupAddress]. done is called once,
+// unless the request is withdrawn, and must not block. The result is the frame id, or 0 if nothing was sent.
+//
+// If the address has changed when the reply arrives, the caller must treat the outcome as unknown.
+func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (id uint64) {
+	kind := frameWrite
+	switch {
+	case r.Wait != nil:
+		kind = frameWait
+	case r.Encoded == nil:
+		kind = frameRead
+	case r.Retry:
+		kind = frameRetry
+	}
+	return l.send(kind, func(b []byte) []byte {
+		if w := r.Wait; w != nil {
+			ended := byte(0)
+			if w.Ended {
+				ended = 1
+			}
+			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
+		}
+		if b = AppendString(b, address); kind == frameRead {
+			return oplog.AppendCalls(b, r.Calls)
+		}
+		if w := r.Wait; w != nil && w.Term != 0 { // a wait has no use for Acked, and releases that lack the term ignore it
+			withTerm := r.Request
+			withTerm.Acked = w.Term
+			return withTerm.Append(b)
+		}
+		return append(b, r.Encoded...)
+	}, done)
+}
+
+// serveRequest submits a forwarded read or write to the local replica.
+func (p *Peers) serveRequest(f frame, done func(Reply)) {
+	name, g, body, err := p.cutAddress(f.payload)
+	switch {
+	case err != nil:
+		done(failed(err))
+		return
+	case !g.IsLeader():
+		done(withLeader(g, groupapi.Result{Err: groupapi.ErrNotLeader}))
+		return
+	}
+	r := groupapi.Request{Retry: f.kind == frameRetry}
+	if f.kind == frameRead {
+		r.Calls, body, err = oplog.DecodeCalls(body)
+	} else {
+		r.Encoded = body
+		r.Request, body, err = oplog.DecodeRequest(body)
+	}
+	calls := r.Calls
+	if err != nil || len(body) > 0 || r.Kind == oplog.FromLeader || r.Kind == oplog.Chunk || !p.resolveSpecs(name, calls) {
+		done(failed(ErrRejected))
+		return
+	}
+	g.Submit(r, func(res groupapi.Result) {
+		if res.Deferred != nil {
+			go func(res groupapi.Result) {
+				res.Resolve(calls)
+				done(Reply{Result: res})
+			}(res)
+		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok { // a wrong-group redirect means that no script has run
+			done(Reply{Result: groupapi.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
+		} else {
+			done(withLeader(g, res))
+		}
+	})
+}
+
+// withLeader returns the reply for res, with a leader hint if the local replica g is not the leader.
+func withLeader(g Replica, res groupapi.Result) Reply {
+	if errors.Is(res.Err, groupapi.ErrNotLeader) {
+		return Reply{Result: res, Leader: g.Leader(), Term: g.TermWithLeader()}
+	}
+	return Reply{Result: res}
+}
+
+// resolveSpecs sets the command spec of each call, and reports whether the group supports all of them. An entry
+// with an unknown command would halt every replica.
+func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
+	table := p.Commands
+	if group == placement.System {
+		table = p.System
+	}
+	for i := range calls {
+		c := &calls[i]
+		cmd := table.Lookup(c.Args)
+		if cmd == nil || !cmd.ArityOK(len(c.Args)) {
+			return false
+		}
+		c.Spec = cmd
+	}
+	return true
+}
+
+// cutAddress parses the [GroupAddress] at the start of payload. It returns the local replica and the rest of
+// payload.
+func (p *Peers) cutAddress(payload []byte) (name string, g Replica, body []byte, err error) {
+	name, body, err = cutString(payload)
+	if err != nil {
+		return "", nil, nil, ErrRejected
+	}
+	name, text, recovered := strings.Cut(name, generationMark)
+	generation := uint64(0)
+	if recovered {
+		if generation, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return "", nil, nil, ErrRejected
+		}
+	}
+	g, ok := p.Replica(name)
+	if !ok || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{name, generation}) {
+		return "", nil, nil, ErrNoReplica
+	}
+	return name, g, body, nil
+}

@@ -1,0 +1,85 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"sync"
+
+	"phonond/cluster/internal/group/groupapi"
+)
+
+// maxUnacked bounds the bytes of unacknowledged notifications to one peer, so that a slow peer cannot exhaust
+// this node's memory. Each notification counts as its length plus notifyOverhead.
+const (
+	maxUnacked     = 16 << 20
+	notifyOverhead = 128
+)
+
+// Notify sends body to [Peers.OnNotify] on another node, without blocking. Delivery is in order and at most once.
+// A node that knows that a recovery has replaced origin rejects the notification with [ErrNoReplica].
+//
+// done is called once, with the acknowledgement or an error, and must not block. If too many bytes are
+// unacknowledged, nothing is sent and the error is [groupapi.ErrBusy].
+func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []byte, err error)) {
+	if len(body) > maxFrame/2 {
+		done(nil, ErrTooLarge)
+		return
+	}
+	l, size := p.Peer(node), len(body)+notifyOverhead
+	l.mu.Lock()
+	busy := l.unacked > 0 && l.unacked+size > maxUnacked
+	if !busy {
+		l.unacked += size
+	}
+	l.mu.Unlock()
+	if busy {
+		done(nil, groupapi.ErrBusy)
+		return
+	}
+	l.sendFrom(origin, frameNotify, func(b []byte) []byte {
+		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
+	}, func(r Reply) {
+		l.mu.Lock()
+		l.unacked -= size
+		l.mu.Unlock()
+		done(r.data, r.Err)
+	})
+}
+
+// notifySender tracks the last notification received from one node.
+type notifySender struct {
+	mu    sync.Mutex // held while a notification is handled
+	runID uint64     // the sender's [Peers.runID]
+	last  uint64     // frame id of the last notification handled
+}
+
+// serveNotify handles a notification. Frames of a broken connection may still be read while its replacement is
+// in use, so a notification older than the last one handled is rejected.
+func (p *Peers) serveNotify(origin Origin, f frame) Reply {
+	if p.Replaced(origin) {
+		return failed(ErrNoReplica)
+	}
+	node, body, err := cutString(f.payload)
+	if err != nil || len(body) < 8 {
+		return failed(ErrRejected)
+	}
+	p.mu.Lock()
+	s := p.senders[node]
+	if s == nil {
+		s = new(notifySender)
+		p.senders[node] = s
+	}
+	p.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	runID, body := binary.BigEndian.Uint64(body), body[8:]
+	if runID == s.runID && f.id <= s.last {
+		return failed(ErrRejected)
+	}
+	s.runID, s.last = runID, f.id
+	ack, err := p.OnNotify(body)
+	if err != nil {
+		p.Log.Warn("dropped a malformed notification from a peer", "from", node, "error", err)
+		return failed(ErrRejected)
+	}
+	return Reply{data: ack}
+}

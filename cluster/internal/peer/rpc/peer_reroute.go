@@ -1,0 +1,138 @@
+package rpc
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"phonond/cluster/internal/group/groupapi"
+)
+
+// When the route to a peer changes, a connection that still works is replaced without losing a frame:
+//
+//  1. The new connection is dialled while the old one stays in use.
+//  2. New frames are held for one round trip, until the peer has answered a ping on the old connection. It handles
+//     frames in order, so no frame on the new connection can overtake one on the old.
+//  3. Blocking calls fail with [groupapi.ErrUncertain]. They are resent, and keep their queue positions.
+//  4. The old connection is closed when its other frames have their replies.
+
+// drainTimeout bounds how long a replaced connection waits for replies.
+const drainTimeout = 30 * time.Second
+
+// superseded reports whether a new connection would take a better path than c: see transport.Rerouted.
+func (c *clientConn) superseded() bool {
+	r, ok := c.Conn.(interface{ Superseded() bool })
+	return ok && r.Superseded()
+}
+
+// dialSuccessor dials the connection that replaces c, and passes it to the writer goroutine of c.
+func (l *Peer) dialSuccessor(c *clientConn) {
+	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
+	defer cancel()
+	if conn, err := l.peers.Dial(ctx, l.node); err == nil {
+		select {
+		case c.successor <- conn:
+		case <-c.gone:
+			conn.Close()
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c.replacing = false
+}
+
+// replace moves the peer's traffic from c to conn. It runs on the writer goroutine of c, which must go on if c is
+// still the peer's connection afterwards.
+func (l *Peer) replace(c *clientConn, conn net.Conn) {
+	last, ok := l.holdFrames(c)
+	l.mu.Lock()
+	if !ok || l.conn != c {
+		l.mu.Unlock()
+		conn.Close()
+		return
+	}
+	close(c.gone)
+	l.use(conn)
+	var waits, others []uint64
+	for id, q := range l.pending {
+		if id <= last && q.kind == frameWait {
+			waits = append(waits, id)
+		} else if id <= last {
+			others = append(others, id)
+		}
+	}
+	l.mu.Unlock()
+	l.failFrames(waits)
+	l.drain(c, others)
+}
+
+// holdFrames writes what is queued for c, keeps later frames in the queue, and waits until the peer has handled the
+// last frame, whose id it returns.
+func (l *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
+	l.mu.Lock()
+	if l.conn != c || c.sending { // a sender is writing; the next ping interval brings another attempt
+		l.mu.Unlock()
+		return 0, false
+	}
+	handled := make(chan error, 1)
+	l.next++
+	last, start := l.next, l.queued
+	l.add(framePing, last, noPayload)
+	l.pending[last] = pendingFrame{func(r Reply) { handled <- r.Err }, framePing, start, l.queued}
+	queued := l.out
+	l.out, l.announced, l.origin, c.sending = nil, nil, Origin{}, true
+	l.addGreeting()
+	l.mu.Unlock()
+	for alive := sendAll(c, queued, c.noteActivity) == nil; alive; {
+		select {
+		case err := <-handled:
+			if alive = false; err == nil {
+				return last, true
+			}
+		case <-time.After(deadTimeout):
+			alive = l.Alive() // the ping may be queued behind large frames
+		}
+	}
+	l.closeBroken(c)
+	return 0, false
+}
+
+// drain closes a replaced connection once the given frames have their replies, and fails those that get none.
+func (l *Peer) drain(c *clientConn, ids []uint64) {
+	defer c.Close()
+	defer l.failFrames(ids)
+	pending := func(id uint64) bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		_, ok := l.pending[id]
+		return ok
+	}
+	for end := time.Now().Add(drainTimeout); slices.ContainsFunc(ids, pending) && time.Now().Before(end); {
+		select {
+		case <-time.After(pingInterval / 4):
+		case <-c.readEnded:
+			return
+		case <-l.peers.dialCtx.Done():
+			return
+		}
+		if sendAll(c.Conn, appendFrame(nil, framePing, controlID, noPayload), func() {}) != nil { // the peer checks our liveness
+			return
+		}
+	}
+}
+
+// failFrames fails those of the given frames that are still pending, oldest first. The replies name the peer as
+// the leader: without a hint, the sender would forget it and try other replicas, which may be down.
+func (l *Peer) failFrames(ids []uint64) {
+	slices.Sort(ids)
+	for _, id := range ids {
+		l.mu.Lock()
+		q, ok := l.pending[id]
+		delete(l.pending, id)
+		l.mu.Unlock()
+		if ok {
+			q.done(Reply{Result: groupapi.Result{Err: groupapi.ErrUncertain}, Leader: l.node})
+		}
+	}
+}

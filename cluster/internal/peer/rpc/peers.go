@@ -1,0 +1,127 @@
+// Package rpc carries all traffic between nodes except Raft's own and gossip, multiplexed over one connection
+// per peer and direction. It never chooses a leader and never retries; package route does both.
+//
+// There are two styles of RPC:
+//
+//   - [Peers.Call] blocks until the reply arrives. The handler runs on its own goroutine and may be slow.
+//   - [Peers.Notify] never blocks. The receiver handles notifications in order on the connection's reader, and
+//     the acknowledgement goes to a callback.
+//
+// Forwarded client requests ([Peer.Forward]) and the RPCs between replicas ([Peers.ForGroup]) are sent and
+// handled like notifications, in frames of their own. docs/formats.md describes the frames.
+package rpc
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/fsm"
+)
+
+// Replica is the local replica of a group, as other nodes use it. Package group documents the methods.
+type Replica interface {
+	Replica() string
+	IsLeader() bool
+	Leader() string
+	TermWithLeader() uint64
+	Submit(r groupapi.Request, done func(groupapi.Result))
+	EndWait(*groupapi.Wait)
+	CancelWait(*groupapi.Wait)
+	Heartbeat(lease bool) groupapi.HeartbeatResponse
+	HandleLeaseMessage(message []byte, done func(reply []byte, err error))
+}
+
+// Config configures [Peers].
+type Config struct {
+	Self  string          // this node's id
+	Ctx   context.Context // canceled when this node stops
+	Nodes func() []string // returns the ids of all nodes
+	// Started reports whether the node has opened its replicas.
+	Started func() bool
+	// Replica returns the local replica of a group. ok is false if there is none.
+	Replica  func(group string) (r Replica, ok bool)
+	Commands fsm.Table // the commands of region groups
+	System   fsm.Table // the commands of the system group
+	// Dial connects to the RPC service of another node.
+	Dial func(ctx context.Context, node string) (net.Conn, error)
+	// Heard reports whether a node has a connection to this one that is open and in use. [Peers.Ask] requires it.
+	Heard func(node string) bool
+	// OnRecovery applies the metadata of another node's [Peers.AnnounceRecovery]. No later frame of that connection is
+	// handled until it returns, so it must not wait for an RPC.
+	OnRecovery func(metadata []byte)
+	// Outdated reports whether a recovery has replaced the replica or generation of a group with the given number. It
+	// is called only after [Peers.AnnounceRecovery].
+	Outdated func(group string, number uint64) bool
+	Log      *slog.Logger
+}
+
+// Peers is one node's RPC client and server.
+type Peers struct {
+	Config
+	// OnNotify handles notifications and returns their acknowledgements. It must not block, and must be set before
+	// [Peers.Serve].
+	OnNotify func(in []byte) (ack []byte, err error)
+
+	runID       uint64 // distinguishes this process from earlier runs of the node
+	handlers    map[string]Handler
+	waitSources waitSources
+	recovery    atomic.Pointer[announcement] // nil if this node knows of no recovery
+	dialCtx     context.Context              // canceled by Close
+	stopDialing context.CancelFunc
+	running     sync.WaitGroup // tracks the goroutines of outgoing connections
+
+	mu      sync.Mutex
+	byNode  map[string]*Peer
+	conns   map[*serverConn]struct{}
+	senders map[string]*notifySender // notification state by sending node
+	closed  bool
+}
+
+// New returns the RPC endpoint of a node. It connects to each peer on first use.
+func New(cfg Config) *Peers {
+	p := &Peers{
+		Config: cfg, runID: rand.Uint64(), handlers: map[string]Handler{},
+		byNode: map[string]*Peer{}, conns: map[*serverConn]struct{}{}, senders: map[string]*notifySender{},
+	}
+	p.dialCtx, p.stopDialing = context.WithCancel(context.Background())
+	return p
+}
+
+// Peer returns the client for another node.
+func (p *Peers) Peer(node string) *Peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.byNode[node]
+	if l == nil {
+		l = &Peer{node: node, peers: p, pending: map[uint64]pendingFrame{}}
+		p.byNode[node] = l
+	}
+	return l
+}
+
+// Close closes all connections. Pending and future RPCs fail.
+func (p *Peers) Close() {
+	p.mu.Lock()
+	p.closed = true
+	conns, peers := slices.Collect(maps.Keys(p.conns)), slices.Collect(maps.Values(p.byNode))
+	p.mu.Unlock()
+	for _, c := range conns {
+		c.fail(net.ErrClosed)
+		c.Conn.Close()
+	}
+	p.stopDialing()
+	for _, l := range peers {
+		l.mu.Lock()
+		finish := l.fail(l.conn, groupapi.ErrUncertain)
+		l.mu.Unlock()
+		finish()
+	}
+	p.running.Wait()
+}

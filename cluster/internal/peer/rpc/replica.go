@@ -1,0 +1,111 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/status"
+)
+
+// ForGroup returns the client with which the local replica of a group reaches the other replicas.
+func (p *Peers) ForGroup(name string) groupapi.Peers { return groupPeers{p, name} }
+
+type groupPeers struct {
+	peers *Peers
+	group string
+}
+
+var errStarting = errors.New("node is starting")
+
+func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(Reply)) {
+	if !g.peers.Started() {
+		done(failed(errStarting))
+		return
+	}
+	g.peers.Peer(placement.ReplicaNode(replica)).send(kind, func(b []byte) []byte {
+		return append(AppendString(AppendString(b, g.group), replica), body...)
+	}, done)
+}
+
+func (g groupPeers) Heartbeat(replica string, lease bool, done func(groupapi.HeartbeatResponse, error)) {
+	var body []byte
+	if lease {
+		body = []byte{1}
+	}
+	g.send(frameHeartbeat, replica, body, func(r Reply) {
+		if r.Err != nil {
+			done(groupapi.HeartbeatResponse{}, r.Err)
+			return
+		}
+		done(decodeHeartbeat(r.data))
+	})
+}
+
+func (g groupPeers) Send(replica string, message []byte, done func([]byte, error)) {
+	g.send(frameMessage, replica, message, func(r Reply) { done(r.data, r.Err) })
+}
+
+func (p *Peers) serveHeartbeat(payload []byte) Reply {
+	g, body, err := p.cutReplica(payload)
+	if err != nil {
+		return failed(err)
+	}
+	return Reply{data: appendHeartbeat(nil, g.Heartbeat(len(body) > 0))}
+}
+
+func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
+	g, message, err := p.cutReplica(payload)
+	if err != nil {
+		done(failed(err))
+		return
+	}
+	g.HandleLeaseMessage(message, func(b []byte, err error) { done(Reply{Result: groupapi.Result{Err: err}, data: b}) })
+}
+
+// cutReplica returns the local replica that payload addresses, and the rest of payload. Release 0.1.0 omits the
+// replica name: its replicas are all named after their nodes.
+func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
+	name, rest, err := cutString(payload)
+	replica := p.Self
+	if err == nil && len(rest) > 0 {
+		replica, rest, err = cutString(rest)
+	}
+	if err != nil {
+		return nil, nil, ErrRejected
+	}
+	g, ok := p.Replica(name)
+	if !ok || g.Replica() != replica {
+		return nil, nil, ErrNoReplica
+	}
+	return g, rest, nil
+}
+
+func appendHeartbeat(b []byte, p groupapi.HeartbeatResponse) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
+	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
+	if p.LeaseGrant > 0 || p.Space.Slow {
+		b = binary.AppendUvarint(b, uint64(p.LeaseGrant))
+	}
+	if p.Space.Slow { // release 0.2.0 ignores this byte
+		b = append(b, 1)
+	}
+	return b
+}
+
+func decodeHeartbeat(b []byte) (p groupapi.HeartbeatResponse, err error) {
+	d := Decoder{Rest: b}
+	p.Term, p.Index = d.Uvarint(), d.Uvarint()
+	clock, n := binary.Varint(d.Rest)
+	d.take(n, n > 0)
+	p.Clock, p.Space = clock, status.Space{Level: status.SpaceLevel(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
+	if d.Err != nil || p.Space.Level > status.SpaceFull {
+		return groupapi.HeartbeatResponse{}, errFrame
+	}
+	p.LeaseGrant = time.Duration(d.Uvarint()) // optional, like the slow-disk flag after it
+	p.Space.Slow = len(d.Rest) > 0
+	return p, nil
+}

@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/status"
+	"phonond/redisproto/resp"
+)
+
+// Errors of this package. RPCs also return the errors of package group.
+var (
+	// ErrUnreachable is returned when a peer cannot be reached. Nothing was sent.
+	ErrUnreachable = errors.New("node unreachable")
+	// ErrNoReplica is returned by a peer that has no replica of the group.
+	ErrNoReplica = errors.New("node has no replica of the group")
+	// ErrRejected is returned by a peer that cannot decode a request or does not support its command. The
+	// request was not applied.
+	ErrRejected = errors.New("request rejected as malformed or unsupported")
+	// ErrTooLarge is returned when the replies to a request exceed the size limit. The request was applied.
+	ErrTooLarge = errors.New("replies too large")
+)
+
+// wireErrors maps the error codes of the wire format to errors.
+var wireErrors = map[byte]error{
+	codeNotLeader: groupapi.ErrNotLeader,
+	2:             groupapi.ErrUncertain,
+	3:             groupapi.ErrBusy,
+	4:             groupapi.ErrUnknownProposer,
+	5:             groupapi.ErrConflict,
+	6:             groupapi.ErrStopped,
+	7:             ErrNoReplica,
+	8:             ErrRejected,
+	9:             ErrTooLarge,
+	codeNoSpace:   groupapi.ErrNoSpace,
+	11:            groupapi.ErrCancelled,
+	12:            groupapi.ErrNoMemory,
+}
+
+const (
+	codeNotLeader = 1  // may be followed by the term of the leader hint
+	codeNoSpace   = 10 // followed by the level and the node list of a [groupapi.NoSpaceError]
+)
+
+// Reply is the reply to a frame.
+type Reply struct {
+	groupapi.Result
+	Leader string // leader hint from a replying node that is not the leader
+	Term   uint64 // with [groupapi.ErrNotLeader]: the term of that leader, or 0
+	data   []byte // the result of an RPC other than a forwarded request
+}
+
+func failed(err error) Reply { return Reply{Result: groupapi.Result{Err: err}} }
+
+// maxPrealloc bounds the replies for which decodeReply allocates before it has decoded them.
+const maxPrealloc = 4096
+
+const (
+	// MaxReply is the size limit of an unchunked reply; it leaves a margin below maxFrame for the encoding. It
+	// also limits the reply to a batch of reads, which the caller can retry one by one.
+	MaxReply = 64 << 20
+	// maxChunkedReply is the size limit of a chunked reply.
+	maxChunkedReply = 512 << 20
+)
+
+// size returns an upper bound on the encoded size of the reply.
+func (a *Reply) size() int64 {
+	return int64(len(a.data)+len(a.Leader)+64) + resp.Size(a.Replies)
+}
+
+// Append appends the encoded reply to b.
+func (a Reply) Append(b []byte) []byte { return appendReply(b, a, nil) }
+
+func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
+	code := byte(0)
+	if a.Err != nil {
+		code = 2 // errors without a code arrive as ErrUncertain
+		for c, err := range wireErrors {
+			if errors.Is(a.Err, err) {
+				code = c
+			}
+		}
+	}
+	b = append(b, code)
+	b = AppendString(b, a.Leader)
+	switch code {
+	case 0:
+	case codeNotLeader:
+		if a.Term != 0 {
+			b = binary.AppendUvarint(b, a.Term)
+		}
+		return b
+	case codeNoSpace:
+		why, ok := errors.AsType[*groupapi.NoSpaceError](a.Err)
+		if !ok {
+			why = &groupapi.NoSpaceError{Level: status.SpaceFull}
+		}
+		return append(append(b, byte(why.Level)), why.Where...)
+	default:
+		return b
+	}
+	b = binary.AppendUvarint(b, uint64(len(a.Replies)))
+	for _, v := range a.Replies {
+		b = v.AppendBinaryParts(b, sink)
+		if sink != nil {
+			b = sink.Take(b)
+		}
+	}
+	if a.Scripted {
+		return append(b, scriptedMark)
+	}
+	return resp.AppendText(b, a.data, sink)
+}
+
+// scriptedMark follows the replies of a request that ran scripts. Releases before 0.3.0 neither send nor read
+// it.
+const scriptedMark = 1
+
+func decodeReply(b []byte) Reply {
+	d := Decoder{Rest: b}
+	code, a := d.Byte(), Reply{Leader: string(d.Bytes())}
+	if b = d.Rest; d.Err != nil {
+		return failed(groupapi.ErrUncertain)
+	}
+	if code != 0 {
+		switch a.Err = wireErrors[code]; {
+		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
+			a.Err = groupapi.ErrUncertain
+		case code == codeNotLeader:
+			a.Term, _ = binary.Uvarint(b)
+		case code == codeNoSpace:
+			a.Err = &groupapi.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
+		}
+		return a
+	}
+	n, used := binary.Uvarint(b)
+	if used <= 0 || n > uint64(len(b)) {
+		return failed(groupapi.ErrUncertain)
+	}
+	b = b[used:]
+	decode := resp.DecodeBinary
+	if len(b) > smallReply {
+		decode = resp.DecodeShared
+	}
+	// Do not trust the count: n values take far more memory than n bytes.
+	if n > 0 {
+		a.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
+	}
+	for range n {
+		v, rest, err := decode(b)
+		if err != nil {
+			return failed(groupapi.ErrUncertain)
+		}
+		a.Replies, b = append(a.Replies, v), rest
+	}
+	a.data, a.Scripted = b, n > 0 && len(b) > 0
+	return a
+}

@@ -1,0 +1,168 @@
+package followerread
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Not every node has a replica of every group. A node without one reads from a neighbor: another node in its
+// region.
+
+const (
+	// neighborTimeout is the time limit for a read from a neighbor.
+	neighborTimeout = 500 * time.Millisecond
+	// A neighbor is skipped for neighborBackoff after maxFailures consecutive failures. A single failure may be
+	// just a slow read.
+	neighborBackoff = 5 * time.Second
+	maxFailures     = 2
+)
+
+// readFromNeighbor is like readLocal, but reads from a neighbor's replica.
+func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []resp.Value, p position, ok bool) {
+	node := r.pickNeighbor(q.group)
+	if node == "" {
+		return nil, p, false
+	}
+	asked := r.Uptime()
+	short, cancel := context.WithTimeout(ctx, neighborTimeout)
+	defer cancel()
+	b, err := r.Call(short, node, q.append(nil))
+	if ctx.Err() == nil { // a client disconnect is not the neighbor's failure
+		r.recordOutcome(node, err == nil)
+	}
+	if err != nil {
+		return nil, p, false
+	}
+	return parseReply(b, asked, len(q.calls))
+}
+
+// neighborHealth tracks the recent failures of a neighbor.
+type neighborHealth struct {
+	failures int           // consecutive failures
+	until    time.Duration // skip the neighbor until this uptime
+}
+
+func (r *Reads) recordOutcome(node string, answered bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if answered {
+		delete(r.failing, node)
+		return
+	}
+	if r.failing == nil {
+		r.failing = map[string]neighborHealth{}
+	}
+	s := r.failing[node]
+	if s.failures++; s.failures >= maxFailures {
+		s = neighborHealth{until: r.Uptime() + neighborBackoff}
+	}
+	r.failing[node] = s
+}
+
+// pickNeighbor returns a random healthy neighbor with a replica of the group, or "".
+func (r *Reads) pickNeighbor(name string) string {
+	all := r.Neighbors(name)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, i := range rand.Perm(len(all)) {
+		if r.Uptime() >= r.failing[all[i]].until {
+			return all[i]
+		}
+	}
+	return ""
+}
+
+// serve handles a [readRequest] from a neighbor. An empty reply makes the neighbor fall back to the leader.
+func (r *Reads) serve(b []byte) ([]byte, error) {
+	q, err := parseRequest(b)
+	if err != nil {
+		return nil, err
+	}
+	for i := range q.calls {
+		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
+			return nil, errRequest
+		}
+		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
+			return nil, nil
+		}
+	}
+	g := r.Replica(q.group)
+	if g == nil || !r.Enabled() {
+		return nil, nil // the neighbor falls back to the leader
+	}
+	var replies []resp.Value
+	var p position
+	var ok bool
+	if q.latest {
+		replies, p, ok = readLatestLocal(g, q.seen, q.calls)
+		p.asked = r.Uptime()
+	} else {
+		replies, p, ok = r.readLocal(q.group, g, q.seen, q.calls)
+	}
+	if !ok {
+		return nil, nil
+	}
+	b = binary.AppendUvarint(nil, uint64(r.Uptime()-p.asked))
+	b = binary.AppendUvarint(b, p.epoch)
+	b = binary.AppendUvarint(b, p.index)
+	for _, v := range replies {
+		b = v.AppendBinary(b)
+	}
+	return b, nil
+}
+
+var errRequest = errors.New("malformed local read request")
+
+// readRequest asks another node in the region to execute calls on a state no older than the position seen.
+type readRequest struct {
+	group  string
+	seen   position
+	latest bool // the keys are under a read-everywhere prefix, and the read must be linearizable
+	calls  []command.Call
+}
+
+func (q readRequest) append(b []byte) []byte {
+	b = rpc.AppendString(b, q.group)
+	b = binary.AppendUvarint(b, q.seen.epoch)
+	b = binary.AppendUvarint(b, q.seen.index)
+	latest := byte(0)
+	if q.latest {
+		latest = 1
+	}
+	b = append(b, latest)
+	return oplog.AppendCalls(b, q.calls)
+}
+
+func parseRequest(b []byte) (q readRequest, err error) {
+	d := rpc.Decoder{Rest: b}
+	q.group, q.seen.epoch, q.seen.index, q.latest = string(d.Bytes()), d.Uvarint(), d.Uvarint(), d.Uvarint() == 1
+	calls, rest, err := oplog.DecodeCalls(d.Rest) // fails if an earlier field was malformed
+	if err != nil || len(rest) > 0 || len(calls) == 0 {
+		return q, errRequest
+	}
+	q.calls = calls
+	return q, nil
+}
+
+// parseReply decodes the reply to a [readRequest] that was sent at uptime asked.
+func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
+	d := rpc.Decoder{Rest: b}
+	p = position{asked - time.Duration(d.Uvarint()), d.Uvarint(), d.Uvarint()}
+	b = d.Rest
+	for range calls {
+		v, rest, err := resp.DecodeBinary(b)
+		if err != nil {
+			return nil, p, false
+		}
+		replies, b = append(replies, v), rest
+	}
+	return replies, p, len(b) == 0
+}

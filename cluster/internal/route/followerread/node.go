@@ -1,0 +1,156 @@
+package followerread
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Node holds the parts of the node that [Reads] depends on.
+type Node struct {
+	Region    string
+	MaxAge    time.Duration        // maximum staleness of a bounded-staleness read
+	Uptime    func() time.Duration // a monotonic clock that keeps running while the machine is suspended
+	Peers     *rpc.Peers
+	Groups    func() map[string]*group.Group // the local replicas
+	State     *metadata.State
+	Tasks     *tasks.Tasks
+	Router    func() *route.Router // returns nil during startup
+	Restoring func() bool          // reports whether a backup is being restored
+}
+
+// pollInterval is the period of the background tasks.
+const pollInterval = time.Second
+
+// New returns the local reads of a node and registers their RPC handler.
+func New(n Node) *Reads {
+	r := &Reads{
+		MaxAge: n.MaxAge, Uptime: n.Uptime, Position: n.Peers.Commands.Call("position"),
+		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
+		Replica: func(group string) Replica {
+			if g := n.Groups()[group]; g != nil {
+				return g
+			}
+			return nil
+		},
+		AsReads: func(calls []command.Call) []command.Call { return n.Router().AsReads(calls) },
+		Owner:   func(c command.Call) (string, bool) { return n.Router().Owner(c) },
+		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+			r := n.Router()
+			if r == nil {
+				return nil, metadata.ErrStarting
+			}
+			return r.Run(ctx, group, calls)
+		},
+		Everywhere: n.readEverywhere,
+		Move: func() (uint64, bool) {
+			s := n.State.Load()
+			if s.Migration == nil {
+				return s.LastMigration, false
+			}
+			return s.Migration.Number, true
+		},
+		Spec:      n.Peers.Commands.Lookup,
+		Neighbors: n.neighbors,
+		Call: func(ctx context.Context, node string, request []byte) ([]byte, error) {
+			return n.Peers.Call(ctx, node, "near", request)
+		},
+		Go: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
+	}
+	n.Peers.Register(map[string]rpc.Handler{"near": r.serve})
+	return r
+}
+
+// readEverywhere reports whether all keys of c are under a read-everywhere prefix. It is false below feature
+// level 5, where a node of an earlier release in this region would serve multi-key reads unsafely.
+func (n *Node) readEverywhere(c *command.Call) bool {
+	covered, all := n.countEverywhereKeys(c)
+	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)
+}
+
+// WaitsForIntent reports whether c is a write that may have to notify the replicas that read locally: it names
+// a key under a read-everywhere prefix, or no key at all.
+func (n *Node) WaitsForIntent(c command.Call) bool {
+	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
+		return false
+	}
+	covered, all := n.countEverywhereKeys(&c)
+	return covered > 0 || all == 0
+}
+
+// KeepRegistered keeps the proposer id that is used for writes to read-everywhere keys registered with all
+// groups, until the node stops.
+func (n *Node) KeepRegistered() {
+	for n.Tasks.Pause(pollInterval, false) {
+		if len(n.State.Load().Everywhere) == 0 {
+			continue
+		}
+		for _, name := range n.State.Load().RegionNames() {
+			n.Router().KeepRegistered(n.Tasks.Ctx, name)
+		}
+	}
+}
+
+// countEverywhereKeys returns how many keys of c are under a read-everywhere prefix, and how many keys c has.
+// Both are 0 if the cluster has no such prefix.
+func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
+	s := n.State.Load()
+	if s == nil || len(s.Everywhere) == 0 {
+		return 0, 0
+	}
+	var buf [8][]byte
+	keys, _ := c.Spec.Keys(buf[:0], c.Args)
+	for _, key := range keys {
+		tag := string(route.Tag(key))
+		if slices.ContainsFunc(s.Everywhere, func(prefix string) bool { return strings.HasPrefix(tag, prefix) }) {
+			covered++
+		}
+	}
+	return covered, len(keys)
+}
+
+// SyncPrefixes copies the read-everywhere prefixes from the cluster metadata into the groups that this node
+// leads, until the node stops.
+func (n *Node) SyncPrefixes() {
+	for n.Tasks.Pause(pollInterval, false) {
+		for name, g := range n.Groups() {
+			if name == placement.System || !g.IsLeader() || !n.State.Supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
+				continue
+			}
+			s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale
+			if err != nil {
+				continue
+			}
+			if args := g.SetEverywhere(s.Everywhere); args != nil {
+				if reply := n.Router().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
+					n.Peers.Log.Warn("failed to update a group's read-everywhere prefixes; will retry", "group", name, "error", reply.Str)
+				}
+			}
+		}
+	}
+}
+
+// neighbors returns the other nodes in this region with a replica of a group.
+func (n *Node) neighbors(group string) (nodes []string) {
+	s := n.State.Load()
+	if s == nil || s.Group(group) == nil {
+		return nil
+	}
+	for _, id := range s.Group(group).Replicas() {
+		if node := s.Node(id); id != n.Peers.Self && node != nil && node.Region == n.Region {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}

@@ -1,0 +1,75 @@
+package route
+
+import (
+	"context"
+	"fmt"
+
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/peer/rpc"
+)
+
+// A node can be partitioned from the cluster while its clients still reach it. It should then fail fast,
+// because another node could serve them. An election is different: the voters respond, and a leader is expected
+// soon.
+
+// errPartitioned is returned for a request that was not sent because this node cannot reach a quorum.
+var errPartitioned = fmt.Errorf("%w: partitioned from the group's quorum", rpc.ErrUnreachable)
+
+// errNoLeader is returned for a request that was not sent because no leader is known.
+var errNoLeader = fmt.Errorf("%w: no leader is known", rpc.ErrUnreachable)
+
+// isPartitioned reports whether a quorum of the group has been unreachable for half the request timeout. It
+// relies on [Router.probeVoters].
+func (r *Router) isPartitioned(name string) bool {
+	voters := r.cfg.Voters(name)
+	lost := 0
+	for _, node := range voters {
+		if node != r.peers.Self && r.peers.Peer(node).LostFor(r.cfg.Timeout/2) {
+			lost++
+		}
+	}
+	return lost > 0 && len(voters)-lost < len(voters)/2+1
+}
+
+// busyCause returns why too many requests to a group are in flight: it is overloaded, or they all wait for a leader.
+func (r *Router) busyCause(name string) error {
+	if g := r.cfg.Groups()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
+		return fmt.Errorf("%w: %w", groupapi.ErrBusy, errNoLeader)
+	}
+	return groupapi.ErrBusy
+}
+
+// worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
+// voters, and during a membership change others can have a quorum.
+func (r *Router) worthAsking(node string, q *request) bool {
+	if node == "" || q.wait != nil && !q.leaderServes {
+		return false
+	}
+	peer := r.peers.Peer(node)
+	peer.Probe()
+	return peer.Alive()
+}
+
+// servesDespitePartition reports whether a group seems partitioned, and yet answers a linearizable read. A blocking
+// call asks this first, because it cannot fail fast once it has reached a replica, such as a deposed leader.
+func (r *Router) servesDespitePartition(ctx context.Context, name string) bool {
+	return leaderUnknown(r.cfg.Groups()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
+}
+
+// probeVoters pings the voters of a group in the background.
+func (r *Router) probeVoters(name string) {
+	for _, node := range r.cfg.Voters(name) {
+		if node != r.peers.Self {
+			r.peers.Peer(node).Probe()
+		}
+	}
+}
+
+// abandon gives up on the attempt. It returns [rpc.ErrUnreachable] if the request was never sent, and
+// [groupapi.ErrUncertain] otherwise.
+func (a *attempt) abandon() error {
+	if a.frame != 0 && a.peer.Withdraw(a.frame) {
+		return rpc.ErrUnreachable
+	}
+	return groupapi.ErrUncertain
+}

@@ -1,0 +1,359 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/route/sessionlease"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Limits on the requests that one client connection has in flight. A longer pipeline takes several rounds.
+const (
+	maxCalls = 4096
+	maxBytes = 256 << 10
+)
+
+// Do sends calls to the groups that own their keys and returns one reply per call. Calls for one group execute
+// in order; different groups run concurrently. A call whose keys span groups is a barrier: it starts after all
+// earlier calls and finishes before all later ones.
+//
+// Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
+// while the scripts run: see [fsm.ReadSet].
+func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
+	deadline, original := time.Now().Add(r.cfg.Timeout), calls
+	r.learnLockScripts(calls)
+	if known := r.withBuiltins(calls); known != nil { // before the split, because built-in scripts need none
+		calls = known
+	}
+	for {
+		n := unmixedPrefix(calls)
+		part, failed := r.doUntil(ctx, deadline, calls[:n], original[:n])
+		if replies == nil {
+			replies = part
+		} else {
+			replies = append(replies, part...)
+		}
+		if calls, original = calls[n:], original[n:]; len(calls) == 0 {
+			return replies
+		}
+		if !failed { // each part takes a round trip, so only a lack of progress counts against the timeout
+			deadline = time.Now().Add(r.cfg.Timeout)
+		}
+	}
+}
+
+// doUntil is [Router.Do] for one part of a pipeline. failed is true if a call got no reply from its group.
+func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls, original []command.Call) (replies []resp.Value, failed bool) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	p := pipeline{router: r, ctx: ctx, calls: calls, original: original}
+	replies = p.run()
+	return replies, len(p.failed) > 0
+}
+
+// unmixedPrefix returns the length of the longest prefix of calls that lacks either scripts or exclusive commands.
+func unmixedPrefix(calls []command.Call) int {
+	if !slices.ContainsFunc(calls, func(c command.Call) bool { return fsm.IsExclusive(c.Spec) }) {
+		return len(calls)
+	}
+	scripts, exclusive := false, false
+	for i, c := range calls {
+		scripts, exclusive = scripts || fsm.IsSpeculative(c), exclusive || fsm.IsExclusive(c.Spec)
+		if scripts && exclusive {
+			return i
+		}
+	}
+	return len(calls)
+}
+
+// pipeline is the state of one batch of calls that is being routed.
+type pipeline struct {
+	router      *Router
+	ctx         context.Context
+	calls       []command.Call
+	original    []command.Call // the calls as the client sent them; nil if none can have been replaced by a built-in lock script
+	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
+	unit        *unit          // if non-nil, the transaction or blocking call to send in place of the single call
+	replies     []resp.Value
+	failed      []*Error // the errors of calls that got no reply from their group
+
+	next     int   // index of the first call not yet dispatched
+	retry    []int // dispatched calls without a final reply, in order
+	reopened []int // indexes of the calls that were already retried once after a NOSESSION error
+
+	requests  []*request // the requests that are sent concurrently (a round): at most one per group
+	size      int        // number of calls in requests
+	bytes     int
+	maxReads  int  // limit on the reads per request; 0 for none
+	separate  bool // send each call that may need disk space or memory in its own request
+	redirects redirects
+}
+
+// run executes the calls in rounds, with one request per group, until each call has its final reply.
+// [Router.deliver] retries a request under the same id until its outcome is known. Only run resends a call
+// under a new id, and only if the call was certainly not applied.
+func (p *pipeline) run() []resp.Value {
+	p.replies = make([]resp.Value, len(p.calls))
+	for p.next < len(p.calls) || len(p.retry) > 0 {
+		if p.unit != nil {
+			p.dispatchUnit(p.router.cfg.Table())
+		} else {
+			p.fillRound()
+		}
+		p.deliverAll()
+		for _, q := range p.requests {
+			if p.unit != nil {
+				p.handleUnitResult(q)
+			} else {
+				p.handleResult(q)
+			}
+		}
+		p.requests, p.size, p.bytes = p.requests[:0], 0, 0
+		if len(p.retry) > 0 {
+			slices.Sort(p.retry)
+			p.awaitMigration()
+		}
+	}
+	return p.replies
+}
+
+// fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
+func (p *pipeline) fillRound() {
+	table, again := p.router.cfg.Table().frozen(), p.retry
+	p.retry = nil
+	for p.size < maxCalls && p.bytes < maxBytes {
+		i := p.next
+		switch {
+		case len(again) > 0:
+			i, again = again[0], again[1:]
+		case i < len(p.calls):
+			p.next++
+		default:
+			return
+		}
+		if !p.dispatch(table, i) {
+			p.retry = append(p.retry, i)
+			break
+		}
+		if p.separate && len(p.retry) > 0 { // each call may need its own request, and rescanning all calls each time is quadratic
+			break
+		}
+	}
+	p.retry = append(p.retry, again...)
+}
+
+// dispatch adds call i to the request for its group, or replies to it directly. It returns false if the call
+// must wait for earlier ones.
+func (p *pipeline) dispatch(table *Table, i int) bool {
+	c := &p.calls[i]
+	first := len(p.requests) == 0 && len(p.retry) == 0 // all earlier calls have their replies
+	if p.fixedGroups != nil {
+		p.add(p.fixedGroups[i], i, *c)
+		return true
+	}
+	if c.Spec.Scripting != command.NoScripting {
+		reply, ready := p.router.prepareScript(p.ctx, c, first)
+		if reply.Kind != resp.None {
+			p.replies[i] = reply
+			return true
+		}
+		if !ready {
+			return false
+		}
+	}
+	name, whole := p.router.owner(table, c)
+	switch {
+	case whole:
+		if c.Spec.Has(command.SessionAware) {
+			if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+				p.replies[i] = errReply
+				return true
+			}
+		}
+		p.add(name, i, table.Stamp(*c))
+		return true
+	case c.Spec.Scatter == command.OneGroup:
+		if p.splitByMigration(table, nil, p.calls[i:i+1]) {
+			return false
+		}
+		p.replies[i] = table.crossSlot(nil, p.calls[i:i+1])
+		return true
+	case !first:
+		return false
+	}
+	reply, err := p.router.scatter(p.ctx, table, *c)
+	if p.replies[i] = reply; err != nil {
+		p.fail(i, err)
+	}
+	return true
+}
+
+// add appends c, which is call i, to the request for a group. If it cannot join that request, it and all later calls for the
+// group wait for the next round. Leading reads get a request of their own, because they need no log entry.
+// Reads after a write share the write's request, as long as their replies fit.
+func (p *pipeline) add(name string, i int, c command.Call) {
+	if c.Spec.ReadOnlyVariant != "" {
+		c = p.router.asRead(c)
+	}
+	writes, alone := c.Spec.Has(command.Write), p.separate && mayGrow(&c)
+	at := slices.IndexFunc(p.requests, func(q *request) bool { return q.group == name })
+	if at < 0 {
+		at = len(p.requests)
+		p.requests = append(p.requests, &request{group: name, readOnly: !writes})
+		if i == 0 { // usually this request takes all calls
+			n := min(len(p.calls), maxCalls)
+			p.requests[0].calls, p.requests[0].at = make([]command.Call, 0, n), make([]int, 0, n)
+		}
+	}
+	q := p.requests[at]
+	if len(q.calls) > 0 && (q.full || alone || q.readOnly && (writes || len(q.calls) == p.maxReads)) {
+		q.full = true
+		p.retry = append(p.retry, i)
+		return
+	}
+	q.calls, q.at, q.full = append(q.calls, c), append(q.at, i), alone
+	p.size++
+	for _, a := range c.Args {
+		p.bytes += len(a)
+	}
+}
+
+// asRead returns the read-only form of a call that stores nothing, such as SORT_RO for SORT without STORE.
+// Other calls are returned unchanged.
+func (r *Router) asRead(c command.Call) command.Call {
+	if keys, ok := c.Spec.Keys(nil, c.Args); !ok || len(keys) != 1 {
+		return c
+	}
+	name := [][]byte{[]byte(c.Spec.ReadOnlyVariant)}
+	c.Spec, c.Args = r.cfg.Commands.Lookup(name), append(name, c.Args[1:]...)
+	return c
+}
+
+// AsReads replaces calls that store nothing by their read-only forms. It does not modify calls.
+func (r *Router) AsReads(calls []command.Call) []command.Call {
+	if !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.ReadOnlyVariant != "" }) {
+		return calls
+	}
+	calls = slices.Clone(calls)
+	for i := range calls {
+		if calls[i].Spec.ReadOnlyVariant != "" {
+			calls[i] = r.asRead(calls[i])
+		}
+	}
+	return calls
+}
+
+// mayGrow reports whether c may be rejected for lack of space. This includes all scripts, because their writes
+// depend on the state.
+func mayGrow(c *command.Call) bool { return c.Spec.Has(command.DenyOOM) || c.Spec.RunsScript() }
+
+// deliverAll sends the requests of a round concurrently.
+func (p *pipeline) deliverAll() {
+	if len(p.requests) == 0 {
+		return
+	}
+	if len(p.requests) > 1 {
+		var others sync.WaitGroup
+		defer others.Wait()
+		for _, q := range p.requests[1:] {
+			others.Go(func() { p.router.deliver(p.ctx, q) })
+		}
+	}
+	p.router.deliver(p.ctx, p.requests[0])
+}
+
+// handleResult processes the outcome of q. Afterwards each of its calls has a final reply or is in p.retry.
+func (p *pipeline) handleResult(q *request) {
+	p.router.usage.record(q.group, q.calls)
+	overtaken := false // a later call of the request has its final reply
+	for n, reply := range slices.Backward(q.replies) {
+		resent := p.handleReply(q.at[n], reply, overtaken)
+		overtaken = overtaken || !resent
+	}
+	rest := q.at[len(q.replies):]
+	if len(rest) == 0 {
+		return
+	}
+	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
+		if p.fixedGroups != nil && outdated(q.calls[0], redirect) { // the caller must choose the groups again
+			p.fail(rest[0], &Error{Group: q.group, Cause: redirect})
+			return
+		}
+		p.redirects.note(p.router.cfg.Table(), redirect)
+		p.retry = append(p.retry, rest...)
+		return
+	}
+	switch e, _ := q.err.(*Error); {
+	case e == nil: // the remaining replies exceeded the reply size limit
+		p.retry = append(p.retry, rest...)
+	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
+		p.maxReads = len(rest) / 2
+		p.retry = append(p.retry, rest...)
+	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
+		p.handleNoSpace(rest, e)
+	default:
+		for _, i := range rest {
+			p.fail(i, e)
+		}
+	}
+}
+
+// handleReply records the group's reply to call i, and reports whether the call will be resent. An overtaken call
+// never is, because it would run after calls that the client has sent behind it.
+func (p *pipeline) handleReply(i int, reply resp.Value, overtaken bool) (resent bool) {
+	p.replies[i] = reply
+	switch {
+	case !reply.IsError():
+	case p.replaced(i):
+		p.replies[i] = p.router.ownError(p.original[i], reply)
+	case !p.lostSubsession(i, p.calls[i], reply):
+	case overtaken:
+		p.replies[i] = errSessionReopened
+		if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+			p.replies[i] = errReply
+		}
+	default:
+		p.reopened = append(p.reopened, i)
+		p.retry = append(p.retry, i)
+		return true
+	}
+	return false
+}
+
+var errSessionReopened = resp.Err("TRYAGAIN the session was not open in this key's group; this command was not applied, but later ones of the pipeline were")
+
+// lostSubsession reports whether a call failed because its session is not open in the key's group, although
+// this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
+func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
+	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.router.Sessions.Forget(c)
+}
+
+// handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls
+// that need space and retries the others.
+func (p *pipeline) handleNoSpace(calls []int, e *Error) {
+	needsSpace := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
+	p.separate = p.separate || !slices.ContainsFunc(calls, needsSpace) // some scripts may not need space: send each alone
+	for _, i := range calls {
+		switch {
+		case p.replaced(i):
+			p.retryOriginal(i)
+		case needsSpace(i):
+			p.fail(i, e)
+		default:
+			p.retry = append(p.retry, i)
+		}
+	}
+}
+
+// fail sets the error reply for a call that got no reply from its group.
+func (p *pipeline) fail(i int, e *Error) {
+	p.failed = append(p.failed, e)
+	p.replies[i] = e.Reply()
+}

@@ -1,0 +1,361 @@
+package route
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// request is a batch of calls that one group executes together, in order.
+type request struct {
+	group         string
+	calls         []command.Call
+	at            []int // the index of each call in the pipeline
+	full          bool  // no more calls may be added
+	readOnly      bool
+	kind          oplog.RequestKind
+	watched       []command.KeyVersion
+	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
+	wait          *wait  // set for a blocking call
+
+	ids          *requestIDs   // the source of the request id; nil for reads
+	decoded      oplog.Request // the request to send; zero for reads
+	body         []byte        // the encoding of the field decoded; nil for reads
+	maybeApplied bool          // some attempt may have been applied
+	leaderServes bool          // see [Router.servesDespitePartition]
+
+	replies []resp.Value // replies to the first len(replies) calls
+	err     error        // why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached
+}
+
+// Run executes calls in one group, in order and as one request, and returns their replies. Reads are
+// linearizable.
+func (r *Router) Run(ctx context.Context, groupName string, calls []command.Call) ([]resp.Value, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+	defer cancel()
+	return r.runOnce(ctx, &request{group: groupName, calls: calls, readOnly: readOnly(calls)})
+}
+
+// runOnce delivers q and fails unless every call gets a reply.
+func (r *Router) runOnce(ctx context.Context, q *request) ([]resp.Value, error) {
+	r.deliver(ctx, q)
+	switch {
+	case q.err != nil:
+		return nil, q.err
+	case len(q.replies) < len(q.calls):
+		return nil, &Error{Group: q.group, Cause: rpc.ErrTooLarge}
+	}
+	return q.replies, nil
+}
+
+// RunOne executes one command in a group. Routing failures are returned as error replies.
+func (r *Router) RunOne(ctx context.Context, db int, groupName string, args ...string) resp.Value {
+	c := r.cfg.Commands.Call(args...)
+	c.DB = db
+	replies, err := r.Run(ctx, groupName, []command.Call{c})
+	if err != nil {
+		return ErrorReply(err)
+	}
+	return replies[0]
+}
+
+func readOnly(calls []command.Call) bool {
+	return !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.Write) })
+}
+
+// attempt is one transmission of a request to one replica.
+type attempt struct {
+	reply      chan rpc.Reply
+	node       string          // the replica's node; "" if no leader is known
+	changed    <-chan struct{} // closed when the group's leader may have changed
+	began      time.Time
+	generation uint64 // the number of the group's last disaster recovery when the attempt started
+	peer       *rpc.Peer
+	frame      uint64         // the id of the frame sent to peer, or 0
+	wait       *groupapi.Wait // set for a blocking call
+}
+
+// Bounds of the exponential backoff between attempts. A node with a replica also retries as soon as the leader
+// changes.
+const (
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 100 * time.Millisecond
+)
+
+// deliver retries q until its outcome is known or ctx is done. All attempts use the same id, so the group
+// executes the request at most once.
+func (r *Router) deliver(ctx context.Context, q *request) {
+	if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
+		q.err = &Error{Group: q.group, Cause: groupapi.ErrNotLeader}
+		return
+	}
+	if !q.readOnly && q.ids == nil { // a blocking call already has its id
+		if q.err = r.assignID(ctx, q); q.err != nil {
+			return
+		}
+		defer q.ids.finish(q.decoded.Seq)
+	}
+	firstSent, backoff := time.Now(), minBackoff
+	generation := r.cfg.Generation(q.group)
+	registered := false // whether the previous attempt ended by registering the proposer id
+	for {
+		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
+		a := r.try(q)
+		var err error
+		q.replies, err = r.await(ctx, q, a)
+		is := completed
+		if err != nil {
+			is = classify(err)
+		}
+		if is == completed && err != nil && q.mayRepeatEffect() && a.generation != generation {
+			// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
+			q.replies, q.err = nil, &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: groupapi.ErrUncertain}
+			return
+		}
+		if is == completed {
+			if q.err = err; q.wait != nil {
+				r.waitIDs.finish(q.group, q.wait, err == nil && !q.replies[0].IsError())
+			}
+			return
+		}
+		q.recordFailure(is)
+		if leaderUnknown(r.cfg.Groups()[q.group]) && is != permanent {
+			r.probeVoters(q.group)
+		}
+		if ctx.Err() != nil || is == permanent || is == conflict || is == partitioned && !q.maybeApplied {
+			q.err = q.failure(ctx, err)
+			return
+		}
+		if is == partitioned && q.wait != nil {
+			q.wait.stalled((&Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}).Reply())
+		}
+		if is == unregistered && !registered {
+			registered = true
+			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
+		} else {
+			registered = false
+			select {
+			case <-ctx.Done():
+			case <-time.After(backoff/2 + rand.N(backoff/2)):
+			case <-a.changed:
+			}
+			backoff = min(backoff*2, maxBackoff)
+		}
+		if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
+			q.err = q.failure(ctx, err)
+			return
+		}
+		if q.mayRepeatEffect() && !q.ids.deduplicates(firstSent, time.Now()) {
+			q.err = &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}
+			return
+		}
+		if q.wait != nil {
+			q.wait.Ended = q.wait.client.Err() != nil
+		}
+	}
+}
+
+// assignID assigns a sequence number to q and encodes it.
+func (r *Router) assignID(ctx context.Context, q *request) error {
+	proposer := r.proposer
+	if r.cfg.MayWait != nil && q.group != placement.System && slices.ContainsFunc(q.calls, r.cfg.MayWait) {
+		proposer = r.slowProposer
+	}
+	ids := r.requestIDs(q.group, proposer)
+	seq, err := ids.begin(ctx)
+	if err != nil {
+		return &Error{Group: q.group, Cause: r.busyCause(q.group)}
+	}
+	q.ids = ids
+	q.decoded = oplog.Request{Kind: cmp.Or(q.kind, oplog.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
+	return nil
+}
+
+// recordFailure records after a failed attempt whether the request may have been applied.
+func (q *request) recordFailure(is outcome) {
+	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
+	q.maybeApplied = q.maybeApplied || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != partitioned
+	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
+		q.maybeApplied = false // if an earlier attempt had been applied, the group would have returned its cached replies
+	}
+}
+
+// mayRepeatEffect reports whether only the group's deduplication keeps another attempt from being applied twice.
+func (q *request) mayRepeatEffect() bool {
+	return q.maybeApplied && (q.wait == nil || !q.wait.Call.Reads)
+}
+
+// failure returns the final error of a request that gets no replies.
+func (q *request) failure(ctx context.Context, err error) *Error {
+	// If a leader rejected a blocking call, it has checked that no earlier attempt was served.
+	maybe := q.maybeApplied && (q.wait == nil || ctx.Err() != nil)
+	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: err}
+}
+
+// await waits for the result of one attempt. If the client of a blocking call stops waiting, await notifies the
+// leader and still waits for its reply.
+func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Value, error) {
+	ended, changed := q.wait.stopped(), a.changed
+	for {
+		select {
+		case got := <-a.reply:
+			return r.handleReply(q, a, got)
+		case <-ended:
+			ended = nil
+			r.endWait(q, a)
+		case <-changed:
+			// A remote node may hang while the group elects a new leader. The local replica always replies, so
+			// only remote attempts are abandoned.
+			g := r.cfg.Groups()[q.group]
+			if g == nil { // the local replica was removed
+				return nil, groupapi.ErrUncertain
+			}
+			changed = g.LeaderChanged()
+			if leader := g.Leader(); leader != "" && leader != a.node && a.node != r.peers.Self {
+				return nil, a.abandon()
+			}
+		case <-ctx.Done():
+			select {
+			case got := <-a.reply: // prefer a reply that has just arrived
+				return r.handleReply(q, a, got)
+			default:
+				return nil, a.abandon()
+			}
+		}
+	}
+}
+
+// handleReply validates the reply to an attempt and returns its values or its error.
+func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
+	if r.cfg.Generation(q.group) != a.generation {
+		// The group was recovered during the attempt. The reply may come from a leader that predates the
+		// recovery and has not learned of it; the writes that it acknowledges are lost.
+		return nil, groupapi.ErrUncertain
+	}
+	if a.node != r.peers.Self {
+		r.noteLeader(q, a, got)
+		r.noteTerm(q.group, got.Term)
+	}
+	switch got.Resolve(q.calls); {
+	case got.Err != nil:
+		return nil, got.Err
+	case len(got.Replies) != len(q.calls):
+		return nil, groupapi.ErrUncertain // malformed reply
+	}
+	return fsm.CompletedReplies(got.Replies, got.Scripted)
+}
+
+// noteLeader updates the cached leader of the group from a reply.
+func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
+	if !leaderUnknown(r.cfg.Groups()[q.group]) {
+		return // no cache is needed: the local replica knows the leader
+	}
+	leader := got.Leader
+	if got.Err == nil || errors.Is(got.Err, groupapi.ErrUnknownProposer) || errors.Is(got.Err, groupapi.ErrConflict) || errors.Is(got.Err, groupapi.ErrCancelled) {
+		leader = a.node // only a leader gives these replies
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.leaders[q.group] = leader
+}
+
+// try sends q to the presumed leader of its group.
+func (r *Router) try(q *request) *attempt {
+	a := &attempt{reply: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
+	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
+		q.markStale()
+	}
+	req := groupapi.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied}
+	req.Calls = q.calls
+	if q.wait != nil {
+		a.wait = new(q.wait.Wait)
+		req.Wait = a.wait
+	}
+	g := r.cfg.Groups()[q.group]
+	if g != nil {
+		a.changed = g.LeaderChanged()
+		if g.IsLeader() {
+			a.node = r.peers.Self
+			g.Submit(req, a.finish)
+			return a
+		}
+	}
+	a.node = r.target(q.group, g)
+	searching := leaderUnknown(g) // any replica can supply a leader hint
+	switch {
+	case searching && r.isPartitioned(q.group) && !r.worthAsking(a.node, q):
+		a.finish(groupapi.Result{Err: errPartitioned})
+	case a.node == "":
+		a.finish(groupapi.Result{Err: errNoLeader})
+	case g != nil && searching && !q.readOnly && !q.maybeApplied && !r.peers.Peer(a.node).Alive():
+		// The local replica has lost its leader, so this node may be partitioned. A write sent over a connection
+		// that is silently dead would have an unknown outcome.
+		a.finish(groupapi.Result{Err: rpc.ErrUnreachable})
+	default:
+		if a.wait != nil {
+			a.wait.Term = r.knownTerm(q.group, g)
+		}
+		a.peer = r.peers.Peer(a.node)
+		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.reply <- got })
+	}
+	return a
+}
+
+func (a *attempt) finish(res groupapi.Result) { a.reply <- rpc.Reply{Result: res} }
+
+// markStale makes a request that predates a recovery of its group fail with a conflict, because the state that
+// it relies on may be lost. If an earlier attempt was applied and survived, the client still gets its replies.
+func (q *request) markStale() {
+	var read command.KeyVersion // the key to report as changed, to force a conflict; any key of the group will do
+	if len(q.watched) > 0 {
+		read = q.watched[0]
+	} else if keys, _ := q.calls[0].Spec.Keys(nil, q.calls[0].Args); len(keys) > 0 {
+		read = command.KeyVersion{DB: q.calls[0].DB, Key: keys[0]}
+	}
+	read.Version = fsm.Outdated
+	q.decoded.Reads = []command.KeyVersion{read}
+	q.body = q.decoded.Append(nil)
+}
+
+// address returns the [rpc.GroupAddress] of a group.
+func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Generation(name)) }
+
+// target returns the node to forward to for a group that this node does not lead, or "" if there is none.
+func (r *Router) target(name string, g *group.Group) string {
+	var leader string
+	if !leaderUnknown(g) {
+		leader = g.Leader()
+	} else {
+		r.mu.Lock()
+		leader = r.leaders[name]
+		r.mu.Unlock()
+	}
+	if leader == "" {
+		// Any replica will do: a follower replies with a leader hint.
+		if replicas := r.cfg.Replicas(name); len(replicas) > 0 {
+			leader = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]
+		}
+	}
+	if leader == r.peers.Self {
+		return "" // this node is elected but not serving yet; LeaderChanged signals when it is
+	}
+	return leader
+}
+
+// leaderUnknown reports whether there is no local replica or it knows no leader. A replica that has not been
+// added to the group yet, or has been removed, stays in that state for as long as an operator pauses membership
+// changes.
+func leaderUnknown(g *group.Group) bool { return g == nil || g.Leader() == "" }

@@ -1,0 +1,103 @@
+package sessionlease
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+var drainLimit = strconv.Itoa(fsm.DrainLimit)
+
+// drainPoll is how often a node checks whether a group has released all locks of a closed session.
+const drainPoll = 20 * time.Millisecond
+
+func (s *Sessions) canDrain() bool { return s.cfg.CanDrain != nil && s.cfg.CanDrain() }
+
+// CloseSession executes SESSION.CLOSE. It replies once everything that the session held is released.
+func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
+	ctx, cancel := s.withTimeout(c)
+	defer cancel()
+	id := string(args[1])
+	s.unbind(id)
+	reply, draining := s.closeEverywhere(ctx, id, "")
+	for _, group := range draining {
+		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
+			return resp.Err("TIMEOUT the session is closed, but group " + group + " is still releasing its locks and references")
+		}
+	}
+	return reply
+}
+
+// closeEverywhere closes a session in all groups; if bound is given, only if it is bound to that connection.
+// The group in which it was opened goes first, so that it cannot spread to further groups. reply is the reply
+// to SESSION.CLOSE. draining lists the groups whose leaders still have locks to release.
+func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
+	home, ok := s.groupOf(id)
+	if !ok {
+		return resp.Int(0), nil
+	}
+	reply, subsessions, left := s.closeIn(ctx, home, id, reason, bound...)
+	if left {
+		draining = append(draining, home)
+	}
+	for _, sub := range subsessions {
+		switch v, _, left := s.closeIn(ctx, sub.Str, id, reason); {
+		case v.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
+			reply = resp.Err("TIMEOUT the session is closed, but its locks and references in group " + sub.Str + " remain until its TTL expires")
+		case left:
+			draining = append(draining, sub.Str)
+		}
+	}
+	return reply, draining
+}
+
+// CloseSubsession closes a session in one other group where it holds locks, as if its client had crashed. It
+// returns an error reply on failure.
+func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
+	reply, _, _ := s.closeIn(ctx, group, id, reason)
+	return reply
+}
+
+// closeIn closes a session in one group. reply is 1 if it was closed, 0 if not, or an error. subsessions lists
+// the other groups in which it is open, and left reports whether locks remain to be released.
+func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
+	if !s.canDrain() {
+		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
+			return reply, nil, false
+		}
+		return resp.Int(1), reply.Elems, false
+	}
+	if reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...); len(reply.Elems) < 2 {
+		return reply, nil, false
+	}
+	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1
+}
+
+// awaitDrained waits until a group has released all locks and other grants of a closed session. It returns
+// false if ctx is done first.
+func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
+	for tasks.Sleep(ctx, drainPoll) {
+		if v := s.do(ctx, group, "session.draining", id); v.Kind == resp.Integer && v.Int == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// put executes SESSION.PUT; args[0] is the session id. If a closed session with that id still has locks to
+// release, put waits for that.
+func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
+	for {
+		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)
+		if reply.Kind != resp.NilArray {
+			return reply
+		}
+		if !s.awaitDrained(ctx, group, args[0]) {
+			return resp.Err("TRYAGAIN group " + group + " is still cleaning up a closed session with this ID; retry, or use another ID")
+		}
+	}
+}

@@ -1,0 +1,315 @@
+package integration
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cmd/phononctl/backup"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+)
+
+// stepTracer signals when the leader of the group west has applied some commands, in order.
+type stepTracer struct {
+	mu       sync.Mutex
+	commands []string // those that are still to come
+	applied  chan struct{}
+}
+
+func (*stepTracer) Submitted(groupapi.Request) func(error) { return func(error) {} }
+
+func (*stepTracer) Recovered(fsm.Snapshot) {}
+
+func (s *stepTracer) Applying(_ fsm.Position, e *oplog.Entry, state raft.RaftState, _ uint64) func() {
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, r := range e.Requests {
+			for _, c := range r.Calls {
+				if state != raft.Leader || len(s.commands) == 0 || string(c.Args[0]) != s.commands[0] {
+					continue
+				}
+				if s.commands = s.commands[1:]; len(s.commands) == 0 {
+					close(s.applied)
+				}
+			}
+		}
+	}
+}
+
+// interruptedMigration is a cluster of 2+2 nodes in which one group loses its home region while the resource eu:r and
+// the string eu:s migrate from east to west. The resource has the update A, and a reference of the process "holder".
+type interruptedMigration struct {
+	*Cluster
+	lost     string // the group
+	survivor string // the node with its only replica elsewhere
+	admin    *Client
+	session  string
+	step     *stepTracer
+}
+
+var untilLoad, untilOpen = []string{fsm.MoveLoad}, []string{fsm.MoveLoad, "move.open"}
+
+func withInterruptedMigration(t *testing.T, lost string, steps []string, test func(t *testing.T, r *interruptedMigration)) {
+	t.Helper()
+	step := &stepTracer{commands: steps}
+	withSetup(t, func(c *Cluster) {
+		step.applied = make(chan struct{}) // in the bubble, so that time passes while the test waits
+		c.Net.Latency("east", "west", migrationRTT)
+		c.Instrument = func(conf *group.Config) {
+			if conf.Name == "west" {
+				conf.Tracer = step
+			}
+		}
+	}, func(t *testing.T, c *Cluster) {
+		spared := map[string]string{"east": "west", "west": "east"}[lost]
+		survivor, other := spared+"-1", spared+"-2"
+		if !slices.Contains(c.voters(lost), survivor) {
+			survivor, other = other, survivor
+		}
+		c.Transfer(spared, other)
+		r := &interruptedMigration{Cluster: c, lost: lost, survivor: survivor, admin: c.Client(other), step: step}
+		defer r.admin.Close()
+		c.waitLevel(r.admin)
+		r.session = r.admin.Do("SESSION.OPEN", "3600000").Str
+		r.admin.mustDo("SET", "eu:s", "old")
+		r.admin.mustDo("REF.ACQUIRE", "eu:r", "holder", "SESSION", r.session)
+		r.merge("A")
+		c.CheckDigests()
+		test(t, r)
+	}, twoByTwo...)
+}
+
+// migrateUntilStep starts the migration, and returns when the traced step has been applied.
+func (r *interruptedMigration) migrateUntilStep() {
+	r.admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
+	select {
+	case <-r.step.applied:
+	case <-time.After(time.Minute):
+		r.t.Fatal("the migration has not reached the step")
+	}
+}
+
+// loseAndRecover crashes the lost group's region, and recovers the groups that have no quorum then.
+func (r *interruptedMigration) loseAndRecover() {
+	r.Net.Cut("east", "west")
+	r.Crash(r.lost + "-1")
+	r.Crash(r.lost + "-2")
+	r.Start(r.survivor)
+	if r.lost == "east" {
+		r.recover(r.admin, "system")
+	}
+	r.recover(r.admin, r.lost)
+}
+
+// bringBack restarts the lost region, without which keys have no replica outside their new one.
+func (r *interruptedMigration) bringBack() {
+	r.Net.HealAll()
+	r.Start(r.lost + "-1")
+	r.Start(r.lost + "-2")
+}
+
+// merge adds an update to the resource.
+func (r *interruptedMigration) merge(update string, options ...string) {
+	r.t.Helper()
+	r.admin.mustDo("REF.ACQUIRE", "eu:r", update, "SESSION", r.session)
+	payload, digest := r.admin.Do("GET", "eu:r").Str, ""
+	if payload != "" {
+		digest = fmt.Sprintf("%x", sha256.Sum256([]byte(payload)))
+	}
+	v := r.admin.Do(append([]string{"REF.MERGE", "eu:r", update, digest, payload + update, "NOCLAIM"}, options...)...)
+	if len(v.Elems) == 0 || v.Elems[0].Str != "merged" {
+		r.t.Fatalf("merge %s: %+v", update, v)
+	}
+}
+
+// guardedTable is a database that skips the generations up to the last one stored.
+type guardedTable struct {
+	generation int64
+	updates    string
+}
+
+// storeWith merges a last update, and stores all of the resource's records.
+func (r *interruptedMigration) storeWith(update string, table *guardedTable) {
+	r.t.Helper()
+	r.merge(update, "COMPLETE")
+	for {
+		claim := r.admin.Do("REF.CLAIM", "eu:r", "worker", "SESSION", r.session).Elems
+		if len(claim) < 5 || claim[0].Str != "claimed" {
+			return
+		}
+		if claim[1].Int > table.generation {
+			table.generation, table.updates = claim[1].Int, table.updates+claim[4].Str
+		}
+		r.admin.mustDo("REF.DONE", "eu:r", fmt.Sprint(claim[2].Int))
+	}
+}
+
+// renewSession replaces the session, which a recovery may have ended.
+func (r *interruptedMigration) renewSession() {
+	r.Wait("a session", func() bool {
+		v := r.admin.Do("SESSION.OPEN", "3600000")
+		r.session = v.Str
+		return !v.IsError()
+	})
+}
+
+// The target has loaded the keys, and the source's survivor has not seen them closed.
+func TestRecoveredSourceOverridesWhatItsLostReplicasHaveSent(t *testing.T) {
+	t.Parallel()
+	withInterruptedMigration(t, "east", untilLoad, func(t *testing.T, r *interruptedMigration) {
+		r.Crash(r.survivor)
+		r.migrateUntilStep()
+		r.loseAndRecover()
+		r.Wait("the source to serve its keys", func() bool { return r.admin.Do("DEL", "eu:s").Int == 1 })
+		r.bringBack()
+		r.waitMigrated(r.admin)
+		if v := r.admin.Do("EXISTS", "eu:s"); v.Int != 0 {
+			t.Error("a key that was deleted after the recovery is back")
+		}
+		var table guardedTable
+		r.renewSession()
+		if r.storeWith("B", &table); table.updates != "AB" {
+			t.Errorf("the database has the updates %q, want AB", table.updates)
+		}
+	})
+}
+
+// The target's lost replicas have opened the keys and ended a generation, and its survivor has only loaded them.
+func TestRecoveredTargetIssuesNoStoredGenerationAgain(t *testing.T) {
+	t.Parallel()
+	for _, cancel := range []bool{false, true} {
+		t.Run(fmt.Sprint("cancel=", cancel), func(t *testing.T) {
+			t.Parallel()
+			withInterruptedMigration(t, "west", untilOpen, func(t *testing.T, r *interruptedMigration) {
+				r.migrateUntilStep()
+				r.Crash(r.survivor)
+				var table guardedTable
+				r.storeWith("B", &table)
+				if cancel {
+					r.Crash("west-1") // so that the cancellation waits for the recovery
+					r.Crash("west-2")
+					r.Start(r.survivor)
+					r.Wait("the cancellation", func() bool { return !r.admin.Do("PHONON.PLACE", "CANCEL").IsError() })
+					r.recover(r.admin, "west")
+				} else {
+					r.loseAndRecover()
+				}
+				r.waitMigrated(r.admin)
+				r.renewSession()
+				if r.storeWith("C", &table); table.updates != "ABC" {
+					t.Errorf("the database has the updates %q, want ABC", table.updates)
+				}
+			})
+		})
+	}
+}
+
+// The source has given up waiting for the target's survivor, and has deleted its copies of the first chunk.
+func TestBackupAfterRecoveryOfTargetHasMigratedKeys(t *testing.T) {
+	t.Parallel()
+	withInterruptedMigration(t, "west", untilOpen, func(t *testing.T, r *interruptedMigration) {
+		for i := range migrationKeys {
+			r.admin.mustDo("SET", fmt.Sprint("eu:", i), migrationPayload)
+		}
+		r.admin.mustDo("PHONON.PLACE", "RATE", "1kb") // so that no second chunk follows
+		keys := r.keysIn(r.admin, "east")
+		r.migrateUntilStep()
+		r.Crash(r.survivor)
+		r.admin.mustDo("PHONON.PLACE", "PAUSE")
+		r.Wait("the source to delete its copies", func() bool { return r.keysIn(r.admin, "east") < keys })
+		r.loseAndRecover()
+		operator, err := r.Operator(r.survivor, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer operator.Close()
+		var file bytes.Buffer
+		r.Wait("a backup", func() bool {
+			file.Reset()
+			_, err := (&backup.Job{Client: operator}).Create(t.Context(), &file)
+			return err == nil
+		})
+		if saved := keysInBackup(t, &file); saved != keys {
+			t.Errorf("the backup has %d keys, want %d", saved, keys)
+		}
+	})
+}
+
+func keysInBackup(t *testing.T, file *bytes.Buffer) int {
+	t.Helper()
+	var counts fsm.BackupCounts
+	if err := backup.Read(file, func(backup.Group) {}, func(b fsm.Block) error { return b.Count(&counts) }); err != nil {
+		t.Fatal(err)
+	}
+	return counts.Keys
+}
+
+// A node is partitioned as a migration begins, and then sends its client's command by the old placement.
+func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]struct {
+		reply string
+		keys  int64
+	}{"SWAPDB 0 1": {"TRYAGAIN", migrationKeys}, "FLUSHALL": {"OK", 0}, "KEYS eu:*": {"", migrationKeys}} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			withMigrationCluster(t, "east-1", func(t *testing.T, r *migrationCluster) {
+				stale, leader := "west-1", "west-2"
+				if slices.Contains(r.voters("east"), stale) {
+					stale, leader = leader, stale
+				}
+				r.Transfer("west", leader)
+				r.must("PHONON.PLACE", "RATE", "32kb")
+				client := r.Client(stale)
+				defer client.Close()
+				client.mustDo("SET", "expires", "1", "PX", "1") // the node learns the leader, and registers its proposer id
+				r.partitionFromPeers(stale)
+				pending := r.async(stale, strings.Fields(line)...)
+				r.begin()
+				r.Net.HealAll()
+				reply := <-pending
+				if !strings.HasPrefix(reply.Str, want.reply) || want.reply == "" && len(reply.Elems) != migrationKeys {
+					t.Errorf("got %q and %d keys, want %q", reply.Str, len(reply.Elems), want.reply)
+				}
+				r.waitMigrated(r.admin)
+				if v := r.admin.Do("DBSIZE"); v.Int != want.keys {
+					t.Errorf("DBSIZE = %+v, want %d", v, want.keys)
+				}
+			})
+		})
+	}
+}
+
+// A node list is sent in parts, and its timer is due in both groups for as long as it is in transit.
+func TestTimerDoesNotStallMigrationOfLargeNodeList(t *testing.T) {
+	t.Parallel()
+	withSetup(t, func(c *Cluster) {
+		c.Net.Latency("east", "west", 300*time.Millisecond)
+		c.Migration = func(l *migration.Limits) { l.Chunk = 64 }
+	}, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		session := admin.Do("SESSION.OPEN", "3600000").Str
+		for i := range 20 {
+			admin.mustDo("REF.ACQUIRE", "eu:r", fmt.Sprint("process ", i), "SESSION", session)
+		}
+		admin.mustDo("SET", "eu:r.lock", "phonon") // postpones the timer until the slot is closed
+		admin.mustDo("REF.MERGE", "eu:r", "process 0", "", "A", "MAXAGE", "1")
+		c.place(admin, "PREFIX", "eu:", "west")
+		admin.mustDo("DEL", "eu:r.lock")
+		c.Wait("the generation to end", func() bool { return len(admin.Do("REF.PENDING").Elems) == 1 })
+	}, twoByTwo...)
+}

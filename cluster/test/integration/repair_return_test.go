@@ -1,0 +1,63 @@
+package integration
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"phonond/cluster/internal/placement"
+)
+
+// reduceToThree has repair reduce the groups of 2+2+1 nodes to three voters without a-2. It returns the node of region
+// b that keeps its vote in the system group.
+func (c *Cluster) reduceToThree() (voter string) {
+	c.Crash("a-2")
+	c.waitVoters("three voters", func(voters []string) bool { return len(voters) == 3 })
+	if slices.Contains(c.voters(placement.System), "b-1") {
+		return "b-1"
+	}
+	return "b-2"
+}
+
+func TestMayRestartWaitsUntilReturnedNodeVotes(t *testing.T) {
+	t.Parallel()
+	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
+		voter := c.reduceToThree()
+		c.Start("a-2")
+		admin, done := c.admin("a-1", 3)
+		defer done()
+		c.Wait("may-restart to agree", func() bool {
+			status, err := admin.Status(t.Context())
+			return err == nil && len(status.RestartObstacles(voter, 1)) == 0
+		})
+		c.Stop(voter)
+		c.Crash("c-1")
+		c.checkServes(slices.DeleteFunc([]string{"a-1", "a-2", "b-1", "b-2"}, func(name string) bool { return name == voter }))
+	}, 2, 2, 1)
+}
+
+func TestReturnedNodeGetsAVoteWhileAnotherIsDown(t *testing.T) {
+	t.Parallel()
+	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
+		c.reduceToThree()
+		c.Crash("c-1")
+		c.Start("a-2")
+		c.waitVoters("five voters, so that no region has a quorum", func(voters []string) bool { return len(voters) == 5 })
+		c.Crash("a-1")
+		c.checkServes([]string{"a-2", "b-1", "b-2"})
+		c.Start("a-1")
+		c.Start("c-1")
+	}, 2, 2, 1)
+}
+
+func TestNodeThatRepairHasDroppedReplacesItsNeighbourAtOnce(t *testing.T) {
+	t.Parallel()
+	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
+		voter := c.reduceToThree()
+		began := time.Now()
+		c.Crash(voter)
+		if c.waitNoVote(voter); time.Since(began) >= repairAfter {
+			t.Errorf("the vote moved after %v", time.Since(began))
+		}
+	}, 2, 2, 1)
+}

@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"phonond/cluster/test/sim/aggregation"
+	"phonond/cmd/phononctl/backup"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/suite"
+)
+
+// aggregatesWorkload is the workload of package aggregation.
+const aggregatesWorkload = "aggregates"
+
+// aggregatedEvents names, in [Result.Witnessed], the events that were found counted exactly once.
+const aggregatedEvents = "aggregated"
+
+// startAggregates starts two readers of one source, one of another, two writers and three storers.
+func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
+	rng := func(name string) *rand.Rand { return suite.Rand(r.seed, "aggregates "+name) }
+	w := r.aggregates
+	steps := []func(aggregation.Do) error{w.Reader(rng("a1"), "a"), w.Reader(rng("a2"), "a"), w.Reader(rng("b"), "b")}
+	for _, name := range []string{"x", "y"} {
+		steps = append(steps, w.Writer(rng(name), name))
+	}
+	for _, name := range []string{"s1", "s2", "s3"} {
+		steps = append(steps, w.Storer(rng(name), name))
+	}
+	for i, step := range steps {
+		r.startClient(clients, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
+			return step(func(args ...string) (resp.Value, error) {
+				replies, err := conn.Pipe([][]string{args})
+				if err != nil {
+					return resp.Value{}, err
+				}
+				return replies[0], nil
+			})
+		})
+	}
+}
+
+// checkAggregates stores what is left, and counts all events.
+func (r *run) checkAggregates() {
+	for _, recovery := range r.recoveries {
+		until := slices.Max(append(slices.Collect(maps.Values(recovery.Rejoined)), recovery.Healed))
+		r.aggregates.Lose(aggregation.Loss{From: recovery.LossFrom, Until: until})
+	}
+	drain, positions := r.aggregates.Drainer()
+	r.until(func() error {
+		return drain(func(args ...string) (resp.Value, error) { return r.reply(r.cluster.Names()[0], args...) })
+	})
+	r.aggregated = r.aggregates.Check(positions)
+}
+
+// restoreAggregator restores a backup in place while the aggregator is in use. Usually it has been deleted first.
+func (m *restoreScenario) restoreAggregator() bool {
+	r, rng := m.r, m.rng
+	m.prefix = aggregation.Name
+	if m.backUp() != nil || !m.hasAggregator() {
+		return false
+	}
+	r.nemesis.pause(between(rng, 0, 10*time.Second))
+	if rng.IntN(3) > 0 { // otherwise the clients declare it again before the restore, which then leaves it alone
+		defer r.aggregates.HoldDeclarations()()
+	}
+	if rng.IntN(4) > 0 {
+		m.deleteAggregator()
+	}
+	m.restore()
+	r.nemesis.note("restore-aggregator")
+	return true
+}
+
+// hasAggregator reports whether the backup has the aggregator, which cannot be declared before an upgrade has finished.
+func (m *restoreScenario) hasAggregator() (found bool) {
+	err := backup.Read(bytes.NewReader(m.file.Bytes()), func(backup.Group) {}, func(b fsm.Block) error {
+		items, err := b.Items()
+		found = found || slices.ContainsFunc(items, func(i fsm.BackupItem) bool { return bytes.HasPrefix(i.Key, []byte(m.prefix)) })
+		return err
+	})
+	return found && err == nil
+}
+
+// deleteAggregator stands for FLUSHALL, which would also delete the keys of other workloads.
+func (m *restoreScenario) deleteAggregator() {
+	del := []string{"DEL"}
+	for _, suffix := range []string{"nodelist", "completions", "refcount"} {
+		del = append(del, fmt.Sprint("phonon_", aggregation.Name, ".", suffix))
+	}
+	parts, err := m.send([][]string{{"KEYS", aggregation.Name + ".*"}})
+	if err != nil || len(parts[0].Elems) == 0 {
+		return
+	}
+	for _, key := range parts[0].Elems {
+		del = append(del, key.Str)
+	}
+	loss := aggregation.Loss{}
+	if _, err := m.send([][]string{del}); err != nil {
+		loss.Until = time.Minute // it may be applied late
+	}
+	loss.Until += m.r.monitor.now()
+	m.r.aggregates.Lose(loss)
+}

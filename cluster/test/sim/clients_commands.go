@@ -1,0 +1,88 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"phonond/cluster/test/sim/generator"
+	"phonond/cluster/test/sim/witness"
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/suite"
+)
+
+// commandsWorkload is the workload of packages generator and witness.
+const commandsWorkload = "commands"
+
+func (r *run) newWitness() *witness.Witness {
+	return witness.New(witness.Config{
+		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{},
+		Migrates: r.has("place") || r.has("region") || r.has("restore") || r.has("recover"), HoldsUpgrade: r.has("upgrade-hold"),
+		LacksMemory: r.has("memory"), LacksDisk: r.has("disk-full") || r.has("disk-low"),
+		Scripts: generator.Scripts, Steps: maxSteps, Staleness: suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
+		Route: func(node string, key []byte) string {
+			if n := r.cluster.Node(node); n != nil {
+				return n.Owner(key)
+			}
+			return ""
+		},
+	})
+}
+
+// sendChecked sends a command for database 1 to a node in the background, and has the witness check what becomes of it.
+// The function that it returns disconnects a moment later.
+func (r *run) sendChecked(rng *rand.Rand, node string, command []string) (disconnect func()) {
+	conn, err := r.dial(node)
+	if err != nil {
+		return func() {}
+	}
+	c := &witness.Client{Witness: r.witness, Node: node, DB: 1, Rand: rand.New(rand.NewPCG(rng.Uint64(), 0)), Pipe: timedConn{conn, r, false}.Pipe}
+	r.nemesis.all.Go(func() {
+		if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err == nil && !replies[0].IsError() {
+			_, _, _ = c.Pipeline([][]string{command})
+		}
+	})
+	return func() { time.AfterFunc(3*time.Second, func() { conn.Close() }) }
+}
+
+// startCommands starts the clients of the generated workload, and a subscriber to their scripts' messages.
+func (r *run) startCommands(clients *sync.WaitGroup) {
+	operator := r.operator(r.cluster.Names()[0])
+	r.cluster.Wait("the workload is set up", func() bool {
+		groups, err := operator(append([]string{"PHONON.RESTORE", "REGIONS"}, generator.Tags...)...)
+		for i, g := range groups.Elems {
+			r.witness.Owners[generator.Tags[i]] = g.Str
+		}
+		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
+		return err == nil && loadErr == nil
+	})
+	g := generator.New(r.seed, r.has("recover") || r.has("restore") || r.has("disk-stall-cut")) // these faults check keys of their own
+	steps := logUniform(suite.Rand(r.seed, "steps"), 10, 300)
+	for id := range r.plan.clients {
+		var last suite.Conn
+		var checked *witness.Client
+		c := g.Client(suite.Rand(r.seed, fmt.Sprint("commands ", id)))
+		r.startClient(clients, id, 1, steps, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+			if conn != last {
+				last, checked = conn, &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
+				if err := c.Connect(checked); err != nil {
+					return err
+				}
+			}
+			return c.Step(checked, conn.HangUp)
+		})
+	}
+	r.startClient(clients, r.plan.clients, 1, 1, 0, true, func(node string, conn suite.Conn) error {
+		_, err := conn.Pipe([][]string{{"SUBSCRIBE", generator.Channel}})
+		defer context.AfterFunc(r.clientsCtx, func() { conn.Close() })()
+		for times, m := map[string]int{}, (resp.Value{}); err == nil; {
+			if m, err = conn.Next(); err == nil {
+				times[m.Elems[2].Str]++
+				r.witness.Received(node, m.Elems[2].Str, times[m.Elems[2].Str])
+			}
+		}
+		return err
+	})
+}

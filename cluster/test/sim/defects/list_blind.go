@@ -1,0 +1,71 @@
+package defects
+
+// blind lists bugs that were written without knowledge of the simulation's workloads and checkers, to measure how
+// well it detects what it was not designed for.
+var blind = []Defect{
+	{
+		Name: "keep-alive-while-expiring", What: "a keep-alive is acknowledged while the session's expiry is in flight",
+		File:  "cluster/internal/group/sessions/expirer.go",
+		Edits: []Edit{{"if s.ending {", "if false {"}},
+	},
+	{
+		Name: "script-reads-uncommitted", What: "a script that writes nothing replies before the entries that it saw are committed",
+		File:  "cluster/internal/group/scripts/evaluate.go",
+		Edits: []Edit{{"if t.after == nil || err != nil {", "if true {"}},
+	},
+	{
+		Name: "timeout-in-flight", What: "a blocking call times out although an entry in flight serves it",
+		File:  "cluster/internal/group/waiters/table.go",
+		Edits: []Edit{{"case w.state == stateInFlight:", "case w.state == stateInFlight && is == servable:"}},
+	},
+	{
+		Name: "effects-without-watch", What: "a transaction with a slow script checks its watched keys only before the script runs",
+		File:  "cluster/internal/group/scripts/speculate.go",
+		Edits: []Edit{{"Reads: of.Reads, ", ""}},
+	},
+	{
+		Name: "read-overtakes-write", What: "a pipelined read joins the leading reads, ahead of a write between them",
+		File:  "cluster/internal/route/pipeline.go",
+		Edits: []Edit{{"\t\tq.full = true\n", ""}},
+	},
+	{
+		Name: "last-attempt-decides", What: "a rejected retry makes a node forget that an earlier attempt may have been applied",
+		File:  "cluster/internal/route/request.go",
+		Edits: []Edit{{"q.maybeApplied = q.maybeApplied || ", "q.maybeApplied = "}},
+	},
+	{
+		Name: "wrong-wait-acknowledged", What: "a finished blocking call acknowledges the node's newest one, whose retry then runs again",
+		File:  "cluster/internal/route/wait.go",
+		Edits: []Edit{{"append(b.done, w.Seq)", "append(b.done, ws.next)"}},
+	},
+	{
+		Name: "missing-key-not-validated", What: "a script's read set omits the keys that did not exist",
+		File:  "fsm/machine_readset.go",
+		Edits: []Edit{{"if r == nil || r.everyKey {", "if r == nil || n == nil || r.everyKey {"}},
+	},
+	{
+		Name: "served-inside-transaction", What: "waiters are served between the commands of a transaction",
+		File:  "fsm/apply.go",
+		Edits: []Edit{{"if r.Kind == oplog.Run {\n\t\t\ta.serve()", "if r.Kind != oplog.Effects {\n\t\t\ta.serve()"}},
+	},
+	{
+		Name: "first-expiry-frees-all", What: "a shared lock or semaphore expires with its first grant instead of its last",
+		File:  "fsm/coord_lock.go",
+		Edits: []Edit{{"x.Last+min(l.delay, math.MaxInt64-x.Last)", "x.First+min(l.delay, math.MaxInt64-x.First)"}},
+	},
+	{
+		Name: "read-index-short", What: "a ReadIndex round in a group of five voters needs one too few",
+		File: "cluster/internal/group/reads/readindex.go", Sign: `stale read: `,
+		Edits: []Edit{{"(len(rd.voters)+1)/2, len(rd.voters)", "min(1, len(rd.voters)), len(rd.voters)"}},
+	},
+	{
+		Name: "lease-from-response", What: "a leader measures a lease grant from the response, so the lease outlasts the grant",
+		File: "cluster/internal/group/reads/lease.go", Sign: `stale read: `,
+		Edits: []Edit{{"max(asked+p.LeaseGrant-", "max(l.Uptime()+p.LeaseGrant-"}},
+	},
+	{
+		Name: "dead-letter-overtakes", What: "a retried dead letter gets a later generation than the open one, which is stored after it",
+		File: "fsm/coord_ref_job.go", Sign: `was overtaken by`, Workload: "merges",
+		Edits: []Edit{{"\tt.renumber(r)\n", ""}},
+	},
+}

@@ -1,0 +1,61 @@
+package defects
+
+var (
+	exhaustiveSearch = []string{"fsm", "-run", "InEveryInterleaving"}
+	mixedReleases    = []string{"cluster/test/sim/mixedreleases"}
+)
+
+// procedures lists bugs, most of them of release 0.4.0, which lie where two procedures meet or take minutes to show.
+var procedures = []Defect{
+	{
+		Name: "stale-table", What: "a group applies SWAPDB or a flush from a node that has not learned of a migration",
+		File: "fsm/migration.go", Sign: `partly applied|wrong handoff|` + Anomaly,
+		Edits: []Edit{{"ok && known < s.number {", "ok && known < s.number && false {"}},
+	},
+	{
+		Name: "earlier-attempt-kept", What: "a target opens keys that the lost replicas of a recovered source have sent",
+		File: "fsm/migration_recovery.go", Sign: `the string is|stored twice`, Test: exhaustiveSearch,
+		Edits: []Edit{{"&& earlier.source < a.Source {", "&& false {"}},
+	},
+	{
+		Name: "doubtful-keys-opened", What: "a recovered target opens generations and grants that its lost replicas have ended",
+		File: "fsm/migration_commands.go", Sign: `the database has only|the lock confirms`, Test: exhaustiveSearch,
+		Edits: []Edit{{"start < doubtful {", "start < doubtful && false {"}},
+	},
+	{
+		Name: "candidate-keeps-leader", What: "a candidate that has installed a snapshot rejects all others for a lost leader's sake",
+		File: "cluster/internal/group/raftshim/inbox.go", Sign: `no progress with a quorum`,
+		Edits: []Edit{{"if snapshot != nil { // raft would stay", "if false { // raft would stay"}, {"b.forgetLeaderIfCandidate()\n", "\n"}},
+	},
+	{
+		Name: "waiter-outlives-proposer", What: "the proposer id of a blocked call expires, and the call is resent",
+		File: "cluster/internal/route/request.go", Sign: `not in FIFO order|` + Anomaly,
+		Edits: []Edit{{"if q.mayRepeatEffect() && !q.ids.deduplicates(", "if false && !q.ids.deduplicates("}},
+		Also:  map[string][]Edit{"cluster/internal/route/wait.go": {{"ids.everRegistered() {", "ids.everRegistered() && false {"}}},
+	},
+	{
+		Name: "field-enables-jobs", What: "a hash field that a client can write switches on the behaviour of a later release",
+		File: "fsm/coord_ref_job.go", Sign: `the digests differ`, Test: mixedReleases,
+		Edits: []Edit{{"{ return v.hasLevel(command.LevelJobs) }", "{ return true }"}},
+	},
+	{
+		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",
+		File: "fsm/apply_clock.go", Sign: `does not get on`, Test: exhaustiveSearch,
+		Edits: []Edit{{"t.keepVersions = m.level", "t.keepVersions = false && m.level"}},
+	},
+	{
+		Name: "positions-not-confirmed", What: "after a recovery or restore, an aggregator's sources resume at the cluster's older positions",
+		File: "fsm/coord_agg.go", Workload: "aggregates", Faults: "recover,restore", Sign: `is counted \d+ times`,
+		Edits: []Edit{{"\t\tt.openGeneration(a)\n\t}\n\tt.endRows(a, false)\n", "\t\tt.openGeneration(a)\n\t}\n"}},
+	},
+	{
+		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
+		File: "fsm/coord_agg_dead.go", Workload: "aggregates", Sign: `the row .* is`,
+		Edits: []Edit{{"last != nil {", "last != nil && false {"}},
+	},
+	{
+		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",
+		File:  "cluster/internal/route/pipeline.go",
+		Edits: []Edit{{"case overtaken:", "case overtaken && false:"}},
+	},
+}

@@ -1,0 +1,111 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/test/sim/aggregation"
+	"phonond/cluster/test/sim/generator"
+	"phonond/fsm"
+	"phonond/scripts/lab/history/appendworkload"
+)
+
+// migrateKeys migrates the keys of some workloads to other groups a few times, and cancels some of the
+// migrations.
+func migrateKeys(r *run, rng *rand.Rand) bool {
+	regions := r.groups()[1:]
+	// Only a node that has seen no migration may believe that one group has all keys.
+	if first := r.monitor.repairs.state().LastMigration == 0; len(regions) > 1 && (first && rng.IntN(4) > 0 || rng.IntN(3) == 0) {
+		r.migrateWithoutNode(rng)
+		return true
+	}
+	done := false
+	for range 1 + rng.IntN(4) {
+		where := append([]string{"spread", "default"}, regions...)[rng.IntN(2+len(regions))]
+		changes := [][]string{
+			{"PREFIX", "claims:", where}, {"PREFIX", "queue:", where}, {"PREFIX", "stream:", where}, {"PREFIX", "h:", where},
+			{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
+			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
+			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
+		}
+		if r.runs(commandsWorkload) {
+			tag := generator.Tags[rng.IntN(len(generator.Tags))]
+			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
+		} else if r.runs(aggregatesWorkload) && rng.IntN(len(r.plan.workloads)) == 0 {
+			name := aggregation.Name
+			changes = [][]string{{"PREFIX", name, where}, {"PREFIX", name, regions[rng.IntN(len(regions))]}, {"PREFIX", name, placement.Everywhere}, changes[4+rng.IntN(2)]}
+		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
+			changes = [][]string{
+				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
+				{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
+				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
+				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
+			}
+		}
+		if rng.IntN(4) == 0 {
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "RATE", []string{"2kb", "16kb", "unlimited"}[rng.IntN(3)])
+		}
+		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
+		done = done || err == nil
+		if rng.IntN(3) == 0 { // the cancellation can arrive in time: even a small migration takes a few round trips
+			r.nemesis.pause(between(rng, 0, time.Second))
+			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
+		}
+		r.nemesis.pause(between(rng, 0, 10*time.Second))
+	}
+	return done
+}
+
+// migrateWithoutNode partitions a node from the start of a migration until one of its steps. Meanwhile, the node has a
+// command for all keys to route.
+func (r *run) migrateWithoutNode(rng *rand.Rand) {
+	stale := r.follower(rng) // a migration does not start while a group has no leader
+	cut := links([]string{stale}, r.others(stale))
+	r.event("cut", cut)
+	for _, l := range cut {
+		r.cluster.Net.CutOneWay(l[0], l[1])
+	}
+	if r.runs(commandsWorkload) {
+		command := pick(rng, [][]string{{"FLUSHDB"}, {"SWAPDB", "1", "2"}, {"SWAPDB", "1", "2"}, {"KEYS", "*"}})
+		defer r.sendChecked(rng, stale, command)()
+	}
+	r.migrateUntilStep(rng, pick(rng, r.others(stale)), 8*time.Second)
+	r.nemesis.pause(between(rng, 0, time.Second))
+	r.event("heal", cut)
+	for _, l := range shuffled(rng, cut) {
+		r.cluster.Net.HealOneWay(l[0], l[1])
+		r.nemesis.pause(between(rng, 0, 200*time.Millisecond))
+	}
+}
+
+// workloadPrefixes holds the prefixes of the workloads' keys.
+var workloadPrefixes = map[string][]string{
+	commandsWorkload: generator.Tags, "values": {"h:"}, "queues": {"queue:"}, "locks": {"claims:"}, "merges": {"merges:"},
+	"streams": {"stream:"}, "caches": {"cached:"}, "order": {appendworkload.Prefix}, aggregatesWorkload: {aggregation.Name},
+}
+
+// migrateUntilStep starts to migrate the keys of a running workload, and returns at one of the migration's steps. In
+// some cases it cancels the migration first.
+func (r *run) migrateUntilStep(rng *rand.Rand, through string, limit time.Duration) {
+	end, operator := time.Now().Add(limit), r.operator(through)
+	prefix := pick(rng, workloadPrefixes[pick(rng, r.plan.workloads)])
+	owner, _ := operator("PHONON.RESTORE", "REGIONS", prefix+"0")
+	to := pick(rng, r.groups()[1:])
+	for len(owner.Elems) == 1 && owner.Elems[0].Str == to {
+		to = pick(rng, r.groups()[1:])
+	}
+	_, _ = operator("PHONON.PLACE", "PREFIX", prefix, to) // a migration that is already running will do as well
+	await := func(steps ...string) {
+		step := pick(rng, steps)
+		r.nemesis.awaitEvent(time.Until(end), func(event string) bool { return event == step && rng.IntN(3) > 0 })
+	}
+	await("move.close", fsm.MoveLoad, fsm.MoveLoad, "move.open", "move.clear")
+	if rng.IntN(5) == 0 {
+		_, _ = operator("PHONON.PLACE", "CANCEL")
+		await(fsm.MoveHalt, "move.settle", fsm.MoveLoad)
+	}
+}
+
+func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }

@@ -1,0 +1,88 @@
+package sim
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/placement"
+	"phonond/cluster/test/sim/replay"
+	"phonond/cluster/test/sim/witness"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
+)
+
+// instrument gives a replica the plan's thresholds, and connects it to the checkers.
+func (r *run) instrument(c *group.Config) {
+	t := tracer{run: r, group: c.Name, replica: c.Replica}
+	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
+	c.Machine.PackedElements = r.plan.packedElements // the witness keeps the default, so it checks each form against the other
+	c.Machine.ReceiptTTL, c.Machine.MinBackoff = r.plan.receiptTTL.Milliseconds(), r.plan.minBackoff.Milliseconds()
+	c.Machine.OnPanic = func(command string, p any) {
+		if !r.has("upgrade-hold") || p != fsm.ReleasedPanic {
+			r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p)
+		}
+	}
+	if r.runs(commandsWorkload) && c.Name != placement.System {
+		t.witness = r.witness.Replica(c, func(agrees func(voter string) bool) bool { return r.monitor.mayBeQuorum(t.group, t.replica, agrees) })
+		c.Peers = t.witness.Observe(c.Peers)
+	}
+	c.Tracer, c.Scripts.Engine = t, slowScripts{c.Scripts.Engine, r.plan.scriptTime}
+}
+
+// tracer passes the events of a replica to the monitor and, if there is one, to the witness.
+type tracer struct {
+	run            *run
+	group, replica string
+	witness        *witness.Replica
+}
+
+func (t tracer) Submitted(r groupapi.Request) (answered func(error)) {
+	if t.witness == nil {
+		return func(error) {}
+	}
+	return t.witness.Submitted(r)
+}
+
+func (t tracer) Recovered(s fsm.Snapshot) {
+	if t.witness != nil {
+		t.witness.Recovered(s)
+	}
+}
+
+func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func()) {
+	before, version := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}, m.StateVersion()
+	return func() {
+		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
+		leads := state == raft.Leader && term == m.Term()
+		if t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest()); state != raft.Shutdown {
+			t.run.monitor.applied(t.group, t.replica, m, term, leads)
+		}
+		if t.group == placement.System && m.StateVersion() != version {
+			t.run.monitor.repairs.applied(m.(fsm.State))
+		}
+		if t.witness != nil {
+			t.witness.Applied(before, e, m, leads)
+		}
+		if leads {
+			t.run.monitor.triggers.applied(e, placement.ReplicaNode(t.replica))
+		}
+	}
+}
+
+// slowScripts makes each script take virtual time, up to most.
+type slowScripts struct {
+	scripts.Engine
+	most time.Duration
+}
+
+func (s slowScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (resp.Value, bool) {
+	time.Sleep(s.most >> rand.IntN(12))
+	return s.Engine.Run(ctx, user, call, sha, text, keys, argv)
+}

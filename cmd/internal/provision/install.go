@@ -1,0 +1,210 @@
+package provision
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/cluster/config"
+	"phonond/cluster/shared/cli"
+	"phonond/cluster/shared/pki"
+)
+
+var installHelp = cli.Page{
+	Usage: []string{"phonond install [flags] DIRECTORY"},
+	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
+		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit and the backup timer. A running node reloads its certificates and secrets. An installed secret is replaced only by a later version of it.",
+	Examples: []cli.Example{
+		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
+	},
+}
+
+// service is the name of the systemd unit, and of the user and group that run it.
+const service = "phonond"
+
+// installer copies a node's files into its configuration directory.
+type installer struct {
+	to       string
+	group    int // gid that may read the files
+	force    bool
+	replace  []string // secrets to install even if they may be older
+	existing config.DataCheck
+}
+
+// Install runs "phonond install", and returns its exit code.
+func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
+	in := installer{to: installDir, existing: existing}
+	flags := flag.NewFlagSet("phonond install", flag.ContinueOnError)
+	flags.BoolVar(&in.force, "force", false, "overwrite files from another node or CA, newer certificates, and an edited configuration")
+	replaceFlag(flags, &in.replace)
+	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
+	return execute(flags, installHelp, args, stdout, stderr, func(args []string) error {
+		if len(args) != 1 {
+			return usageError{errors.New("want exactly one node directory")}
+		}
+		if os.Geteuid() != 0 {
+			return errors.New("only root can install a node: use sudo")
+		}
+		group, err := user.LookupGroup(service)
+		if err != nil {
+			return fmt.Errorf(`%w: install the package, or run "useradd --system --user-group %s"`, err, service)
+		}
+		if in.group, err = strconv.Atoi(group.Gid); err != nil {
+			return err
+		}
+		if err := in.copy(args[0], stdout, stderr); err != nil || *noStart {
+			return err
+		}
+		for _, verb := range []string{"enable", "reload-or-restart"} {
+			if err := systemctl(verb, service); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintln(stdout, `The node is running. "phononctl status" shows the cluster once all its initial nodes are up.`)
+		return enableBackupTimer(in.to)
+	})
+}
+
+func systemctl(args ...string) error {
+	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("the files are installed, but systemctl %s failed: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// copy installs the files of a directory. It changes nothing if the node would not start with them.
+func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
+	text, err := os.ReadFile(filepath.Join(from, configFile))
+	if err != nil {
+		return fmt.Errorf("%s is not the directory of a node, such as phonond-cluster/nodes/NODE: %w", from, err)
+	}
+	if err := os.MkdirAll(in.to, 0o750); err != nil {
+		return err
+	}
+	s, err := stage(in.to)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	old, err := os.ReadFile(filepath.Join(in.to, configFile))
+	changed := err == nil && !bytes.Equal(old, text)
+	if !in.force {
+		if err := in.checkRenewal(from); err != nil {
+			return fmt.Errorf("%w. Nothing was changed; --force installs %s anyway", err, from)
+		}
+		if err := in.checkEdits(from); err != nil {
+			return err
+		}
+	}
+	names, err := filesIn(from)
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, ".") })
+	for _, name := range names {
+		err = errors.Join(err, copyFile(filepath.Join(s.dir, name), filepath.Join(from, name)))
+	}
+	if err != nil {
+		return err
+	}
+	warnings, err := in.keepNewer(s.dir)
+	if err != nil {
+		return err
+	}
+	warn(stderr, warnings) // a kept file may be why the check fails
+	warnings, err = checkNodeDir(s.dir, in.existing)
+	if err != nil {
+		return fmt.Errorf("nothing was changed, because the node would not start:\n%w", err)
+	}
+	if err := errors.Join(filepath.WalkDir(s.dir, in.grantGroupRead), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
+		return err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		// An unchanged file is installed again to correct its permissions, unless it is a link to another tool's file.
+		_, err := os.Readlink(filepath.Join(in.to, name))
+		was, _ := digestOf(filepath.Join(in.to, name))
+		is, _ := digestOf(filepath.Join(s.dir, name))
+		return name == historyFile || err == nil && was == is
+	})
+	// The history goes last, so that a rerun after a crash still takes the remaining files for newer.
+	if err := s.commit(append(in.withNewDirs(names), historyFile)...); err != nil {
+		return err
+	}
+	warn(stderr, warnings)
+	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
+	if changed {
+		fmt.Fprintln(stdout, "The configuration has changed. Restart a running node to apply it.")
+	}
+	return nil
+}
+
+// checkEdits returns an error if the files in the directory from would overwrite manual edits.
+func (in installer) checkEdits(from string) error {
+	for _, name := range generatedConfigs {
+		path := filepath.Join(in.to, name)
+		old, oldErr := os.ReadFile(path)
+		if next, err := os.ReadFile(filepath.Join(from, name)); err == nil && oldErr == nil && !bytes.Equal(old, next) && edited(old) {
+			return fmt.Errorf("%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force", path)
+		}
+	}
+	return nil
+}
+
+// withNewDirs replaces the files of each directory that is not installed yet by that directory. Other directories are
+// updated file by file, because they may hold secrets that exist only on this machine.
+func (in installer) withNewDirs(names []string) (list []string) {
+	for _, name := range names {
+		for filepath.Dir(name) != "." && !exists(filepath.Join(in.to, filepath.Dir(name))) {
+			name = filepath.Dir(name)
+		}
+		list = append(list, name)
+	}
+	return slices.Compact(list)
+}
+
+// grantGroupRead makes a file or directory readable by its owner and in.group only.
+func (in installer) grantGroupRead(path string, d fs.DirEntry, err error) error {
+	if err != nil {
+		return err
+	}
+	info, err := d.Info()
+	if err != nil {
+		return err
+	}
+	mode := os.FileMode(0o640)
+	if info.Mode()&0o100 != 0 { // a directory or a program
+		mode = 0o750
+	}
+	return errors.Join(os.Chown(path, -1, in.group), os.Chmod(path, mode))
+}
+
+// checkRenewal returns an error unless the node certificate in the directory from is a renewal of the installed
+// one.
+func (in installer) checkRenewal(from string) error {
+	old, err := readCertificate(filepath.Join(in.to, "node.crt"))
+	if old == nil {
+		return err
+	}
+	next, err := readCertificate(filepath.Join(from, "node.crt"))
+	if next == nil { // the configuration check reports a missing certificate
+		return err
+	}
+	was, _ := pki.IdentityFromCert(old) // the zero identity differs from every valid one
+	now, _ := pki.IdentityFromCert(next)
+	switch {
+	case was != now:
+		return fmt.Errorf("this machine is %s, and the directory is for %s", was.URI(), now.URI())
+	case foreign(from, "node", in.to):
+		return errors.New("the new certificate is signed by another CA, so the other nodes would reject it")
+	case next.NotBefore.Before(old.NotBefore):
+		return errors.New("the installed certificate is newer than the one being installed")
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package transfer_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/cmd/internal/transfer"
+	"phonond/scripts/harness/proctest"
+)
+
+// differences changes one side between the copy and the comparison. Each key is named after its change.
+func (s scenario) differences() {
+	source := proctest.RunRedis(s)
+	s.do(source, "mset string a type a ttl a missing a source a same a", "rpush order a b", "sadd member a b", "sadd extra a", "hset field a 1",
+		"zadd score 0.1 a", "xadd entry 1-1 a b", "xadd no-entry 1-1 a b", "zadd same-scores 0.1 a -0 b inf c", "hset same-hash b 1 a 2 c 3", "xadd same-stream 1-1 a b")
+	var scans, dumps atomic.Int64
+	from := transfer.Server{Open: func(db int, _ transfer.ConnectHook) *redis.Client {
+		return redis.NewClient(&redis.Options{DB: db, Protocol: 2, ReadTimeout: proctest.Timeout, Dialer: func(context.Context, string, string) (net.Conn, error) {
+			conn, err := net.Dial("tcp", source)
+			return spy{conn, func(sent []byte) {
+				if dumps.Add(int64(bytes.Count(sent, []byte("\ndump\r")))); dumps.Load() > 0 && bytes.Contains(sent, []byte("\nscan\r")) && scans.Add(1) == 1 {
+					s.do(source, "set source b")
+					s.do(s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000", "lmove order order left right", "srem member a", "sadd member c",
+						"sadd extra b", "hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c", "xdel no-entry 1-1")
+				}
+			}}, err
+		}})
+	}}
+	r, err := transfer.New(transfer.Options{From: from, To: serverAt(s.cluster)}).Run(s.Context())
+	must(s.T, err)
+	want := map[string]int64{transfer.ReasonValuesDiffer: 10, "the target lacks the key": 1, "the times to live differ": 1}
+	got := map[string]int64{}
+	for _, k := range r.Differ {
+		got[k.Reason] = k.Keys
+	}
+	if fmt.Sprint(got) != fmt.Sprint(want) || strings.Contains(fmt.Sprint(r.Differ), "same") {
+		s.Errorf("differences: %v, want %v", r.Differ, want)
+	}
+	if dumps.Load() != 3 {
+		s.Errorf("%d DUMPs for three streams: the comparison needs none", dumps.Load())
+	}
+}

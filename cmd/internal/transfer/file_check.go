@@ -1,0 +1,128 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"phonond/cmd/internal/transfer/rdbfile"
+	"phonond/fsm"
+)
+
+// firstEarlyCheck is the amount of data in a stream after which the target's capacity is first checked. It is checked
+// again whenever the amount has doubled.
+const firstEarlyCheck = 16 << 20
+
+// fileCheck observes the first pass over a file.
+type fileCheck struct {
+	*Copier
+	now       time.Time
+	sizes     sizeSample // of the keys to copy
+	nextCheck int64
+	invalid   int     // number of keys to copy that have a defect
+	defects   []error // the first of those defects
+}
+
+// openFile checks the whole of Options.File.
+func (c *Copier) openFile(ctx context.Context) (source, error) {
+	now, err := c.to.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	c.state.Phase = checking
+	c.mu.Unlock()
+	check := &fileCheck{Copier: c, now: now, nextCheck: firstEarlyCheck}
+	f, err := rdbfile.Open(ctx, c.o.File, c.o.File.Size(), rdbfile.Observer{
+		Entry:   func(e *rdbfile.Entry) error { check.add(e); return check.capacity(ctx, nil, 0) },
+		Partial: func(e *rdbfile.Entry, size int64) error { return check.capacity(ctx, e, size) },
+	})
+	c.parts[0].Store(0)
+	if err == nil && check.invalid > 0 {
+		err = fmt.Errorf("the file has invalid values (%d); leave out their keys with --exclude to import the others:\n%w", check.invalid, errors.Join(check.defects...))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("nothing was copied from %s: %w", c.o.File.Name(), err)
+	}
+	if f.Unverified {
+		c.o.Log("The file has no checksum, so damage inside a value cannot be detected.")
+	}
+	return &fileSource{File: f, file: c.o.File, target: c.to, asOf: now.UnixMilli(), sizes: check.sizes.keys}, c.findFileGaps(f)
+}
+
+func (c *Copier) findFileGaps(f *rdbfile.File) error {
+	if len(f.Modules) > 0 {
+		c.addGap("the data that these module types keep outside of values is not copied: %s", strings.Join(f.Modules, ", "))
+	}
+	if f.Shard {
+		c.addGap("the file is from one shard of a Redis Cluster: also import the files of the other shards")
+	}
+	switch {
+	case f.AOFBase || namesAOFBase(c.o.File.Name()):
+		return c.refuseStale("the RDB data is the base of an append-only file, and lacks the writes since its last rewrite", rdbfile.AOFAdvice)
+	case f.Trailing:
+		return c.refuseStale(fmt.Sprintf("other data follows the RDB data at offset %d", f.End), "check that it is a single RDB file")
+	}
+	return nil
+}
+
+// namesAOFBase recognizes a base whose contents do not say so: a snapshot that was made the base, or the append-only
+// file of an older Redis, which keeps its name when Redis 7 adopts it.
+func namesAOFBase(path string) bool {
+	path = strings.TrimSuffix(path, ".gz")
+	_, err := os.Stat(path + ".manifest")
+	return err == nil && strings.HasSuffix(path, ".aof") || aofBaseName.MatchString(path)
+}
+
+var aofBaseName = regexp.MustCompile(`\.aof\.\d+\.base\.rdb$`)
+
+// copies reports whether an entry is selected and has not expired.
+func (c *fileCheck) copies(e *rdbfile.Entry) bool {
+	return c.wantedDB(e.DB) && c.wanted(e.Key) && (e.Expires == rdbfile.NoExpiry || e.Expires > c.now.UnixMilli())
+}
+
+// sampleOf returns the memory that an entry takes in the cluster, but no less than atLeast.
+func sampleOf(e *rdbfile.Entry, atLeast int64) sampledKey {
+	size := max(fsm.EstimateMemory(e.Key, e.Type, e.Length, e.Content, e.Expires != rdbfile.NoExpiry), atLeast)
+	return sampledKey{db: e.DB, own: size, Growth: Growth{e.Key, size}}
+}
+
+func (c *fileCheck) add(e *rdbfile.Entry) {
+	c.parts[0].Add(1)
+	if !c.copies(e) {
+		return
+	}
+	c.sizes.add(sampleOf(e, 0))
+	if e.Defect != nil {
+		if c.invalid++; c.invalid <= maxExamples {
+			c.defects = append(c.defects, e.Defect)
+		}
+	}
+}
+
+// capacity refuses a stream, whose end may be arbitrarily far, once the target cannot hold what has been read: the
+// keys so far, and size bytes of the unfinished entry e, or of other records if e is nil.
+func (c *fileCheck) capacity(ctx context.Context, e *rdbfile.Entry, size int64) error {
+	const maxShrink = 4 // an entry of a stream can take several times more in the file than in memory
+	unfinished := sampledKey{Growth: Growth{Bytes: size}}
+	if e != nil {
+		unfinished = sampleOf(e, size/maxShrink)
+	}
+	total := c.sizes.total + unfinished.Bytes
+	if total < c.nextCheck || c.o.CheckCapacity == nil || !c.o.File.Streamed() || e != nil && !c.copies(e) {
+		return nil
+	}
+	c.nextCheck = 2 * total
+	growth, err := c.growth(ctx, append([]sampledKey{unfinished}, c.sizes.keys...))
+	if err != nil {
+		return err
+	}
+	if err := c.o.CheckCapacity(ctx, growth); err != nil {
+		return fmt.Errorf("its first keys are already too much: %w", err)
+	}
+	return nil
+}

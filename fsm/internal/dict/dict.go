@@ -1,0 +1,277 @@
+// Package dict provides the state machine's string map, for keys, sessions and large collections. Its order is the same
+// on every replica, and a copy costs O(1).
+package dict
+
+import (
+	"cmp"
+	"iter"
+	"unsafe"
+
+	"github.com/dchest/siphash"
+
+	"phonond/fsm/internal/cowtree"
+)
+
+// HashBits is the width of a key's hash, and thus of a scan's cursor.
+const HashBits = 48
+
+// Hasher is a keyed hash function. The key is the same on every replica and secret, so clients cannot craft
+// collisions.
+type Hasher struct{ K0, K1 uint64 }
+
+// Sum returns the hash of a key, which has [HashBits] bits.
+func (h Hasher) Sum(key []byte) uint64 {
+	return siphash.Hash(h.K0, h.K1, key) >> (64 - HashBits)
+}
+
+func (h Hasher) SumString(key string) uint64 {
+	return h.Sum(unsafe.Slice(unsafe.StringData(key), len(key)))
+}
+
+// Compare orders keys as a [Dict] does.
+func (h Hasher) Compare(a, b string) int {
+	return cmp.Or(cmp.Compare(h.SumString(a), h.SumString(b)), cmp.Compare(a, b))
+}
+
+// Dict is a string map ordered by key hash. It holds the keys of a database, or the elements of a large
+// collection. Scans are stateless, because the cursor is the next hash, and have the same order on every
+// replica.
+//
+// A dict is copy-on-write: [Dict.Clone] costs O(1), and one goroutine may modify a dict while others read its
+// clones. A nil dict is empty and read-only.
+type Dict[V any] struct {
+	Hasher Hasher
+	weight func(*Item[V]) int64 // returns the memory of an item in bytes
+	n      int
+	bytes  int64 // memory of all items
+	tree   cowtree.Map[uint64, *Item[V]]
+}
+
+// Item is a key with its value. Items with the same hash form a chain, which is sorted by key.
+// Items are immutable, and clones share them.
+type Item[V any] struct {
+	Key  string
+	Val  V
+	next *Item[V]
+}
+
+// New returns an empty dict. weight estimates the memory of an item in bytes.
+func New[V any](h Hasher, weight func(*Item[V]) int64) *Dict[V] {
+	return &Dict[V]{Hasher: h, weight: weight}
+}
+
+// NewSmall is like [New], but with small tree nodes, for a dict that is copied often.
+func NewSmall[V any](h Hasher, weight func(*Item[V]) int64) *Dict[V] {
+	return &Dict[V]{Hasher: h, weight: weight, tree: cowtree.NewMap[uint64, *Item[V]]()}
+}
+
+func (d *Dict[V]) Len() int {
+	if d == nil {
+		return 0
+	}
+	return d.n
+}
+
+// Bytes returns the sum of the items' weights.
+func (d *Dict[V]) Bytes() int64 { return d.bytes }
+
+// Collides reports whether two keys have the same hash.
+func (d *Dict[V]) Collides() bool { return d.tree.Len() != d.n }
+
+// Clone returns a copy that shares all tree nodes with d until one of the two is changed.
+func (d *Dict[V]) Clone() *Dict[V] {
+	c := *d
+	c.tree.Map = *d.tree.Copy()
+	return &c
+}
+
+// Edit returns a writable copy; d must not be modified afterwards. Unlike Clone it does not write to d, so it
+// is safe for concurrent use. If take == true, the copy edits d's nodes in place: see [cowtree.Map.Edit].
+func (d *Dict[V]) Edit(take bool) *Dict[V] {
+	c := *d
+	c.tree = d.tree.Edit(take)
+	return &c
+}
+
+// FinishEdit commits or rolls back an edit: see [cowtree.Map.FinishEdit]. If undone is not nil, a rollback calls it for each
+// item that it removes (restored is false) or puts back.
+func (d *Dict[V]) FinishEdit(keep bool, undone func(n *Item[V], restored bool)) {
+	d.tree.FinishEdit(keep, func(from, to *Item[V]) {
+		for ; from != nil && undone != nil; from = from.next {
+			undone(from, false)
+		}
+		for ; to != nil && undone != nil; to = to.next {
+			undone(to, true)
+		}
+	})
+}
+
+// Get returns the item of a key, or nil.
+func (d *Dict[V]) Get(key []byte) *Item[V] {
+	if d == nil {
+		return nil
+	}
+	n, _ := d.tree.Get(d.Hasher.Sum(key))
+	for n != nil && n.Key != string(key) { // item.find, inlined to avoid copying key into a string
+		n = n.next
+	}
+	return n
+}
+
+// find returns the item of a key in a chain, or nil.
+func (n *Item[V]) find(key string) *Item[V] {
+	for n != nil && n.Key != key {
+		n = n.next
+	}
+	return n
+}
+
+func (d *Dict[V]) Has(key []byte) bool { return d.Get(key) != nil }
+
+// Set stores val under key and reports whether the key is new.
+func (d *Dict[V]) Set(key string, val V) bool {
+	h := d.Hasher.SumString(key)
+	n := &Item[V]{Key: key, Val: val}
+	prev, _ := d.tree.Set(h, n)
+	old := prev.find(key)
+	if prev != nil && (old == nil || prev.next != nil) {
+		d.tree.Set(h, insert(prev, key, val))
+	}
+	d.bytes += d.weight(n)
+	if old == nil {
+		d.n++
+		return true
+	}
+	d.bytes -= d.weight(old)
+	return false
+}
+
+func insert[V any](n *Item[V], key string, val V) *Item[V] {
+	if n == nil || key < n.Key {
+		return &Item[V]{key, val, n}
+	}
+	if n.Key == key {
+		return &Item[V]{key, val, n.next}
+	}
+	return &Item[V]{n.Key, n.Val, insert(n.next, key, val)}
+}
+
+// Drop removes a key that must exist. It saves the lookup that Delete needs.
+func (d *Dict[V]) Drop(key string) {
+	h := d.Hasher.SumString(key)
+	head, _ := d.tree.Delete(h)
+	old := head.find(key)
+	if chain := remove(head, old); chain != nil {
+		d.tree.Set(h, chain)
+	}
+	d.n--
+	d.bytes -= d.weight(old)
+}
+
+// Delete removes a key and reports whether it existed.
+func (d *Dict[V]) Delete(key []byte) bool {
+	h := d.Hasher.Sum(key)
+	head, _ := d.tree.Get(h)
+	old := head.find(string(key))
+	if old == nil {
+		return false
+	}
+	if chain := remove(head, old); chain == nil {
+		d.tree.Delete(h)
+	} else {
+		d.tree.Set(h, chain)
+	}
+	d.n--
+	d.bytes -= d.weight(old)
+	return true
+}
+
+// remove returns the chain without old, which is one of its items.
+func remove[V any](n, old *Item[V]) *Item[V] {
+	if n == old {
+		return n.next
+	}
+	return &Item[V]{n.Key, n.Val, remove(n.next, old)}
+}
+
+// Each calls f for every item in order until f returns false.
+func (d *Dict[V]) Each(f func(key string, val V) bool) {
+	if d != nil {
+		d.tree.Scan(func(_ uint64, n *Item[V]) bool { return visit(n, f) })
+	}
+}
+
+// WithHash yields, in order, the items whose keys have the given hash.
+func (d *Dict[V]) WithHash(hash uint64) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		n, _ := d.tree.Get(hash)
+		visit(n, yield)
+	}
+}
+
+func visit[V any](n *Item[V], f func(string, V) bool) bool {
+	for ; n != nil; n = n.next {
+		if !f(n.Key, n.Val) {
+			return false
+		}
+	}
+	return true
+}
+
+// Scan calls f for at least count items, or all that remain, starting at cursor. It returns the next cursor, or
+// 0 at the end. A full scan visits every key that exists throughout it: colliding items are always visited in
+// the same call.
+func (d *Dict[V]) Scan(cursor uint64, count int, f func(key string, val V)) uint64 {
+	next, seen := uint64(0), 0
+	d.tree.Ascend(cursor, func(h uint64, n *Item[V]) bool {
+		if seen >= count {
+			next = h
+			return false
+		}
+		for ; n != nil; n = n.next {
+			f(n.Key, n.Val)
+			seen++
+		}
+		return true
+	})
+	return next
+}
+
+// At returns an item chosen by the random number r. Every hash is equally likely. The dict must not
+// be empty.
+func (d *Dict[V]) At(r uint64) *Item[V] {
+	_, n, _ := d.tree.GetAt(int(r % uint64(d.tree.Len())))
+	return n
+}
+
+// Load appends an item from a snapshot. It returns false, and changes nothing, if the item does not sort after
+// all others.
+func (d *Dict[V]) Load(key string, val V) bool { return d.LoadItem(&Item[V]{Key: key, Val: val}) }
+
+// LoadItem is like Load, but the item may be shared with another dict.
+func (d *Dict[V]) LoadItem(n *Item[V]) bool {
+	h := d.Hasher.SumString(n.Key)
+	last, head, some := d.tree.Max()
+	switch {
+	case !some || h > last:
+		if n.next != nil {
+			n = &Item[V]{Key: n.Key, Val: n.Val}
+		}
+		d.tree.Load(h, n)
+	case h == last && head.end().Key < n.Key:
+		d.tree.Set(h, insert(head, n.Key, n.Val))
+	default:
+		return false
+	}
+	d.n++
+	d.bytes += d.weight(n)
+	return true
+}
+
+// end returns the last item of a chain.
+func (n *Item[V]) end() *Item[V] {
+	for n.next != nil {
+		n = n.next
+	}
+	return n
+}

@@ -1,0 +1,128 @@
+// Package object implements the values of keys: strings, hashes, lists, sets and sorted sets, and their encodings.
+// Streams come from package stream. It knows nothing of keys, commands or replies, which are in package fsm.
+package object
+
+import (
+	"unsafe"
+
+	"phonond/fsm/internal/stream"
+)
+
+// Kind is the type of a value. The numbers are part of the snapshot format.
+type Kind byte
+
+const (
+	KindString Kind = iota
+	KindList
+	KindSet
+	KindZSet
+	KindHash
+	KindStream
+)
+
+// String returns the name that TYPE prints.
+func (k Kind) String() string {
+	return [...]string{"string", "list", "set", "zset", "hash", "stream"}[k]
+}
+
+// Object is any value other than a string. Objects are copy-on-write: call Edit, modify the result, and store
+// it.
+type Object interface {
+	// Len returns the number of elements.
+	Len() int
+	// Bytes estimates the memory of the object.
+	Bytes() int64
+}
+
+// Value is a tagged union of a string and an object, half the size of a struct with both.
+type Value struct {
+	data unsafe.Pointer // the string's bytes, or the object's single pointer field
+	size int            // length of the string; for an object, the bitwise complement of its kind
+}
+
+// Text wraps a string.
+func Text(s string) Value { return Value{unsafe.Pointer(unsafe.StringData(s)), len(s)} }
+
+// ValueOf wraps an object, which must not be nil. Every object type is a single pointer.
+func ValueOf(o Object) Value {
+	switch o := o.(type) {
+	case List:
+		return Value{o.p, ^int(KindList)}
+	case Set:
+		return Value{o.p, ^int(KindSet)}
+	case ZSet:
+		return Value{o.Scores.p, ^int(KindZSet)}
+	case Hash:
+		return Value{o.p, ^int(KindHash)}
+	case *stream.Stream:
+		return Value{unsafe.Pointer(o), ^int(KindStream)}
+	}
+	panic("object: unknown type")
+}
+
+func (v *Value) IsString() bool { return v.size >= 0 }
+
+func (v *Value) Kind() Kind {
+	if v.IsString() {
+		return KindString
+	}
+	return Kind(^v.size)
+}
+
+// Str returns the string, or an empty one if the value is an object.
+func (v *Value) Str() string {
+	if !v.IsString() {
+		return ""
+	}
+	return unsafe.String((*byte)(v.data), v.size)
+}
+
+// Object returns the object, or nil if the value is a string.
+func (v *Value) Object() Object {
+	switch v.Kind() {
+	case KindList:
+		return List{handle{v.data}}
+	case KindSet:
+		return Set{Elements[struct{}]{handle{v.data}}}
+	case KindZSet:
+		return ZSet{Elements[float64]{handle{v.data}}}
+	case KindHash:
+		return Hash{Elements[string]{handle{v.data}}}
+	case KindStream:
+		return (*stream.Stream)(v.data)
+	}
+	return nil
+}
+
+// Bytes estimates the memory of the value. It charges every collection as a B-tree.
+func (v *Value) Bytes() int64 {
+	if v.IsString() {
+		return int64(len(v.Str()))
+	}
+	return v.Object().Bytes()
+}
+
+// Compact returns v as a key stores it: a collection becomes a sealed pack if it is small, and otherwise a B-tree.
+// limit is the most elements to pack. Nothing may edit the collection afterwards.
+func (v *Value) Compact(limit int) Value {
+	if c, ok := v.Object().(Collection); ok && !v.Packed() {
+		return Value{c.compact(limit).p, v.size}
+	}
+	return *v
+}
+
+// Packed reports whether v is a collection in a sealed pack.
+func (v *Value) Packed() bool {
+	return !v.IsString() && v.Kind() != KindStream && handle{v.data}.sealed()
+}
+
+// Collection is a hash, list, set or sorted set. It is changed only through the result of its Edit method, which shares
+// the pack or the tree nodes of the original, and copies each on first write. If Edit's argument take is true, the nodes
+// are changed in place instead, and the original must not be read unless FinishEdit rolls the changes back.
+type Collection interface {
+	Object
+	// FinishEdit ends an edit. If keep is false, the original is rolled back.
+	FinishEdit(keep bool)
+	// compact implements [Value.Compact] for a collection that is not a sealed pack.
+	compact(limit int) handle
+}
