@@ -32,7 +32,14 @@ func (a Admin) In(db int) Admin {
 	if s.clients[db] == nil {
 		options := c.options
 		options.DB = db
-		s.clients[db] = &Client{open: c.open, end: c.end, asleep: c.asleep, dialer: c.dialer, timeout: c.timeout, siblings: s}
+		s.clients[db] = &Client{
+			open:     c.open,
+			end:      c.end,
+			asleep:   c.asleep,
+			dialer:   c.dialer,
+			timeout:  c.timeout,
+			siblings: s,
+		}
 		s.clients[db].connect(options)
 		if c.open.Err() != nil {
 			s.clients[db].redis.Close()
@@ -85,7 +92,10 @@ func (a Admin) Stats(ctx context.Context) (s Stats, _ error) {
 	}
 	for i := range s.Databases {
 		if d := &s.Databases[i]; reported.Databases[i].DeadLetters == "" {
-			d.DeadLetters, d.Failing, d.OldestRecordMs, d.OldestCompletionMs = -1, -1, -1, -1
+			d.DeadLetters = -1
+			d.Failing = -1
+			d.OldestRecordMs = -1
+			d.OldestCompletionMs = -1
 		}
 	}
 	return s, nil
@@ -115,7 +125,8 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 	first := append([]int{0}, others[:min(len(others), 1)]...)
 	all := []T{}
 	for _, dbs := range [][]int{first, others[len(first)-1:]} {
-		lists, errs := make([][]T, len(dbs)), make([]error, len(dbs))
+		lists := make([][]T, len(dbs))
+		errs := make([]error, len(dbs))
 		var calls sync.WaitGroup
 		for i, db := range dbs {
 			calls.Go(func() { lists[i], errs[i] = list(a.In(db)) })

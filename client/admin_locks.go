@@ -120,7 +120,9 @@ func (f LockFilter) only(locks []LockInfo) []LockInfo {
 	other := func(owner, sender, session string) bool {
 		addr, name, _ := strings.Cut(sender, " ")
 		names := []string{owner, sender, session, addr, name}
-		return f.Holder != "" && !slices.Contains(names, f.Holder) || !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, f.Client) })
+		return f.Holder != "" && !slices.Contains(names, f.Holder) || !slices.ContainsFunc(names, func(name string) bool {
+			return strings.Contains(name, f.Client)
+		})
 	}
 	for i := range locks {
 		l := &locks[i]
@@ -139,7 +141,8 @@ func (l LockInfo) lastToken() (token uint64) {
 
 // Locks lists locks and semaphores. If two groups report a migrating lock, the later grant wins.
 func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
-	pageSize, limited := lockPageSize, f.Most > 0 && f.Client == "" && f.Holder == ""
+	pageSize := lockPageSize
+	limited := f.Most > 0 && f.Client == "" && f.Holder == ""
 	if limited {
 		pageSize = min(f.Most, lockPageSize) // doubled with each page, so that the reply is not much longer than needed
 	}
@@ -168,7 +171,8 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 				all[i] = l
 			}
 		}
-		if args[1] = next; next == "0" || limited && len(all) >= f.Most {
+		args[1] = next
+		if next == "0" || limited && len(all) >= f.Most {
 			return f.only(all), nil
 		}
 		pageSize = min(2*pageSize, lockPageSize)
@@ -207,7 +211,8 @@ func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names [
 				names = append(names, l.Key)
 			}
 		}
-		if args[1] = next; err != nil || next == "0" || len(names) >= count {
+		args[1] = next
+		if err != nil || next == "0" || len(names) >= count {
 			return names[:min(count, len(names))], err
 		}
 	}

@@ -17,7 +17,9 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 		},
 		"PHONON.MIRROR VERIFIED a": l{m{"region", "a", "node", "a1", "group", "b", "running", true, "compared", 10, "keys", 20, "missing", 1, "extra", 2, "different", 3,
 			"ttl", 4, "examples", l{"db 0 User.1: the value differs"}, "error", "", "took_ms", 31, "uncovered", 5, "uncovered_examples", l{"views_alice"}}},
-		"PHONON.MIRROR VERIFY": clienttest.Status("OK"), "PHONON.MIRROR VERIFY a": clienttest.Status("OK"), "PHONON.MIRROR RESYNC": clienttest.Status("OK"),
+		"PHONON.MIRROR VERIFY":   clienttest.Status("OK"),
+		"PHONON.MIRROR VERIFY a": clienttest.Status("OK"),
+		"PHONON.MIRROR RESYNC":   clienttest.Status("OK"),
 		"PHONON.MIRROR RESYNC b": clienttest.Error("ERR region b has no mirror, only a"),
 	}
 	for name, options := range map[string][]clienttest.Option{"RESP3": nil, "RESP2": {clienttest.RESP2()}} {

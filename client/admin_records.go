@@ -84,14 +84,16 @@ func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error
 
 // FailingRecords is like [Admin.Records], but lists only the records that have failed and will be tried again.
 func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
-	count, existing, all := recordCount(f.Count), a.countFailing(ctx), []RecordInfo{}
+	count := recordCount(f.Count)
+	existing := a.countFailing(ctx)
+	all := []RecordInfo{}
 	// The states are read in the order in which a record passes them, so one that moves on is seen again.
 	for _, state := range []string{RecordBackoff, RecordReady, RecordExecuting} {
 		if f.State != "" && f.State != state {
 			continue
 		}
 		// The server cannot select by attempts, so the list grows until it has enough failing records, or all.
-		for page := (RecordFilter{state, f.Type, f.Prefix, count}); ; page.Count = min(page.Count, AllRecords/8) * 8 {
+		for page := (RecordFilter{State: state, Type: f.Type, Prefix: f.Prefix, Count: count}); ; page.Count = min(page.Count, AllRecords/8) * 8 {
 			list, err := a.Records(ctx, page)
 			if err != nil {
 				return nil, err
@@ -137,7 +139,8 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 		Payload string `json:"payload"`
 	}
 	err = cmp.Or(decode(reflect.ValueOf(&r).Elem(), rows[0]), decode(reflect.ValueOf(&rest).Elem(), rows[0]))
-	r.DB, r.Payload = a.DB(), []byte(rest.Payload)
+	r.DB = a.DB()
+	r.Payload = []byte(rest.Payload)
 	return r, err
 }
 
@@ -168,12 +171,14 @@ func (a Admin) DropRecords(ctx context.Context, records []RecordInfo) []error {
 }
 
 func (a Admin) changeRecords(ctx context.Context, command string, records []RecordInfo) []error {
-	commands, errs := make([][]any, len(records)), make([]error, len(records))
+	commands := make([][]any, len(records))
+	errs := make([]error, len(records))
 	for i, r := range records {
 		commands[i] = []any{command, r.Resource, decimal(r.Generation)}
 	}
 	for i, r := range a.c.pipeline(ctx, commands) {
-		if errs[i] = noRecordSupport(r.err); r.err == nil && (r.value == nil || r.value == int64(0)) {
+		errs[i] = noRecordSupport(r.err)
+		if r.err == nil && (r.value == nil || r.value == int64(0)) {
 			errs[i] = redis.Nil
 		}
 	}
@@ -186,7 +191,8 @@ func (a Admin) readRecords(ctx context.Context, args ...any) ([]RecordInfo, erro
 		return nil, noRecordSupport(err)
 	}
 	for i := range list {
-		list[i].DB, list[i].Payload = a.DB(), nil
+		list[i].DB = a.DB()
+		list[i].Payload = nil
 	}
 	return list, nil
 }
@@ -202,8 +208,8 @@ func oldestRecords(list []RecordInfo, count int) []RecordInfo {
 	}
 	seen := make(map[id]bool, len(list))
 	list = slices.DeleteFunc(list, func(r RecordInfo) bool {
-		again := seen[id{r.Resource, r.Generation}]
-		seen[id{r.Resource, r.Generation}] = true
+		again := seen[id{resource: r.Resource, generation: r.Generation}]
+		seen[id{resource: r.Resource, generation: r.Generation}] = true
 		return again
 	})
 	slices.SortFunc(list, CompareRecords)

@@ -23,7 +23,18 @@ func TestAdminDecodesRecords(t *testing.T) {
 		}, options...)
 		admin, ctx := open(t, Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
 		want := RecordInfo{
-			Resource: "views", DB: 2, Generation: 7, State: RecordBackoff, Type: "Views", AgeMs: 900, Attempts: 2, Crashes: 1, Error: "down", RetryMs: 3000, Bytes: 2, TimesModified: 5,
+			Resource:      "views",
+			DB:            2,
+			Generation:    7,
+			State:         RecordBackoff,
+			Type:          "Views",
+			AgeMs:         900,
+			Attempts:      2,
+			Crashes:       1,
+			Error:         "down",
+			RetryMs:       3000,
+			Bytes:         2,
+			TimesModified: 5,
 		}
 		list, err := admin.Records(ctx, RecordFilter{RecordBackoff, "Views", "v", 2})
 		check(t, err, list, []RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
@@ -70,7 +81,12 @@ func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
 	stats, err := admin.Stats(t.Context())
 	check(t, err, stats.Databases, []DatabaseStats{
-		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1}, {DB: 1, Failing: 1, OldestRecordMs: 2, OldestCompletionMs: 3},
+		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1}, {
+			DB:                 1,
+			Failing:            1,
+			OldestRecordMs:     2,
+			OldestCompletionMs: 3,
+		},
 	})
 	if _, err := admin.Records(t.Context(), RecordFilter{}); !errors.Is(err, ErrNoRecordSupport) {
 		t.Errorf("Records = %v, want ErrNoRecordSupport", err)

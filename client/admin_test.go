@@ -59,11 +59,31 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 			}, ""}})
 			status, err := admin.Status(ctx)
 			check(t, err, status, Status{
-				Node: "a1", Region: "a", Cluster: "prod", ClusterID: "c-1", Version: "1.0", Goal: "node", UptimeSeconds: 61, Regions: 2, Nodes: 4, Groups: 3,
-				Healthy: true, Warnings: []string{"one", "two"},
-				FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}, NodeStates: []NodeState{},
-				Health: []GroupHealth{{Group: "a", Readable: true, Why: "a2 does not answer", Spare: -1, Needed: []NeededNode{{"a1", "it leads"}},
-					Replicas: []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}}, FatalNodes: []string{}, FatalRegions: []string{}}},
+				Node:          "a1",
+				Region:        "a",
+				Cluster:       "prod",
+				ClusterID:     "c-1",
+				Version:       "1.0",
+				Goal:          "node",
+				UptimeSeconds: 61,
+				Regions:       2,
+				Nodes:         4,
+				Groups:        3,
+				Healthy:       true,
+				Warnings:      []string{"one", "two"},
+				FailedLinks:   []FailedLink{},
+				UnreadyNodes:  []UnreadyNode{},
+				NodeStates:    []NodeState{},
+				Health: []GroupHealth{{
+					Group:        "a",
+					Readable:     true,
+					Why:          "a2 does not answer",
+					Spare:        -1,
+					Needed:       []NeededNode{{"a1", "it leads"}},
+					Replicas:     []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}},
+					FatalNodes:   []string{},
+					FatalRegions: []string{},
+				}},
 			})
 			if why := status.Needs("a1"); len(why) != 1 || why[0] != "it leads" || status.Needs("a2") != nil {
 				t.Errorf("Needs(a1) = %q, want [\"it leads\"] and no reasons for a2", why)

@@ -84,7 +84,10 @@ func NewAggregator[K Key, V any](ctx context.Context, c *Client, name string, o 
 	if err = cmp.Or(err, o.complete(name)); err != nil {
 		return nil, err
 	}
-	a := &Aggregator[K, V]{cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError}, sources: map[string]*source[K]{}}
+	a := &Aggregator[K, V]{
+		cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError},
+		sources: map[string]*source[K]{},
+	}
 	a.fields = reflect.ValueOf(&a.current).Elem()
 	stores := o.Store != nil || o.StoreOnce != nil
 	a.cluster.confirm.Store(stores)
@@ -125,7 +128,7 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 		return err
 	}
 	defer a.sender.mu.Unlock()
-	if err := a.setEvent(Row[K, V]{key, values}); err != nil {
+	if err := a.setEvent(Row[K, V]{Key: key, Values: values}); err != nil {
 		return err
 	}
 	a.sender.add(a.sender.writer, &a.event, Position{})
@@ -135,7 +138,7 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 // AddFrom is like [Aggregator.Add] for an event that can be read again from a source, such as a file or a partition. The
 // event is ignored if it is counted already. The positions of a source must increase.
 func (a *Aggregator[K, V]) AddFrom(ctx context.Context, source string, at Position, key K, values V) error {
-	return a.AddManyFrom(ctx, source, at, Row[K, V]{key, values})
+	return a.AddManyFrom(ctx, source, at, Row[K, V]{Key: key, Values: values})
 }
 
 // AddManyFrom is like [Aggregator.AddFrom] for an event that changes several keys, or none.
@@ -182,10 +185,12 @@ func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) 
 
 // setEvent checks rows, and copies them to a.event.
 func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
-	e, width := &a.event, len(a.cluster.schema.columns)
+	e := &a.event
+	width := len(a.cluster.schema.columns)
 	e.keys, e.values, e.size = e.keys[:0], slices.Grow(e.values[:0], width*len(rows))[:width*len(rows)], 0
 	for i := range rows {
-		a.current, e.keys = rows[i].Values, append(e.keys, rows[i].Key)
+		a.current = rows[i].Values
+		e.keys = append(e.keys, rows[i].Key)
 		size, err := a.cluster.schema.extract(a.fields, e.values[i*width:])
 		if err != nil {
 			return err
@@ -233,7 +238,8 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 		return s.counted, nil
 	case s.chain.lost == nil && (s.counted.IsZero() || at == s.counted || !at.IsZero() && at.after(s.counted)): // another reader is ahead
 	default: // a caller that only reports its progress would skip the lost events
-		if s.told = true; s.chain.lost == nil {
+		s.told = true
+		if s.chain.lost == nil {
 			s.chain.lose(a.cluster.schema.name, cell)
 		}
 		return Position{}, s.chain.lost
@@ -253,7 +259,8 @@ func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	var lost []error
 	for _, s := range a.sources {
 		if s.chain.lost != nil && !s.told {
-			s.told, lost = true, append(lost, s.chain.lost)
+			s.told = true
+			lost = append(lost, s.chain.lost)
 		}
 	}
 	return errors.Join(lost...)
@@ -270,7 +277,8 @@ func (a *Aggregator[K, V]) Close(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ErrSourceLost) {
 		return err
 	}
-	if a.sender.stop(); a.storer != nil {
+	a.sender.stop()
+	if a.storer != nil {
 		err = errors.Join(err, a.storer.leave(ctx))
 	}
 	return err

@@ -76,7 +76,8 @@ func newSchema(name string, values reflect.Type) (*schema, error) {
 		if slices.ContainsFunc(s.columns, func(other column) bool { return other.name == c.name }) {
 			return nil, fmt.Errorf("%w: %v has two fields named %q", ErrConfig, values, c.name)
 		}
-		s.columns, s.fields = append(s.columns, c), append(s.fields, c.name)
+		s.columns = append(s.columns, c)
+		s.fields = append(s.fields, c.name)
 		s.hasText = s.hasText || c.kind == reflect.String
 	}
 	if len(s.columns) == 0 {
@@ -96,10 +97,12 @@ func newColumn(f reflect.StructField) (c column, _ error) {
 		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` whose operator is sum, min, max or last")
 	}
 	t := f.Type
-	if c.pointer = t.Kind() == reflect.Pointer; c.pointer {
+	c.pointer = t.Kind() == reflect.Pointer
+	if c.pointer {
 		t = t.Elem()
 	}
-	switch c.kind, c.bytes = t.Kind(), t == reflect.TypeFor[Bytes](); {
+	c.kind, c.bytes = t.Kind(), t == reflect.TypeFor[Bytes]()
+	switch {
 	case c.kind == reflect.Int:
 		c.kind = reflect.Int64
 	case c.kind == reflect.Int64, c.kind == reflect.Float64, c.kind == reflect.String && c.operator == "last":
@@ -117,17 +120,20 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 		if c.pointer {
 			f = f.Elem()
 		}
-		switch *v = (value{present: f.IsValid()}); {
+		*v = (value{present: f.IsValid()})
+		switch {
 		case !v.present:
 		case c.kind == reflect.Int64:
 			v.integer = f.Int()
 		case c.kind == reflect.String:
-			if v.text = f.String(); len(v.text) > maxCell-2 {
+			v.text = f.String()
+			if len(v.text) > maxCell-2 {
 				return 0, fmt.Errorf("%w: the value of %s has %d bytes, and the limit is %d", ErrRecord, c.name, len(v.text), maxCell-2)
 			}
 			size += len(v.text)
 		default:
-			if v.float = f.Float(); math.IsNaN(v.float) || math.IsInf(v.float, 0) {
+			v.float = f.Float()
+			if math.IsNaN(v.float) || math.IsInf(v.float, 0) {
 				return 0, fmt.Errorf("%w: the value of %s must be finite, not %v", ErrRecord, c.name, v.float)
 			}
 		}
@@ -147,13 +153,17 @@ func (s *schema) merge(row, next []value) bool {
 		switch a, b, op := &row[i], &next[i], s.columns[i].operator; {
 		case !b.present:
 		case op == "sum":
-			a.present, a.integer, a.float = true, a.integer+b.integer, a.float+b.float
+			a.present = true
+			a.integer += b.integer
+			a.float += b.float
 		case !a.present, op == "last":
 			*a = *b
 		case op == "min":
-			a.integer, a.float = min(a.integer, b.integer), min(a.float, b.float)
+			a.integer = min(a.integer, b.integer)
+			a.float = min(a.float, b.float)
 		default:
-			a.integer, a.float = max(a.integer, b.integer), max(a.float, b.float)
+			a.integer = max(a.integer, b.integer)
+			a.float = max(a.float, b.float)
 		}
 	}
 	return true

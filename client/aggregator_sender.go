@@ -80,8 +80,12 @@ type sender[K Key] struct {
 func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
 	ctx, stop := context.WithCancel(cluster.c.open)
 	s := &sender[K]{
-		cluster: cluster, batchRows: min(batchRows, batchCells/(1+len(cluster.schema.columns))),
-		wake: make(chan struct{}, 1), stop: stop, changed: make(chan struct{}), writer: &chain[K]{},
+		cluster:   cluster,
+		batchRows: min(batchRows, batchCells/(1+len(cluster.schema.columns))),
+		wake:      make(chan struct{}, 1),
+		stop:      stop,
+		changed:   make(chan struct{}),
+		writer:    &chain[K]{},
 	}
 	s.renameWriter()
 	context.AfterFunc(ctx, s.abandon)
@@ -139,25 +143,30 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 			s.chains = append(s.chains, c)
 		}
 		b = &batch[K]{index: s.spareIndex, began: time.Now()}
-		if s.spareIndex = nil; b.index == nil {
+		s.spareIndex = nil
+		if b.index == nil {
 			b.index = map[K]int{}
 		}
 		c.open = b
 		signal(s.wake)
 	}
-	width, grown := len(schema.columns), schema.hasText
+	width := len(schema.columns)
+	grown := schema.hasText
 	for n, key := range e.keys {
 		values := e.values[n*width : (n+1)*width]
 		if i, ok := b.index[key]; !ok || !schema.merge(b.values[i*width:], values) {
 			b.index[key] = len(b.keys)
-			b.keys, b.values = append(b.keys, key), append(b.values, values...)
-			s.rows, grown = s.rows+1, true
+			b.keys = append(b.keys, key)
+			b.values = append(b.values, values...)
+			s.rows++
+			grown = true
 		}
 	}
 	if grown {
 		b.size, s.bytes = b.size+e.size, s.bytes+e.size
 	}
-	if b.position = at; len(b.keys) >= s.batchRows || b.size >= batchBytes {
+	b.position = at
+	if len(b.keys) >= s.batchRows || b.size >= batchBytes {
 		s.seal(c)
 		signal(s.wake)
 	}
@@ -173,7 +182,9 @@ func (s *sender[K]) seal(c *chain[K]) {
 		clear(b.index)
 		s.spareIndex = b.index
 	}
-	b.index, c.open, c.sealed = nil, nil, append(c.sealed, b)
+	b.index = nil
+	c.open = nil
+	c.sealed = append(c.sealed, b)
 }
 
 // flush waits until the batches that exist have ended, or until none of them has for [Config.Timeout].
@@ -187,7 +198,8 @@ func (s *sender[K]) flush(ctx context.Context) error {
 		}
 		awaited = append(awaited, c.sealed...)
 	}
-	ended, before := func(b *batch[K]) bool { return b.ended }, s.changed
+	ended := func(b *batch[K]) bool { return b.ended }
+	before := s.changed
 	for waiting := 0; len(awaited) > 0 && len(awaited) != waiting; awaited = slices.DeleteFunc(awaited, ended) {
 		waiting = len(awaited)
 		s.await(ctx, func() bool {
@@ -269,10 +281,11 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 		}
 		previous := c.acknowledged
 		for i, b := range c.sealed {
-			if room -= len(b.keys); i > 0 && (s.failure != nil || room < 0) {
+			room -= len(b.keys)
+			if i > 0 && (s.failure != nil || room < 0) {
 				break
 			}
-			due, previous = append(due, sending[K]{c, b, c.name, previous, i == 0}), b.position.cell()
+			due, previous = append(due, sending[K]{chain: c, batch: b, name: c.name, previous: previous, first: i == 0}), b.position.cell()
 		}
 	}
 	return due, next
@@ -323,7 +336,9 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 }
 
 func (s *sender[K]) command(d sending[K]) []any {
-	schema, b, kind := s.cluster.schema, d.batch, "SOURCE"
+	schema := s.cluster.schema
+	b := d.batch
+	kind := "SOURCE"
 	if d.chain == s.writer {
 		kind = "WRITER"
 	}
@@ -361,9 +376,12 @@ func (s *sender[K]) observe(d sending[K], position string) {
 // end removes sealed batches from their chain.
 func (s *sender[K]) end(c *chain[K], batches []*batch[K]) {
 	for _, b := range batches {
-		s.rows, s.bytes, b.ended = s.rows-len(b.keys), s.bytes-b.size, true
+		s.rows -= len(b.keys)
+		s.bytes -= b.size
+		b.ended = true
 	}
-	if c.sealed = slices.DeleteFunc(c.sealed, func(b *batch[K]) bool { return b.ended }); len(c.sealed) == 0 && c.open == nil {
+	c.sealed = slices.DeleteFunc(c.sealed, func(b *batch[K]) bool { return b.ended })
+	if len(c.sealed) == 0 && c.open == nil {
 		s.chains = slices.DeleteFunc(s.chains, func(other *chain[K]) bool { return other == c })
 	}
 }

@@ -52,7 +52,8 @@ type guardedTx struct {
 // begin locks the guard, and reports whether the generation is stored already.
 func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stored bool, err error) {
 	tx := &guardedTx{guard: g}
-	if tx.conn, err = g.db.Conn(ctx); err != nil {
+	tx.conn, err = g.db.Conn(ctx)
+	if err != nil {
 		return nil, false, err
 	}
 	defer func() {
@@ -60,7 +61,8 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 			tx.close(ctx)
 		}
 	}()
-	if tx.dialect, err = g.findDialect(ctx, tx.conn); err != nil {
+	tx.dialect, err = g.findDialect(ctx, tx.conn)
+	if err != nil {
 		return nil, false, err
 	}
 	if tx.lock(ctx) != nil { // a user without the privilege to create tables can still use an existing one
@@ -106,16 +108,19 @@ func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) 
 
 // lock begins the transaction. A worker that hangs must not keep the guard locked, so the database gets a timeout too.
 func (tx *guardedTx) lock(ctx context.Context) (err error) {
-	if tx.Tx, err = tx.conn.BeginTx(ctx, nil); err != nil {
+	tx.Tx, err = tx.conn.BeginTx(ctx, nil)
+	if err != nil {
 		return err
 	}
 	var settings []string
-	lock, timeout := lockGuard, strconv.FormatInt(min(milliseconds(tx.guard.timeout), math.MaxInt32), 10)
+	lock := lockGuard
+	timeout := strconv.FormatInt(min(milliseconds(tx.guard.timeout), math.MaxInt32), 10)
 	switch tx.dialect {
 	case postgres: // at the commit, a deferred constraint would not tell which row is at fault
 		settings = []string{"SET LOCAL statement_timeout = " + timeout, "SET LOCAL idle_in_transaction_session_timeout = " + timeout, "SET CONSTRAINTS ALL IMMEDIATE"}
 	case mysql:
-		settings, lock = []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}, lockMySQLGuard
+		settings = []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}
+		lock = lockMySQLGuard
 	}
 	for _, statement := range settings {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
@@ -158,7 +163,8 @@ func (tx *guardedTx) write(ctx context.Context, store func() error) (rejection, 
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT phonond_rows"); err != nil {
 		return nil, err
 	}
-	if rejection = store(); rejection != nil {
+	rejection = store()
+	if rejection != nil {
 		if !concernsRow(rejection) {
 			return nil, rejection
 		}
@@ -209,7 +215,9 @@ func concernsRow(err error) bool {
 	}
 	var stated interface{ SQLState() string }
 	if errors.As(err, &stated) {
-		return slices.ContainsFunc(postgresRowStates, func(class string) bool { return strings.HasPrefix(stated.SQLState(), class) })
+		return slices.ContainsFunc(postgresRowStates, func(class string) bool {
+			return strings.HasPrefix(stated.SQLState(), class)
+		})
 	}
 	var coded interface{ Code() int }
 	if errors.As(err, &coded) && strings.Contains(reflect.TypeOf(coded).String(), "sqlite") {

@@ -51,7 +51,13 @@ type rowsClaim struct {
 }
 
 func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o AggregatorOptions[K, V]) *storer[K, V] {
-	s := &storer[K, V]{cluster: cluster, o: o, owner: storerPrefix + randomID(), turn: make(chan struct{}, 1), leaving: make(chan struct{})}
+	s := &storer[K, V]{
+		cluster: cluster,
+		o:       o,
+		owner:   storerPrefix + randomID(),
+		turn:    make(chan struct{}, 1),
+		leaving: make(chan struct{}),
+	}
 	if o.DB != nil {
 		s.guard = &guard{db: o.DB, number: cluster.c.options.DB, name: cluster.schema.name, timeout: o.StoreTimeout}
 	}
@@ -116,7 +122,8 @@ func (s *storer[K, V]) storeRest(ctx context.Context) error {
 	certain := time.Now().Add(s.o.TTL + expiryMargin)
 	for last := int64(0); ; {
 		claim, err := s.claim(ctx)
-		switch last = cmp.Or(last, claim.newest); {
+		last = cmp.Or(last, claim.newest)
+		switch {
 		case err != nil:
 			return err
 		case claim.token != 0:
@@ -136,7 +143,12 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 		return claim, fmt.Errorf("%d attempts to store it hang", maxOverdueAttempts)
 	}
 	if s.process == nil {
-		if s.process, err = s.cluster.c.OpenProcess(ctx, ProcessOptions{Name: s.owner, TTL: s.o.TTL, Meta: s.cluster.schema.name}); err != nil {
+		s.process, err = s.cluster.c.OpenProcess(ctx, ProcessOptions{
+			Name: s.owner,
+			TTL:  s.o.TTL,
+			Meta: s.cluster.schema.name,
+		})
+		if err != nil {
 			return claim, err
 		}
 		s.process.registerOwner(s.owner) // the process holds nothing that it could lose, so it replaces a lost session
@@ -183,7 +195,9 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	a := &rowsAttempt[K, V]{storer: s, rowsClaim: claim}
-	a.deadline = time.AfterFunc(s.o.StoreTimeout, func() { cancel(fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout)) })
+	a.deadline = time.AfterFunc(s.o.StoreTimeout, func() {
+		cancel(fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout))
+	})
 	defer a.deadline.Stop()
 	ended := make(chan error, 1)
 	s.running.Add(1)
@@ -348,7 +362,8 @@ func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[
 			key, _ := cells[0].(string)
 			page = append(page, readRow[K, V]{cell: key})
 			if err := decodeRow(schema, cells, &page[len(page)-1].row); err != nil {
-				page, a.rejected = page[:len(page)-1], append(a.rejected, rejection{key, err})
+				page = page[:len(page)-1]
+				a.rejected = append(a.rejected, rejection{key: key, err: err})
 			}
 		}
 		a.deadline.Reset(a.o.StoreTimeout)
@@ -373,7 +388,7 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 	case err != nil || rejected == nil:
 		return err
 	case len(page) == 1:
-		a.rejected = append(a.rejected, rejection{page[0].cell, rejected})
+		a.rejected = append(a.rejected, rejection{key: page[0].cell, err: rejected})
 		return nil
 	}
 	if err := a.bisect(page[:len(page)/2], path+"0", write); err != nil {

@@ -78,7 +78,8 @@ func TestAggregatorMergesInWorkersAndInTheCluster(t *testing.T) {
 	}
 	check(errors.Join(a.Add(ctx, "rejected", visit{Slowest: -1}), a.Add(ctx, "huge", visit{N: math.MaxInt64}), a.Add(ctx, "huge", visit{N: 1})))
 	check(a.Close(ctx))
-	if want["huge"] = (visit{N: 1}); !reflect.DeepEqual(db.rows, want) {
+	want["huge"] = (visit{N: 1})
+	if !reflect.DeepEqual(db.rows, want) {
 		t.Errorf("stored %.200v", fmt.Sprint(db.rows))
 	}
 	if info := must(c.Admin().Aggregator(ctx, name)); info.DeadLetters != 2 || info.Rows != 0 || info.Workers != 0 {
@@ -108,7 +109,8 @@ func TestAggregatorRejectsBadInputAndChangesNothing(t *testing.T) {
 		}
 	}
 	position := must(a.Position(ctx, "log"))
-	if check(a.Close(ctx)); position != client.Offset(5) || !reflect.DeepEqual(db.rows, map[int]visit{-7: {N: 1}}) {
+	check(a.Close(ctx))
+	if position != client.Offset(5) || !reflect.DeepEqual(db.rows, map[int]visit{-7: {N: 1}}) {
 		t.Errorf("stored %v at position %v", db.rows, position)
 	}
 }
@@ -195,7 +197,8 @@ func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}})
-	a, added := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[int, visit]{OnError: func(error) {}})), 0
+	a := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[int, visit]{OnError: func(error) {}}))
+	added := 0
 	long := strings.Repeat("x", 60_000)
 	err := a.Add(ctx, added, visit{N: 1, Who: &long})
 	for ; err == nil && added < 1000; err = a.Add(ctx, added, visit{N: 1, Who: &long}) {
@@ -214,7 +217,10 @@ func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
 }
 
 func TestClosingTheClientReportsUnsentEvents(t *testing.T) {
-	c := clientWith(t, client.Config{Timeout: time.Second, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("partitioned") }})
+	c := clientWith(t, client.Config{
+		Timeout: time.Second,
+		Dial:    func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("partitioned") },
+	})
 	reports := make(chan error, 10)
 	a := must(client.NewAggregator(t.Context(), c, rand.Text(), client.AggregatorOptions[int, visit]{OnError: func(err error) { reports <- err }}))
 	check(a.Add(t.Context(), 1, visit{N: 1}))

@@ -97,9 +97,17 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	detached := u.ExecuteBatch != nil || o.BackgroundReferences || o.ExecuteTimeout > 0 || o.MaxAttempts > 0
 	o = o.withDefaults()
 	c := &Cache[T]{
-		p: p, u: u, o: o, recordType: recordTypeOf[T](o), codec: newCodec(u, o), created: time.Now(),
-		acquireNow: make(chan struct{}, 1), evictNow: make(chan struct{}, 1),
-		entries: map[string]*cached[T]{}, order: list.New(), merged: make(chan struct{}),
+		p:          p,
+		u:          u,
+		o:          o,
+		recordType: recordTypeOf[T](o),
+		codec:      newCodec(u, o),
+		created:    time.Now(),
+		acquireNow: make(chan struct{}, 1),
+		evictNow:   make(chan struct{}, 1),
+		entries:    map[string]*cached[T]{},
+		order:      list.New(),
+		merged:     make(chan struct{}),
 	}
 	c.detached.Store(detached)
 	c.work, c.abort = context.WithCancel(p.ctx)
@@ -128,11 +136,18 @@ const (
 // handler returns the description of the cache's executor.
 func (c *Cache[T]) handler() handler {
 	h := handler{
-		selector: selector{types: []string{c.recordType, ""}, shares: c.shares, accepts: c.accepts},
-		prefix:   c.o.Prefix, wants: c.owns, decode: c.decode, execute: c.execute,
-		onError:   func(resource string, err error) { c.o.OnError(c.name(resource), err) },
-		batchSize: 1, concurrency: concurrency, capacity: claimCapacity, headroom: claimHeadroom, timeout: c.o.ExecuteTimeout,
-		maxTracked: max(minTracked, c.o.Size),
+		selector:    selector{types: []string{c.recordType, ""}, shares: c.shares, accepts: c.accepts},
+		prefix:      c.o.Prefix,
+		wants:       c.owns,
+		decode:      c.decode,
+		execute:     c.execute,
+		onError:     func(resource string, err error) { c.o.OnError(c.name(resource), err) },
+		batchSize:   1,
+		concurrency: concurrency,
+		capacity:    claimCapacity,
+		headroom:    claimHeadroom,
+		timeout:     c.o.ExecuteTimeout,
+		maxTracked:  max(minTracked, c.o.Size),
 	}
 	if c.u.ExecuteBatch != nil {
 		h.capacity = 4 * claimCapacity
@@ -163,7 +178,7 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 				continue
 			}
 			if err = failed[0].err; next.obstacle.name != name {
-				err = markedError{otherUpdateError{err}, ErrBackpressure}
+				err = markedError{error: otherUpdateError{err}, mark: ErrBackpressure}
 			}
 			return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", next.obstacle.name, err))
 		case c.o.BackgroundReferences:
@@ -205,11 +220,13 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 	case c.closed:
 		return next, ErrClosed
 	case e == nil && c.o.BackgroundReferences:
-		if next.done = c.order.Len() < c.o.Size; next.done {
+		next.done = c.order.Len() < c.o.Size
+		if next.done {
 			c.acquireLater(c.insert(name, c.p.newReference(c.o.Prefix+name), update))
 		}
 	case e == nil:
-		if next.obstacle = c.evictionCandidate(); next.obstacle == nil {
+		next.obstacle = c.evictionCandidate()
+		if next.obstacle == nil {
 			c.adding++
 		} else {
 			next.hasAlternative = !next.obstacle.stuck()
@@ -217,7 +234,8 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 	case e.frozen() || e.stuck() && time.Since(e.began) >= c.o.Hard:
 		next.obstacle = e
 	default:
-		e.record, next.done = c.u.Merge(e.record, update), true
+		e.record = c.u.Merge(e.record, update)
+		next.done = true
 		c.touch(e)
 	}
 	return next, nil
@@ -252,7 +270,8 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	}
 	c.mu.Lock()
 	c.adding--
-	if added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil; added {
+	added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil
+	if added {
 		c.insert(name, ref, update).blocked = blocked
 	}
 	c.mu.Unlock()
@@ -271,7 +290,8 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 func (c *Cache[T]) insert(name string, ref *Reference, update T) *cached[T] {
 	now := time.Now()
 	e := &cached[T]{name: name, ref: ref, record: update, began: now, touched: now}
-	e.place, c.entries[name] = c.order.PushFront(e), e
+	e.place = c.order.PushFront(e)
+	c.entries[name] = e
 	return e
 }
 

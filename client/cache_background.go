@@ -61,7 +61,8 @@ func (c *Cache[T]) acquireLoop() {
 		for len(refs) < flushBatch && len(c.unacquired) > 0 {
 			for _, e := range takeFirst(&c.unacquired, flushBatch-len(refs)) {
 				if c.entries[e.name] == e && !e.frozen() && !e.ref.held.Load() {
-					e.acquiring, refs = acquiring, append(refs, e.ref)
+					e.acquiring = acquiring
+					refs = append(refs, e.ref)
 				}
 			}
 		}
@@ -92,7 +93,8 @@ func (c *Cache[T]) evictLoop() {
 			return nil
 		}
 		var batch []*cached[T]
-		now, want := time.Now(), min(c.order.Len()-c.merging-c.o.Size/2, flushBatch)
+		now := time.Now()
+		want := min(c.order.Len()-c.merging-c.o.Size/2, flushBatch)
 		for at := c.order.Back(); at != nil && len(batch) < want; at = at.Prev() {
 			if e := at.Value.(*cached[T]); e.flushing == nil && !now.Before(e.retryAt) {
 				batch = append(batch, e)

@@ -65,7 +65,7 @@ func (c *Cache[T]) errorOf(failed failures) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	return &flushError{failed, c.o.Prefix}
+	return &flushError{failed: failed, prefix: c.o.Prefix}
 }
 
 // MergeAll merges all cached updates into the cluster, using pipelines, and does not wait for [Update.Execute]. If it
@@ -169,7 +169,8 @@ func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached
 	}
 	c.x.mu.Lock()
 	defer c.x.mu.Unlock()
-	w.values, w.resources = context.WithoutCancel(ctx), resources
+	w.values = context.WithoutCancel(ctx)
+	w.resources = resources
 }
 
 // allEntries returns the entries for which a full flush answers: the cached ones, and those that were given up as
@@ -201,11 +202,13 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) ([]generatio
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	batches := slices.Collect(slices.Chunk(entries, flushBatch))
-	ended, failed := make([][]generationID, len(batches)), make([]failures, len(batches))
+	ended := make([][]generationID, len(batches))
+	failed := make([]failures, len(batches))
 	forEach(len(batches), flushDepth, func(i int) {
 		batch, skipped := c.freeze(ctx, batches[i])
 		var stalled error
-		if ended[i], failed[i], stalled = c.mergeFrozen(ctx, batch); stalled != nil {
+		ended[i], failed[i], stalled = c.mergeFrozen(ctx, batch)
+		if stalled != nil {
 			stop(stalled) // fail the remaining batches immediately
 		}
 		failed[i] = append(skipped, failed[i]...)
@@ -238,12 +241,15 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 	for _, e := range batch {
 		switch {
 		case e.lost != nil: // another merge has given the update up
-			failed = append(failed, failure{e.ref.resource, e.lost})
+			failed = append(failed, failure{resource: e.ref.resource, err: e.lost})
 		case c.entries[e.name] != e:
 		case stopped != nil && !e.frozen():
-			failed = append(failed, failure{c.o.Prefix + e.name, withOutcome(ErrNotApplied, stopped)})
+			failed = append(failed, failure{resource: c.o.Prefix + e.name, err: withOutcome(ErrNotApplied, stopped)})
 		case cancelled != nil:
-			failed = append(failed, failure{c.o.Prefix + e.name, withOutcome(ErrUnknownOutcome, stopped)})
+			failed = append(failed, failure{
+				resource: c.o.Prefix + e.name,
+				err:      withOutcome(ErrUnknownOutcome, stopped),
+			})
 		default:
 			frozen = append(frozen, e)
 		}
@@ -277,7 +283,14 @@ func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended [
 	reserved := c.x.reserve(len(batch))
 	merges := make([]*merge, len(batch))
 	for i, e := range batch {
-		merges[i] = &merge{ref: e.ref, recordType: c.recordType, due: e.began.Add(c.o.Hard), noClaim: i >= reserved, doubt: e.doubt, split: e.split}
+		merges[i] = &merge{
+			ref:        e.ref,
+			recordType: c.recordType,
+			due:        e.began.Add(c.o.Hard),
+			noClaim:    i >= reserved,
+			doubt:      e.doubt,
+			split:      e.split,
+		}
 		merges[i].encode = func(stored []byte, storedType string, canSplit bool) ([]byte, bool, error) {
 			return c.encode(e, stored, storedType, canSplit)
 		}
@@ -289,9 +302,10 @@ func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended [
 	spilled := false
 	for _, m := range merges {
 		if !m.merged {
-			failed = append(failed, failure{m.ref.resource, m.err})
+			failed = append(failed, failure{resource: m.ref.resource, err: m.err})
 		} else if m.last {
-			ended, spilled = append(ended, generationID{m.ref.resource, m.released.Generation}), spilled || m.noClaim
+			ended = append(ended, generationID{resource: m.ref.resource, generation: m.released.Generation})
+			spilled = spilled || m.noClaim
 		}
 		if won := m.ref.claimOf(m.released, c.recordType); won != nil {
 			claims = append(claims, won)
@@ -314,7 +328,10 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 	c.merging -= len(batch)
 	for i, e := range batch {
 		m := merges[i]
-		e.flushing, e.doubt, e.split, c.lastErr = nil, m.doubt, m.split, m.err
+		e.flushing = nil
+		e.doubt = m.doubt
+		e.split = m.split
+		c.lastErr = m.err
 		if !m.merged && !m.expired {
 			e.noteFailure(m.err)
 			c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
@@ -323,7 +340,8 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 		delete(c.entries, e.name)
 		c.order.Remove(e.place)
 		if m.expired {
-			e.lost, c.unknown = m.err, append(c.unknown, e)
+			e.lost = m.err
+			c.unknown = append(c.unknown, e)
 		}
 	}
 }

@@ -69,7 +69,7 @@ type claimant struct {
 
 func (p *Process) newClaimant(s session) claimant {
 	owner := p.newOwner()
-	return claimant{s, owner, p.registerOwner(owner)}
+	return claimant{session: s, owner: owner, unregister: p.registerOwner(owner)}
 }
 
 // newOwner returns a single-use owner name.
@@ -89,7 +89,8 @@ func (who claimant) command(q claimRequest, types []string) []any {
 
 // claimAll makes one attempt for each request, without waiting for other executors.
 func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel selector) []claimResult {
-	s, results := p.current(), make([]claimResult, len(requests))
+	s := p.current()
+	results := make([]claimResult, len(requests))
 	var open []int
 	for i, q := range requests {
 		if s.lease.Err() != nil {
@@ -102,7 +103,8 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 	}
 	if p.c.jobs.claim.usable() {
 		send := func(indexes []int, types func(i int) []string) {
-			who, commands := make([]claimant, len(indexes)), make([][]any, len(indexes))
+			who := make([]claimant, len(indexes))
+			commands := make([][]any, len(indexes))
 			for n, i := range indexes {
 				who[n] = p.newClaimant(s)
 				commands[n] = who[n].command(requests[i], types(i))
@@ -135,21 +137,43 @@ func (p *Process) claimReply(who claimant, resource string, reply result) claimR
 	if r.claim == nil {
 		who.unregister()
 	} else {
-		r.claim.lease, r.claim.unregister = who.session.lease, who.unregister
+		r.claim.lease = who.session.lease
+		r.claim.unregister = who.unregister
 	}
 	return r
 }
 
 func parseClaim(resource string, reply any) claimResult {
 	list, _ := reply.([]any)
-	num := func(i int) int64 { n, _ := list[i].(int64); return n }
-	str := func(i int) string { s, _ := list[i].(string); return s }
+	num := func(i int) int64 {
+		n, _ := list[i].(int64)
+		return n
+	}
+	str := func(i int) string {
+		s, _ := list[i].(string)
+		return s
+	}
 	switch {
 	case len(list) >= 8 && list[0] == stateClaimed:
-		done := Completion{Resource: resource, Generation: uint64(num(1)), Token: uint64(num(2)), TimesModified: num(3), Payload: payloadOf(list[4])}
-		return claimResult{state: stateClaimed, claim: &job{Completion: done, recordType: str(5), attempts: num(6), crashes: num(7)}}
+		done := Completion{
+			Resource:      resource,
+			Generation:    uint64(num(1)),
+			Token:         uint64(num(2)),
+			TimesModified: num(3),
+			Payload:       payloadOf(list[4]),
+		}
+		return claimResult{
+			state: stateClaimed,
+			claim: &job{Completion: done, recordType: str(5), attempts: num(6), crashes: num(7)},
+		}
 	case len(list) >= 6 && list[0] == "busy":
-		return claimResult{state: str(2), generation: uint64(num(1)), recordType: str(3), retry: time.Duration(num(4)) * time.Millisecond, lastError: str(5)}
+		return claimResult{
+			state:      str(2),
+			generation: uint64(num(1)),
+			recordType: str(3),
+			retry:      time.Duration(num(4)) * time.Millisecond,
+			lastError:  str(5),
+		}
 	case len(list) >= 3 && list[0] == RecordDead:
 		return claimResult{state: RecordDead, lastError: str(2)}
 	case len(list) >= 1 && list[0] == stateNone:

@@ -24,8 +24,10 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 	var inspected []int
 	var commands [][]any
 	for _, i := range indexes {
-		if results[i] = (claimResult{state: stateNone}); !requests[i].verify { // these commands know no dead letters
-			inspected, commands = append(inspected, i), append(commands, []any{"REF.INFO", requests[i].resource})
+		results[i] = (claimResult{state: stateNone})
+		if !requests[i].verify { // these commands know no dead letters
+			inspected = append(inspected, i)
+			commands = append(commands, []any{"REF.INFO", requests[i].resource})
 		}
 	}
 	infos := p.c.pipeline(ctx, commands)
@@ -36,7 +38,8 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 	for n, i := range inspected {
 		q := requests[i]
 		pending, err := parsePending(infos[n])
-		if results[i].err = err; len(pending) == 0 || q.until != 0 && pending[0].Generation > q.until {
+		results[i].err = err
+		if len(pending) == 0 || q.until != 0 && pending[0].Generation > q.until {
 			continue
 		}
 		results[i] = claimResult{state: RecordReady, generation: pending[0].Generation, recordType: pending[0].Type}
@@ -44,7 +47,9 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 			results[i].state = RecordExecuting
 		} else if sel.accepts == nil || sel.accepts(q.resource, pending) {
 			w := p.newClaimant(s)
-			asked, who, commands = append(asked, i), append(who, w), append(commands, []any{"REF.WAITLAST", q.resource, w.owner, "SESSION", s.id})
+			asked = append(asked, i)
+			who = append(who, w)
+			commands = append(commands, []any{"REF.WAITLAST", q.resource, w.owner, "SESSION", s.id})
 		}
 	}
 
@@ -56,7 +61,8 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 		r.state = RecordExecuting
 		done, err := parseWaitLast(requests[i].resource, replies[n])
 		if _, err = p.noteUnknownOutcome(nil, err); err != nil {
-			if who[n].unregister(); !errors.Is(err, redis.Nil) { // nil means that another process was faster
+			who[n].unregister()
+			if !errors.Is(err, redis.Nil) { // nil means that another process was faster
 				r.err = p.wrapSessionLost(s.id, err)
 			}
 			continue
@@ -65,7 +71,8 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 		if r.generation != 0 && r.generation != c.Generation { // the type of this one was not checked
 			unwanted = append(unwanted, &outcome{job: c, yield: true})
 		} else {
-			r.state, r.claim = stateClaimed, c
+			r.state = stateClaimed
+			r.claim = c
 		}
 	}
 	p.report(ctx, unwanted, sel)
@@ -95,7 +102,13 @@ func parseWaitLast(resource string, r result) (c Completion, err error) {
 	if err != nil {
 		return c, err
 	}
-	return Completion{Resource: resource, TimesModified: ns[0], Generation: uint64(ns[1]), Token: uint64(ns[2]), Payload: payloadOf(list[3])}, nil
+	return Completion{
+		Resource:      resource,
+		TimesModified: ns[0],
+		Generation:    uint64(ns[1]),
+		Token:         uint64(ns[2]),
+		Payload:       payloadOf(list[3]),
+	}, nil
 }
 
 // The backoff after a failure triples from minBackoff to maxBackoff, as that of REF.FAIL does.

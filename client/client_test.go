@@ -124,7 +124,11 @@ func TestDialSkipsUnhealthyNodes(t *testing.T) {
 		"endless":          staticServer(t, strings.Repeat("x", 2*maxProbe)),
 		"wrong from start": staticServer(t, "\r\n"),
 	} {
-		c := open(t, Config{Regions: map[string][]string{"a": {bad}, "b": {namedNode(t, "b")}}, Region: "a", DialTimeout: 200 * time.Millisecond})
+		c := open(t, Config{
+			Regions:     map[string][]string{"a": {bad}, "b": {namedNode(t, "b")}},
+			Region:      "a",
+			DialTimeout: 200 * time.Millisecond,
+		})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		// Retry: on a busy machine, even the healthy node may take longer than DialTimeout.
@@ -296,7 +300,14 @@ func TestOpenProcessFailsIfTTLIsTooShortOrNoNodeIsReachable(t *testing.T) {
 // A nonzero duration never becomes 0 ms.
 func TestMillisecondsRoundsAwayFromZero(t *testing.T) {
 	for d, want := range map[time.Duration]int64{
-		0: 0, 1: 1, time.Millisecond: 1, time.Millisecond + 1: 2, time.Second: 1000, -1: -1, -time.Second: -1000, math.MaxInt64: math.MaxInt64/1_000_000 + 1,
+		0:                    0,
+		1:                    1,
+		time.Millisecond:     1,
+		time.Millisecond + 1: 2,
+		time.Second:          1000,
+		-1:                   -1,
+		-time.Second:         -1000,
+		math.MaxInt64:        math.MaxInt64/1_000_000 + 1,
 	} {
 		if got := milliseconds(d); got != want {
 			t.Errorf("%v is %d ms, want %d", d, got, want)

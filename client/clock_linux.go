@@ -16,7 +16,9 @@ var slept atomic.Int64
 // asleep returns the total time that the machine has been suspended since its start.
 func asleep() time.Duration {
 	for {
-		before, boot, after := clock(unix.CLOCK_MONOTONIC), clock(unix.CLOCK_BOOTTIME), clock(unix.CLOCK_MONOTONIC)
+		before := clock(unix.CLOCK_MONOTONIC)
+		boot := clock(unix.CLOCK_BOOTTIME)
+		after := clock(unix.CLOCK_MONOTONIC)
 		if after-before > minSuspension/2 {
 			continue // the goroutine was preempted between the clock readings
 		}

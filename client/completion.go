@@ -39,7 +39,7 @@ func Permanent(err error) error {
 	if err == nil {
 		return nil
 	}
-	return markedError{err, errPermanent}
+	return markedError{error: err, mark: errPermanent}
 }
 
 // Marks that decide what follows a failed attempt.

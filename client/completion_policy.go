@@ -66,7 +66,7 @@ func (r *retryPolicy) noteFailed(c *job, err error) int {
 		return 1
 	case r.maxAttempts > 0:
 		return r.maxAttempts
-	case r.strike(generationID{c.Resource, c.Generation}) >= minStrikes:
+	case r.strike(generationID{resource: c.Resource, generation: c.Generation}) >= minStrikes:
 		return attemptsWhileWorking
 	}
 	return attemptsDuringOutage
@@ -89,6 +89,6 @@ func (r *retryPolicy) strike(id generationID) int {
 	if r.strikes == nil {
 		r.strikes = map[generationID]strikes{}
 	}
-	r.strikes[id] = strikes{s.count + 1, now}
+	r.strikes[id] = strikes{count: s.count + 1, latest: now}
 	return s.count + 1
 }

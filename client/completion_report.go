@@ -84,7 +84,8 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			refused = append(refused, o)
 			continue
 		}
-		if o.unregister(); isUnavailable(r.err) {
+		o.unregister()
+		if isUnavailable(r.err) {
 			p.scheduleOrphanScan() // the scan gives up the claim, so that a process handles the payload again
 		}
 		if !errors.Is(r.err, redis.Nil) {
@@ -101,7 +102,10 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			o.dead = true
 		case errors.Is(o.err, errUnsuitable):
 			ms, _ := list[2].(int64)
-			p.delays.set(o.Resource, delay{until: time.Now().Add(time.Duration(ms)*time.Millisecond + unsuitableDelay), lastError: errorText(o.err)})
+			p.delays.set(o.Resource, delay{
+				until:     time.Now().Add(time.Duration(ms)*time.Millisecond + unsuitableDelay),
+				lastError: errorText(o.err),
+			})
 		}
 	}
 	p.report(ctx, refused, sel)
@@ -135,7 +139,8 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	var again [][]any
 	for i := range all {
 		if isUnavailable(replies[i].err) {
-			unanswered, again = append(unanswered, i), append(again, commands[i])
+			unanswered = append(unanswered, i)
+			again = append(again, commands[i])
 		}
 	}
 	if len(again) > 0 {

@@ -34,12 +34,15 @@ func (c *Client) newDedicatedConn(perNode time.Duration, skip int) *dedicatedCon
 		conn, err := c.dialer.dialWithin(ctx, network, perNode, over)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.conn = conn; err == nil && l.over {
+		l.conn = conn
+		if err == nil && l.over {
 			conn.Close()
 		}
 		return conn, err
 	}
-	o.PoolSize, o.MinIdleConns, o.ReadTimeout = 1, 0, -1
+	o.PoolSize = 1
+	o.MinIdleConns = 0
+	o.ReadTimeout = -1
 	o.MaxRetries = -1 // redis.NewClient has rewritten -1 to 0, which would now mean the default
 	o.OnConnect = nil
 	l.redis = redis.NewClient(&o)
@@ -107,7 +110,8 @@ func (c *Client) wait(ctx context.Context, args ...any) (any, error) {
 	c.connPool.mu.Lock()
 	var l *dedicatedConn
 	if last := len(c.connPool.free) - 1; last >= 0 {
-		l, c.connPool.free = c.connPool.free[last], c.connPool.free[:last]
+		l = c.connPool.free[last]
+		c.connPool.free = c.connPool.free[:last]
 	}
 	c.connPool.mu.Unlock()
 	if l == nil {

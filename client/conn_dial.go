@@ -73,7 +73,13 @@ type dialer struct {
 }
 
 func newDialer(cfg Config) (*dialer, error) {
-	d := &dialer{timeout: cfg.DialTimeout, tls: cfg.TLS, connect: cfg.Dial, failed: map[string]time.Time{}, nodes: map[string]*node{}}
+	d := &dialer{
+		timeout: cfg.DialTimeout,
+		tls:     cfg.TLS,
+		connect: cfg.Dial,
+		failed:  map[string]time.Time{},
+		nodes:   map[string]*node{},
+	}
 	if d.connect == nil {
 		d.connect = new(net.Dialer).DialContext
 	}
@@ -195,7 +201,7 @@ func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Du
 			d.latency.Store(int64(time.Since(began)))
 			return d.guard(conn, addr), nil
 		}
-		failed.Attempts = append(failed.Attempts, Attempt{addr, err})
+		failed.Attempts = append(failed.Attempts, Attempt{Addr: addr, Err: err})
 	}
 	if len(failed.Attempts) == 0 {
 		return nil, ctx.Err()
@@ -261,7 +267,8 @@ func probe(conn io.ReadWriter) error {
 			return fmt.Errorf("reply to PING is not valid RESP: %.20q", line)
 		}
 		n, err := conn.Read(line[len(line):cap(line)])
-		if line = line[:len(line)+n]; err != nil && n == 0 {
+		line = line[:len(line)+n]
+		if err != nil && n == 0 {
 			return err
 		}
 	}

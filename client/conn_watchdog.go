@@ -60,7 +60,8 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Close() error {
 	c.d.mu.Lock()
 	if _, open := c.node.conns[c]; open {
-		if delete(c.node.conns, c); len(c.node.conns) == 0 {
+		delete(c.node.conns, c)
+		if len(c.node.conns) == 0 {
 			c.node.end()
 			delete(c.d.nodes, c.addr)
 		}
@@ -90,7 +91,7 @@ func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
 	n.conns[c] = struct{}{}
 	d.mu.Unlock()
 	if s, ok := raw.(syscall.Conn); ok {
-		return socket{c, s}
+		return socket{conn: c, Conn: s}
 	}
 	return c
 }
@@ -104,7 +105,8 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 		}
 	}()
 	for wait := stallScanInterval; pause(ctx, wait); {
-		if wait = stallScanInterval; !d.stalled(n) {
+		wait = stallScanInterval
+		if !d.stalled(n) {
 			continue
 		}
 		var err error

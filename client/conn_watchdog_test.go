@@ -15,14 +15,18 @@ import (
 // WAIT, and with nil otherwise.
 func lockNode(t *testing.T, acquire any) *clienttest.Node {
 	return clienttest.Start(t, map[string]any{
-		"SESSION.OPEN": "session", "SESSION.KEEPALIVE": []any{60000, 0}, "SESSION.CLOSE": 1, "SESSION.INFO": clienttest.Map{"owns", []any{}},
+		"SESSION.OPEN":      "session",
+		"SESSION.KEEPALIVE": []any{60000, 0},
+		"SESSION.CLOSE":     1,
+		"SESSION.INFO":      clienttest.Map{"owns", []any{}},
 		"LOCK.ACQUIRE": func(args []string) any {
 			if slices.Contains(args, "WAIT") {
 				return acquire
 			}
 			return nil
 		},
-		"LOCK.RELEASE": 0, "LOCK.RENEW": 1,
+		"LOCK.RELEASE": 0,
+		"LOCK.RENEW":   1,
 	})
 }
 

@@ -171,7 +171,8 @@ func numbers(v any, err error) ([]int64, error) {
 	}
 	ns := make([]int64, len(list))
 	for i, e := range list {
-		if ns[i], err = number(e, nil); err != nil {
+		ns[i], err = number(e, nil)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -62,7 +62,8 @@ func ExampleClient_OpenProcess_goOn() {
 
 	attempt := 0
 	work := func(ctx context.Context, l *client.Lock) error {
-		if attempt++; attempt == 1 { // close the session, as an operator or a long partition would
+		attempt++
+		if attempt == 1 { // close the session, as an operator or a long partition would
 			sessions, err := c.Admin().Sessions(ctx)
 			if err != nil {
 				log.Fatal(err)

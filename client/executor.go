@@ -83,9 +83,17 @@ type executor struct {
 // newExecutor returns an executor that takes over completions until the process ends, or it is replaced.
 func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	x := &executor{
-		handler: h, p: p, policy: policy, rescan: make(chan struct{}, 1), freed: make(chan struct{}, 1),
-		active: map[string]int{}, executing: map[*job]struct{}{}, hung: map[string]int{}, flushing: map[*call]int{},
-		tracked: tracker{limit: h.maxTracked, generations: map[string][]uint64{}}, watchers: map[*watcher]struct{}{},
+		handler:   h,
+		p:         p,
+		policy:    policy,
+		rescan:    make(chan struct{}, 1),
+		freed:     make(chan struct{}, 1),
+		active:    map[string]int{},
+		executing: map[*job]struct{}{},
+		hung:      map[string]int{},
+		flushing:  map[*call]int{},
+		tracked:   tracker{limit: h.maxTracked, generations: map[string][]uint64{}},
+		watchers:  map[*watcher]struct{}{},
 	}
 	x.polling, x.stopPolling = context.WithCancel(p.ctx)
 	var earlier []*executor
@@ -196,7 +204,8 @@ func (x *executor) claim(ctx context.Context, requests []claimRequest, force boo
 			x.held++
 			x.active[q.resource]++
 		}
-		indexes, send = append(indexes, i), append(send, q)
+		indexes = append(indexes, i)
+		send = append(send, q)
 	}
 	x.mu.Unlock()
 	if len(send) == 0 {
@@ -229,7 +238,8 @@ func (x *executor) admit(c *job, fits bool) {
 	x.heldBytes += len(c.Payload)
 	x.active[c.Resource]++
 	if c.crashes >= suspectCrashes {
-		if x.suspects++; x.suspects > 1 {
+		x.suspects++
+		if x.suspects > 1 {
 			x.p.delays.set(c.Resource, delay{until: time.Now().Add(takeoverEvery)})
 			fits = false
 		}
@@ -250,7 +260,8 @@ func (x *executor) dispatch() {
 		for _, c := range append(x.queue, slices.Concat(x.parts...)...) {
 			x.reports = append(x.reports, &outcome{job: c, yield: true})
 		}
-		x.queue, x.parts = nil, nil
+		x.queue = nil
+		x.parts = nil
 	}
 	for x.canStart() && len(x.parts)+len(x.queue) > 0 {
 		var batch []*job
@@ -301,7 +312,8 @@ func (x *executor) sendReports(gather bool) {
 	x.mu.Lock()
 	for _, o := range all {
 		e := x.release(o)
-		if x.publish(e); e.err != nil {
+		x.publish(e)
+		if e.err != nil {
 			failed = append(failed, e)
 		}
 	}
@@ -331,7 +343,11 @@ func (x *executor) release(o *outcome) event {
 	} else if o.dead || o.chain && !x.p.c.jobs.claim.usable() {
 		signal(x.rescan) // another completion may have become ready
 	}
-	e := event{generationID: generationID{o.Resource, o.Generation}, stored: o.stored(), dead: o.dead}
+	e := event{
+		generationID: generationID{resource: o.Resource, generation: o.Generation},
+		stored:       o.stored(),
+		dead:         o.dead,
+	}
 	switch {
 	case e.stored:
 		x.tracked.remove(e.generationID)
@@ -362,7 +378,8 @@ func takeFirst[E any](queue *[]E, n int) []E {
 }
 
 func decrement[K comparable](counts map[K]int, key K) {
-	if counts[key]--; counts[key] <= 0 {
+	counts[key]--
+	if counts[key] <= 0 {
 		delete(counts, key)
 	}
 }

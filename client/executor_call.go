@@ -20,7 +20,10 @@ const (
 
 // errStillRunning counts as unsuitable, because the call may yet store the record. Had that become a dead letter, a
 // retry would store it again.
-var errStillRunning = markedError{errors.New("a call for this record has not returned, although its context is done"), errUnsuitable}
+var errStillRunning = markedError{
+	error: errors.New("a call for this record has not returned, although its context is done"),
+	mark:  errUnsuitable,
+}
 
 // call is a running call of handler.execute. Its context holds it under the executor as the key.
 type call struct {
@@ -55,7 +58,8 @@ func (x *executor) probe(batch []*job, batchErr error) {
 	for range min(outageProbes, len(batch)) {
 		failed, err := x.try(batch[:1])
 		x.failAlone(failed, err)
-		if batch = batch[1:]; err == nil || errors.Is(err, errPermanent) {
+		batch = batch[1:]
+		if err == nil || errors.Is(err, errPermanent) {
 			x.split(batch, batchErr)
 			return
 		}
@@ -95,7 +99,8 @@ func outcomesOf(batch []*job, model outcome) []*outcome {
 	all := make([]*outcome, len(batch))
 	for i, c := range batch {
 		o := model
-		o.job, all[i] = c, &o
+		o.job = c
+		all[i] = &o
 	}
 	return all
 }
@@ -105,7 +110,8 @@ func outcomesOf(batch []*job, model outcome) []*outcome {
 func (x *executor) try(batch []*job) (failed []*job, err error) {
 	var finished []*outcome
 	defer func() { x.finish(finished) }()
-	ready, values := make([]*job, 0, len(batch)), make([]any, 0, len(batch))
+	ready := make([]*job, 0, len(batch))
+	values := make([]any, 0, len(batch))
 	for _, c := range batch {
 		var value any
 		var err error
@@ -125,7 +131,8 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 		if err != nil {
 			finished = append(finished, &outcome{job: c, err: err, maxAttempts: x.policy.noteFailed(c, err)})
 		} else {
-			ready, values = append(ready, c), append(values, value)
+			ready = append(ready, c)
+			values = append(values, value)
 		}
 	}
 	if len(ready) == 0 {
@@ -136,7 +143,10 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	} else if ready[0].lease.Err() == nil {
 		return ready, err
 	}
-	finished = append(finished, outcomesOf(ready, outcome{yield: err != nil, interrupted: err != nil && errors.Is(x.p.Err(), ErrClosed)})...)
+	finished = append(finished, outcomesOf(ready, outcome{
+		yield:       err != nil,
+		interrupted: err != nil && errors.Is(x.p.Err(), ErrClosed),
+	})...)
 	return nil, nil
 }
 
@@ -162,7 +172,8 @@ func (x *executor) call(batch []*job, values []any) error {
 	x.mu.Lock()
 	x.lastStart = time.Now()
 	for _, c := range batch {
-		x.executing[c], c.started = struct{}{}, x.lastStart
+		x.executing[c] = struct{}{}
+		c.started = x.lastStart
 	}
 	x.mu.Unlock()
 
@@ -203,7 +214,7 @@ func (x *executor) contextFor(c *job) context.Context {
 	if first == nil {
 		return c.lease
 	}
-	return withValuesOf{c.lease, first.values}
+	return withValuesOf{Context: c.lease, other: first.values}
 }
 
 // withValuesOf is a context that also has the values of another.
@@ -231,7 +242,8 @@ func (x *executor) abandon(c *call) bool {
 		return false
 	}
 	c.abandoned = true
-	if x.abandoned++; len(c.batch) == 1 {
+	x.abandoned++
+	if len(c.batch) == 1 {
 		x.hung[c.batch[0].Resource]++
 	}
 	return true
@@ -240,10 +252,12 @@ func (x *executor) abandon(c *call) bool {
 func (x *executor) endCall(c *call) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if c.returned = true; !c.abandoned {
+	c.returned = true
+	if !c.abandoned {
 		return
 	}
-	if x.abandoned--; len(c.batch) == 1 {
+	x.abandoned--
+	if len(c.batch) == 1 {
 		decrement(x.hung, c.batch[0].Resource)
 	}
 	x.dispatch()

@@ -77,7 +77,10 @@ func TestFullDelayTableDelaysAllOtherResources(t *testing.T) {
 
 func TestClosedCachesOfOneTypeLeaveOneExecutor(t *testing.T) {
 	ctx, p := context.Background(), openTestProcess(t)
-	u := Update[int]{Merge: func(a, b int) int { return a + b }, Execute: func(context.Context, string, Completion, int) error { return nil }}
+	u := Update[int]{
+		Merge:   func(a, b int) int { return a + b },
+		Execute: func(context.Context, string, Completion, int) error { return nil },
+	}
 	o, before := CacheOptions{Prefix: randomID() + "."}, runtime.NumGoroutine()
 	for i := range 100 {
 		c, err := NewCache(p, u, o)

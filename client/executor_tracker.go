@@ -40,7 +40,8 @@ func (t *tracker) remove(id generationID) {
 	if !found {
 		return
 	}
-	if t.size--; len(list) == 1 {
+	t.size--
+	if len(list) == 1 {
 		delete(t.generations, id.resource)
 	} else {
 		t.generations[id.resource] = slices.Delete(list, i, i+1)
@@ -54,7 +55,7 @@ func (x *executor) allTracked() []generationID {
 	all := make([]generationID, 0, x.tracked.size)
 	for resource, list := range x.tracked.generations {
 		for _, g := range list {
-			all = append(all, generationID{resource, g})
+			all = append(all, generationID{resource: resource, generation: g})
 		}
 	}
 	return all
@@ -65,7 +66,7 @@ func (x *executor) trackedOf(resource string) (all []generationID) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, g := range x.tracked.generations[resource] {
-		all = append(all, generationID{resource, g})
+		all = append(all, generationID{resource: resource, generation: g})
 	}
 	return all
 }

@@ -111,7 +111,8 @@ func (w *watcher) add(ids []generationID, optional bool) {
 }
 
 func (w *watcher) enqueue(t *target) {
-	if t.pollAt = (time.Time{}); !t.due {
+	t.pollAt = (time.Time{})
+	if !t.due {
 		t.due, w.due = true, append(w.due, t)
 	}
 }
@@ -194,25 +195,29 @@ func (w *watcher) giveUp(t *target, cause error) {
 	if t.lastError != "" && t.err == nil {
 		cause = fmt.Errorf("%w; the last attempt failed: %s", cause, t.lastError)
 	}
-	w.failed = append(w.failed, failure{t.resource, pendingError(cause)})
+	w.failed = append(w.failed, failure{resource: t.resource, err: pendingError(cause)})
 }
 
 // resolve notes that a generation has left the queue. dead is its error if it is a dead letter.
 func (w *watcher) resolve(t *target, generation uint64, dead error) {
 	w.noteProgress()
-	t.floor, t.err, t.lastError, t.interval = max(t.floor, generation), nil, "", minPoll
+	t.floor = max(t.floor, generation)
+	t.err = nil
+	t.lastError = ""
+	t.interval = minPoll
 	i, found := slices.BinarySearch(t.generations, generation)
 	if !found {
 		return
 	}
 	reported := dead != nil && generation <= t.required
 	if reported {
-		w.failed = append(w.failed, failure{t.resource, dead})
+		w.failed = append(w.failed, failure{resource: t.resource, err: dead})
 	}
 	if dead == nil || reported {
-		w.x.untrack(generationID{t.resource, generation})
+		w.x.untrack(generationID{resource: t.resource, generation: generation})
 	}
-	if t.generations = slices.Delete(t.generations, i, i+1); len(t.generations) == 0 {
+	t.generations = slices.Delete(t.generations, i, i+1)
+	if len(t.generations) == 0 {
 		delete(w.targets, t.resource)
 	}
 }
@@ -232,7 +237,8 @@ func (w *watcher) applyEvents() {
 		case e.dead:
 			w.resolve(t, e.generation, e.callbackError())
 		case e.err != nil && e.generation <= t.generations[len(t.generations)-1]:
-			t.err, t.floor = e.err, e.generation
+			t.err = e.err
+			t.floor = e.generation
 		case e.generation == 0 && !t.pollAt.IsZero():
 			continue
 		}
@@ -261,7 +267,8 @@ func (w *watcher) enqueuePolls(now time.Time) {
 }
 
 func (w *watcher) pollAt(t *target, at time.Time) {
-	if t.pollAt = at; w.nextPoll.IsZero() || at.Before(w.nextPoll) {
+	t.pollAt = at
+	if w.nextPoll.IsZero() || at.Before(w.nextPoll) {
 		w.nextPoll = at
 	}
 }
@@ -278,12 +285,13 @@ func (w *watcher) ask(ctx context.Context) bool {
 	var requests []claimRequest
 	for len(w.due) > 0 && len(requests) < room {
 		t := w.due[0]
-		if w.due, t.due = w.due[1:], false; w.targets[t.resource] != t {
+		w.due, t.due = w.due[1:], false
+		if w.targets[t.resource] != t {
 			continue
 		}
 		for i, g := range t.generations {
 			if verify := g < t.floor; verify || i == len(t.generations)-1 {
-				requests = append(requests, claimRequest{t.resource, g, verify})
+				requests = append(requests, claimRequest{resource: t.resource, until: g, verify: verify})
 			}
 		}
 	}
@@ -309,7 +317,8 @@ func (w *watcher) applyResult(t *target, q claimRequest, r claimResult) {
 		if r.state == RecordDead {
 			dead = r.deadLetter()
 		}
-		if w.resolve(t, q.until, dead); !q.verify {
+		w.resolve(t, q.until, dead)
+		if !q.verify {
 			w.enqueue(t)
 		}
 	case r.state == stateActive && w.caller != nil && w.x.isFlushing(t.resource):
@@ -328,7 +337,8 @@ func (w *watcher) applyObstacle(t *target, r claimResult) {
 		if r.generation > t.floor {
 			w.noteProgress()
 		}
-		if t.floor = r.generation; t.generations[0] < t.floor {
+		t.floor = r.generation
+		if t.generations[0] < t.floor {
 			w.enqueue(t)
 			return
 		}

@@ -216,7 +216,9 @@ func (g *grant) release(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
 	var sent atomic.Int32
-	_, err := g.p.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return g.p.c.doHedged(ctx, &sent, args...) })
+	_, err := g.p.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
+		return g.p.c.doHedged(ctx, &sent, args...)
+	})
 	switch {
 	case errors.Is(err, redis.Nil) && sent.Load() == 1:
 		return fmt.Errorf("%w: %s", ErrLost, g.keys[0])

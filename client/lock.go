@@ -121,7 +121,7 @@ type RWLock struct {
 }
 
 // RWLock returns the reader/writer lock at key. Readers that arrive after a waiting writer queue behind it.
-func (p *Process) RWLock(key string) RWLock { return RWLock{p, key} }
+func (p *Process) RWLock(key string) RWLock { return RWLock{p: p, key: key} }
 
 // RLock blocks until it acquires the lock in shared mode.
 func (rw RWLock) RLock(ctx context.Context) (*Lock, error) {
@@ -142,7 +142,9 @@ type Semaphore struct {
 
 // Semaphore returns the semaphore at key with limit permits, at least 1. All users must pass the same limit:
 // the cluster rejects a different one while permits are held.
-func (p *Process) Semaphore(key string, limit int) Semaphore { return Semaphore{p, key, limit} }
+func (p *Process) Semaphore(key string, limit int) Semaphore {
+	return Semaphore{p: p, key: key, limit: limit}
+}
 
 // Permits are permits of a semaphore that this process holds.
 type Permits struct{ *grant }
@@ -160,7 +162,10 @@ func (s Semaphore) TryAcquire(ctx context.Context, n int) (*Permits, error) {
 
 func (s Semaphore) acquire(ctx context.Context, n int, wait bool) (*Permits, error) {
 	g, err := s.p.acquire(ctx, claim{
-		command: "SEM.ACQUIRE", kind: "SEM", keys: []string{s.key}, options: []any{"LIMIT", s.limit, "PERMITS", n},
+		command: "SEM.ACQUIRE",
+		kind:    "SEM",
+		keys:    []string{s.key},
+		options: []any{"LIMIT", s.limit, "PERMITS", n},
 	}, wait)
 	if err != nil {
 		return nil, err

@@ -22,7 +22,11 @@ func TestMain(m *testing.M) {
 	defer os.RemoveAll(dir)
 	program, err := proctest.Build(context.Background(), dir)
 	check(err)
-	cluster, err = proctest.New(proctest.Options{Program: program, Dir: dir, Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}, {Name: "us-west-1", Nodes: 1}}})
+	cluster, err = proctest.New(proctest.Options{
+		Program: program,
+		Dir:     dir,
+		Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}, {Name: "us-west-1", Nodes: 1}},
+	})
 	check(err)
 	defer cluster.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
@@ -47,7 +51,8 @@ func TestExamplesAreSelfContained(t *testing.T) {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		check(err)
 		for _, example := range doc.Examples(file) {
-			if found++; example.Play == nil {
+			found++
+			if example.Play == nil {
 				t.Errorf("%s: Example%s uses a helper of the tests, and cannot be copied", name, example.Name)
 			}
 		}

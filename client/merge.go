@@ -79,7 +79,9 @@ func (m *merge) fail(err error) {
 func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stalled := time.AfterFunc(p.stallTimeout(), func() { cancel(fmt.Errorf("no merge has succeeded for %v", p.stallTimeout())) })
+	stalled := time.AfterFunc(p.stallTimeout(), func() {
+		cancel(fmt.Errorf("no merge has succeeded for %v", p.stallTimeout()))
+	})
 	defer stalled.Stop()
 
 	open := slices.Clone(merges)
@@ -90,7 +92,8 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 		p.sendMerges(ctx, active)
 		failing := slices.ContainsFunc(active, func(m *merge) bool { return !m.finished && m.err != nil })
 		before := len(open)
-		if open = slices.DeleteFunc(open, func(m *merge) bool { return m.finished }); len(open) < before {
+		open = slices.DeleteFunc(open, func(m *merge) bool { return m.finished })
+		if len(open) < before {
 			stalled.Reset(p.stallTimeout())
 		}
 		if failing {
@@ -133,7 +136,8 @@ func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
 	var refs []*Reference
 	for _, m := range merges {
 		if !m.ref.held.Load() && p.Err() == nil {
-			missing, refs = append(missing, m), append(refs, m.ref)
+			missing = append(missing, m)
+			refs = append(refs, m.ref)
 		}
 	}
 	for i, err := range p.acquireAll(ctx, refs) {
@@ -151,7 +155,8 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	session := p.ID()
 	for _, m := range merges {
 		if m.noRef && !m.finished && (p.Err() == nil || m.doubt.exists()) {
-			lost, commands = append(lost, m), append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
+			lost = append(lost, m)
+			commands = append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
 		}
 	}
 	for i, r := range p.c.pipeline(ctx, commands) {
@@ -209,14 +214,16 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 			p.sendAttempts(ctx, batch)
 			batch, size = nil, 0
 		}
-		batch, size = append(batch, a), size+len(a.payload)
+		batch = append(batch, a)
+		size += len(a.payload)
 	}
 	p.sendAttempts(ctx, batch)
 }
 
 // encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
 func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
-	if a.payload, a.splits, err = a.encode(a.stored, a.storedType, a.hasOptions); err != nil {
+	a.payload, a.splits, err = a.encode(a.stored, a.storedType, a.hasOptions)
+	if err != nil {
 		return err
 	}
 	a.risky, err = c.checkSize(ctx, len(a.payload))
@@ -224,7 +231,8 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 	if !tooLarge && (err != nil || !a.mayOverride || !a.starves()) {
 		return err
 	}
-	if a.payload, _, err = a.encode(nil, "", false); err != nil {
+	a.payload, _, err = a.encode(nil, "", false)
+	if err != nil {
 		return err
 	}
 	a.splits = true
@@ -282,7 +290,8 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 	} else {
 		commands := make([][]any, len(batch))
 		for i, a := range batch {
-			commands[i], a.split = a.command(), a.split || a.splits
+			commands[i] = a.command()
+			a.split = a.split || a.splits
 		}
 		results = p.c.pipeline(ctx, commands)
 		p.c.window.observe(results)
@@ -294,7 +303,8 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 		}
 		switch {
 		case err == nil:
-			if a.err = nil; a.coalesces && !a.mayOverride {
+			a.err = nil
+			if a.coalesces && !a.mayOverride {
 				p.c.jobs.coalesce.confirmed.Store(true)
 			}
 			continue
@@ -303,7 +313,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 			!a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
 		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
-			a.doubt = doubt{sent, a.emulated}
+			a.doubt = doubt{since: sent, emulated: a.emulated}
 		}
 		a.fail(err)
 	}
@@ -317,12 +327,15 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	case len(list) > 0 && list[0] == "merged":
 		var err error
 		m.released, m.last, err = parseRelease(m.ref.resource, list[1:])
-		m.merged, m.finished, m.hasReceiptKey = err == nil, err == nil, err == nil && a.emulated
+		m.merged = err == nil
+		m.finished = err == nil
+		m.hasReceiptKey = err == nil && a.emulated
 		return err
 	case len(list) >= 3 && list[0] == "changed":
 		m.stored = payloadOf(list[1])
 		m.storedType, _ = list[2].(string)
-		if m.conflicts++; m.conflicts == 1 {
+		m.conflicts++
+		if m.conflicts == 1 {
 			m.contended = time.Now()
 		}
 	case len(list) == 2 && list[0] == "noref":
@@ -333,7 +346,8 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 		}
 		// The merge is known to have failed only once the session has ended. Until then, a delayed REF.ACQUIRE
 		// could restore the reference and let a delayed REF.MERGE succeed.
-		if m.noRef = true; m.noSession {
+		m.noRef = true
+		if m.noSession {
 			m.doubt = doubt{}
 		}
 	default:
@@ -353,7 +367,8 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 	var commands [][]any
 	for _, m := range merges {
 		if m.merged && m.split {
-			splits, commands = append(splits, m), append(commands, []any{"REF.INSPECT", m.ref.resource})
+			splits = append(splits, m)
+			commands = append(commands, []any{"REF.INSPECT", m.ref.resource})
 		}
 	}
 	for i, r := range p.c.pipeline(ctx, commands) {
@@ -364,7 +379,7 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 		}
 		for _, row := range rows {
 			if row.Generation >= m.ref.generation && row.Generation < m.released.Generation {
-				ended = append(ended, generationID{m.ref.resource, row.Generation})
+				ended = append(ended, generationID{resource: m.ref.resource, generation: row.Generation})
 			}
 		}
 	}
@@ -406,7 +421,8 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 			c.maxBulk.Store(limit)
 		}
 	}
-	if risky = limit == 0; risky {
+	risky = limit == 0
+	if risky {
 		limit = defaultMaxBulk
 	}
 	if int64(size) > limit {

@@ -71,11 +71,15 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
 			pipe := tx.Pipeline()
 			// Read the "applied" marker last, in case a delayed transaction has just removed the reference.
-			held, stored, applied := pipe.HExists(ctx, nodelist, owner), pipe.Do(ctx, "GET", resource), pipe.Get(ctx, receipt)
+			held := pipe.HExists(ctx, nodelist, owner)
+			stored := pipe.Do(ctx, "GET", resource)
+			applied := pipe.Get(ctx, receipt)
 			pipe.Exec(ctx)
-			errs, window := []error{held.Err(), stored.Err()}, time.Duration(0)
+			errs := []error{held.Err(), stored.Err()}
+			window := time.Duration(0)
 			if receipt != "" && !redis.HasErrorPrefix(applied.Err(), "NOPERM") {
-				errs, window = append(errs, applied.Err()), emulatedReceiptTTL
+				errs = append(errs, applied.Err())
+				window = emulatedReceiptTTL
 			}
 			for _, err := range errs {
 				if err != nil && !errors.Is(err, redis.Nil) {
@@ -119,7 +123,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 			return nil, classified
 		}
 	})
-	return result{value, err}
+	return result{value: value, err: err}
 }
 
 // deleteReceipts deletes the "applied" marker keys of finished emulated merges. Any that remain expire.

@@ -32,7 +32,7 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 		results := make([]result, len(commands))
 		for i, reply := range replies {
 			v, err := reply.Result()
-			results[i] = result{v, Classify(err)}
+			results[i] = result{value: v, err: Classify(err)}
 		}
 		return results, nil
 	})
@@ -54,12 +54,14 @@ func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []resul
 		var resend [][]any
 		for i, r := range results {
 			if isUnavailable(r.err) {
-				open, resend = append(open, i), append(resend, commands[i])
+				open = append(open, i)
+				resend = append(resend, commands[i])
 			}
 		}
 		for i, r := range c.pipeline(ctx, resend) {
 			if isUnavailable(r.err) {
-				if again = r.err; errors.Is(results[open[i]].err, ErrUnknownOutcome) {
+				again = r.err
+				if errors.Is(results[open[i]].err, ErrUnknownOutcome) {
 					r.err = withOutcome(ErrUnknownOutcome, r.err) // an earlier attempt may have been applied
 				}
 			}

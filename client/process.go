@@ -100,8 +100,13 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		o.Name = randomID()
 	}
 	p := &Process{
-		c: c, o: o, renewNow: make(chan struct{}, 1), confirmed: make(chan struct{}, 1),
-		held: map[*grant]struct{}{}, busy: map[string]bool{}, stopTimer: func() {},
+		c:         c,
+		o:         o,
+		renewNow:  make(chan struct{}, 1),
+		confirmed: make(chan struct{}, 1),
+		held:      map[*grant]struct{}{},
+		busy:      map[string]bool{},
+		stopTimer: func() {},
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -186,7 +191,8 @@ func (p *Process) runCallbacks() {
 	for jeopardy := false; ; {
 		until := p.left() - p.o.TTL/2 // time until the session is in jeopardy (half its TTL unconfirmed)
 		if now := until <= 0; now != jeopardy && p.ctx.Err() == nil {
-			if jeopardy = now; p.o.OnJeopardy != nil {
+			jeopardy = now
+			if p.o.OnJeopardy != nil {
 				p.o.OnJeopardy(jeopardy)
 			}
 			continue
@@ -231,7 +237,9 @@ func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
 	perNode := max(limit/2, minHeartbeatTimeout) // dial timeout per node
 	trip := p.distance(0)
-	l, failed, connecting := p.c.newDedicatedConn(perNode+2*trip, 0), 0, connectTrips*trip
+	l := p.c.newDedicatedConn(perNode+2*trip, 0)
+	failed := 0
+	connecting := connectTrips * trip
 	defer func() { l.close() }()
 	again := heartbeatBackoff
 	for wait := jitter(max(p.o.TTL/heartbeatsPerTTL-connecting, heartbeatBackoff)); p.ctx.Err() == nil; {
@@ -247,7 +255,10 @@ func (p *Process) keepAlive() {
 		}
 		err := say(l, limit+trip+connecting)
 		if err == nil {
-			wait, again, failed, connecting = jitter(p.o.TTL/heartbeatsPerTTL), heartbeatBackoff, 0, 0
+			wait = jitter(p.o.TTL / heartbeatsPerTTL)
+			again = heartbeatBackoff
+			failed = 0
+			connecting = 0
 			continue
 		}
 		if isUnavailable(err) {
@@ -258,7 +269,8 @@ func (p *Process) keepAlive() {
 				skip = (failed + 1) / 2
 			}
 			trip = p.distance(failed)
-			l, connecting = p.c.newDedicatedConn(perNode+2*trip, skip), connectTrips*trip
+			l = p.c.newDedicatedConn(perNode+2*trip, skip)
+			connecting = connectTrips * trip
 		}
 		wait, again = jitter(again), min(2*again, limit)
 	}
@@ -296,7 +308,10 @@ func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 func (p *Process) withProcess(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(p.Err()) })
-	return ctx, func() { stop(); cancel(nil) }
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
 }
 
 // stallTimeout is how long a call waits without progress: at least the session TTL, to outlast short outages.

@@ -69,7 +69,10 @@ func newCodec[T any](u Update[T], o CacheOptions) codec[T] {
 	c := codec[T]{retired: parseFieldPatterns(o.RetiredFields), isJSON: u.Encode == nil}
 	if c.isJSON {
 		c.encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // pass a pointer, so that marshalers with pointer receivers are used
-		c.decode = func(b []byte) (v T, err error) { err = json.Unmarshal(b, &v); return v, err }
+		c.decode = func(b []byte) (v T, err error) {
+			err = json.Unmarshal(b, &v)
+			return v, err
+		}
 	} else {
 		c.encode = u.Encode
 		c.decode = func(b []byte) (T, error) { return u.Decode(slices.Clone(b)) } // Decode may keep or modify its argument
@@ -98,10 +101,13 @@ func (c *codec[T]) marshal(record T) (payload []byte, decoded T, err error) {
 
 // unmarshal decodes a stored record. The error wraps [ErrUnknownField] if that would lose a field.
 func (c *codec[T]) unmarshal(payload []byte) (record T, err error) {
-	err = recovering(func() (err error) { record, err = c.decode(payload); return err })
+	err = recovering(func() (err error) {
+		record, err = c.decode(payload)
+		return err
+	})
 	if err != nil {
 		if strings.Contains(fmt.Sprint(err), "json: unknown field") { // the error of DisallowUnknownFields has no type
-			err = markedError{err, ErrUnknownField}
+			err = markedError{error: err, mark: ErrUnknownField}
 		}
 		return record, err
 	}
@@ -149,7 +155,10 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string, canSpl
 	default:
 		var before T
 		if before, err = c.codec.unmarshal(stored); err == nil {
-			err = recovering(func() error { record = c.u.Merge(before, record); return nil })
+			err = recovering(func() error {
+				record = c.u.Merge(before, record)
+				return nil
+			})
 		} else if split = canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)); split {
 			err = nil
 		}
@@ -176,9 +185,9 @@ func (c *Cache[T]) decode(done *job) (any, error) {
 	value, err := c.codec.unmarshal(done.Payload)
 	switch {
 	case err == nil:
-		return Record[T]{c.name(done.Resource), done.Completion, value}, nil
+		return Record[T]{Name: c.name(done.Resource), Completion: done.Completion, Value: value}, nil
 	case errors.Is(err, ErrUnknownField) || c.isForeign(done.recordType):
-		return nil, markedError{recordError(done.Resource, err), errUnsuitable}
+		return nil, markedError{error: recordError(done.Resource, err), mark: errUnsuitable}
 	}
 	return nil, Permanent(recordError(done.Resource, err))
 }

@@ -44,10 +44,12 @@ func (d detacher) detach(v reflect.Value, depth int) bool {
 		return isFlat(t.Elem()) || d.detachElements(v, depth)
 	case t.Kind() == reflect.Map:
 		own := reflect.MakeMapWithSize(t, v.Len())
-		key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
+		key := reflect.New(t.Key()).Elem()
+		value := reflect.New(t.Elem()).Elem()
 		for it := v.MapRange(); it.Next(); {
 			key.SetIterKey(it)
-			if value.SetIterValue(it); !d.detach(value, depth+1) {
+			value.SetIterValue(it)
+			if !d.detach(value, depth+1) {
 				return false
 			}
 			own.SetMapIndex(key, value)
@@ -58,7 +60,8 @@ func (d detacher) detach(v reflect.Value, depth int) bool {
 		return true
 	}
 	own := reflect.New(v.Elem().Type()) // v is a pointer or an interface value
-	if own.Elem().Set(v.Elem()); !d.detach(own.Elem(), depth+1) {
+	own.Elem().Set(v.Elem())
+	if !d.detach(own.Elem(), depth+1) {
 		return false
 	}
 	if t.Kind() == reflect.Interface {

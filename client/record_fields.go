@@ -25,7 +25,9 @@ func parseFieldPatterns(patterns []string) (all fieldPatterns) {
 
 func (all fieldPatterns) match(path []string) bool {
 	return slices.ContainsFunc(all, func(pattern []string) bool {
-		return slices.EqualFunc(pattern, path, func(want, name string) bool { return want == "*" || want == strings.ToLower(name) })
+		return slices.EqualFunc(pattern, path, func(want, name string) bool {
+			return want == "*" || want == strings.ToLower(name)
+		})
 	})
 }
 
@@ -97,7 +99,8 @@ func replaceZero(v any, changed *bool) (other any, zero bool) {
 	case map[string]any:
 		hasScalars := len(v) == 0
 		for name, member := range v {
-			if v[name], zero = replaceZero(member, &hasScalars); !zero {
+			v[name], zero = replaceZero(member, &hasScalars)
+			if !zero {
 				return v, false
 			}
 		}

@@ -78,7 +78,8 @@ func TestPipelineWindowAdaptsToFailuresAndPayloadSize(t *testing.T) {
 		result
 		want int
 	}{{small, 1024}, {result{err: ErrUnknownOutcome}, 128}, {large, 32}, {large, 32}, {small, 64}} {
-		if w.observe([]result{step.result}); w.size() != step.want {
+		w.observe([]result{step.result})
+		if w.size() != step.want {
 			t.Errorf("step %d: the window is %d, want %d", i, w.size(), step.want)
 		}
 	}
@@ -133,13 +134,15 @@ func TestCopyOfRecordSharesNoMemory(t *testing.T) {
 	}
 	original.List[0], original.Map["a"][0], original.Pointer.List[0], *original.Named, original.Array[0].List[0] = 2, 2, 2, 2, 2
 	original.Any.(map[string]any)["list"].([]int)[0] = 2
-	if own.Logger = nil; !reflect.DeepEqual(own, build()) {
+	own.Logger = nil
+	if !reflect.DeepEqual(own, build()) {
 		t.Errorf("the copy has changed to %+v", own)
 	}
 
 	sum, sums := big.NewInt(1), newCodec(Update[*big.Int]{}, CacheOptions{}) // its digits are unexported
 	ownSum, err := sums.adopt(sum)
-	if sum.SetInt64(2); err != nil || ownSum.Int64() != 1 {
+	sum.SetInt64(2)
+	if err != nil || ownSum.Int64() != 1 {
 		t.Errorf("the copy of a big.Int is %v, %v", ownSum, err)
 	}
 }

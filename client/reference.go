@@ -98,13 +98,16 @@ func unescaped(resource string) string {
 
 // acquireAll makes one attempt to acquire each reference, in one pipeline.
 func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
-	session, commands, errs := p.ID(), make([][]any, len(refs)), make([]error, len(refs))
+	session := p.ID()
+	commands := make([][]any, len(refs))
+	errs := make([]error, len(refs))
 	for i, r := range refs {
 		commands[i] = []any{"REF.ACQUIRE", r.resource, r.owner, "SESSION", session}
 	}
 	for i, answer := range p.c.pipeline(ctx, commands) {
 		reply, err := numbers(p.noteUnknownOutcome(answer.value, answer.err))
-		switch err = p.wrapSessionLost(session, err); {
+		err = p.wrapSessionLost(session, err)
+		switch {
 		case err == nil && p.keep(refs[i].owner, session):
 			errs[i] = refs[i].acquired(reply)
 		case err == nil, errors.Is(err, ErrSessionLost):

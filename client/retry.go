@@ -77,7 +77,7 @@ func runCancelable[T any](ctx context.Context, f func() (T, error)) (none T, _ e
 	answered := make(chan answer, 1)
 	go func() {
 		v, err := f()
-		answered <- answer{v, err}
+		answered <- answer{v: v, err: err}
 	}()
 	select {
 	case a := <-answered:
@@ -102,7 +102,9 @@ func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) 
 	if len(c.dialer.addrs) == 1 {
 		return c.doCancelable(ctx, args...)
 	}
-	return race(ctx, func(ctx context.Context) (any, error) { return c.doCancelable(ctx, args...) }, func(ctx context.Context) (any, error) {
+	return race(ctx, func(ctx context.Context) (any, error) {
+		return c.doCancelable(ctx, args...)
+	}, func(ctx context.Context) (any, error) {
 		if !pause(ctx, hedgeDelay) {
 			return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(ctx))
 		}
@@ -121,7 +123,7 @@ func race(ctx context.Context, all ...func(ctx context.Context) (any, error)) (a
 	for _, f := range all {
 		go func() {
 			v, err := f(ctx)
-			answers <- result{v, err}
+			answers <- result{value: v, err: err}
 		}()
 	}
 	first := <-answers
@@ -152,7 +154,10 @@ func withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) 
 	stop := context.AfterFunc(ctx, func() {
 		time.AfterFunc(gracePeriod, func() { cancel(context.Cause(ctx)) })
 	})
-	return later, func() { stop(); cancel(nil) }
+	return later, func() {
+		stop()
+		cancel(nil)
+	}
 }
 
 // endedBy adds ctx's error to err if ctx ended before the cluster replied.

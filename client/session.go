@@ -47,7 +47,8 @@ func (p *Process) begin(id string, sent time.Time) {
 	if p.session.end != nil {
 		p.session.end()
 	}
-	p.session, p.losses = session{id: id}, 0
+	p.session = session{id: id}
+	p.losses = 0
 	p.session.ctx, p.session.end = context.WithCancel(p.ctx)
 	p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
 	p.mu.Unlock()
@@ -84,7 +85,8 @@ func (p *Process) confirm(sent time.Time) {
 		return
 	}
 	if until := sent.Add(validFor(p.o.TTL)); until.After(p.validUntil) {
-		p.validUntil, p.valid = until, true
+		p.validUntil = until
+		p.valid = true
 		if p.session.lease.Err() != nil {
 			p.session.lease, p.session.endLease = context.WithCancel(p.session.ctx)
 		}

@@ -85,11 +85,11 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	}
 	owns := map[grantOf]bool{}
 	for _, o := range session.Owns {
-		owns[grantOf{o.Key, o.Token}] = true
+		owns[grantOf{key: o.Key, token: o.Token}] = true
 	}
 	for _, g := range held {
 		for _, key := range g.keys {
-			if !owns[grantOf{key, g.token}] {
+			if !owns[grantOf{key: key, token: g.token}] {
 				g.lose(fmt.Errorf("%w: %s was revoked", ErrLost, key))
 				break
 			}

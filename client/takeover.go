@@ -33,7 +33,9 @@ func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
 		onError: func(resource string, err error) {
 			slog.Warn("phonond: completion failed", "resource", resource, "error", err)
 		},
-		batchSize: 1, concurrency: 1, capacity: 1,
+		batchSize:   1,
+		concurrency: 1,
+		capacity:    1,
 	}, &p.callbacks)
 }
 
@@ -83,7 +85,9 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 // leaveTo returns a selector.accepts that refuses the completions of the caches among the executors.
 func leaveTo(executors []*executor) func(string, []pendingCompletion) bool {
 	return func(resource string, pending []pendingCompletion) bool {
-		return !slices.ContainsFunc(executors, func(e *executor) bool { return e.types != nil && e.accepts(resource, pending) })
+		return !slices.ContainsFunc(executors, func(e *executor) bool {
+			return e.types != nil && e.accepts(resource, pending)
+		})
 	}
 }
 
@@ -105,7 +109,12 @@ func (x *executor) list(ctx context.Context, count int, states ...string) (rows 
 	resources, _ := reply.([]any)
 	for _, e := range resources {
 		if resource, _ := e.(string); x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
-			rows = append(rows, RecordInfo{Resource: resource, Generation: anyGeneration, State: RecordReady, AgeMs: -1})
+			rows = append(rows, RecordInfo{
+				Resource:   resource,
+				Generation: anyGeneration,
+				State:      RecordReady,
+				AgeMs:      -1,
+			})
 		}
 	}
 	return rows, err
@@ -146,7 +155,8 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 	defer stale.Stop()
 	for len(ordinary)+len(suspects) > 0 && x.polling.Err() == nil {
 		x.mu.Lock()
-		room, suspected := min(x.room(x.capacity), max(takeoverBatch, x.batchSize*x.concurrency), x.p.c.window.size()), x.suspects > 0
+		room := min(x.room(x.capacity), max(takeoverBatch, x.batchSize*x.concurrency), x.p.c.window.size())
+		suspected := x.suspects > 0
 		x.mu.Unlock()
 		var requests []claimRequest
 		if room > 0 && !suspected { // first, so that a steady supply of ordinary records cannot starve the suspects
@@ -176,12 +186,12 @@ func (x *executor) leftovers(ctx context.Context) (all []generationID) {
 	rows, err := x.list(ctx, fullListing, RecordReady, RecordQueued)
 	x.p.warnRefused(err)
 	for _, row := range rows {
-		all = append(all, generationID{row.Resource, row.Generation})
+		all = append(all, generationID{resource: row.Resource, generation: row.Generation})
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for resource := range x.active {
-		all = append(all, generationID{resource, 1}) // counts as stored once the current claim has ended
+		all = append(all, generationID{resource: resource, generation: 1}) // counts as stored once the current claim has ended
 	}
 	return all
 }
@@ -197,7 +207,9 @@ func (x *executor) retire() {
 // replaceRetired stops the executors of the closed caches of one type, oldest first, as long as another executor of
 // that type remains. Their callbacks may use a connection that is closed too. p.mu must be held.
 func (p *Process) replaceRetired(types []string) {
-	twins := slices.DeleteFunc(slices.Clone(p.executors), func(x *executor) bool { return !slices.Equal(x.types, types) })
+	twins := slices.DeleteFunc(slices.Clone(p.executors), func(x *executor) bool {
+		return !slices.Equal(x.types, types)
+	})
 	left := len(twins)
 	for _, x := range twins {
 		if x.retired && left > 1 {

@@ -25,7 +25,8 @@ func TestTroubleshootingQuotesExistingMessages(t *testing.T) {
 		for _, message := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(symptom, -1) {
 			messages++
 			for part := range strings.SplitSeq(message[1], "...") {
-				if part = strings.TrimSpace(part); !strings.Contains(literals, part) {
+				part = strings.TrimSpace(part)
+				if !strings.Contains(literals, part) {
 					t.Errorf("troubleshoot.md quotes %q, which is in no string literal of the server", part)
 				}
 			}

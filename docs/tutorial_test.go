@@ -181,7 +181,8 @@ func (r *pageRunner) startDev(command string) []string {
 		}
 		var lines []string
 		for output := bufio.NewScanner(stdout); output.Scan(); {
-			if lines = append(lines, output.Text()); output.Text() != "ready" {
+			lines = append(lines, output.Text())
+			if output.Text() != "ready" {
 				continue
 			}
 			if all := strings.Join(lines, "\n"); strings.Count(all, " 127.0.0.1:") < strings.Count(all, "redis-cli") { // a Sentinel port is taken

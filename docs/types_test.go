@@ -100,7 +100,8 @@ func checkSizes(t *testing.T, declared map[string]types.Object) {
 			continue
 		}
 		fields, methods := countFields(obj.Type(), obj.Pkg()), countMethods(obj.Type(), obj.Pkg())
-		if large[name] = fields > maxFields || methods > maxMethods; large[name] && oversized[name] == "" {
+		large[name] = fields > maxFields || methods > maxMethods
+		if large[name] && oversized[name] == "" {
 			t.Errorf("%s has %d fields and %d methods, want at most %d and %d: split it", name, fields, methods, maxFields, maxMethods)
 		}
 	}

@@ -57,7 +57,10 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 		}
 		r = whole
 		a.sum.skipLongStrings = true
-		defer func() { a.sum.skipLongStrings, a.mainArgument = false, nil }()
+		defer func() {
+			a.sum.skipLongStrings = false
+			a.mainArgument = nil
+		}()
 	}
 	if r.Kind == oplog.RegisterProposer {
 		a.registerProposer(r)
@@ -102,7 +105,8 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 			out.Status = Conflict
 			return nil
 		}
-		out.Replies, out.Status = slices.Repeat([]resp.Value{redirect.Reply()}, len(r.Calls)), Applied
+		out.Replies = slices.Repeat([]resp.Value{redirect.Reply()}, len(r.Calls))
+		out.Status = Applied
 		o.finish(r.Seq, out.Replies) // cache the redirect, so that a delayed duplicate does not run if the keys migrate back
 		return nil
 	}
@@ -111,14 +115,16 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 		out.Status = Conflict
 		return nil
 	case r.Kind == oplog.Exec && a.Fenced(r.Calls...):
-		out.Replies, out.Status = slices.Repeat([]resp.Value{ErrRestoring}, len(r.Calls)), Applied
+		out.Replies = slices.Repeat([]resp.Value{ErrRestoring}, len(r.Calls))
+		out.Status = Applied
 		o.finish(r.Seq, out.Replies)
 		return nil
 	case r.Kind == oplog.Wait:
 		a.wait(i, o, r)
 		return nil
 	}
-	if *out = a.execute(r); out.Status != Applied {
+	*out = a.execute(r)
+	if out.Status != Applied {
 		return nil
 	}
 	if r.Kind == oplog.Effects {
@@ -144,8 +150,10 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
-	replies, wrote := make([]resp.Value, len(r.Calls)), false
-	budget, writeBudget := a.cfg.ReadReplyBytes, writeReplyFactor*a.cfg.ReadReplyBytes
+	replies := make([]resp.Value, len(r.Calls))
+	wrote := false
+	budget := a.cfg.ReadReplyBytes
+	writeBudget := writeReplyFactor * a.cfg.ReadReplyBytes
 	if r.Kind != oplog.Run && r.Kind != oplog.FromLeader {
 		budget = maxExecReplyBytes
 	}
@@ -165,14 +173,19 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 		if a.missing != nil && r.Kind == oplog.Run {
 			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
-		if wrote = wrote || writes; !writes {
-			if budget -= a.canonical(reply).Size(); budget < 0 {
+		wrote = wrote || writes
+		if !writes {
+			budget -= a.canonical(reply).Size()
+			if budget < 0 {
 				if r.Kind == oplog.Run {
 					break
 				}
 				if !wrote && a.level >= command.LevelAttempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
 					// The writes may delete what the client has not received, as in LRANGE followed by DEL.
-					return Outcome{Status: Applied, Replies: slices.Repeat([]resp.Value{errtext.RepliesTooLong}, len(r.Calls))}
+					return Outcome{
+						Status:  Applied,
+						Replies: slices.Repeat([]resp.Value{errtext.RepliesTooLong}, len(r.Calls)),
+					}
 				}
 				reply = errtext.ReplyDropped
 			}
@@ -182,7 +195,8 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 			a.serve()
 		}
 		if r.Kind == oplog.Run && writes && a.level >= command.LevelJobs {
-			if writeBudget -= a.canonical(reply).Size(); writeBudget < 0 {
+			writeBudget -= a.canonical(reply).Size()
+			if writeBudget < 0 {
 				break
 			}
 		}
@@ -208,7 +222,8 @@ func (m *machine) HasProposer(proposer uint64) bool { return m.proposers[propose
 
 func (m *machine) CachedOutcome(proposer, seq uint64) (out Outcome, ok bool) {
 	if o := m.proposers[proposer]; o != nil {
-		if out.Replies, ok = o.replies(seq); ok {
+		out.Replies, ok = o.replies(seq)
+		if ok {
 			out.Status = Duplicate
 		}
 	}

@@ -25,7 +25,9 @@ const maxPreallocBytes = 64 << 20
 // addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
 // chunk never reached the log.
 func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool, err error) {
-	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
+	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool {
+		return u.proposer == r.ProposerID && u.seq == r.Seq
+	})
 	if r.Fragment.From == 0 {
 		if i >= 0 {
 			m.partialRequests = slices.Delete(m.partialRequests, i, i+1)
@@ -34,7 +36,12 @@ func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool
 			m.partialRequests = m.partialRequests[1:]
 		}
 		i = len(m.partialRequests)
-		m.partialRequests = append(m.partialRequests, partialRequest{r.ProposerID, r.Seq, make([]byte, 0, min(r.Fragment.Whole, maxPreallocBytes)), r.Fragment.Whole})
+		m.partialRequests = append(m.partialRequests, partialRequest{
+			proposer: r.ProposerID,
+			seq:      r.Seq,
+			data:     make([]byte, 0, min(r.Fragment.Whole, maxPreallocBytes)),
+			whole:    r.Fragment.Whole,
+		})
 	}
 	if i < 0 || m.partialRequests[i].whole != r.Fragment.Whole || uint64(len(m.partialRequests[i].data)) != r.Fragment.From {
 		return nil, true, nil

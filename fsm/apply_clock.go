@@ -113,7 +113,7 @@ func (m *machine) expireKey(db int, key string) {
 	m.keyChanged(db, key, n, true, "")
 	m.expiredKeys++
 	if m.eventClasses&EventExpired != 0 && m.migration.has(m.cfg.Group, []byte(key)) {
-		m.events = append(m.events, Event{EventExpired, "expired", db, key})
+		m.events = append(m.events, Event{Class: EventExpired, Name: "expired", DB: db, Key: key})
 	}
 }
 
@@ -122,7 +122,8 @@ func (m *machine) Due(clock int64, f func(db int, key string)) {
 		scan := func(tree *cowtree.Sorted[expiry.Deadline], now int64) {
 			n := 0
 			for d := range tree.Scan {
-				if n++; d.At >= now || n > m.cfg.Expiries {
+				n++
+				if d.At >= now || n > m.cfg.Expiries {
 					break
 				}
 				f(db, d.Key)
@@ -222,7 +223,8 @@ func setTimeCmd(t *txn, _ [][]byte) resp.Value {
 func (m *machine) setTime() {
 	for m.entryWall < m.wall && m.expireAbsolute() {
 	}
-	m.wall, m.slew = m.entryWall, 0
+	m.wall = m.entryWall
+	m.slew = 0
 }
 
 func (m *machine) instant() expiry.Instant { return expiry.Instant{Clock: m.clock, Wall: m.wall} }

@@ -85,7 +85,9 @@ func (v *view) lookup(db int, key []byte) *dict.Item[record] {
 	case t.flushed[db]:
 		return nil
 	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
-		t.seen.db, t.seen.key, t.seen.valid = db, key, true
+		t.seen.db = db
+		t.seen.key = key
+		t.seen.valid = true
 		t.seen.item = v.untracked.ks[db].keys.Get(key)
 		v.readsKey(db, key, t.seen.item)
 	}
@@ -218,21 +220,25 @@ const fewKeys = 8
 
 func (t *txn) reset(m *machine, db int) {
 	t.view = view{untracked: m, db: db, tx: t}
-	t.client, t.trackingID = "", ""
+	t.client = ""
+	t.trackingID = ""
 	clear(t.keys)
 	t.keys = t.keys[:0]
 	t.index = nil
 	t.swapped = [2]int{}
 	t.flushed = [command.Databases]bool{}
-	t.events, t.unversionedChanges = nil, unversionedChanges{}
+	t.events = nil
+	t.unversionedChanges = unversionedChanges{}
 	clear(t.edits)
-	t.edits, t.editSet = t.edits[:0], nil
-	t.seen.valid, t.seen.item = false, nil
+	t.edits = t.edits[:0]
+	t.editSet = nil
+	t.seen.valid = false
+	t.seen.item = nil
 }
 
 func (t *txn) staged(db int, key []byte) *stagedKey {
 	if t.index != nil {
-		if i, ok := t.index[dbKey{db, string(key)}]; ok {
+		if i, ok := t.index[dbKey{db: db, key: string(key)}]; ok {
 			return &t.keys[i]
 		}
 		return nil
@@ -250,7 +256,8 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 		e.setExpiry(expiry.At(t.deadline(&e)))
 	}
 	if c := t.staged(db, key); c != nil {
-		c.deleted, c.record = gone, e
+		c.deleted = gone
+		c.record = e
 		return
 	}
 	old := t.lookup(db, key)
@@ -260,7 +267,7 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 	} else {
 		name = string(key)
 	}
-	t.keys = append(t.keys, stagedKey{dbKey{db, name}, old, gone, e})
+	t.keys = append(t.keys, stagedKey{dbKey: dbKey{db: db, key: name}, old: old, deleted: gone, record: e})
 	switch {
 	case t.index != nil:
 	case len(t.keys) <= fewKeys:
@@ -271,7 +278,7 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 			t.index[c.dbKey] = i
 		}
 	}
-	t.index[dbKey{db, name}] = len(t.keys) - 1
+	t.index[dbKey{db: db, key: name}] = len(t.keys) - 1
 }
 
 // putIn stores e under a key in database db, which ends any lock or semaphore on the key. References survive if
@@ -367,7 +374,7 @@ func (t *txn) setExpiry(key []byte, x expiry.Time) {
 		t.delete(key)
 		return
 	}
-	has := extras{x, e.lock(), e.plainLockAfter(e.Str(), x)}
+	has := extras{expiry: x, lock: e.lock(), plain: e.plainLockAfter(e.Str(), x)}
 	if has.lock != nil && e.IsString() {
 		has.lock = has.lock.endAt(at)
 		has.expiry = expiry.At(has.lock.freeAt())
@@ -447,21 +454,35 @@ func (t *txn) flush(db int) {
 // loadScript stages adding a script to the cache.
 func (t *txn) loadScript(sha string, text []byte) {
 	if !t.hasScript(sha) {
-		t.scripts = append(t.scripts, loadedScript{sha, string(text)})
+		t.scripts = append(t.scripts, loadedScript{sha: sha, text: string(text)})
 	}
 }
 
 // flushScripts stages clearing the script cache.
-func (t *txn) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
+func (t *txn) flushScripts() {
+	t.scripts = nil
+	t.scriptsFlushed = true
+}
 
 // keepScripts drops all staged changes except scripts: as in Redis, EVAL caches a script even if it fails.
 func (t *txn) keepScripts() {
 	t.finishEdit(false)
 	clear(t.keys)
-	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [command.Databases]bool{}, 0, nil
-	t.sessions, t.drained, t.lockEvents, t.audits, t.migration = stagedSessions{}, nil, nil, nil, nil
-	t.receipts, t.droppedReceipts, t.evicted = nil, nil, 0
-	t.watches, t.unwatched = nil, nil
+	t.keys = t.keys[:0]
+	t.index = nil
+	t.flushed = [command.Databases]bool{}
+	t.tokens = 0
+	t.events = nil
+	t.sessions = stagedSessions{}
+	t.drained = nil
+	t.lockEvents = nil
+	t.audits = nil
+	t.migration = nil
+	t.receipts = nil
+	t.droppedReceipts = nil
+	t.evicted = 0
+	t.watches = nil
+	t.unwatched = nil
 }
 
 // commit applies the staged changes to the state and adds them to the digest.
@@ -590,11 +611,13 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	if cmd.Write == nil {
 		return cmd.Read(&t.view, c.Args)
 	}
-	if reply = cmd.Write(t, c.Args); reply.IsError() {
+	reply = cmd.Write(t, c.Args)
+	if reply.IsError() {
 		t.keepScripts()
 	}
 	if m.checksIntents() {
-		if m.missing = t.missingIntents(); m.missing != nil {
+		m.missing = t.missingIntents()
+		if m.missing != nil {
 			t.finishEdit(false)
 			return errtext.NoIntent // reaches the client only if an earlier call of the request has written
 		}

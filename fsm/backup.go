@@ -163,7 +163,8 @@ const (
 
 func (w *blockWriter) key(db int, key string, v *record) {
 	if !w.migrating {
-		if v = w.m.withoutMergeFields(db, key, v); v == nil {
+		v = w.m.withoutMergeFields(db, key, v)
+		if v == nil {
 			return
 		}
 	}

@@ -146,7 +146,15 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 			ends, _ = binary.Varint(item[2+m+int(size):])
 		}
 		held := item[0]&(lockBit|ttlBit) != 0 || item[0]&plainLockBit != 0 && ends != 0
-		list = append(list, BackupItem{Ends: ends, DB: int(item[1]), Key: item[2+m : 2+m+int(size)], More: item[0]&moreBit != 0, Lock: item[0]&lockBit != 0, Held: held, Raw: rest[:end]})
+		list = append(list, BackupItem{
+			Ends: ends,
+			DB:   int(item[1]),
+			Key:  item[2+m : 2+m+int(size)],
+			More: item[0]&moreBit != 0,
+			Lock: item[0]&lockBit != 0,
+			Held: held,
+			Raw:  rest[:end],
+		})
 		rest = rest[end:]
 	}
 	return list, nil
@@ -204,7 +212,8 @@ func countItems(items []byte) (n int) {
 // repeatedly.
 func (t *txn) expect(n int) {
 	if t.index == nil && len(t.keys) == 0 && n > fewKeys {
-		t.keys, t.index = slices.Grow(t.keys, n), make(map[dbKey]int, n)
+		t.keys = slices.Grow(t.keys, n)
+		t.index = make(map[dbKey]int, n)
 	}
 }
 
@@ -230,7 +239,8 @@ func (b Block) Count(c *BackupCounts) error {
 			continue
 		case l == nil:
 		case l.mode == references:
-			if c.References += l.holders.Len(); l.timer() != nil {
+			c.References += l.holders.Len()
+			if l.timer() != nil {
 				c.References--
 			}
 		case l.mode == semaphore:
@@ -276,7 +286,9 @@ func backupItems(b []byte, h dict.Hasher) iter.Seq2[backupItem, error] {
 func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
 	d.Uvarint() // skip the length of the item
 	b := d.Byte()
-	i.more, i.isTTL, i.absolute = b&moreBit != 0, b&ttlBit != 0, b&absoluteBit != 0
+	i.more = b&moreBit != 0
+	i.isTTL = b&ttlBit != 0
+	i.absolute = b&absoluteBit != 0
 	k := object.Kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit | absoluteBit))
 	i.db = int(d.Byte())
 	i.key = d.Text()
@@ -289,7 +301,13 @@ func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
 		if b&lockBit != 0 {
 			has.lock = decodeLock(d)
 			for range d.Repeat {
-				i.sessions = append(i.sessions, sessionState{id: d.Text(), ttl: d.Varint(), name: d.Text(), meta: d.Text(), client: d.Text()})
+				i.sessions = append(i.sessions, sessionState{
+					id:     d.Text(),
+					ttl:    d.Varint(),
+					name:   d.Text(),
+					meta:   d.Text(),
+					client: d.Text(),
+				})
 			}
 		}
 		if b&plainLockBit != 0 {
@@ -343,7 +361,8 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 		has.expiry = expiry.At(t.now() + i.deadline)
 	default:
 		passed := false
-		if has.expiry, passed = t.expiryOf(i.deadline); passed {
+		has.expiry, passed = t.expiryOf(i.deadline)
+		if passed {
 			return false
 		}
 		if migrating && !i.absolute {
@@ -351,7 +370,11 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 		}
 	}
 	if has.plain != nil {
-		has.plain = &plainLock{client: has.plain.client, since: t.heldSince(has.plain.since, migrating), renewals: has.plain.renewals}
+		has.plain = &plainLock{
+			client:   has.plain.client,
+			since:    t.heldSince(has.plain.since, migrating),
+			renewals: has.plain.renewals,
+		}
 	}
 	if has.lock != nil {
 		has.lock = t.loadLock(has.lock, i.sessions, migrating)

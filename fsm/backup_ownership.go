@@ -15,7 +15,10 @@ type Ownership struct {
 func (b *backup) Ownership() Ownership {
 	o := Ownership{Group: b.m.cfg.Group, Opened: map[string]int{}}
 	if s := b.m.migration; s != nil {
-		o.Move, o.Plan, o.Closed, o.Cleared = s.number, s.text, s.closed, max(s.cleared, s.released)
+		o.Move = s.number
+		o.Plan = s.text
+		o.Closed = s.closed
+		o.Cleared = max(s.cleared, s.released)
 		for _, source := range s.opened {
 			o.Opened[source.from] = source.slot
 		}

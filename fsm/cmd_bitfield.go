@@ -142,12 +142,14 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 		default:
 			return nil, 0, resp.ErrSyntax
 		}
-		if op.integer, errReply = parseBitInteger(args[1], args[2]); errReply.IsError() {
+		op.integer, errReply = parseBitInteger(args[1], args[2])
+		if errReply.IsError() {
 			return nil, 0, errReply
 		}
 		if op.kind != bitfieldGet {
 			var ok bool
-			if op.value, ok = numeric.ParseInt(args[3]); !ok {
+			op.value, ok = numeric.ParseInt(args[3])
+			if !ok {
 				return nil, 0, resp.ErrNotInteger
 			}
 			size = max(size, op.integer.end())

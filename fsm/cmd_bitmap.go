@@ -103,7 +103,8 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 	sources, longest := make([]string, len(args)-3), 0
 	for i, key := range args[3:] {
 		var ok bool
-		if sources[i], _, ok = getString(&t.view, key); !ok {
+		sources[i], _, ok = getString(&t.view, key)
+		if !ok {
 			return resp.ErrWrongType
 		}
 		longest = max(longest, len(sources[i]))
@@ -158,9 +159,9 @@ func clampBits(start, end, unit int64, n int) bitRange {
 	}
 	end = min(end, total-1)
 	if start > end {
-		return bitRange{1, 0}
+		return bitRange{from: 1, to: 0}
 	}
-	return bitRange{start * unit, end*unit + unit - 1}
+	return bitRange{from: start * unit, to: end*unit + unit - 1}
 }
 
 func bitcountCmd(v *view, args [][]byte) resp.Value {
@@ -251,7 +252,10 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 	if len(args) > 3 {
 		return r, false, resp.ErrSyntax
 	}
-	start, end, unit, ok := int64(0), int64(-1), int64(8), true
+	start := int64(0)
+	end := int64(-1)
+	unit := int64(8)
+	ok := true
 	if len(args) > 0 {
 		if start, ok = numeric.ParseInt(args[0]); !ok {
 			return r, false, resp.ErrNotInteger

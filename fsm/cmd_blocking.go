@@ -150,25 +150,36 @@ func firstTimeout(args [][]byte) (int64, resp.Value) { return parseTimeout(args[
 
 // popWait is how a command with the arguments "key [key ...] timeout" waits.
 func popWait(kind object.Kind, undo func([][]byte, resp.Value) [][]byte) *waitDef {
-	return &waitDef{timeout: lastTimeout, undo: undo, parse: func(c *BlockingCall) {
-		c.popsFrom(kind, min(len(c.Args), 1), max(len(c.Args)-2, 0))
-	}}
+	return &waitDef{
+		timeout: lastTimeout,
+		undo:    undo,
+		parse: func(c *BlockingCall) {
+			c.popsFrom(kind, min(len(c.Args), 1), max(len(c.Args)-2, 0))
+		},
+	}
 }
 
 // multiPopWait is how a command with the arguments "timeout numkeys key [key ...] where" waits.
 func multiPopWait(kind object.Kind, undo func([][]byte, resp.Value) [][]byte) *waitDef {
-	return &waitDef{timeout: firstTimeout, undo: undo, parse: func(c *BlockingCall) {
-		if len(c.Args) < 4 {
-			return
-		}
-		if n, ok := parseCount(c.Args[2]); ok && n <= int64(len(c.Args)-3) {
-			c.popsFrom(kind, 3, int(n))
-		}
-	}}
+	return &waitDef{
+		timeout: firstTimeout,
+		undo:    undo,
+		parse: func(c *BlockingCall) {
+			if len(c.Args) < 4 {
+				return
+			}
+			if n, ok := parseCount(c.Args[2]); ok && n <= int64(len(c.Args)-3) {
+				c.popsFrom(kind, 3, int(n))
+			}
+		},
+	}
 }
 
 // moveWait is how a command with the arguments "source destination ... timeout" waits.
-var moveWait = &waitDef{timeout: lastTimeout, parse: func(c *BlockingCall) { c.popsFrom(object.KindList, 1, min(len(c.Args)-1, 1)) }}
+var moveWait = &waitDef{
+	timeout: lastTimeout,
+	parse:   func(c *BlockingCall) { c.popsFrom(object.KindList, 1, min(len(c.Args)-1, 1)) },
+}
 
 // popsFrom sets the keys of a pop call: n arguments from first on.
 func (c *BlockingCall) popsFrom(kind object.Kind, first, n int) {

@@ -49,7 +49,7 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) 
 	idle, freq := false, false
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
-		case setFlag(a, toggle{"REPLACE", &o.replace}, toggle{"ABSTTL", &o.absolute}):
+		case setFlag(a, toggle{name: "REPLACE", on: &o.replace}, toggle{name: "ABSTTL", on: &o.absolute}):
 		case is(a, "IDLETIME") && left >= 1 && !freq:
 			idle = true
 			i++
@@ -152,7 +152,8 @@ func ParseLibraries(b []byte) (codes []string, errReply resp.Value) {
 		if r.Uint(1) != rdb.Function {
 			return nil, resp.Err("ERR given type is not a function")
 		}
-		if codes = append(codes, r.Text()); r.Bad {
+		codes = append(codes, r.Text())
+		if r.Bad {
 			return nil, resp.Err("ERR Failed loading library data")
 		}
 	}

@@ -94,7 +94,7 @@ func beforeNUL(arg []byte) string {
 
 func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value) {
 	for _, a := range args {
-		if !setFlag(a, toggle{"NX", &c.nx}, toggle{"XX", &c.xx}, toggle{"GT", &c.gt}, toggle{"LT", &c.lt}) {
+		if !setFlag(a, toggle{name: "NX", on: &c.nx}, toggle{name: "XX", on: &c.xx}, toggle{name: "GT", on: &c.gt}, toggle{name: "LT", on: &c.lt}) {
 			return c, resp.Err("ERR Unsupported option " + beforeNUL(a))
 		}
 	}

@@ -85,7 +85,7 @@ func parseUnit(arg []byte) (meters float64, ok bool) {
 func geoaddCmd(t *txn, args [][]byte) resp.Value {
 	var o zaddOptions
 	elems := args[2:]
-	for len(elems) > 0 && setFlag(elems[0], toggle{"NX", &o.nx}, toggle{"XX", &o.xx}, toggle{"CH", &o.ch}) {
+	for len(elems) > 0 && setFlag(elems[0], toggle{name: "NX", on: &o.nx}, toggle{name: "XX", on: &o.xx}, toggle{name: "CH", on: &o.ch}) {
 		elems = elems[1:]
 	}
 	if len(elems) == 0 || len(elems)%3 != 0 || o.nx && o.xx {

@@ -122,7 +122,7 @@ func (q *geoSearch) find() []geoResult {
 			}
 			p := geo.At(m.Score)
 			if distance, ok := q.area.Has(p); ok {
-				found = append(found, geoResult{m, p, distance})
+				found = append(found, geoResult{Member: m, point: p, distance: distance})
 			}
 			return true
 		})
@@ -146,13 +146,16 @@ var errGeoMember = resp.Err("ERR could not decode requested zset member")
 // parseRadius parses the arguments of GEORADIUS.
 func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[object.ZSet](v, args[1]); !ok {
+	q.z, ok = get[object.ZSet](v, args[1])
+	if !ok {
 		return q, resp.ErrWrongType
 	}
-	if q.area.Center, errReply = parsePoint(args[2], args[3]); errReply.IsError() {
+	q.area.Center, errReply = parsePoint(args[2], args[3])
+	if errReply.IsError() {
 		return q, errReply
 	}
-	if errReply = q.parseCircle(args[4], args[5]); errReply.IsError() {
+	errReply = q.parseCircle(args[4], args[5])
+	if errReply.IsError() {
 		return q, errReply
 	}
 	return q, q.parseRadiusOptions(args[6:], mayStore)
@@ -162,14 +165,17 @@ func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply 
 // validated if the key does not exist.
 func (v *view) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[object.ZSet](v, args[1]); !ok {
+	q.z, ok = get[object.ZSet](v, args[1])
+	if !ok {
 		return q, resp.ErrWrongType
 	}
 	if q.z.Exists() {
-		if q.area.Center, ok = geoPoint(q.z, args[2]); !ok {
+		q.area.Center, ok = geoPoint(q.z, args[2])
+		if !ok {
 			return q, errGeoMember
 		}
-		if errReply = q.parseCircle(args[3], args[4]); errReply.IsError() {
+		errReply = q.parseCircle(args[3], args[4])
+		if errReply.IsError() {
 			return q, errReply
 		}
 	}
@@ -199,7 +205,8 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 // parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
 func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
 	var ok bool
-	if q.z, ok = get[object.ZSet](v, args[key]); !ok {
+	q.z, ok = get[object.ZSet](v, args[key])
+	if !ok {
 		return q, resp.ErrWrongType
 	}
 	stores, name := key > 1, string(args[0])
@@ -207,13 +214,15 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 	var member, point, circle bool
 	for len(args) > 0 {
 		var used int
-		if used, errReply = q.parseOption(args); errReply.IsError() {
+		used, errReply = q.parseOption(args)
+		if errReply.IsError() {
 			return q, errReply
 		}
 		switch a, left := args[0], len(args)-1; {
 		case used > 0:
 		case is(a, "FROMMEMBER") && left >= 1 && !point:
-			if q.area.Center, ok = geoPoint(q.z, args[1]); !ok && q.z.Exists() {
+			q.area.Center, ok = geoPoint(q.z, args[1])
+			if !ok && q.z.Exists() {
 				return q, errGeoMember
 			}
 			member, used = true, 2
@@ -227,7 +236,8 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 			errReply = q.parseBox(args[1], args[2], args[3])
 			used = 4
 		case is(a, "STOREDIST") && stores:
-			q.storeDist, used = true, 1
+			q.storeDist = true
+			used = 1
 		default:
 			errReply = resp.ErrSyntax
 		}
@@ -251,14 +261,17 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 // any other option.
 func (q *geoSearch) parseOption(args [][]byte) (used int, errReply resp.Value) {
 	switch a := args[0]; {
-	case setFlag(a, toggle{"WITHDIST", &q.withDist}, toggle{"WITHHASH", &q.withHash}, toggle{"WITHCOORD", &q.withCoord}, toggle{"ANY", &q.any}):
+	case setFlag(a, toggle{name: "WITHDIST", on: &q.withDist}, toggle{name: "WITHHASH", on: &q.withHash}, toggle{name: "WITHCOORD", on: &q.withCoord}, toggle{name: "ANY", on: &q.any}):
 	case is(a, "ASC"):
-		q.sorted, q.desc = true, false
+		q.sorted = true
+		q.desc = false
 	case is(a, "DESC"):
-		q.sorted, q.desc = true, true
+		q.sorted = true
+		q.desc = true
 	case is(a, "COUNT") && len(args) > 1:
 		var ok bool
-		if q.count, ok = numeric.ParseInt(args[1]); !ok {
+		q.count, ok = numeric.ParseInt(args[1])
+		if !ok {
 			return 0, resp.ErrNotInteger
 		}
 		if q.count <= 0 {
@@ -281,12 +294,16 @@ func (q *geoSearch) checkCount() (errReply resp.Value) {
 }
 
 func (q *geoSearch) parseCircle(radius, unit []byte) resp.Value {
-	return q.parseLengths(unit, length{radius, "radius", &q.area.Radius})
+	return q.parseLengths(unit, length{arg: radius, name: "radius", meters: &q.area.Radius})
 }
 
 func (q *geoSearch) parseBox(width, height, unit []byte) resp.Value {
 	q.area.Box = true
-	return q.parseLengths(unit, length{width, "width", &q.area.Width}, length{height, "height", &q.area.Height})
+	return q.parseLengths(unit, length{arg: width, name: "width", meters: &q.area.Width}, length{
+		arg:    height,
+		name:   "height",
+		meters: &q.area.Height,
+	})
 }
 
 // length pairs a distance argument of a geo search with the field that receives its value in meters.
@@ -300,7 +317,8 @@ func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (errReply resp.
 	negative := false
 	for _, l := range lengths {
 		var ok bool
-		if *l.meters, ok = numeric.ParseFloat(l.arg); !ok {
+		*l.meters, ok = numeric.ParseFloat(l.arg)
+		if !ok {
 			return resp.Err("ERR need numeric " + l.name)
 		}
 		negative = negative || *l.meters < 0
@@ -312,7 +330,8 @@ func (q *geoSearch) parseLengths(unit []byte, lengths ...length) (errReply resp.
 		return resp.Err("ERR radius cannot be negative")
 	}
 	var ok bool
-	if q.unit, ok = parseUnit(unit); !ok {
+	q.unit, ok = parseUnit(unit)
+	if !ok {
 		return errGeoUnit
 	}
 	for _, l := range lengths {

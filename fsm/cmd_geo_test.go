@@ -91,7 +91,8 @@ func TestGeoSearchMatchesRedis(t *testing.T) {
 			{"ZRANGE", "stored", "0", "-1", "WITHSCORES"},
 			append([]string{"GEOSEARCHSTORE", "stored", "k", "STOREDIST"}, area...),
 		} {
-			if got, want = onWire(t, r.do(args...), 2), redis.must(t, args...); cliText(got, "") != cliText(want, "") {
+			got, want = onWire(t, r.do(args...), 2), redis.must(t, args...)
+			if cliText(got, "") != cliText(want, "") {
 				t.Fatalf("%q\ngot  %s\nwant %s", args, show(got), show(want))
 			}
 		}

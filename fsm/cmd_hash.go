@@ -291,7 +291,8 @@ func randomElements[V any](v *view, d object.Elements[V], want randomOptions, va
 		return errRandomTooMany
 	case want.count < 0:
 		for range -want.count {
-			if add(d.At(r.Next())); bytes > maxRandomBytes {
+			add(d.At(r.Next()))
+			if bytes > maxRandomBytes {
 				return errRandomTooMany
 			}
 		}

@@ -147,7 +147,8 @@ func copyCmd(t *txn, args [][]byte) resp.Value {
 		case is(args[i], "DB") && i+1 < len(args):
 			var errReply resp.Value
 			i++
-			if db, errReply = ParseDB(args[i]); errReply.IsError() {
+			db, errReply = ParseDB(args[i])
+			if errReply.IsError() {
 				return errReply
 			}
 		default:

@@ -60,7 +60,8 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 		return limit == 0 || int64(len(found)) < limit
 	}
 	if count < 0 {
-		if limit = -count; limit < 0 {
+		limit = -count
+		if limit < 0 {
 			limit = math.MaxInt64
 		}
 		l.EachBack(l.Len()-1, visit)
@@ -152,7 +153,9 @@ func ltrimCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func lposCmd(v *view, args [][]byte) resp.Value {
-	rank, count, maxLen := int64(1), int64(-1), int64(0)
+	rank := int64(1)
+	count := int64(-1)
+	maxLen := int64(0)
 	for i := 3; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return resp.ErrSyntax
@@ -299,9 +302,11 @@ func parseMultiPop(args [][]byte, leftWord, rightWord string) (p multiPop, errRe
 	case n >= int64(len(args)-1) || !is(args[1+n], leftWord) && !is(args[1+n], rightWord):
 		return p, resp.ErrSyntax
 	}
-	p, rest := multiPop{args[1 : 1+n], object.End(is(args[1+n], rightWord)), 1}, args[2+n:]
+	p = multiPop{keys: args[1 : 1+n], at: object.End(is(args[1+n], rightWord)), count: 1}
+	rest := args[2+n:]
 	if len(rest) >= 2 && is(rest[0], "COUNT") {
-		if p.count, ok = numeric.ParseInt(rest[1]); !ok || p.count <= 0 {
+		p.count, ok = numeric.ParseInt(rest[1])
+		if !ok || p.count <= 0 {
 			return p, errAtLeast("count")
 		}
 		rest = rest[2:]

@@ -25,7 +25,8 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Null
 	}
-	p, how := v.encodingLimits(), e.revision&revisionForm
+	p := v.encodingLimits()
+	how := e.revision & revisionForm
 	if v.tx != nil && v.untracked.applyingIndex != 0 { // inside a log entry, the reply must be the same on all replicas
 		p, how = &DefaultEncodingLimits, storedWhole
 	}
@@ -91,7 +92,13 @@ type EncodingLimits struct {
 
 // DefaultEncodingLimits holds Redis's defaults. The order of elements in replies always follows these, whatever
 // is configured, so that all replicas agree.
-var DefaultEncodingLimits = EncodingLimits{HashEntries: 512, HashValue: 64, SetEntries: 512, ZSetEntries: 128, ZSetValue: 64}
+var DefaultEncodingLimits = EncodingLimits{
+	HashEntries: 512,
+	HashValue:   64,
+	SetEntries:  512,
+	ZSetEntries: 128,
+	ZSetValue:   64,
+}
 
 // FixedEncodingLimits are the thresholds that cannot be configured, because replies depend on them and all
 // replicas must agree.
@@ -138,15 +145,22 @@ func (m revision) at(version uint64) revision {
 func encodingOf(o object.Object, p *EncodingLimits) string {
 	switch o := o.(type) {
 	case object.Hash:
-		if isCompact(o.Elements, p.HashEntries, func(name, value string) bool { return int64(max(len(name), len(value))) <= p.HashValue }) {
+		if isCompact(o.Elements, p.HashEntries, func(name, value string) bool {
+			return int64(max(len(name), len(value))) <= p.HashValue
+		}) {
 			return "listpack"
 		}
 	case object.Set:
-		if isCompact(o.Elements, p.SetEntries, func(name string, _ struct{}) bool { _, ok := numeric.ParseInt(name); return ok }) {
+		if isCompact(o.Elements, p.SetEntries, func(name string, _ struct{}) bool {
+			_, ok := numeric.ParseInt(name)
+			return ok
+		}) {
 			return "intset"
 		}
 	case object.ZSet:
-		if isCompact(o.Scores, p.ZSetEntries, func(name string, _ float64) bool { return int64(len(name)) <= p.ZSetValue }) {
+		if isCompact(o.Scores, p.ZSetEntries, func(name string, _ float64) bool {
+			return int64(len(name)) <= p.ZSetValue
+		}) {
 			return "listpack"
 		}
 		return "skiplist"

@@ -33,5 +33,7 @@ func reusesRandomSeed(calls []command.Call) bool {
 	isRandom := func(c command.Call) bool { return c.Spec.Has(command.Random) }
 	first := slices.IndexFunc(calls, func(c command.Call) bool { return isRandom(c) && !c.Spec.Has(command.Write) })
 	return first >= 0 && slices.ContainsFunc(calls[first+1:], isRandom) &&
-		!slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.NoScript) || c.Spec.Has(command.Internal) })
+		!slices.ContainsFunc(calls, func(c command.Call) bool {
+			return c.Spec.Has(command.NoScript) || c.Spec.Has(command.Internal)
+		})
 }

@@ -40,7 +40,8 @@ func combineStoreCmd(op setOp, event string) writeFunc {
 func (v *view) sets(keys [][]byte) (sets []object.Set, ok bool) {
 	sets = make([]object.Set, len(keys))
 	for i, key := range keys {
-		if sets[i], ok = get[object.Set](v, key); !ok {
+		sets[i], ok = get[object.Set](v, key)
+		if !ok {
 			return nil, false
 		}
 	}

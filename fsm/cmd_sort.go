@@ -46,7 +46,8 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply res
 			o.alpha = true
 		case is(a, "LIMIT") && left >= 2:
 			var ok bool
-			if o.offset, o.count, ok = parseRange(args[i+1], args[i+2]); !ok {
+			o.offset, o.count, ok = parseRange(args[i+1], args[i+2])
+			if !ok {
 				return o, resp.ErrNotInteger
 			}
 			i += 2
@@ -176,7 +177,9 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 		if (o.store != nil || v.inScript()) && !sorted {
 			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
 			// for STORE and in scripts.
-			sorted, o.alpha, o.by = true, true, nil
+			sorted = true
+			o.alpha = true
+			o.by = nil
 		}
 	case object.List:
 		c.Each(0, func(_ int, element string) bool { return add(element) })
@@ -185,7 +188,8 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	}
 	switch {
 	case sorted:
-		if elems, errReply = v.sortElements(elems, o); errReply.IsError() {
+		elems, errReply = v.sortElements(elems, o)
+		if errReply.IsError() {
 			return nil, errReply
 		}
 	case o.desc && e.Kind() != object.KindSet:
@@ -218,7 +222,8 @@ func (v *view) sortElements(elems []string, o *sortOptions) ([]string, resp.Valu
 		}
 		if item.found && !o.alpha {
 			var ok bool
-			if item.score, ok = numeric.ParseSortScore(item.weight); !ok {
+			item.score, ok = numeric.ParseSortScore(item.weight)
+			if !ok {
 				return nil, resp.Err("ERR One or more scores can't be converted into double")
 			}
 		}

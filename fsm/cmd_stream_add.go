@@ -47,13 +47,15 @@ func parseTrimThreshold(o *stream.Trim, byLength bool, arg []byte) (errReply res
 	ok := false
 	if !byLength {
 		o.By = stream.TrimByID
-		if o.MinID, ok = streamid.Parse(arg, 0); !ok {
+		o.MinID, ok = streamid.Parse(arg, 0)
+		if !ok {
 			return errStreamID
 		}
 		return errReply
 	}
 	o.By = stream.TrimByLength
-	if o.MaxLen, ok = numeric.ParseInt(arg); !ok {
+	o.MaxLen, ok = numeric.ParseInt(arg)
+	if !ok {
 		return resp.ErrNotInteger
 	}
 	if o.MaxLen < 0 {
@@ -109,12 +111,14 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 			continue
 		}
 		ok := false
-		if a.id, a.autoSeq, ok = streamid.ParseNew(arg, 0); !ok {
+		a.id, a.autoSeq, ok = streamid.ParseNew(arg, 0)
+		if !ok {
 			return a, errStreamID
 		}
 		break
 	}
-	if errReply = checkTrim(&a.trim, limited); errReply.IsError() {
+	errReply = checkTrim(&a.trim, limited)
+	if errReply.IsError() {
 		return a, errReply
 	}
 	if a.at+1 < len(args) {
@@ -138,7 +142,8 @@ var (
 func (a *streamAdd) choose(last streamid.ID, now int64) (id streamid.ID, ok bool) {
 	switch {
 	case a.auto:
-		if id = (streamid.ID{Ms: uint64(now), Seq: 0}); !last.Before(id) {
+		id = (streamid.ID{Ms: uint64(now), Seq: 0})
+		if !last.Before(id) {
 			return last.Next()
 		}
 		return id, true

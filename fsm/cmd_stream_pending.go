@@ -22,9 +22,11 @@ type streamClaim struct {
 }
 
 func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Value) {
-	c.at, c.retries = -1, -1
+	c.at = -1
+	c.retries = -1
 	ok := false
-	if c.minIdle, ok = numeric.ParseInt(args[4]); !ok {
+	c.minIdle, ok = numeric.ParseInt(args[4])
+	if !ok {
 		return c, resp.Err("ERR Invalid min-idle-time argument for XCLAIM")
 	}
 	i := 5
@@ -45,7 +47,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			return n
 		}
 		switch arg := args[i]; {
-		case setFlag(arg, toggle{"FORCE", &c.force}, toggle{"JUSTID", &c.justID}):
+		case setFlag(arg, toggle{name: "FORCE", on: &c.force}, toggle{name: "JUSTID", on: &c.justID}):
 		case is(arg, "IDLE") && more:
 			c.at = now - number("IDLE")
 		case is(arg, "TIME") && more:
@@ -54,7 +56,8 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			c.retries = number("RETRYCOUNT")
 		case is(arg, "LASTID") && more:
 			i++
-			if c.last, ok = streamid.Parse(args[i], 0); !ok {
+			c.last, ok = streamid.Parse(args[i], 0)
+			if !ok {
 				errReply = errStreamID
 			}
 		default:
@@ -245,7 +248,8 @@ func (v *view) pendingGroup(args [][]byte) (s *stream.Stream, g *stream.Group, e
 	if !ok {
 		return s, nil, resp.ErrWrongType
 	}
-	if g = s.Group(string(args[2])); g == nil {
+	g = s.Group(string(args[2]))
+	if g == nil {
 		return s, nil, errNoGroup(args[1], args[2])
 	}
 	return s, g, errReply
@@ -278,7 +282,9 @@ func (v *view) listPending(args [][]byte) resp.Value {
 	if len(args) < 6 || len(args) > 9 {
 		return resp.ErrSyntax
 	}
-	rest, minIdle, ok := args[3:], int64(0), true
+	rest := args[3:]
+	minIdle := int64(0)
+	ok := true
 	if is(args[3], "IDLE") {
 		if minIdle, ok = numeric.ParseInt(args[4]); !ok {
 			return resp.ErrNotInteger

@@ -71,7 +71,8 @@ func (v *view) streamRange(args [][]byte, start, end []byte, back bool) resp.Val
 func parseStreamIDs(args [][]byte) (ids []streamid.ID, ok bool) {
 	ids = make([]streamid.ID, len(args))
 	for i, arg := range args {
-		if ids[i], ok = streamid.Parse(arg, 0); !ok {
+		ids[i], ok = streamid.Parse(arg, 0)
+		if !ok {
 			return nil, false
 		}
 	}

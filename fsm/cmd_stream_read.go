@@ -27,7 +27,9 @@ type streamRead struct {
 var streamWait = &waitDef{
 	parse: func(c *BlockingCall) {
 		if r, errReply := parseStreamRead(c.Args); !errReply.IsError() {
-			c.Reads, c.Grouped, c.Group = r.group == nil, r.group != nil, string(r.group)
+			c.Reads = r.group == nil
+			c.Grouped = r.group != nil
+			c.Group = string(r.group)
 			c.popsFrom(object.KindStream, len(c.Args)-2*len(r.keys), len(r.keys))
 		}
 	},
@@ -54,14 +56,16 @@ func streamKeys(args [][]byte) [][]byte {
 }
 
 func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
-	r.count, r.timeout = math.MaxInt64, -1
+	r.count = math.MaxInt64
+	r.timeout = -1
 	grouped, list := is(args[0], "XREADGROUP"), false
 	for i := 1; i < len(args) && !list; i++ {
 		more, ok := len(args)-1-i, true
 		switch {
 		case is(args[i], "BLOCK") && more > 0:
 			i++
-			if r.timeout, ok = numeric.ParseInt(args[i]); !ok {
+			r.timeout, ok = numeric.ParseInt(args[i])
+			if !ok {
 				return r, resp.Err("ERR timeout is not an integer or out of range")
 			}
 			if r.timeout < 0 {
@@ -69,22 +73,26 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 			}
 		case is(args[i], "COUNT") && more > 0:
 			i++
-			if r.count, ok = numeric.ParseInt(args[i]); !ok {
+			r.count, ok = numeric.ParseInt(args[i])
+			if !ok {
 				return r, resp.ErrNotInteger
 			}
 			if r.count <= 0 {
 				r.count = math.MaxInt64
 			}
 		case is(args[i], "STREAMS") && more > 0:
-			if list = true; more%2 != 0 {
+			list = true
+			if more%2 != 0 {
 				return r, resp.Err("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
 			}
-			r.keys, r.ids = args[i+1:i+1+more/2], args[i+1+more/2:]
+			r.keys = args[i+1 : i+1+more/2]
+			r.ids = args[i+1+more/2:]
 		case is(args[i], "GROUP") && more > 1:
 			if !grouped {
 				return r, resp.Err("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
 			}
-			r.group, r.consumer = args[i+1], args[i+2]
+			r.group = args[i+1]
+			r.consumer = args[i+2]
 			i += 2
 		case is(args[i], "NOACK"):
 			if !grouped {
@@ -131,7 +139,8 @@ func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 	r, _ := parseStreamRead(c.Args)
 	for i, id := range r.ids { // r.ids aliases c.Args, so this loop rewrites the call
 		if string(id) == "$" && len(reply.Elems) > 0 {
-			r.ids[i], reply.Elems = []byte(reply.Elems[0].Str), reply.Elems[1:]
+			r.ids[i] = []byte(reply.Elems[0].Str)
+			reply.Elems = reply.Elems[1:]
 		}
 	}
 	return c
@@ -156,7 +165,8 @@ func xreadCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	streams, from := make([]*stream.Stream, len(r.keys)), make([]streamid.ID, len(r.keys))
+	streams := make([]*stream.Stream, len(r.keys))
+	from := make([]streamid.ID, len(r.keys))
 	for i, key := range r.keys {
 		s, ok := get[*stream.Stream](v, key)
 		if !ok {
@@ -165,7 +175,8 @@ func xreadCmd(v *view, args [][]byte) resp.Value {
 		if string(r.ids[i]) == ">" {
 			return resp.Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		}
-		if from[i], ok = parseGroupID(s, r.ids[i]); !ok {
+		from[i], ok = parseGroupID(s, r.ids[i])
+		if !ok {
 			return errStreamID
 		}
 		streams[i] = s
@@ -215,7 +226,8 @@ func (v *view) groupReads(r *streamRead) (list []groupRead, errReply resp.Value)
 		case bytes.Equal(r.ids[i], []byte("$")):
 			return nil, resp.Err("ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.")
 		case !g.fresh:
-			if g.from, ok = streamid.Parse(r.ids[i], 0); !ok {
+			g.from, ok = streamid.Parse(r.ids[i], 0)
+			if !ok {
 				return nil, errStreamID
 			}
 			g.fresh = g.from == streamid.Max // Redis represents > as the maximum id

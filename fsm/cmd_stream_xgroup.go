@@ -77,10 +77,12 @@ func (v *view) existingStream(key []byte, missing resp.Value) (s *stream.Stream,
 
 // streamGroupOf returns, read-only, the stream and the consumer group that an XGROUP call names.
 func (v *view) streamGroupOf(args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
-	if s, errReply = v.existingStream(args[2], errXGroupNoKey); errReply.IsError() {
+	s, errReply = v.existingStream(args[2], errXGroupNoKey)
+	if errReply.IsError() {
 		return s, nil, errReply
 	}
-	if g = s.Group(string(args[3])); g == nil {
+	g = s.Group(string(args[3]))
+	if g == nil {
 		errReply = errNoGroupIn(args[2], args[3])
 	}
 	return s, g, errReply
@@ -146,7 +148,8 @@ func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 		return errStreamID
 	}
 	g = g.Edit()
-	g.Last, g.Read = id, o.read
+	g.Last = id
+	g.Read = o.read
 	t.setGroup(args[2], s, g, "xgroup-setid")
 	return resp.OK
 }

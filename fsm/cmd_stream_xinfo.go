@@ -17,7 +17,8 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	count, full := int64(streamInfoEntries), len(args) > 3
+	count := int64(streamInfoEntries)
+	full := len(args) > 3
 	switch {
 	case len(args) != 3 && len(args) != 4 && len(args) != 6, full && !is(args[3], "FULL"), len(args) == 6 && !is(args[4], "COUNT"):
 		return errSubcommandSyntax("XINFO", args)
@@ -26,7 +27,8 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 		if !ok {
 			return resp.ErrNotInteger
 		}
-		if count = n; n < 0 {
+		count = n
+		if n < 0 {
 			count = streamInfoEntries
 		} else if n == 0 {
 			count = math.MaxInt64

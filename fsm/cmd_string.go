@@ -110,7 +110,8 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 	}
 	reply := resp.OK
 	if o.get {
-		if reply = getCmd(&t.view, args); reply.IsError() {
+		reply = getCmd(&t.view, args)
+		if reply.IsError() {
 			return reply
 		}
 	}

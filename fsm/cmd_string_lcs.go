@@ -26,11 +26,12 @@ type lcsOptions struct {
 func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case setFlag(a, toggle{"IDX", &o.idx}, toggle{"LEN", &o.onlyLen}, toggle{"WITHMATCHLEN", &o.withMatchLen}):
+		case setFlag(a, toggle{name: "IDX", on: &o.idx}, toggle{name: "LEN", on: &o.onlyLen}, toggle{name: "WITHMATCHLEN", on: &o.withMatchLen}):
 		case is(a, "MINMATCHLEN") && i+1 < len(args):
 			i++
 			var ok bool
-			if o.minMatchLen, ok = numeric.ParseInt(args[i]); !ok {
+			o.minMatchLen, ok = numeric.ParseInt(args[i])
+			if !ok {
 				return o, resp.ErrNotInteger
 			}
 		default:
@@ -87,9 +88,10 @@ type lcsTable struct {
 
 func newLCSTable(a, b string) *lcsTable {
 	width := len(b) + 1
-	t := &lcsTable{a, b, make([]uint32, (len(a)+1)*width)}
+	t := &lcsTable{a: a, b: b, lengths: make([]uint32, (len(a)+1)*width)}
 	for i := range len(a) {
-		above, row := t.lengths[i*width:], t.lengths[(i+1)*width:]
+		above := t.lengths[i*width:]
+		row := t.lengths[(i+1)*width:]
 		for j := range len(b) {
 			if a[i] == b[j] {
 				row[j+1] = above[j] + 1
@@ -134,7 +136,7 @@ func (t *lcsTable) walk(f func(m lcsMatch)) {
 			if m.a != i+1 || m.b != j+1 {
 				end()
 			}
-			m = lcsMatch{i, j, m.n + 1}
+			m = lcsMatch{a: i, b: j, n: m.n + 1}
 		case t.at(i-1, j) > t.at(i, j-1):
 			i--
 		default:

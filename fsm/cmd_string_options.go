@@ -51,7 +51,8 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 				return o, false
 			}
 			i++
-			o.expiry, o.ttl = e, args[i]
+			o.expiry = e
+			o.ttl = args[i]
 		}
 	}
 	return o, true

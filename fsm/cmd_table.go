@@ -190,26 +190,47 @@ func container(name, summary string, subs ...commandDef) commandDef {
 
 func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary string) command.Spec {
 	return command.Spec{
-		Name: name, Arity: arity, Flags: flags, FirstKey: firstKey, LastKey: firstKey, KeyStep: min(firstKey, 1),
-		Syntax: syntax, Summary: summary,
+		Name:     name,
+		Arity:    arity,
+		Flags:    flags,
+		FirstKey: firstKey,
+		LastKey:  firstKey,
+		KeyStep:  min(firstKey, 1),
+		Syntax:   syntax,
+		Summary:  summary,
 	}
 }
 
 // The following methods set the options of a command. They are chained after read or write.
 
-func (c commandDef) flags(f command.Flags) commandDef { c.Flags |= f; return c }
-
-func (c commandDef) lastKey(last, step int) commandDef { c.LastKey, c.KeyStep = last, step; return c }
-
-func (c commandDef) numKeys(at int) commandDef { c.NumKeys = at; return c }
-
-// keyword declares that the command's keys follow the keyword word. The search for it starts at args[from].
-func (c commandDef) keyword(word string, from int) commandDef {
-	c.Keyword, c.KeywordFrom, c.KeywordKeys = word, from, streamKeys
+func (c commandDef) flags(f command.Flags) commandDef {
+	c.Flags |= f
 	return c
 }
 
-func (c commandDef) moreKeys(f func(args [][]byte) [][]byte) commandDef { c.MoreKeys = f; return c }
+func (c commandDef) lastKey(last, step int) commandDef {
+	c.LastKey = last
+	c.KeyStep = step
+	return c
+}
+
+func (c commandDef) numKeys(at int) commandDef {
+	c.NumKeys = at
+	return c
+}
+
+// keyword declares that the command's keys follow the keyword word. The search for it starts at args[from].
+func (c commandDef) keyword(word string, from int) commandDef {
+	c.Keyword = word
+	c.KeywordFrom = from
+	c.KeywordKeys = streamKeys
+	return c
+}
+
+func (c commandDef) moreKeys(f func(args [][]byte) [][]byte) commandDef {
+	c.MoreKeys = f
+	return c
+}
 
 // keyOptions declares the options whose argument is a key, such as STORE. If one is repeated, the command uses
 // its last key, but key extraction reports all of them, because it does not validate the arguments.
@@ -227,21 +248,45 @@ func (c commandDef) keyOptions(names ...string) commandDef {
 	})
 }
 
-func (c commandDef) readingForm(name string) commandDef { c.ReadOnlyVariant = name; return c }
+func (c commandDef) readingForm(name string) commandDef {
+	c.ReadOnlyVariant = name
+	return c
+}
 
-func (c commandDef) signed(f func(args [][]byte) bool) commandDef { c.Signed = f; return c }
+func (c commandDef) signed(f func(args [][]byte) bool) commandDef {
+	c.Signed = f
+	return c
+}
 
-func (c commandDef) calls(f func(args [][]byte) []string) commandDef { c.Calls = f; return c }
+func (c commandDef) calls(f func(args [][]byte) []string) commandDef {
+	c.Calls = f
+	return c
+}
 
-func (c commandDef) scatter(s command.Scatter) commandDef { c.Scatter = s; return c }
+func (c commandDef) scatter(s command.Scatter) commandDef {
+	c.Scatter = s
+	return c
+}
 
-func (c commandDef) join(j command.Join) commandDef { c.Join = j; return c }
+func (c commandDef) join(j command.Join) commandDef {
+	c.Join = j
+	return c
+}
 
-func (c commandDef) wakes(w command.Wakes) commandDef { c.Wakes = w; return c }
+func (c commandDef) wakes(w command.Wakes) commandDef {
+	c.Wakes = w
+	return c
+}
 
-func (c commandDef) scripting(s command.Scripting) commandDef { c.Scripting = s; return c }
+func (c commandDef) scripting(s command.Scripting) commandDef {
+	c.Scripting = s
+	return c
+}
 
-func (c commandDef) patterns(f func(args [][]byte) [][]byte) commandDef { c.Patterns = f; return c }
+func (c commandDef) patterns(f func(args [][]byte) [][]byte) commandDef {
+	c.Patterns = f
+	return c
+}
 
 // access overrides the key flags (such as RW): one value for the first key, and optionally one for the rest.
 func (c commandDef) access(first string, others ...string) commandDef {
@@ -249,35 +294,74 @@ func (c commandDef) access(first string, others ...string) commandDef {
 	return c
 }
 
-func (c commandDef) accessBy(f func(args [][]byte) string) commandDef { c.AccessBy = f; return c }
+func (c commandDef) accessBy(f func(args [][]byte) string) commandDef {
+	c.AccessBy = f
+	return c
+}
 
-func (c commandDef) unknownKeys(access ...string) commandDef { c.UnknownKeys = access; return c }
+func (c commandDef) unknownKeys(access ...string) commandDef {
+	c.UnknownKeys = access
+	return c
+}
 
-func (c commandDef) categories(names ...string) commandDef { c.Categories = names; return c }
+func (c commandDef) categories(names ...string) commandDef {
+	c.Categories = names
+	return c
+}
 
-func (c commandDef) complexity(text string) commandDef { c.Complexity = text; return c }
+func (c commandDef) complexity(text string) commandDef {
+	c.Complexity = text
+	return c
+}
 
-func (c commandDef) level(f func(args [][]byte) int) commandDef { c.CallLevel = f; return c }
+func (c commandDef) level(f func(args [][]byte) int) commandDef {
+	c.CallLevel = f
+	return c
+}
 
 // atLevel is the argument of [commandDef.level] if all calls need the same feature level.
 func atLevel(level int) func([][]byte) int { return func([][]byte) int { return level } }
 
-func (c commandDef) rewrite(f func(args [][]byte) [][]byte) commandDef { c.Rewrite = f; return c }
+func (c commandDef) rewrite(f func(args [][]byte) [][]byte) commandDef {
+	c.Rewrite = f
+	return c
+}
 
-func (c commandDef) audit(policy command.AuditPolicy) commandDef { c.Audit.Policy = policy; return c }
+func (c commandDef) audit(policy command.AuditPolicy) commandDef {
+	c.Audit.Policy = policy
+	return c
+}
 
 // showArgs declares that no argument contains a secret or a value, so that the audit log shows them.
-func (c commandDef) showArgs() commandDef { c.Audit.Show = command.ShowAll; return c }
+func (c commandDef) showArgs() commandDef {
+	c.Audit.Show = command.ShowAll
+	return c
+}
 
-func (c commandDef) strict(f func(mayRead bool) string) commandDef { c.Strict = f; return c }
+func (c commandDef) strict(f func(mayRead bool) string) commandDef {
+	c.Strict = f
+	return c
+}
 
-func (c commandDef) tooLong(f func(args [][]byte) string) commandDef { c.TooLong = f; return c }
+func (c commandDef) tooLong(f func(args [][]byte) string) commandDef {
+	c.TooLong = f
+	return c
+}
 
-func (c commandDef) showsOwners() commandDef { c.ShowsOwners = true; return c }
+func (c commandDef) showsOwners() commandDef {
+	c.ShowsOwners = true
+	return c
+}
 
-func (c commandDef) since(version string) commandDef { c.Since = version; return c }
+func (c commandDef) since(version string) commandDef {
+	c.Since = version
+	return c
+}
 
-func (c commandDef) noOp(f func(*view, [][]byte) (resp.Value, bool)) commandDef { c.NoOp = f; return c }
+func (c commandDef) noOp(f func(*view, [][]byte) (resp.Value, bool)) commandDef {
+	c.NoOp = f
+	return c
+}
 
 // precheck is like noOp, but f also runs before the handler, which therefore sees only the calls that f has let pass.
 func (c commandDef) precheck(f func(*view, [][]byte) (resp.Value, bool)) commandDef {
@@ -291,13 +375,25 @@ func (c commandDef) precheck(f func(*view, [][]byte) (resp.Value, bool)) command
 	return c.noOp(f)
 }
 
-func (c commandDef) effect(f func([][]byte, resp.Value) [][]byte) commandDef { c.Effect = f; return c }
+func (c commandDef) effect(f func([][]byte, resp.Value) [][]byte) commandDef {
+	c.Effect = f
+	return c
+}
 
-func (c commandDef) grows(f func(*view, [][]byte) bool) commandDef { c.Grows = f; return c }
+func (c commandDef) grows(f func(*view, [][]byte) bool) commandDef {
+	c.Grows = f
+	return c
+}
 
-func (c commandDef) waits(w *waitDef) commandDef { c.Waits = w; return c.flags(command.Blocking) }
+func (c commandDef) waits(w *waitDef) commandDef {
+	c.Waits = w
+	return c.flags(command.Blocking)
+}
 
-func (c commandDef) session(f func([][]byte) string) commandDef { c.Session = f; return c }
+func (c commandDef) session(f func([][]byte) string) commandDef {
+	c.Session = f
+	return c
+}
 
 // group sets the group that COMMAND DOCS shows for cmds.
 func group(name string, cmds ...commandDef) []commandDef {

@@ -14,7 +14,7 @@ type zaddOptions struct{ nx, xx, gt, lt, ch, incr bool }
 // parse reads the options at the beginning of args and returns the rest.
 func (o *zaddOptions) parse(args [][]byte) (rest [][]byte) {
 	for i, a := range args {
-		if !setFlag(a, toggle{"NX", &o.nx}, toggle{"XX", &o.xx}, toggle{"GT", &o.gt}, toggle{"LT", &o.lt}, toggle{"CH", &o.ch}, toggle{"INCR", &o.incr}) {
+		if !setFlag(a, toggle{name: "NX", on: &o.nx}, toggle{name: "XX", on: &o.xx}, toggle{name: "GT", on: &o.gt}, toggle{name: "LT", on: &o.lt}, toggle{name: "CH", on: &o.ch}, toggle{name: "INCR", on: &o.incr}) {
 			return args[i:]
 		}
 	}
@@ -50,7 +50,8 @@ func (t *txn) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 	scores := make([]float64, len(elems)/2)
 	for i := range scores {
 		var ok bool
-		if scores[i], ok = numeric.ParseFloat(elems[2*i]); !ok {
+		scores[i], ok = numeric.ParseFloat(elems[2*i])
+		if !ok {
 			return resp.ErrNotFloat
 		}
 	}

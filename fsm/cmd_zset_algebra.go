@@ -95,7 +95,8 @@ func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
 		case has.weights && is(a, "WEIGHTS") && len(args) > len(c.sources):
 			for i := range c.sources {
 				var ok bool
-				if c.sources[i].weight, ok = numeric.ParseFloat(args[1+i]); !ok {
+				c.sources[i].weight, ok = numeric.ParseFloat(args[1+i])
+				if !ok {
 					return resp.Err("ERR weight value is not a float")
 				}
 			}
@@ -111,10 +112,12 @@ func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
 				return resp.ErrSyntax
 			}
 		case has.scores && is(a, "WITHSCORES"):
-			c.withScores, used = true, 1
+			c.withScores = true
+			used = 1
 		case has.limit && is(a, "LIMIT") && len(args) > 1:
 			var ok bool
-			if c.limit, ok = parseCount(args[1]); !ok {
+			c.limit, ok = parseCount(args[1])
+			if !ok {
 				return resp.Err("ERR LIMIT can't be negative")
 			}
 		default:
@@ -181,7 +184,10 @@ func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
 	z := object.NewZSet(h)
 	for m := range c.sources[0].each {
-		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool { _, ok := src.score(m.Name); return ok }) {
+		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool {
+			_, ok := src.score(m.Name)
+			return ok
+		}) {
 			z.Set(m.Name, m.Score)
 		}
 	}

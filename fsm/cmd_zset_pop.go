@@ -30,9 +30,11 @@ func (t *txn) zpop(args [][]byte, at object.End) resp.Value {
 // popMembers removes up to count members from an end of a sorted set.
 func (t *txn) popMembers(key []byte, z object.ZSet, at object.End, count int64) []object.Member {
 	n := int(min(count, int64(z.Len())))
-	within, event := object.Ranks{From: 0, To: n - 1}, "zpopmin"
+	within := object.Ranks{From: 0, To: n - 1}
+	event := "zpopmin"
 	if at == object.Right {
-		within, event = object.Ranks{From: z.Len() - n, To: z.Len() - 1}, "zpopmax"
+		within = object.Ranks{From: z.Len() - n, To: z.Len() - 1}
+		event = "zpopmax"
 	}
 	list := z.Members(within, at == object.Right)
 	t.removeMembers(key, z, list, event)

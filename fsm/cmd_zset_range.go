@@ -72,7 +72,8 @@ func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]object.Me
 }
 
 func (r *zrange) parse(args [][]byte, name string) resp.Value {
-	r.start, r.stop = args[1], args[2]
+	r.start = args[1]
+	r.stop = args[2]
 	fixed := name == ""
 	for i := 3; i < len(args); i++ {
 		switch a := args[i]; {
@@ -80,7 +81,8 @@ func (r *zrange) parse(args [][]byte, name string) resp.Value {
 			r.withScores = true
 		case is(a, "LIMIT") && i+2 < len(args):
 			var ok bool
-			if r.offset, r.count, ok = parseRange(args[i+1], args[i+2]); !ok {
+			r.offset, r.count, ok = parseRange(args[i+1], args[i+2])
+			if !ok {
 				return resp.ErrNotInteger
 			}
 			r.limited = true

@@ -120,7 +120,9 @@ func (v *view) head(r resource) *aggregator {
 	begun, list := list.Next()
 	checked, list := list.Next()
 	a.generation, _ = strconv.ParseUint(generation, 10, 64)
-	a.used, a.begun, a.checked = fieldSet(used), begun == "true", checked == "true"
+	a.used = fieldSet(used)
+	a.begun = begun == "true"
+	a.checked = checked == "true"
 	for list != "" && len(a.fields) < maxFields {
 		var name, operator string
 		name, list = list.Next()
@@ -197,7 +199,9 @@ func (t *txn) begin(a *aggregator) {
 
 // openGeneration gives an aggregator its next generation.
 func (t *txn) openGeneration(a *aggregator) {
-	a.generation, a.used, a.begun = t.newToken(), "", false
+	a.generation = t.newToken()
+	a.used = ""
+	a.begun = false
 	t.putHead(a)
 	t.setTimer(a.resource, 0, t.now()+longestMaxAge)
 }
@@ -211,18 +215,25 @@ type generationNote struct {
 func noteOf(c completion) generationNote {
 	used, list := aggregate.List(c.payload.Str).Next()
 	positions, _ := list.Next()
-	return generationNote{fieldSet(used), positions}
+	return generationNote{used: fieldSet(used), positions: positions}
 }
 
 // endRows queues the open generation of an aggregator, even if it is empty. If confirmed is not set, the generation's
 // executor must replace the sources' positions with those in its database.
 func (t *txn) endRows(a *aggregator, confirmed bool) {
-	c := completion{generation: a.generation, last: unconfirmedMark, recordType: aggregatorType, typed: true, tracked: true}
+	c := completion{
+		generation: a.generation,
+		last:       unconfirmedMark,
+		recordType: aggregatorType,
+		typed:      true,
+		tracked:    true,
+	}
 	c.job = job{merged: cmp.Or(t.firstMerge(t.timerOf(a.resource)), t.wallNow()), ended: t.wallNow()}
 	c.job.err = unconfirmedNote
 	positions := url.Values{}
 	if confirmed {
-		c.last, c.job.err = "", ""
+		c.last = ""
+		c.job.err = ""
 		for source, position := range t.hash(a.part(sourcesPart)).Each {
 			positions.Set(source, position)
 		}
@@ -265,7 +276,8 @@ func (t *txn) checkPositions(a *aggregator) {
 		return
 	}
 	a.checked = true
-	if t.putHead(a); t.hash(a.part(sourcesPart)).Len() == 0 && t.confirmed(a.resource) {
+	t.putHead(a)
+	if t.hash(a.part(sourcesPart)).Len() == 0 && t.confirmed(a.resource) {
 		t.endRows(a, false)
 	}
 }

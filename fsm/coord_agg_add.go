@@ -38,7 +38,8 @@ type declaration struct {
 }
 
 func parseDeclaration(args [][]byte) (q declaration, errReply resp.Value) {
-	q.resource, q.confirm = resource(args[1]), len(args)%2 == 1
+	q.resource = resource(args[1])
+	q.confirm = len(args)%2 == 1
 	switch {
 	case q.confirm && !is(args[len(args)-1], "CONFIRM"):
 		return q, resp.ErrSyntax
@@ -145,7 +146,8 @@ type addition struct {
 }
 
 func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
-	if q.aggregator, errReply = v.aggregator(args[1]); errReply.IsError() {
+	q.aggregator, errReply = v.aggregator(args[1])
+	if errReply.IsError() {
 		return q, errReply
 	}
 	rest := args[2:]
@@ -153,15 +155,20 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		if !isLabel(rest[1]) || !isLabel(rest[3]) {
 			return q, errtext.Label(maxLabel)
 		}
-		q.part, q.source, q.previous, q.position = sourcesPart, string(rest[1]), string(rest[2]), string(rest[3])
+		q.part = sourcesPart
+		q.source = string(rest[1])
+		q.previous = string(rest[2])
+		q.position = string(rest[3])
 		if is(rest[0], "WRITER") {
 			q.part = writersPart
 		}
-		if rest = rest[4:]; q.position == q.previous { // a retry would be applied again
+		rest = rest[4:]
+		if q.position == q.previous { // a retry would be applied again
 			return q, errtext.SamePosition
 		}
 	}
-	if q.columns, q.cells, errReply = q.parseColumns(rest); errReply.IsError() {
+	q.columns, q.cells, errReply = q.parseColumns(rest)
+	if errReply.IsError() {
 		return q, errReply
 	}
 	switch width := 1 + len(q.columns); {
@@ -290,8 +297,13 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		for key, values := range rows {
 			old, _ := h.Get(key)
 			var overflow *aggregate.Field
-			if merged, overflow = a.fields.Merge(merged[:0], aggregate.List(old), values); overflow != nil {
-				overflowed = append(overflowed, deadRow{string(key), aggregate.List(old), "the sum of " + overflow.Name + " overflows"})
+			merged, overflow = a.fields.Merge(merged[:0], aggregate.List(old), values)
+			if overflow != nil {
+				overflowed = append(overflowed, deadRow{
+					key: string(key),
+					row: aggregate.List(old),
+					err: "the sum of " + overflow.Name + " overflows",
+				})
 				merged, _ = a.fields.Merge(merged[:0], "", values)
 			}
 			h.Set(string(key), string(merged))

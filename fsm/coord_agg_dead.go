@@ -22,7 +22,7 @@ type deadRow struct {
 
 func deadRowOf(c completion) deadRow {
 	key, row := aggregate.List(c.payload.Str).Next()
-	return deadRow{key, row, c.job.err}
+	return deadRow{key: key, row: row, err: c.job.err}
 }
 
 // deadRows edits the dead letters of an aggregator.
@@ -34,7 +34,9 @@ type deadRows struct {
 
 func (t *txn) editDeadRows(a *aggregator, change func(*deadRows)) {
 	t.editCompletions(a.resource, "hset", func(letters object.Hash) {
-		t.editHash(a.part(deadPart), func(index object.Hash) { change(&deadRows{t, a.fields, letters, index}) })
+		t.editHash(a.part(deadPart), func(index object.Hash) {
+			change(&deadRows{t: t, fields: a.fields, letters: letters, index: index})
+		})
 	})
 }
 
@@ -122,7 +124,8 @@ func (v *view) showRows(row *recordRow) resp.Value {
 	if row.state != stateDead {
 		return resp.Null
 	}
-	d, fields := deadRowOf(row.completion), v.head(row.resource).fields
+	d := deadRowOf(row.completion)
+	fields := v.head(row.resource).fields
 	object := map[string]any{}
 	for i, value := range fields.Values(d.row) {
 		switch f := fields[i]; {

@@ -35,20 +35,24 @@ func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	if q.session == "" || !is(args[5], "EVERY") || q.process == aggregatorOwner {
 		return q, resp.ErrSyntax
 	}
-	if q.every, _ = parseCount(args[6]); q.every < 1 || q.every > longestMaxAge {
+	q.every, _ = parseCount(args[6])
+	if q.every < 1 || q.every > longestMaxAge {
 		return q, errtext.Every(longestMaxAge)
 	}
 	if v.session(q.session) == nil {
 		return q, errtext.NoSession
 	}
-	if q.aggregator, errReply = v.aggregator(args[1]); errReply.IsError() {
+	q.aggregator, errReply = v.aggregator(args[1])
+	if errReply.IsError() {
 		return q, errReply
 	}
 	rest := args[7:]
-	if q.leaves = is(rest[0], "LEAVE"); q.leaves {
+	q.leaves = is(rest[0], "LEAVE")
+	if q.leaves {
 		rest = rest[1:]
 	}
-	if q.columns, rest, errReply = q.parseColumns(rest); len(rest) > 0 {
+	q.columns, rest, errReply = q.parseColumns(rest)
+	if len(rest) > 0 {
 		return q, resp.ErrSyntax
 	}
 	return q, errReply
@@ -66,12 +70,14 @@ func (q *rowsClaim) registered(v *view) bool {
 // unstored returns the oldest and the newest generation that wait to be stored, or zeros.
 func (v *view) unstored(a *aggregator) (oldest, newest uint64) {
 	note := func(generation uint64, _ string) bool {
-		if newest = max(newest, generation); oldest == 0 || generation < oldest {
+		newest = max(newest, generation)
+		if oldest == 0 || generation < oldest {
 			oldest = generation
 		}
 		return true
 	}
-	if v.eachGeneration(v.hash(a.completions()), note); a.begun {
+	v.eachGeneration(v.hash(a.completions()), note)
+	if a.begun {
 		note(a.generation, "")
 	}
 	return oldest, newest
@@ -186,7 +192,8 @@ func (v *view) claimedRows(args [][]byte) (a *aggregator, c completion, reply re
 	if errReply.IsError() {
 		return nil, c, errReply, false
 	}
-	if a, errReply = v.aggregator(args[1]); errReply.IsError() {
+	a, errReply = v.aggregator(args[1])
+	if errReply.IsError() {
 		return nil, c, errReply, false
 	}
 	l := v.lockOfMode(a.completions(), completions)
@@ -221,7 +228,8 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 	if err != nil || !sameOrder && cursor != 0 {
 		return errtext.RowCursor
 	}
-	h, values := v.hash(a.rows(c.generation)), make([]string, len(a.fields))
+	h := v.hash(a.rows(c.generation))
+	values := make([]string, len(a.fields))
 	cells := make([]resp.Value, 0, min(h.Len(), pageRows)*(1+len(columns)))
 	for rows, size := 0, 0; h.Len() > 0; {
 		cursor = h.Scan(v.hasher(), cursor, pageStep, func(key, row string) {
@@ -255,7 +263,7 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	if !found {
 		return resp.Int(0)
 	}
-	d := deadRow{string(key), aggregate.List(strings.Clone(row)), string(args[4])}
+	d := deadRow{key: string(key), row: aggregate.List(strings.Clone(row)), err: string(args[4])}
 	t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
 	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
 	t.editDeadRows(a, func(dead *deadRows) {

@@ -52,7 +52,8 @@ func renewAndRelease(r *harness, _ int, token string) {
 func holderCycle(t testing.TB, kind, n int) (cycle func()) {
 	r, c := newHarness(t), holderCycles[kind]
 	for i := range n {
-		if r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i)); i > 0 {
+		r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i))
+		if i > 0 {
 			r.must(fmt.Sprintf(c.acquire, i, i))
 		}
 	}

@@ -93,8 +93,15 @@ func (t *txn) addLockEvent(event string, key []byte, h *holder.Holder, reason st
 		held = t.now() - h.Since
 	}
 	t.lockEvents = append(t.lockEvents, LockEvent{
-		Wall: t.wallNow(), Event: event, DB: t.db, Key: string(key), Owner: h.Owner, Token: h.Token,
-		Session: h.Session(), Reason: reason, Held: held,
+		Wall:    t.wallNow(),
+		Event:   event,
+		DB:      t.db,
+		Key:     string(key),
+		Owner:   h.Owner,
+		Token:   h.Token,
+		Session: h.Session(),
+		Reason:  reason,
+		Held:    held,
 	})
 }
 

@@ -143,7 +143,8 @@ func (l *lock) endAt(at int64) *lock {
 	c.holders.EditAll(func(h *holder.Holder) { h.Until = at })
 	switch {
 	case c.isSemaphore():
-		c.permanent, c.delayEnd = at == 0 && (c.permanent || c.delayEnd != 0), at
+		c.permanent = at == 0 && (c.permanent || c.delayEnd != 0)
+		c.delayEnd = at
 	case c.holders.Len() == 0 && at != 0:
 		c.delayEnd = at
 	}
@@ -160,7 +161,8 @@ func (t *txn) putLock(key []byte, l lock) {
 		t.notifyNew(t.db, key)
 		t.notify(EventString, "set", key)
 	default:
-		e.Value, e.token = object.Text(old.Str()), old.token
+		e.Value = object.Text(old.Str())
+		e.token = old.token
 	}
 	if l.holders.Len() > 0 {
 		e.token = max(e.token, l.holders.Last().Token)
@@ -207,12 +209,23 @@ func encodeLock(e *codec.Encoder, l *lock) {
 }
 
 func decodeLock(d *codec.Decoder) *lock {
-	l := &lock{mode: mode(d.Byte()), permanent: d.Byte() == 1, limit: d.Varint(), delay: d.Varint(), delayEnd: d.Varint()}
+	l := &lock{
+		mode:      mode(d.Byte()),
+		permanent: d.Byte() == 1,
+		limit:     d.Varint(),
+		delay:     d.Varint(),
+		delayEnd:  d.Varint(),
+	}
 	var list []*holder.Holder
 	last := uint64(0)
 	for range d.Count() {
 		h := &holder.Holder{
-			Owner: d.Text(), Token: d.Uvarint(), Holds: d.Varint(), Since: d.Varint(), Until: d.Varint(), Renewals: d.Varint(),
+			Owner:    d.Text(),
+			Token:    d.Uvarint(),
+			Holds:    d.Varint(),
+			Since:    d.Varint(),
+			Until:    d.Varint(),
+			Renewals: d.Varint(),
 		}
 		h.SetMeta(d.Text())
 		h.SetSession(d.Text())

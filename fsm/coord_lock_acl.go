@@ -41,7 +41,9 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 			return client.FilterReply(l) // filter again after redaction, or the option could probe hidden values
 		})
 	case refRecords:
-		return filterList(reply, func(row resp.Value) (resp.Value, bool) { return row, mayRead(row.Field("resource").Str) })
+		return filterList(reply, func(row resp.Value) (resp.Value, bool) {
+			return row, mayRead(row.Field("resource").Str)
+		})
 	case "lock.audit": // older releases may have put the value of any string into an audit record
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
 			if !mayRead(a.Field("key").Str) {
@@ -99,7 +101,7 @@ func withField(pairs resp.Value, name string, v resp.Value) resp.Value {
 func clientOption(args [][]byte) (f ClientFilter) {
 	for i := 1; i+1 < len(args); i += 2 {
 		if is(args[i], "CLIENT") || is(args[i], "HOLDER") {
-			f = ClientFilter{string(args[i+1]), is(args[i], "HOLDER")}
+			f = ClientFilter{Text: string(args[i+1]), Exact: is(args[i], "HOLDER")}
 		}
 	}
 	return f
@@ -115,7 +117,8 @@ func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 		own := filterList(l.Field(field), func(c resp.Value) (resp.Value, bool) {
 			return c, f.Matches(c.Field("owner").Str, c.Field("session").Str, c.Field("client").Str)
 		})
-		if involved = involved || len(own.Elems) > 0; f.Exact {
+		involved = involved || len(own.Elems) > 0
+		if f.Exact {
 			l = withField(l, field, own)
 		}
 	}
@@ -197,7 +200,8 @@ func (v *view) withoutOrdinaryStrings(args [][]byte) [][]byte {
 }
 
 func unlockCmd(t *txn, args [][]byte) resp.Value {
-	if args = t.withoutOrdinaryStrings(args); !t.isOrdinaryString(args[1]) {
+	args = t.withoutOrdinaryStrings(args)
+	if !t.isOrdinaryString(args[1]) {
 		return releaseCmd(t, args)
 	}
 	if len(args) > 3 { // the first key is not a lock, but the additional keys are still released
@@ -209,7 +213,8 @@ func unlockCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func unlockNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if args = v.withoutOrdinaryStrings(args); v.isOrdinaryString(args[1]) {
+	args = v.withoutOrdinaryStrings(args)
+	if v.isOrdinaryString(args[1]) {
 		return resp.Null, len(args) == 3
 	}
 	return releaseNoOp(v, args)

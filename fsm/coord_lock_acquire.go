@@ -46,17 +46,20 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	if int64(len(rest)) < n+2 {
 		return q, resp.ErrSyntax
 	}
-	q.keys, q.owner, rest = rest[:n], string(rest[n]), rest[n+1:]
+	q.keys = rest[:n]
+	q.owner = string(rest[n])
+	rest = rest[n+1:]
 	for i := 1; i < len(rest); i++ {
 		a, more := rest[i], i+1 < len(rest)
 		switch {
-		case !q.semaphore && setFlag(a, toggle{"SHARED", &q.shared}, toggle{"REENTRANT", &q.reentrant}):
+		case !q.semaphore && setFlag(a, toggle{name: "SHARED", on: &q.shared}, toggle{name: "REENTRANT", on: &q.reentrant}):
 			continue
 		case !more:
 			return q, resp.ErrSyntax
 		}
 		i++
-		if errReply = q.option(a, rest[i]); errReply.IsError() {
+		errReply = q.option(a, rest[i])
+		if errReply.IsError() {
 			return q, errReply
 		}
 	}
@@ -73,19 +76,23 @@ func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 	ok := true
 	switch {
 	case is(name, "DELAY") && !q.semaphore:
-		if q.delay, ok = number(0, math.MaxInt64/2); !ok {
+		q.delay, ok = number(0, math.MaxInt64/2)
+		if !ok {
 			return errtext.Delay
 		}
 	case is(name, "WAIT"):
-		if q.wait, ok = number(0, math.MaxInt64/2); !ok {
+		q.wait, ok = number(0, math.MaxInt64/2)
+		if !ok {
 			return errtext.Delay
 		}
 	case is(name, "LIMIT") && q.semaphore:
-		if q.limit, ok = number(1, maxLimit); !ok {
+		q.limit, ok = number(1, maxLimit)
+		if !ok {
 			return errtext.Limit(maxLimit)
 		}
 	case is(name, "PERMITS") && q.semaphore:
-		if q.permits, ok = number(1, maxLimit); !ok {
+		q.permits, ok = number(1, maxLimit)
+		if !ok {
 			return errtext.Limit(maxLimit)
 		}
 	case is(name, "SESSION"):
@@ -290,7 +297,8 @@ func (q *claim) checkSemaphore(l lock, own *holder.Holder, found bool) (_ lock, 
 		if q.limit == 0 {
 			return l, own, errtext.NoSemaphore, true
 		}
-		l.mode, l.limit = semaphore, q.limit
+		l.mode = semaphore
+		l.limit = q.limit
 	}
 	switch {
 	case q.limit != 0 && q.limit != l.limit:
@@ -327,12 +335,15 @@ func semLimitCmd(t *txn, args [][]byte) resp.Value {
 	case limit == 0 && !found:
 		return resp.Int(1)
 	case limit == 0:
-		if l.permanent = false; l.holders.Len() == 0 {
+		l.permanent = false
+		if l.holders.Len() == 0 {
 			t.delete(args[1])
 			return resp.Int(1)
 		}
 	default:
-		l.mode, l.limit, l.permanent = semaphore, limit, true
+		l.mode = semaphore
+		l.limit = limit
+		l.permanent = true
 	}
 	t.putLock(args[1], l)
 	return resp.Int(1)

@@ -95,7 +95,10 @@ func renewCmd(t *txn, args [][]byte) resp.Value {
 	key := args[1]
 	l, h, _ := findHolder(&t.view, key, args[2], resp.Null)
 	ttl, _ := parseLockTTL(args[3], longestTTL(&t.view), false)
-	l.holders.Edit(h, func(h *holder.Holder) { h.Until, h.Renewals = t.now()+ttl, h.Renewals+1 })
+	l.holders.Edit(h, func(h *holder.Holder) {
+		h.Until = t.now() + ttl
+		h.Renewals++
+	})
 	t.putLock(key, l)
 	t.notify(EventGeneric, "expire", key)
 	return resp.Int(1)
@@ -134,7 +137,10 @@ func undoCmd(t *txn, args [][]byte) resp.Value {
 		}
 		switch {
 		case h.Holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
-			l.holders.Edit(h, func(h *holder.Holder) { h.Holds, h.Repeats = h.Holds-1, max(h.Repeats-1, 0) })
+			l.holders.Edit(h, func(h *holder.Holder) {
+				h.Holds--
+				h.Repeats = max(h.Repeats-1, 0)
+			})
 		case h.Repeats > 0:
 			l.holders.Edit(h, func(h *holder.Holder) { h.Repeats-- })
 		default:
@@ -207,8 +213,13 @@ func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
 	l, h, _ := findHolder(&t.view, args[1], args[2], resp.Int(0))
 	a := audit{
-		wall: t.wallNow(), db: t.db, key: string(args[1]),
-		holder: h.Client(), token: h.Token, reason: reason, client: t.client,
+		wall:   t.wallNow(),
+		db:     t.db,
+		key:    string(args[1]),
+		holder: h.Client(),
+		token:  h.Token,
+		reason: reason,
+		client: t.client,
 	}
 	if withOwner {
 		a.owner = h.Owner[:min(len(h.Owner), maxMeta)]

@@ -110,8 +110,16 @@ func BenchmarkSetNXLockAndRelease(b *testing.B) {
 	take, drop := r.entry(), r.entry()
 	for i := range clients {
 		key, token := fmt.Sprint("lock:", i), fmt.Sprint("token-", i)
-		take.Requests = append(take.Requests, oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")}})
-		drop.Requests = append(drop.Requests, oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Calls: []command.Call{callOf(0, "EVAL", release, "1", key, token)}})
+		take.Requests = append(take.Requests, oplog.Request{
+			Kind:       oplog.Run,
+			ProposerID: testProposer,
+			Calls:      []command.Call{callOf(0, "SET", key, token, "NX", "PX", "30000")},
+		})
+		drop.Requests = append(drop.Requests, oplog.Request{
+			Kind:       oplog.Run,
+			ProposerID: testProposer,
+			Calls:      []command.Call{callOf(0, "EVAL", release, "1", key, token)},
+		})
 	}
 	b.ReportAllocs()
 	cpu := cpuTime()

@@ -57,7 +57,8 @@ func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
 	if len(args) > 6 {
 		q.key = args[6]
 	}
-	q.count, q.clients = int(min(count, math.MaxInt32)), int(min(clients, math.MaxInt32))
+	q.count = int(min(count, math.MaxInt32))
+	q.clients = int(min(clients, math.MaxInt32))
 	return q, ok
 }
 
@@ -152,7 +153,9 @@ func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 		}
 		top = append(top, ranked{rank: -rank, name: k.Key})
 	}
-	slices.SortFunc(top, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name)) })
+	slices.SortFunc(top, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name))
+	})
 	return top[:min(q.count, len(top))]
 }
 

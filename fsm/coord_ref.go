@@ -197,7 +197,8 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	if !ok {
 		return d, false
 	}
-	if _, held = h.Get([]byte(process)); !held {
+	_, held = h.Get([]byte(process))
+	if !held {
 		return d, false
 	}
 	d.generation, d.modifications = t.find(key).token, t.counter(r.timesModified())
@@ -215,13 +216,15 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	t.putLockedHash(key, h, l, "hdel")
 	t.addLockEvent(lockReleased, key, gone, reason)
 	d.count = h.Len()
-	if d.last = d.count == 0 || how == releaseComplete && d.session != ""; !d.last {
+	d.last = d.count == 0 || how == releaseComplete && d.session != ""
+	if !d.last {
 		t.addToCounter(r.refcount(), -1)
 		return d, true
 	}
 	if d.count > 0 {
 		t.addToCounter(r.refcount(), -1)
-		if t.renumber(r); timer != nil {
+		t.renumber(r)
+		if timer != nil {
 			t.resetTimer(r)
 		}
 	} else {
@@ -260,10 +263,15 @@ func (t *txn) endGeneration(r resource) {
 		t.endRows(t.head(r), t.confirmed(r))
 		return
 	}
-	d := releaseResult{generation: t.find(r.nodelist()).token, modifications: t.counter(r.timesModified()), merged: t.firstMerge(timer)}
+	d := releaseResult{
+		generation:    t.find(r.nodelist()).token,
+		modifications: t.counter(r.timesModified()),
+		merged:        t.firstMerge(timer),
+	}
 	t.delete(r.timesModified())
 	t.complete(r, "", d)
-	if t.renumber(r); timer != nil {
+	t.renumber(r)
+	if timer != nil {
 		t.resetTimer(r)
 	}
 }

@@ -44,10 +44,13 @@ func (t *txn) mergeQueued(q *merge, c completion) (releaseResult, resp.Value) {
 	r := q.resource
 	t.releaseStale(q)
 	d, _ := t.dereference(r, q.owner, "", releaseCoalesced)
-	if c.modifications++; d.last {
+	c.modifications++
+	if d.last {
 		c.modifications += d.modifications
 	}
-	d.generation, d.modifications, d.last = c.generation, c.modifications, d.last || q.complete
+	d.generation = c.generation
+	d.modifications = c.modifications
+	d.last = d.last || q.complete
 	t.editCompletions(r, "hset", func(h object.Hash) {
 		h.Set(c.prefix+".payload", string(q.payload))
 		h.Set(c.prefix+pendingSuffix, strconv.FormatInt(c.modifications, 10))

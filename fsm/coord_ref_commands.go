@@ -208,7 +208,8 @@ func (t *txn) releaseReference(r resource, process string, how releaseMode, clai
 func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 	right, payload := resp.Null, resp.Null
 	if token != 0 {
-		right, payload = resp.Int64(int64(token)), c.payload
+		right = resp.Int64(int64(token))
+		payload = c.payload
 	}
 	return resp.List(resp.Int(count), resp.Flag(last), resp.Int64(c.modifications), resp.Int64(int64(c.generation)), right, payload)
 }
@@ -465,7 +466,7 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 
 // refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD.
 func refHoldingsCmd(v *view, args [][]byte) resp.Value {
-	client := ClientFilter{string(args[1]), true}
+	client := ClientFilter{Text: string(args[1]), Exact: true}
 	count, ok := parseCount(args[2])
 	if !ok {
 		return resp.ErrNotInteger

@@ -44,7 +44,8 @@ func (t *txn) complete(r resource, process string, d releaseResult) {
 	}
 	h = edit(t, h)
 	c := completion{generation: d.generation, modifications: d.modifications, last: process, payload: resp.Null}
-	if c.tracked = d.merged != 0; c.tracked {
+	c.tracked = d.merged != 0
+	if c.tracked {
 		c.job = job{merged: d.merged, ended: t.wallNow()}
 	}
 	recordType, typed := h.Get([]byte(typeField))
@@ -52,7 +53,9 @@ func (t *txn) complete(r resource, process string, d releaseResult) {
 		h.Delete([]byte(typeField))
 	}
 	if e := t.plainString([]byte(r)); e != nil {
-		c.payload, c.recordType, c.typed = resp.Str(e.Str()), recordType, typed
+		c.payload = resp.Str(e.Str())
+		c.recordType = recordType
+		c.typed = typed
 		t.delete([]byte(r))
 	}
 	t.addCompletion(h, c)
@@ -173,9 +176,12 @@ func (v *view) hasCompletion(r resource) (found bool) {
 // oldestCompletion returns the oldest pending payload of a resource, without decoding the others.
 func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 	h, _ := get[object.Hash](v, r.completions())
-	oldest, prefix, tie := uint64(0), "", false
+	oldest := uint64(0)
+	prefix := ""
+	tie := false
 	v.eachGeneration(h, func(n uint64, p string) bool {
-		if tie = tie || prefix != "" && n == oldest; prefix == "" || n < oldest {
+		tie = tie || prefix != "" && n == oldest
+		if prefix == "" || n < oldest {
 			oldest, prefix = n, p
 		}
 		return true
@@ -255,7 +261,8 @@ func (t *txn) setRecordType(r resource, recordType string) {
 		return
 	}
 	l := t.lockOfMode(r.completions(), completions)
-	if h = edit(t, h); recordType == "" {
+	h = edit(t, h)
+	if recordType == "" {
 		h.Delete([]byte(typeField))
 	} else {
 		h.Set(typeField, recordType)
@@ -273,7 +280,8 @@ func (t *txn) dropCompletion(r resource, generation string, l lock) {
 
 // deferCompletion marks the newest pending payload as left by REF.RELEASE DEFER: see [deferredField].
 func (t *txn) deferCompletion(r resource, generation uint64) {
-	key, g := r.completions(), strconv.FormatUint(generation, 10)
+	key := r.completions()
+	g := strconv.FormatUint(generation, 10)
 	h, ok := get[object.Hash](&t.view, key)
 	if !ok {
 		return
@@ -293,7 +301,8 @@ func (t *txn) deferCompletion(r resource, generation uint64) {
 func (t *txn) undefer(r resource) (generation string) {
 	key := r.completions()
 	h, _ := get[object.Hash](&t.view, key)
-	if generation, _ = h.Get([]byte(deferredField)); generation == "" {
+	generation, _ = h.Get([]byte(deferredField))
+	if generation == "" {
 		return ""
 	}
 	l := t.lockOfMode(key, completions)
@@ -354,7 +363,8 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 		return nil
 	}
 	plain := *e
-	if plain.Value = object.ValueOf(kept); h.Has([]byte(deferredField)) {
+	plain.Value = object.ValueOf(kept)
+	if h.Has([]byte(deferredField)) {
 		plain.setExpiry(0)
 	}
 	return &plain
@@ -367,7 +377,8 @@ func (v *view) executedBy(r resource, process string, generation uint64) (c comp
 	if x := l.executor(); x == nil || x.Owner != process {
 		return c, 0
 	}
-	if c, _ = v.oldestCompletion(r); c.generation != generation {
+	c, _ = v.oldestCompletion(r)
+	if c.generation != generation {
 		return c, 0
 	}
 	return c, l.holders.First().Token

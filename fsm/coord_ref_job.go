@@ -221,7 +221,8 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	h.Set(c.prefix+jobSuffix, j.encode())
 	l := lock{mode: completions}
 	exhausted := j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes
-	switch dead = exhausted && !t.isAggregator(r); { // an aggregator's dead letters are single rows
+	dead = exhausted && !t.isAggregator(r)
+	switch { // an aggregator's dead letters are single rows
 	case dead:
 		h.Delete([]byte(c.prefix + pendingSuffix))
 		h.Set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))
@@ -229,7 +230,13 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 		countDeadLetters(h, 1)
 	case !a.crashed:
 		delay = j.backoff(t.machine().cfg.MinBackoff, a.executor.Token)
-		l.holders = holder.SetOf(&holder.Holder{Owner: backoffOwner, Token: t.newToken(), Holds: 1, Since: t.now(), Until: t.now() + delay})
+		l.holders = holder.SetOf(&holder.Holder{
+			Owner: backoffOwner,
+			Token: t.newToken(),
+			Holds: 1,
+			Since: t.now(),
+			Until: t.now() + delay,
+		})
 	}
 	t.addLockEvent(lockReleased, key, a.executor, "failed")
 	t.putCompletions(r, h, l, "hset")
@@ -261,7 +268,12 @@ func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 		t.yieldCompletion(key, executor.Token)
 		return
 	}
-	t.fail(r, attempt{executor, "the session of executor " + executor.Owner + " ended: " + reason, unlimitedAttempts, true})
+	t.fail(r, attempt{
+		executor:    executor,
+		err:         "the session of executor " + executor.Owner + " ended: " + reason,
+		maxAttempts: unlimitedAttempts,
+		crashed:     true,
+	})
 }
 
 // removeDeadLetter deletes a dead letter from h, which is being edited.
@@ -283,7 +295,8 @@ func (t *txn) requeue(r resource, letter completion) (generation uint64) {
 	h = edit(t, h)
 	t.removeDeadLetter(h, letter.prefix)
 	letter.generation = t.newToken()
-	letter.job, letter.tracked = job{merged: letter.job.merged, ended: t.wallNow()}, true
+	letter.job = job{merged: letter.job.merged, ended: t.wallNow()}
+	letter.tracked = true
 	t.addCompletion(h, letter)
 	t.putCompletions(r, h, l, "hset")
 	t.renumber(r)

@@ -145,7 +145,8 @@ func parseFailure(v *view, args [][]byte) (a attempt, errReply resp.Value) {
 	case errReply.IsError():
 		return a, errReply
 	case len(args) == 6 && is(args[4], "MAXATTEMPTS"):
-		if a.maxAttempts, _ = parseCount(args[5]); a.maxAttempts < 1 {
+		a.maxAttempts, _ = parseCount(args[5])
+		if a.maxAttempts < 1 {
 			return a, errtext.MaxAttempts
 		}
 	case len(args) != 4:
@@ -185,7 +186,8 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 	if _, ok := get[object.Hash](v, resource(args[1]).completions()); !ok {
 		return row, resp.ErrWrongType
 	}
-	if row = v.findRecord(resource(args[1]), generation); row.state == stateOpen && v.lockedByPhonon(row.resource) {
+	row = v.findRecord(resource(args[1]), generation)
+	if row.state == stateOpen && v.lockedByPhonon(row.resource) {
 		return row, errtext.Locked
 	}
 	return row, errReply

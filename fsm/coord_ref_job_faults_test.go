@@ -64,7 +64,8 @@ func TestInPlaceRestoreKeepsDeadLetters(t *testing.T) {
 			r.stage("", blocks)
 			r.applyRestore()
 			r.do("REF.RETRY", "page", r.wantRecords("page", "dead:1")[0])
-			if d.drain(r); d.views != 11 {
+			d.drain(r)
+			if d.views != 11 {
 				t.Errorf("%d views, want 11", d.views)
 			}
 		})

@@ -143,7 +143,8 @@ func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
 	d.drain(r)
 	r.do("REF.RELEASE", "page", "stays", "COMPLETE")
 	r.do("SESSION.END", "stays@eu", "")
-	if d.drain(r); d.views != 111 || r.do("DBSIZE").Int != 0 {
+	d.drain(r)
+	if d.views != 111 || r.do("DBSIZE").Int != 0 {
 		t.Errorf("%d views, want 111; keys %s", d.views, show(r.do("KEYS", "*")))
 	}
 }
@@ -408,7 +409,8 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 		r.do("INCRBY", "page", "100")
 		r.do("SESSION.END", "stays@eu", "its time is over")
 		r.do("SESSION.END", "next@eu", "its time is over")
-		if d.drain(r); d.views != stored+100 {
+		d.drain(r)
+		if d.views != stored+100 {
 			t.Errorf("%s: %d views, want %d", name, d.views, stored+100)
 		}
 	}

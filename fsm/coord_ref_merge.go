@@ -72,10 +72,18 @@ func refMergeRewrite(args [][]byte) [][]byte {
 
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	current := is(args[0], "REF.COALESCE")
-	q = merge{resource: resource(args[1]), owner: string(args[2]), payload: args[4], tracked: current || is(args[0], "REF.TRACK"), maxAge: longestMaxAge}
-	if q.unconditional = current && string(args[3]) == anyDigest; !q.unconditional {
+	q = merge{
+		resource: resource(args[1]),
+		owner:    string(args[2]),
+		payload:  args[4],
+		tracked:  current || is(args[0], "REF.TRACK"),
+		maxAge:   longestMaxAge,
+	}
+	q.unconditional = current && string(args[3]) == anyDigest
+	if !q.unconditional {
 		var err error
-		if q.digest, err = hex.AppendDecode(nil, args[3]); err != nil || len(q.digest) != 0 && len(q.digest) != sha256.Size {
+		q.digest, err = hex.AppendDecode(nil, args[3])
+		if err != nil || len(q.digest) != 0 && len(q.digest) != sha256.Size {
 			return q, errtext.Digest
 		}
 	}
@@ -91,7 +99,8 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 			q.recordType = string(args[i])
 		case q.tracked && is(args[i], "MAXAGE") && i+1 < len(args):
 			i++
-			if q.maxAge, _ = parseCount(args[i]); q.maxAge < 1 || q.maxAge > longestMaxAge {
+			q.maxAge, _ = parseCount(args[i])
+			if q.maxAge < 1 || q.maxAge > longestMaxAge {
 				return q, errtext.MaxAge(longestMaxAge)
 			}
 		case q.tracked && is(args[i], "NOCLAIM"):
@@ -115,7 +124,8 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 func (q *merge) noOp(v *view) (resp.Value, bool) {
 	if r := v.receipt(q.resource, q.owner); r != nil {
 		c, token := v.executedBy(q.resource, q.owner, r.generation)
-		c.modifications, c.generation = r.modifications, r.generation
+		c.modifications = r.modifications
+		c.generation = r.generation
 		return mergedReply(releaseReply(r.count, r.last, c, token)), true
 	}
 	_, _, has, errReply := v.references(q.resource, []byte(q.owner))
@@ -183,7 +193,14 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 		d, reply = t.mergeOpen(&q)
 	}
 	t.receipts = append(t.receipts, &receipt{
-		db: t.db, resource: q.resource, owner: q.owner, at: t.now(), count: d.count, last: d.last, modifications: d.modifications, generation: d.generation,
+		db:            t.db,
+		resource:      q.resource,
+		owner:         q.owner,
+		at:            t.now(),
+		count:         d.count,
+		last:          d.last,
+		modifications: d.modifications,
+		generation:    d.generation,
 	})
 	return mergedReply(reply)
 }

@@ -84,7 +84,9 @@ func (s *receipts) add(r *receipt) {
 	if s.byName == nil {
 		options := btree.Options{NoLocks: true}
 		s.byName = btree.NewBTreeGOptions(func(a, b *receipt) bool { return a.compareName(b) < 0 }, options)
-		s.byAge = btree.NewBTreeGOptions(func(a, b *receipt) bool { return a.at < b.at || a.at == b.at && a.compareName(b) < 0 }, options)
+		s.byAge = btree.NewBTreeGOptions(func(a, b *receipt) bool {
+			return a.at < b.at || a.at == b.at && a.compareName(b) < 0
+		}, options)
 	}
 	if old, replaced := s.byName.Set(r); replaced {
 		s.byAge.Delete(old)
@@ -108,8 +110,10 @@ func (s *receipts) dropOldest() *receipt {
 func (s *receipts) drop(r *receipt) {
 	s.byAge.Delete(r)
 	s.byName.Delete(r)
-	if s.bytes -= r.bytes(); s.byName.Len() == 0 {
-		s.byName, s.byAge = nil, nil
+	s.bytes -= r.bytes()
+	if s.byName.Len() == 0 {
+		s.byName = nil
+		s.byAge = nil
 	}
 }
 
@@ -193,8 +197,14 @@ func encodeReceipt(e *codec.Encoder, r *receipt, now int64) {
 
 func decodeReceipt(d *codec.Decoder, now int64) *receipt {
 	r := &receipt{
-		db: int(d.Byte()), resource: resource(d.Text()), owner: d.Text(), at: now - d.Varint(),
-		count: int(d.Uvarint()), last: d.Byte() == 1, modifications: d.Varint(), generation: d.Uvarint(),
+		db:            int(d.Byte()),
+		resource:      resource(d.Text()),
+		owner:         d.Text(),
+		at:            now - d.Varint(),
+		count:         int(d.Uvarint()),
+		last:          d.Byte() == 1,
+		modifications: d.Varint(),
+		generation:    d.Uvarint(),
 	}
 	if r.db >= command.Databases {
 		d.Failf("database %d out of range", r.db)
@@ -215,7 +225,8 @@ func decodeReceipts(d *codec.Decoder, m *machine) {
 	var last *receipt
 	for range d.Count() {
 		r := decodeReceipt(d, m.clock)
-		if d.Ordered(last == nil || last.compareName(r) < 0, "receipt"); d.Err != nil {
+		d.Ordered(last == nil || last.compareName(r) < 0, "receipt")
+		if d.Err != nil {
 			return
 		}
 		m.receipts.add(r)
@@ -230,7 +241,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		s, now := &b.m.receipts, b.m.clock
 		var chunk bytes.Buffer
-		e, pending := codec.NewEncoder(&chunk), s.window(now) < s.ttl
+		e := codec.NewEncoder(&chunk)
+		pending := s.window(now) < s.ttl
 		e.Varint(s.window(now))
 		for _, k := range keys {
 			name, ok := resourceOfNodelist(k.Key)
@@ -242,7 +254,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 					break
 				}
 				encodeReceipt(e, r, now)
-				if e.Flush(); chunk.Len() < size {
+				e.Flush()
+				if chunk.Len() < size {
 					pending = true
 					continue
 				}
@@ -254,7 +267,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 				pending = false
 			}
 		}
-		if e.Flush(); pending {
+		e.Flush()
+		if pending {
 			yield(chunk.String())
 		}
 	}
@@ -288,7 +302,7 @@ func (m *machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 				continue
 			}
 			last = r
-			if key := r.resource.nodelist(); !m.ks[r.db].keys.Has(key) && !yield(KeyName{r.db, string(key)}, r.bytes()) {
+			if key := r.resource.nodelist(); !m.ks[r.db].keys.Has(key) && !yield(KeyName{DB: r.db, Key: string(key)}, r.bytes()) {
 				return
 			}
 		}

@@ -40,7 +40,7 @@ type recordRow struct {
 // record that it blocks, so that the workers of that type remove it.
 func (v *view) headRow(r resource, c completion) recordRow {
 	l := v.lockOfMode(r.completions(), completions)
-	row := recordRow{c, r, stateReady, l.holders.First()}
+	row := recordRow{completion: c, resource: r, state: stateReady, holder: l.holders.First()}
 	if l.executor() != nil {
 		row.state = stateExecuting
 	} else if row.holder != nil {
@@ -68,7 +68,11 @@ func (v *view) openRow(r resource) (row recordRow, ok bool) {
 		return row, false
 	}
 	h, _ := get[object.Hash](v, r.completions())
-	c := completion{generation: v.find(r.nodelist()).token, modifications: v.counter(r.timesModified()), payload: resp.Str(payload.Str())}
+	c := completion{
+		generation:    v.find(r.nodelist()).token,
+		modifications: v.counter(r.timesModified()),
+		payload:       resp.Str(payload.Str()),
+	}
 	c.recordType, _ = h.Get([]byte(typeField))
 	c.job.merged = v.firstMerge(v.timerOf(r))
 	return recordRow{completion: c, resource: r, state: stateOpen}, true
@@ -151,7 +155,8 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 	if row.state == stateExecuting {
 		executor = row.holder.Owner
 	}
-	bytes, details := int64(len(row.payload.Str)), resp.Value{}
+	bytes := int64(len(row.payload.Str))
+	details := resp.Value{}
 	if v.isAggregator(row.resource) {
 		bytes, details = v.describeRows(row)
 	}
@@ -162,7 +167,9 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 }
 
 func refInspectCmd(v *view, args [][]byte) resp.Value {
-	r, count, generation := resource(args[1]), int64(defaultRecordCount), []byte(nil)
+	r := resource(args[1])
+	count := int64(defaultRecordCount)
+	generation := []byte(nil)
 	for i := 2; i < len(args); i += 2 {
 		ok := true
 		switch {
@@ -215,7 +222,8 @@ func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 		ok := true
 		switch value := string(args[i+1]); {
 		case is(args[i], "STATE"):
-			if q.state = strings.ToLower(value); !slices.Contains(recordStates, q.state) {
+			q.state = strings.ToLower(value)
+			if !slices.Contains(recordStates, q.state) {
 				return q, errtext.RecordState(strings.Join(recordStates, ", "))
 			}
 		case is(args[i], "TYPE"):
@@ -243,7 +251,8 @@ func refRecordsCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	rankings, list := &v.machine().ks[v.db].rankings.records, []resp.Value{}
+	rankings := &v.machine().ks[v.db].rankings.records
+	list := []resp.Value{}
 	add := func(row recordRow) bool {
 		if q.recordType == nil || *q.recordType == row.recordType {
 			list = append(list, v.describeRecord(&row))

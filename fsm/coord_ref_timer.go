@@ -74,14 +74,18 @@ func (t *txn) setTimer(r resource, since, until int64) {
 		l.holders.Remove(old)
 	case old != nil:
 		// The token stays: a timer is also postponed in a closed slot, whose tokens the destination has already passed.
-		l.holders.Edit(old, func(h *holder.Holder) { h.Since, h.Until = since, until })
+		l.holders.Edit(old, func(h *holder.Holder) {
+			h.Since = since
+			h.Until = until
+		})
 	case until == 0 || l.holders.Len() >= maxHolders:
 		return
 	default:
 		l.holders.Add(&holder.Holder{Owner: timerOwner, Token: t.newToken(), Holds: 1, Since: since, Until: until})
 	}
 	changed := *e
-	if changed.setLock(nil); l.holders.Len() > 0 {
+	changed.setLock(nil)
+	if l.holders.Len() > 0 {
 		changed.setLock(l.seal())
 	}
 	t.stage(t.db, key, false, changed)
@@ -140,7 +144,8 @@ func (v *view) staleReferences(r resource) (stale []string, next int64) {
 		if left <= 0 {
 			stale = append(stale, process)
 		}
-		if left = max(left, timerRetry); next == 0 || left < next {
+		left = max(left, timerRetry)
+		if next == 0 || left < next {
 			next = left
 		}
 	}

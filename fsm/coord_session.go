@@ -74,7 +74,7 @@ type Session struct {
 }
 
 func (m *machine) Sessions(f func(Session) bool) {
-	m.sessions.Each(func(id string, s sessionState) bool { return f(Session{id, s.ttl}) })
+	m.sessions.Each(func(id string, s sessionState) bool { return f(Session{ID: id, TTL: s.ttl}) })
 }
 
 func (m *machine) SessionCount() int { return m.sessions.Len() }
@@ -166,7 +166,7 @@ func (t *txn) commitSessions() {
 			m.rankSession(&c.sessionState, true)
 		}
 		if m.cfg.SessionChanged != nil {
-			m.cfg.SessionChanged(Session{c.id, c.ttl}, c.ended)
+			m.cfg.SessionChanged(Session{ID: c.id, TTL: c.ttl}, c.ended)
 		}
 	}
 }
@@ -203,11 +203,19 @@ func encodeSession(e *codec.Encoder, s *sessionState) {
 
 func decodeSession(d *codec.Decoder) sessionState {
 	s := sessionState{
-		id: d.Text(), ttl: d.Varint(), name: d.Text(), meta: d.Text(), client: d.Text(), bound: d.Text(),
-		opened: d.Varint(), grace: d.Varint(), losses: d.Varint(), incarnation: d.Varint(),
+		id:          d.Text(),
+		ttl:         d.Varint(),
+		name:        d.Text(),
+		meta:        d.Text(),
+		client:      d.Text(),
+		bound:       d.Text(),
+		opened:      d.Varint(),
+		grace:       d.Varint(),
+		losses:      d.Varint(),
+		incarnation: d.Varint(),
 	}
 	for range d.Repeat {
-		s.subSessions = append(s.subSessions, subSession{d.Text(), d.Varint(), d.Byte() == 1})
+		s.subSessions = append(s.subSessions, subSession{group: d.Text(), since: d.Varint(), opened: d.Byte() == 1})
 	}
 	return s
 }

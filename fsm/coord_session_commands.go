@@ -50,12 +50,20 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	}
 	s := sessionState{
-		id: id, ttl: ttl, name: string(args[3]), meta: string(args[4]), client: string(args[5]), bound: string(args[6]), grace: grace, opened: t.now(),
+		id:          id,
+		ttl:         ttl,
+		name:        string(args[3]),
+		meta:        string(args[4]),
+		client:      string(args[5]),
+		bound:       string(args[6]),
+		grace:       grace,
+		opened:      t.now(),
 		incarnation: int64(t.machine().epoch<<tokenBits | t.machine().index),
 	}
 	old, isSubSession := t.session(id), len(args) > 8
 	if isSubSession {
-		if s.incarnation, ok = numeric.ParseInt(args[8]); !ok {
+		s.incarnation, ok = numeric.ParseInt(args[8])
+		if !ok {
 			return resp.ErrSyntax
 		}
 	}
@@ -81,7 +89,8 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	default: // the client reopens the session on another connection
 		bound, grace := s.bound, s.grace
 		s = *old
-		s.bound, s.grace = bound, grace
+		s.bound = bound
+		s.grace = grace
 		t.putSession(s)
 		return resp.Int(0)
 	}
@@ -124,7 +133,8 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 		s.subSessions = append(s.subSessions, subSession{group: string(args[2])})
 		at = len(s.subSessions) - 1
 	}
-	s.subSessions[at].since, s.subSessions[at].opened = t.now(), len(args) > 3
+	s.subSessions[at].since = t.now()
+	s.subSessions[at].opened = len(args) > 3
 	t.putSession(s)
 	if s.subSessions[at].opened {
 		return resp.Int(1)
@@ -307,7 +317,7 @@ func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrNotInteger
 	}
 	v = v.current()
-	client := ClientFilter{string(args[2]), true}
+	client := ClientFilter{Text: string(args[2]), Exact: true}
 	mayMatch := client.mayMatch()
 	var list []resp.Value
 	for r := range v.machine().sessionRankings.own.Scan {

@@ -35,7 +35,7 @@ func (m *machine) grantsOf(id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for db, more := 0, id != ""; db < command.Databases && more; db++ {
 			m.ks[db].sessionKeys.each(id, func(key string, token uint64) bool {
-				more = yield(grant{db, key, token})
+				more = yield(grant{db: db, key: key, token: token})
 				return more
 			})
 		}
@@ -58,7 +58,8 @@ func (m *machine) SessionKeys(id string, limit int, f func(db int, key string)) 
 		if n >= limit {
 			break
 		}
-		if n++; f != nil {
+		n++
+		if f != nil {
 			f(g.db, g.key)
 		}
 	}
@@ -71,7 +72,8 @@ func (m *machine) SessionKeys(id string, limit int, f func(db int, key string)) 
 // If grants remain, the session is draining: it can no longer be kept alive or acquire anything. Its grants
 // stay valid, and its id cannot be reused, until the leader has released them with [SessionDrain].
 func (t *txn) stopSession(s sessionState, reason string, limit int64) (left bool) {
-	if left = t.drain(s.id, reason, limit); left {
+	left = t.drain(s.id, reason, limit)
+	if left {
 		t.drained = &drainChange{id: s.id, reason: reason}
 	}
 	t.removeSession(s, reason)
@@ -120,7 +122,7 @@ func (t *txn) endOrphans() {
 			}
 			t.releaseAll(func(yield func(grant) bool) {
 				index.each(id, func(key string, token uint64) bool {
-					return !t.migration.has(t.machine().cfg.Group, []byte(key)) || yield(grant{db, key, token})
+					return !t.migration.has(t.machine().cfg.Group, []byte(key)) || yield(grant{db: db, key: key, token: token})
 				})
 			}, "its session has ended")
 		})
@@ -197,7 +199,9 @@ func (m *machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 
 // newDraining returns an empty map from the id of an ended session that still has grants to why it ended.
 func newDraining(h dict.Hasher) *dict.Dict[string] {
-	return dict.New(h, func(n *dict.Item[string]) int64 { return heapsize.Field + heapsize.Text(n.Key) + heapsize.Text(n.Val) })
+	return dict.New(h, func(n *dict.Item[string]) int64 {
+		return heapsize.Field + heapsize.Text(n.Key) + heapsize.Text(n.Val)
+	})
 }
 
 // drainChange records that an ended session has started or finished releasing its grants.

@@ -35,7 +35,9 @@ func (o sessionKeys) clone() sessionKeys { return sessionKeys{o.tree.Copy()} }
 
 // each calls f for each grant of a session, in the order of keys and tokens, until f returns false.
 func (o sessionKeys) each(session string, f func(key string, token uint64) bool) {
-	o.tree.Ascend(sessionKey{session: session}, func(k sessionKey) bool { return k.session == session && f(k.key, k.token) })
+	o.tree.Ascend(sessionKey{session: session}, func(k sessionKey) bool {
+		return k.session == session && f(k.key, k.token)
+	})
 }
 
 // sessions calls f for each session that holds a key. It does not visit their grants.
@@ -73,10 +75,10 @@ func (o sessionKeys) replace(key string, old, e *record) {
 			return
 		}
 		if was != nil && was.Session() != "" {
-			o.tree.Delete(sessionKey{was.Session(), key, was.Token})
+			o.tree.Delete(sessionKey{session: was.Session(), key: key, token: was.Token})
 		}
 		if is != nil && is.Session() != "" {
-			o.tree.Set(sessionKey{is.Session(), key, is.Token})
+			o.tree.Set(sessionKey{session: is.Session(), key: key, token: is.Token})
 		}
 	})
 }

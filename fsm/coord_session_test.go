@@ -176,7 +176,8 @@ func TestSessionAllPaginatesAndOmitsSubSessions(t *testing.T) {
 		for _, s := range v.Elems[1:] {
 			seen[s.Elems[1].Str] = true
 		}
-		if cursor = v.Elems[0].Str; cursor == "0" {
+		cursor = v.Elems[0].Str
+		if cursor == "0" {
 			break
 		}
 	}

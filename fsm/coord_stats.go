@@ -27,9 +27,17 @@ type Stats struct {
 func (m *machine) Stats() (sum Stats) {
 	for _, s := range m.databaseStats() {
 		sum = Stats{
-			sum.Keys + s.Keys, sum.Locks + s.Locks, max(sum.Longest, s.Longest), sum.Waiters + s.Waiters,
-			sum.Resources + s.Resources, sum.References + s.References, sum.Completions + s.Completions,
-			sum.DeadLetters + s.DeadLetters, sum.Failing + s.Failing, max(sum.OldestRecord, s.OldestRecord), max(sum.OldestCompletion, s.OldestCompletion),
+			Keys:             sum.Keys + s.Keys,
+			Locks:            sum.Locks + s.Locks,
+			Longest:          max(sum.Longest, s.Longest),
+			Waiters:          sum.Waiters + s.Waiters,
+			Resources:        sum.Resources + s.Resources,
+			References:       sum.References + s.References,
+			Completions:      sum.Completions + s.Completions,
+			DeadLetters:      sum.DeadLetters + s.DeadLetters,
+			Failing:          sum.Failing + s.Failing,
+			OldestRecord:     max(sum.OldestRecord, s.OldestRecord),
+			OldestCompletion: max(sum.OldestCompletion, s.OldestCompletion),
 		}
 	}
 	return sum
@@ -40,7 +48,12 @@ func (m *machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 func (m *machine) databaseStats() (all [command.Databases]Stats) {
 	for db := range all {
 		r := &m.ks[db].rankings
-		all[db] = Stats{Keys: m.ks[db].keys.Len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references}
+		all[db] = Stats{
+			Keys:       m.ks[db].keys.Len(),
+			Locks:      r.heldLocks,
+			Resources:  r.resources.Len(),
+			References: r.references,
+		}
 		r.records.count(&all[db], m.estimatedClock(), m.Offset())
 		if oldest, ok := r.locks.Min(); ok && oldest.rank < rankAgeUnknown {
 			all[db].Longest = max(m.estimatedClock()-oldest.rank, 0)

@@ -77,7 +77,7 @@ type EverywhereKeys struct {
 }
 
 func (m *machine) EverywhereKeys() EverywhereKeys {
-	return EverywhereKeys{m.everywhere, m.cfg.Tag, m.hasher()}
+	return EverywhereKeys{everywhere: m.everywhere, tag: m.cfg.Tag, hash: m.hasher()}
 }
 
 // Empty reports whether there are no read-everywhere prefixes.
@@ -127,7 +127,7 @@ func encodeEverywhere(e *codec.Encoder, list []everywherePrefix) {
 
 func decodeEverywhere(d *codec.Decoder) (list []everywherePrefix) {
 	for range d.Repeat {
-		list = append(list, everywherePrefix{d.Text(), d.Uvarint()})
+		list = append(list, everywherePrefix{prefix: d.Text(), ended: d.Uvarint()})
 	}
 	return list
 }

@@ -67,7 +67,8 @@ func (m *machine) missingForRequest(calls []command.Call) (missing Buckets) {
 		keyless = keyless || len(keys) == 0
 		missing = c.addKeys(missing, keys)
 	}
-	if missing = slices.DeleteFunc(missing, m.intents.Has); keyless {
+	missing = slices.DeleteFunc(missing, m.intents.Has)
+	if keyless {
 		missing = missing.Union(m.dryRun(calls))
 	}
 	return missing
@@ -78,7 +79,10 @@ func (m *machine) dryRun(calls []command.Call) (missing Buckets) {
 	c := m.clone()
 	c.detach()
 	c.cfg.OnPanic, c.speculative = nil, false // unlike a fork, the copy must check write intents as the real entry would
-	c.intents, c.applyingIndex, c.entryWall, c.released = m.intents, m.applyingIndex, m.entryWall, m.released
+	c.intents = m.intents
+	c.applyingIndex = m.applyingIndex
+	c.entryWall = m.entryWall
+	c.released = m.released
 	for i := range calls {
 		if cmd := m.table.lookup(calls[i].Args); cmd.Write != nil {
 			c.run(cmd, &calls[i])

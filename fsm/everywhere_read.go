@@ -32,7 +32,8 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
-		if replies[i] = m.read(&view{untracked: m, db: c.DB, local: r}, c); r.ineligible {
+		replies[i] = m.read(&view{untracked: m, db: c.DB, local: r}, c)
+		if r.ineligible {
 			return nil, f, false
 		}
 	}

@@ -74,7 +74,8 @@ func TestUndeclaredWriteToReadEverywhereKeyChangesNothing(t *testing.T) {
 				t.Fatalf("outcome %+v, want the intents %v; %d changes", out, want, r.m.StateVersion()-version)
 			}
 			wantReply(t, r.do("LRANGE", "c:list", "0", "-1"), resp.Strs("a", "b"))
-			if out = r.applyWith(want, req)[0]; out.Status != Applied || slices.ContainsFunc(out.Replies, resp.Value.IsError) {
+			out = r.applyWith(want, req)[0]
+			if out.Status != Applied || slices.ContainsFunc(out.Replies, resp.Value.IsError) {
 				t.Errorf("outcome with write intents = %+v, want Applied", out)
 			}
 		})

@@ -149,7 +149,8 @@ func TestFunctionDumpRoundTripsThroughRedis(t *testing.T) {
 		theirs := redis.must(t, "FUNCTION", "DUMP").Str
 		for _, dump := range []string{string(ours), theirs} {
 			got, errReply := ParseLibraries([]byte(dump))
-			if slices.Sort(got); errReply.IsError() || !slices.Equal(got, codes[:n]) {
+			slices.Sort(got)
+			if errReply.IsError() || !slices.Equal(got, codes[:n]) {
 				t.Errorf("ParseLibraries of %d libraries: error %v, sources %.100q", n, errReply, got)
 			}
 		}

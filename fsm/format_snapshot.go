@@ -184,7 +184,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	if d.Err != nil {
 		return nil, d.Err
 	}
-	m.recent[m.index%recentDigests] = checkpoint{m.index, m.sum.sum}
+	m.recent[m.index%recentDigests] = checkpoint{index: m.index, digest: m.sum.sum}
 	m.sharedVersion = m.version // forbid in-place edits: collections may be shared with the earlier machine
 	return m, nil
 }
@@ -293,7 +293,8 @@ func decodeHeader(d *codec.Decoder, m *machine) (version byte) {
 	if magic := d.Raw(len(snapshotMagic)); magic != snapshotMagic {
 		d.Failf("missing magic bytes %q", snapshotMagic)
 	}
-	if version = d.Byte(); version < 1 || version > SnapshotVersion {
+	version = d.Byte()
+	if version < 1 || version > SnapshotVersion {
 		d.Failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
 	}
 	if name := d.Text(); name != m.cfg.Group {
@@ -330,13 +331,14 @@ func encodeMigration(e *codec.Encoder, s *migration) {
 func decodeMigration(d *codec.Decoder, m *machine) *migration {
 	s := &migration{number: d.Uvarint(), text: d.Text(), closed: int(d.Uvarint()), cleared: int(d.Uvarint())}
 	for range d.Repeat {
-		s.opened = append(s.opened, opened{d.Text(), int(d.Uvarint())})
+		s.opened = append(s.opened, opened{from: d.Text(), slot: int(d.Uvarint())})
 	}
 	if d.Err != nil || s.number == 0 && s.text == "" && s.closed == 0 && s.cleared == 0 && s.opened == nil {
 		return nil
 	}
 	var err error
-	if s.plan, err = m.parsePlan(s.text); err != nil {
+	s.plan, err = m.parsePlan(s.text)
+	if err != nil {
 		d.Failf("parse migration plan: %v", err)
 	}
 	return s
@@ -358,7 +360,12 @@ func encodeAttempts(e *codec.Encoder, s *migration) {
 func decodeAttempts(d *codec.Decoder, s *migration) {
 	s.released, s.recovery, s.unconfirmed = int(d.Uvarint()), d.Uvarint(), d.Byte() == 1
 	for range d.Repeat {
-		s.attempts = append(s.attempts, admitted{d.Text(), d.Uvarint(), d.Uvarint(), int(d.Uvarint())})
+		s.attempts = append(s.attempts, admitted{
+			from:     d.Text(),
+			source:   d.Uvarint(),
+			target:   d.Uvarint(),
+			doubtful: int(d.Uvarint()),
+		})
 	}
 }
 
@@ -414,7 +421,8 @@ func decodeRecord(d *codec.Decoder, m *machine) *dict.Item[record] {
 		d.Failf("lock %q has an absolute deadline", key)
 	}
 	e.setExtras(has)
-	if e.Value = object.Decode(d, k, m.hasher(), true); d.Err != nil {
+	e.Value = object.Decode(d, k, m.hasher(), true)
+	if d.Err != nil {
 		return nil
 	}
 	e.Value = e.Compact(m.cfg.PackedElements)
@@ -442,7 +450,8 @@ func unchangedKey(d *codec.Decoder, earlier *dict.Dict[record], scratch *codec.E
 	if old == nil || old.Val.bytes(old.Key) > codec.BufferSize {
 		return nil
 	}
-	if encodeRecord(scratch, old.Key, &old.Val); !d.Match(scratch) {
+	encodeRecord(scratch, old.Key, &old.Val)
+	if !d.Match(scratch) {
 		return nil
 	}
 	return old

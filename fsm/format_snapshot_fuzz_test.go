@@ -68,7 +68,8 @@ func checkInvariants(t *testing.T, m *machine) {
 		locks := map[uint64]bool{} // by hash
 		d.keys.Each(func(key string, e record) bool {
 			keys++
-			if bytes += e.footprint(key); e.bytes(key) != recount(key, &e) {
+			bytes += e.footprint(key)
+			if e.bytes(key) != recount(key, &e) {
 				t.Fatalf("database %d: %q takes %d bytes, but its counters say %d", db, key, recount(key, &e), e.bytes(key))
 			}
 			if e.lock() != nil || e.IsString() && strings.HasSuffix(key, ".lock") {

@@ -265,7 +265,8 @@ type failingWriter struct{ left int }
 var errDisk = errors.New("disk full")
 
 func (w *failingWriter) Write(b []byte) (int, error) {
-	if w.left -= len(b); w.left < 0 {
+	w.left -= len(b)
+	if w.left < 0 {
 		return 0, errDisk
 	}
 	return len(b), nil

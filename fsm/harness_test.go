@@ -111,7 +111,13 @@ func (r *harness) unknown(c command.Call) resp.Value {
 
 // nondeterministic lists the commands whose logged replies may differ from those of Read and NoOp, because they
 // are random or depend on unreplicated state.
-var nondeterministic = map[string]bool{"object|encoding": true, "randomkey": true, "srandmember": true, "hrandfield": true, "zrandmember": true}
+var nondeterministic = map[string]bool{
+	"object|encoding": true,
+	"randomkey":       true,
+	"srandmember":     true,
+	"hrandfield":      true,
+	"zrandmember":     true,
+}
 
 func equal(a, b resp.Value) bool {
 	return string(a.AppendBinary(nil)) == string(b.AppendBinary(nil))

@@ -178,8 +178,21 @@ func newMachine(cfg Config) *machine {
 	cfg.ReceiptTTL = cmp.Or(cfg.ReceiptTTL, receiptTTL)
 	cfg.MinBackoff = cmp.Or(cfg.MinBackoff, minBackoff)
 	return &machine{
-		cfg: cfg, table: cfg.Table.(*table), ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
-		receipts: receipts{ttl: cfg.ReceiptTTL}, watches: newWatches(h), epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
+		cfg:             cfg,
+		table:           cfg.Table.(*table),
+		ks:              newKeyspace(h),
+		scripts:         newScripts(h),
+		sessions:        newSessions(h),
+		sessionRankings: sessionRankings{own: newRanking(), lossy: newRanking()},
+		draining:        newDraining(h),
+		journal:         newJournal(0),
+		proposers:       map[uint64]*proposer{},
+		receipts:        receipts{ttl: cfg.ReceiptTTL},
+		watches:         newWatches(h),
+		epoch:           1,
+		deletions:       &deletions{},
+		sum:             newDigest(),
+		recent:          make([]checkpoint, recentDigests),
 	}
 }
 
@@ -195,7 +208,11 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 		m.partialRequests = nil
 	}
 	m.beginEvents()
-	m.reserved, m.applyingIndex, m.sharedVersion, m.released, m.intents = nil, index, m.version, 0, nil
+	m.reserved = nil
+	m.applyingIndex = index
+	m.sharedVersion = m.version
+	m.released = 0
+	m.intents = nil
 	a := applying{machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
@@ -215,9 +232,11 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 		}
 		m.expireIdleProposers()
 	}
-	m.index, m.term, m.appendBuffers = index, term, nil
+	m.index = index
+	m.term = term
+	m.appendBuffers = nil
 	m.sum.end()
-	m.recent[index%recentDigests] = checkpoint{index, m.sum.sum}
+	m.recent[index%recentDigests] = checkpoint{index: index, digest: m.sum.sum}
 	return a.outcomes, nil
 }
 

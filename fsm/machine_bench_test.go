@@ -84,7 +84,9 @@ func benchApplyWithChanges(b *testing.B, keys int, changes *changefeed.Feed, cal
 func BenchmarkApplyWithChangeFeed(b *testing.B) {
 	const keys = benchKeys / 10
 	for name, changes := range map[string]*changefeed.Feed{
-		"none": nil, "unwanted": changefeed.New(func(int, string) bool { return false }, keys), "wanted": changefeed.New(func(int, string) bool { return true }, keys),
+		"none":     nil,
+		"unwanted": changefeed.New(func(int, string) bool { return false }, keys),
+		"wanted":   changefeed.New(func(int, string) bool { return true }, keys),
 	} {
 		b.Run(name, func(b *testing.B) {
 			benchApplyWithChanges(b, keys, changes, func(rnd *rand.Rand) command.Call {
@@ -148,7 +150,8 @@ func BenchmarkApplyJob(b *testing.B) {
 	n := -1
 	benchApply(b, 1000, func(*rand.Rand) command.Call {
 		n++
-		id, consumer := fmt.Sprint("1-", max(n/(3*consumers)*consumers+n%consumers, 1)), fmt.Sprint("worker-", n%consumers)
+		id := fmt.Sprint("1-", max(n/(3*consumers)*consumers+n%consumers, 1))
+		consumer := fmt.Sprint("worker-", n%consumers)
 		switch {
 		case n == 0:
 			return callOf(0, "XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")

@@ -21,8 +21,11 @@ func (m *machine) Fork(stamp, wall int64) Fork {
 func (m *machine) Preview() Machine {
 	p := m.capture()
 	p.detach()
-	p.sum.sum, p.recent, p.speculative = m.sum.sum, make([]checkpoint, recentDigests), false
-	p.cfg.OnPanic, p.cfg.Events = nil, nil
+	p.sum.sum = m.sum.sum
+	p.recent = make([]checkpoint, recentDigests)
+	p.speculative = false
+	p.cfg.OnPanic = nil
+	p.cfg.Events = nil
 	for i := range p.partialRequests {
 		p.partialRequests[i].data = slices.Clip(p.partialRequests[i].data)
 	}
@@ -31,12 +34,19 @@ func (m *machine) Preview() Machine {
 
 // detach removes a clone's change hooks and gives it its own digest, so that its writes have no outside effect.
 func (m *machine) detach() {
-	m.sum, m.cfg.Changed, m.cfg.Swapped, m.cfg.Replaced, m.cfg.SessionChanged, m.cfg.Changes = newDigest(), nil, nil, nil, nil, nil
+	m.sum = newDigest()
+	m.cfg.Changed = nil
+	m.cfg.Swapped = nil
+	m.cfg.Replaced = nil
+	m.cfg.SessionChanged = nil
+	m.cfg.Changes = nil
 }
 
 func (m *machine) Copy() Fork {
 	c := m.clone()
-	c.sum, c.reads, c.loggedVersion = newDigest(), m.reads, m.loggedVersion
+	c.sum = newDigest()
+	c.reads = m.reads
+	c.loggedVersion = m.loggedVersion
 	return c
 }
 
@@ -107,9 +117,33 @@ func (m *machine) clone() *machine {
 	deletions := *m.deletions
 	m.sharedVersion = m.version
 	return &machine{
-		cfg: m.cfg, table: m.table, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.Clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
-		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew, level: m.level,
-		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
-		everywhere: m.everywhere, receipts: m.receipts.clone(), watches: m.watches.clone(), draining: m.draining.Clone(), sharedVersion: m.sharedVersion, speculative: true,
+		cfg:             m.cfg,
+		table:           m.table,
+		ks:              m.ks.clone(),
+		scripts:         m.scripts.clone(),
+		sessions:        m.sessions.Clone(),
+		sessionRankings: m.sessionRankings.clone(),
+		journal:         newJournal(m.journal.last),
+		audits:          m.audits,
+		epoch:           m.epoch,
+		counter:         m.counter,
+		version:         m.version,
+		clock:           m.clock,
+		wall:            m.wall,
+		slew:            m.slew,
+		level:           m.level,
+		sweepAt:         m.sweepAt,
+		index:           m.index,
+		term:            m.term,
+		partialRequests: slices.Clone(m.partialRequests),
+		deletions:       &deletions,
+		migration:       m.migration,
+		restoring:       m.restoring,
+		everywhere:      m.everywhere,
+		receipts:        m.receipts.clone(),
+		watches:         m.watches.clone(),
+		draining:        m.draining.Clone(),
+		sharedVersion:   m.sharedVersion,
+		speculative:     true,
 	}
 }

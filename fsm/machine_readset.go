@@ -27,7 +27,9 @@ type ReadSet struct {
 }
 
 func (m *machine) Track(r *ReadSet) {
-	m.reads, r.stateVersion, r.loggedVersion = r, m.version, m.loggedVersion
+	m.reads = r
+	r.stateVersion = m.version
+	r.loggedVersion = m.loggedVersion
 }
 
 // Exclusive reports whether the request has read unversioned state.
@@ -80,7 +82,7 @@ func (v *view) readsKey(db int, key []byte, n *dict.Item[record]) {
 	if r == nil || r.everyKey {
 		return
 	}
-	if _, ok := r.seen[dbKey{db, string(key)}]; ok {
+	if _, ok := r.seen[dbKey{db: db, key: string(key)}]; ok {
 		return
 	}
 	if r.seen == nil {
@@ -90,14 +92,16 @@ func (v *view) readsKey(db int, key []byte, n *dict.Item[record]) {
 	if n != nil && !v.expired(&n.Val) {
 		read.Version = n.Val.revision.version()
 	}
-	r.seen[dbKey{db, string(key)}] = struct{}{}
-	r.keys, r.unlogged = append(r.keys, read), r.unlogged || read.Version > r.loggedVersion
+	r.seen[dbKey{db: db, key: string(key)}] = struct{}{}
+	r.keys = append(r.keys, read)
+	r.unlogged = r.unlogged || read.Version > r.loggedVersion
 }
 
 // readsUnversioned records that a command depends on unversioned state.
 func (v *view) readsUnversioned() {
 	if r := v.untracked.reads; r != nil {
-		r.exclusive, r.everyKey = true, true
+		r.exclusive = true
+		r.everyKey = true
 	}
 }
 

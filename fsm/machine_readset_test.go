@@ -73,7 +73,8 @@ func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 			found = append(found, name)
 		}
 	}
-	if slices.Sort(reviewed); !slices.Equal(found, reviewed) {
+	slices.Sort(reviewed)
+	if !slices.Equal(found, reviewed) {
 		t.Errorf("view.untracked is used in %q, want %q; use view.machine", found, reviewed)
 	}
 }

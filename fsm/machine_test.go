@@ -252,7 +252,8 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 		}
 		last = e.token
 		r.do("SET", "lock", "same", "KEEPTTL")
-		if e = (&view{untracked: r.m}).find([]byte("lock")); e.token != last {
+		e = (&view{untracked: r.m}).find([]byte("lock"))
+		if e.token != last {
 			t.Fatalf("%s: overwriting the value changed its token", what)
 		}
 	}

@@ -130,14 +130,16 @@ func (m *machine) misrouted(cmd *commandDef, c *command.Call) bool {
 }
 
 func (m *machine) Misrouted(calls []command.Call) *WrongGroup {
-	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.table.lookup(c.Args), &c) }) {
+	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool {
+		return m.misrouted(m.table.lookup(c.Args), &c)
+	}) {
 		return nil
 	}
 	return m.wrongGroup()
 }
 
 func (m *machine) wrongGroup() *WrongGroup {
-	return &WrongGroup{m.migration.number, m.cfg.Group, m.migration.closed}
+	return &WrongGroup{Move: m.migration.number, Group: m.cfg.Group, Closed: m.migration.closed}
 }
 
 // migratedOut reports whether a key has migrated out of this group, or is in transit and no longer served.
@@ -159,7 +161,12 @@ type MigrationState struct {
 
 func (m *machine) Migration() (s MigrationState) {
 	if m.migration != nil {
-		s = MigrationState{m.migration.number, m.migration.closed, m.migration.cleared, m.migration.text}
+		s = MigrationState{
+			Number:  m.migration.number,
+			Closed:  m.migration.closed,
+			Cleared: m.migration.cleared,
+			Text:    m.migration.text,
+		}
 	}
 	return s
 }
@@ -195,12 +202,15 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 		return on
 	}
 	for db := range b.m.ks {
-		b.m.ks[db].keys.Each(func(key string, v record) bool { return visit(KeyName{db, key}, v.Bytes()+int64(len(key))) })
+		b.m.ks[db].keys.Each(func(key string, v record) bool {
+			return visit(KeyName{DB: db, Key: key}, v.Bytes()+int64(len(key)))
+		})
 		if !on {
 			return
 		}
 	}
-	if b.m.receiptsWithoutKey()(visit); on {
+	b.m.receiptsWithoutKey()(visit)
+	if on {
 		b.m.eachMissingWatch(visit)
 	}
 }
@@ -216,7 +226,9 @@ func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 	total := map[string]int64{}
 	var buf []byte
 	for db := range b.m.ks {
-		keys, seen, sizes := b.m.ks[db].keys, 0, map[string]int64{}
+		keys := b.m.ks[db].keys
+		seen := 0
+		sizes := map[string]int64{}
 		keys.Each(func(key string, v record) bool {
 			buf = append(buf[:0], key...)
 			if from, to, _ := places.Of(buf); from == b.m.cfg.Group && to != from {
@@ -241,7 +253,7 @@ func (b *backup) OrphanedKeys(limit int) (list []KeyName) {
 		b.m.ks[db].keys.Each(func(key string, _ record) bool {
 			buf = append(buf[:0], key...)
 			if !b.m.migration.has(b.m.cfg.Group, buf) {
-				list = append(list, KeyName{db, key})
+				list = append(list, KeyName{DB: db, Key: key})
 			}
 			return len(list) < limit
 		})

@@ -120,7 +120,8 @@ const MoveHalt = "move.halt"
 // working on the migration: the group rejects their commands, so the progress that it reports here is final.
 func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s, old := migration{text: string(args[2])}, t.machine().migration
+	s := migration{text: string(args[2])}
+	old := t.machine().migration
 	switch {
 	case err != nil, old != nil && old.number > n:
 		return errtext.Migration
@@ -131,7 +132,8 @@ func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 			t.migration = &s
 		}
 	default: // the migration never started in this group
-		if s.plan, err = t.machine().parsePlan(s.text); err != nil {
+		s.plan, err = t.machine().parsePlan(s.text)
+		if err != nil {
 			return errtext.Migration
 		}
 		s.number = n
@@ -184,7 +186,7 @@ func (t *txn) openSlots(s *migration, from string, end int) {
 		t.invalidateKeys(s.incoming(t.machine().cfg.Group, from, start, doubtful))
 	}
 	s.opened = slices.DeleteFunc(slices.Clone(s.opened), func(o opened) bool { return o.from == from })
-	s.opened = append(s.opened, opened{from, end})
+	s.opened = append(s.opened, opened{from: from, slot: end})
 	slices.SortFunc(s.opened, func(a, b opened) int { return strings.Compare(a.from, b.from) })
 	t.migration = s
 	t.endOrphans()
@@ -240,7 +242,7 @@ func moveWatchesCmd(t *txn, args [][]byte) resp.Value {
 			return errtext.Migration
 		}
 		if key := name[1:]; !t.owns([]byte(key)) {
-			t.watches = append(t.watches, stagedWatch{dbKey{int(name[0]), key}, r})
+			t.watches = append(t.watches, stagedWatch{dbKey: dbKey{db: int(name[0]), key: key}, registration: r})
 		}
 	}
 	return resp.OK
@@ -268,7 +270,8 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 		}
 	}
 	if slot > s.cleared || released > s.released {
-		s.cleared, s.released = max(s.cleared, slot), released
+		s.cleared = max(s.cleared, slot)
+		s.released = released
 		t.migration = &s
 	}
 	return resp.OK

@@ -40,13 +40,15 @@ func parseAttempt(arg []byte) (a Attempt, ok bool) {
 	fields := strings.SplitN(string(arg), " ", 4)
 	numbers := []*uint64{&a.Number}
 	if len(fields) == 4 {
-		numbers, a.From = append(numbers, &a.Source, &a.Target), fields[3]
+		numbers = append(numbers, &a.Source, &a.Target)
+		a.From = fields[3]
 	} else if len(fields) != 1 {
 		return a, false
 	}
 	for i, n := range numbers {
 		var err error
-		if *n, err = strconv.ParseUint(fields[i], 10, 64); err != nil {
+		*n, err = strconv.ParseUint(fields[i], 10, 64)
+		if err != nil {
 			return a, false
 		}
 	}
@@ -101,7 +103,9 @@ func (s *migration) receiving() bool {
 
 // awaitsAttempt reports whether a recovered group has yet to learn who serves some of the keys that it stores.
 func (s *migration) awaitsAttempt() bool {
-	return s.unconfirmed || slices.ContainsFunc(s.attempts, func(a admitted) bool { return a.target < s.recovery && s.openedFrom(a.from) < AllSlots })
+	return s.unconfirmed || slices.ContainsFunc(s.attempts, func(a admitted) bool {
+		return a.target < s.recovery && s.openedFrom(a.from) < AllSlots
+	})
 }
 
 // MoveAttempt is the command with which a source's leader begins its work in each target, and MoveConfirm the one that
@@ -124,7 +128,7 @@ func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	if a.Number != s.number || a.Source < earlier.source || a.Target < max(s.recovery, earlier.target) {
 		return errtext.Migration
 	}
-	next := admitted{a.From, a.Source, a.Target, earlier.doubtful}
+	next := admitted{from: a.From, source: a.Source, target: a.Target, doubtful: earlier.doubtful}
 	if earlier.target < s.recovery { // the source's first attempt since this group's recovery
 		next.doubtful = max(next.doubtful, closed)
 	}
@@ -148,7 +152,8 @@ func moveConfirmCmd(t *txn, args [][]byte) resp.Value {
 		return errtext.Migration
 	}
 	if s.unconfirmed {
-		s.closed, s.unconfirmed = max(s.closed, opened), false
+		s.closed = max(s.closed, opened)
+		s.unconfirmed = false
 		t.migration = &s
 		t.endOrphans()
 	}
@@ -173,7 +178,8 @@ func (t *txn) replaceMigration(next *migration, targetRecovered bool) {
 // is acceptable only after a recovery.
 func (t *txn) dropKeys(selected func(key []byte) bool) {
 	m := t.machine()
-	t.quiet, t.unwatched = true, selected
+	t.quiet = true
+	t.unwatched = selected
 	for db := range command.Databases {
 		for key := range m.ks[db].keys.Each {
 			if selected([]byte(key)) {
@@ -205,7 +211,8 @@ func (m *machine) joinMigration(latest LatestMigration) {
 	case latest.Number == 0, own > latest.Number:
 		return
 	case !latest.Moving:
-		next.closed, next.cleared = AllSlots, AllSlots
+		next.closed = AllSlots
+		next.cleared = AllSlots
 	case own >= latest.Began:
 		same := *m.migration
 		same.unconfirmed = false // the lost replicas may have served the outgoing keys, so these are invalidated too
@@ -224,7 +231,8 @@ func (m *machine) joinMigration(latest LatestMigration) {
 func (m *machine) fenceMigration(r Recovery) {
 	if r.Generation != 0 && r.Migration.Moving && m.migration.number <= r.Migration.Number {
 		s := *m.migration
-		s.recovery, s.unconfirmed = r.Generation, true
+		s.recovery = r.Generation
+		s.unconfirmed = true
 		m.migration = &s
 	}
 }

@@ -51,7 +51,8 @@ func TestTargetDropsReceiptsOfARecoveredSource(t *testing.T) {
 		wantReply(t, to.do(MoveReceipts, fromEU(0, 0), chunk), resp.OK)
 	}
 	for source, want := range []int{1, 0} {
-		if to.do(MoveAttempt, fromEU(uint64(source), 0), "0", "0", "RECOVERED"); to.m.receipts.len() != want {
+		to.do(MoveAttempt, fromEU(uint64(source), 0), "0", "0", "RECOVERED")
+		if to.m.receipts.len() != want {
 			t.Errorf("%d receipts after an attempt of generation %d, want %d", to.m.receipts.len(), source, want)
 		}
 	}

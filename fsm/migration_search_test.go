@@ -108,7 +108,8 @@ var (
 type searchPlan string
 
 func (p searchPlan) Of(key []byte) (from, to string, slot int) {
-	if slot = 2; string(key) == "a" {
+	slot = 2
+	if string(key) == "a" {
 		slot = 1
 	}
 	switch moved, err := strconv.Atoi(string(p)); {
@@ -177,7 +178,14 @@ type message struct {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{worldState: worldState{clock: 1000, faults: *searchFaults, clients: *searchClients, phase: moving, number: 1, moved: AllSlots}}
+	w := &world{worldState: worldState{
+		clock:   1000,
+		faults:  *searchFaults,
+		clients: *searchClients,
+		phase:   moving,
+		number:  1,
+		moved:   AllSlots,
+	}}
 	for g, name := range searchGroups {
 		cfg := testConfig()
 		cfg.Group, cfg.ParsePlan = name, func(text string) (MigrationPlan, error) { return searchPlan(text), nil }
@@ -274,8 +282,12 @@ func (w *world) owner(key string) (g int, ok bool) {
 
 var searchActions = slices.Concat([]action{
 	{"the source's leader takes a step", func(w *world) bool { return w.phase == moving && !w.leader.done() }, (*world).stepLeader},
-	{"the metadata's leader takes a step", func(w *world) bool { return w.phase != ended && (w.phase != moving || w.allDone) }, (*world).stepMetadata},
-	{"a recovered group learns that the migration has ended", func(w *world) bool { return w.phase == ended && !w.finished() }, (*world).resolveRecovered},
+	{"the metadata's leader takes a step", func(w *world) bool {
+		return w.phase != ended && (w.phase != moving || w.allDone)
+	}, (*world).stepMetadata},
+	{"a recovered group learns that the migration has ended", func(w *world) bool {
+		return w.phase == ended && !w.finished()
+	}, (*world).resolveRecovered},
 	{"a deposed leader's command arrives", func(w *world) bool { return w.late.args != nil }, (*world).deliverLate},
 
 	{"clients write, and merge an update", hasClients, clientRound(false)},
@@ -283,7 +295,9 @@ var searchActions = slices.Concat([]action{
 	{"time passes", hasClients, (*world).tick},
 	{"a flush reaches only the target", func(w *world) bool { return hasClients(w) && w.targetIsEmpty() }, (*world).flushTarget},
 
-	{"the source elects another leader", func(w *world) bool { return w.faults > 0 && w.phase == moving && w.leader.step > 0 }, (*world).changeLeader},
+	{"the source elects another leader", func(w *world) bool {
+		return w.faults > 0 && w.phase == moving && w.leader.step > 0
+	}, (*world).changeLeader},
 	{"an operator cancels the migration", func(w *world) bool { return w.faults > 0 && w.phase == moving }, (*world).cancel},
 }, recoveryActions(source), recoveryActions(target))
 
@@ -618,7 +632,8 @@ func (w *world) recoverGroup(g int) {
 		w.unreplicated = [2]bool{}
 	}
 	w.allDone, w.step = false, 0 // the metadata's leader asks again
-	if w.leader.disturbed = true; g == source || w.leader.done() {
+	w.leader.disturbed = true
+	if g == source || w.leader.done() {
 		w.deposeLeader()
 	}
 }
@@ -702,7 +717,8 @@ func (w *world) check() {
 	if served {
 		value, current := w.read(g, "GET", "a").Str, false
 		for _, write := range slices.Backward(w.values) {
-			if current = current || write.value == value; !write.mayBeLost {
+			current = current || write.value == value
+			if !write.mayBeLost {
 				break
 			}
 		}

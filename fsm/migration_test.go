@@ -324,7 +324,8 @@ func TestInterleavedPartsCannotCorruptAMigratingValue(t *testing.T) {
 			} else if n == len(parts) {
 				reply = to.do("MOVE.OPEN", "1", "eu", "10", "0", "mine", version[sender][0])
 			}
-			if next[sender]++; reply.IsError() {
+			next[sender]++
+			if reply.IsError() {
 				wantReply(t, reply, errtext.Overwritten)
 				next[sender] = steps
 			}

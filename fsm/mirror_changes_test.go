@@ -267,7 +267,8 @@ func TestChangeFeedKeepsOldValuesForComputingDiffs(t *testing.T) {
 			r.do("APPEND", "k", "8")
 		}, false},
 	} {
-		if tt.do(); known() != tt.want {
+		tt.do()
+		if known() != tt.want {
 			t.Errorf("%s: want old value available = %v", tt.name, tt.want)
 		}
 	}

@@ -58,8 +58,11 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 			r.m.cfg.Changes = changes
 			for i := range 1000 {
 				r.do(map[string][]string{
-					"hash": {"HSET", key, fmt.Sprint("h", i), fmt.Sprint(i)}, "set": {"SADD", key, fmt.Sprint("m", i)}, "zset": {"ZADD", key, fmt.Sprint(i % 7), fmt.Sprint("m", i)},
-					"list": {"RPUSH", key, fmt.Sprint(i)}, "string": {"APPEND", key, fmt.Sprint("part ", i)},
+					"hash":   {"HSET", key, fmt.Sprint("h", i), fmt.Sprint(i)},
+					"set":    {"SADD", key, fmt.Sprint("m", i)},
+					"zset":   {"ZADD", key, fmt.Sprint(i % 7), fmt.Sprint("m", i)},
+					"list":   {"RPUSH", key, fmt.Sprint(i)},
+					"string": {"APPEND", key, fmt.Sprint("part ", i)},
 				}[key]...)
 			}
 			patched := 0
@@ -80,7 +83,11 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 					}
 				}
 				show := map[string][]string{
-					"hash": {"HGETALL", key}, "set": {"SMEMBERS", key}, "zset": {"ZRANGE", key, "0", "-1", "WITHSCORES"}, "list": {"LRANGE", key, "0", "-1"}, "string": {"GET", key},
+					"hash":   {"HGETALL", key},
+					"set":    {"SMEMBERS", key},
+					"zset":   {"ZRANGE", key, "0", "-1", "WITHSCORES"},
+					"list":   {"LRANGE", key, "0", "-1"},
+					"string": {"GET", key},
 				}[key]
 				if got, want := flat(redis.must(t, show...), groups[key]), flat(onWire(t, r.do(show...), 2), groups[key]); !slices.Equal(got, want) {
 					t.Fatalf("step %d, patched %v: %.300q\ngot  %.300q\nwant %.300q", step, ok, commands, got, want)

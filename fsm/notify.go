@@ -101,7 +101,8 @@ func eventClassOf(k object.Kind) EventClass {
 
 // beginEvents resets the event buffer at the start of an entry.
 func (m *machine) beginEvents() {
-	m.events, m.eventClasses = nil, 0
+	m.events = nil
+	m.eventClasses = 0
 	if m.cfg.Events != nil {
 		m.eventClasses = m.cfg.Events()
 	}
@@ -113,7 +114,7 @@ func (t *txn) notify(class EventClass, name string, key []byte) { t.notifyIn(t.d
 // notifyIn is like notify for database db.
 func (t *txn) notifyIn(db int, class EventClass, name string, key []byte) {
 	if t.untracked.eventClasses&class != 0 {
-		t.events = append(t.events, Event{class, name, db, string(key)})
+		t.events = append(t.events, Event{Class: class, Name: name, DB: db, Key: string(key)})
 	}
 }
 

@@ -299,7 +299,12 @@ func TestChangedHookReportsWritingClient(t *testing.T) {
 	r.seq++
 	r.apply(
 		oplog.Request{Kind: oplog.Wait, ProposerID: testProposer, Seq: r.seq, Calls: []command.Call{marked("waiter", "BLPOP", "q", "0")}},
-		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq + 1, Calls: []command.Call{marked("pusher", "RPUSH", "q", "1")}},
+		oplog.Request{
+			Kind:       oplog.Run,
+			ProposerID: testProposer,
+			Seq:        r.seq + 1,
+			Calls:      []command.Call{marked("pusher", "RPUSH", "q", "1")},
+		},
 	)
 	r.seq++
 	expect("a served waiter", "q by pusher", "q by waiter")

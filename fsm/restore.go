@@ -100,7 +100,10 @@ func restoreBeginCmd(t *txn, args [][]byte) resp.Value {
 	case old.number >= number:
 		return ErrRestoreEnded
 	}
-	t.restoring = &stagedRestore{RestoreState: RestoreState{string(args[1]), string(args[3]), RestoreStaging}, number: number}
+	t.restoring = &stagedRestore{
+		RestoreState: RestoreState{ID: string(args[1]), Prefix: string(args[3]), Phase: RestoreStaging},
+		number:       number,
+	}
 	return resp.OK
 }
 
@@ -136,7 +139,8 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 		return errtext.BackupItem
 	}
 	keyItems, nodelistItems := SplitNodelists(items)
-	keys, nodelists := appendItems(nil, keyItems), appendItems(nil, nodelistItems)
+	keys := appendItems(nil, keyItems)
+	nodelists := appendItems(nil, nodelistItems)
 	count := 0
 	for _, i := range items {
 		if !i.More {
@@ -171,8 +175,10 @@ func restoreIDCmd(v *view, _ [][]byte) resp.Value { return resp.Str(v.machine().
 
 // commitRestore applies the staged restore state.
 func (t *txn) commitRestore() {
-	m, fences := t.machine(), t.restoring.fences(t.machine().restoring)
-	if m.restoring = t.restoring; m.restoring.Phase == RestoreNone {
+	m := t.machine()
+	fences := t.restoring.fences(t.machine().restoring)
+	m.restoring = t.restoring
+	if m.restoring.Phase == RestoreNone {
 		m.restoring = nil
 	}
 	if fences && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they get ErrRestoring
@@ -218,16 +224,20 @@ func encodeRestoring(e *codec.Encoder, s *stagedRestore) {
 
 func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	s := &stagedRestore{}
-	if s.Phase = RestorePhase(d.Byte()); s.Phase == RestoreNone {
+	s.Phase = RestorePhase(d.Byte())
+	if s.Phase == RestoreNone {
 		return nil
 	}
 	s.ID, s.Prefix, s.number, s.block = d.Text(), d.Text(), d.Uvarint(), d.Uvarint()
-	deleted, hash, stored := d.Uvarint(), d.Uvarint(), d.Byte()
+	deleted := d.Uvarint()
+	hash := d.Uvarint()
+	stored := d.Byte()
 	if d.Err == nil && (s.Phase > RestoreApplying || deleted > command.Databases || stored > command.Databases) {
 		d.Failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
 	}
-	if s.deleted = (keyCursor{int(deleted), hash}); stored < command.Databases {
-		s.stored = &dbKey{int(stored), d.Text()}
+	s.deleted = (keyCursor{db: int(deleted), hash: hash})
+	if stored < command.Databases {
+		s.stored = &dbKey{db: int(stored), key: d.Text()}
 	}
 	for _, chunks := range []*chunkList{&s.keys, &s.nodelists} {
 		for range d.Repeat {
@@ -260,7 +270,9 @@ func RestoreCovers(prefix, key string) bool {
 func (s *stagedRestore) covers(key []byte) bool { return RestoreCovers(s.Prefix, string(key)) }
 
 func (m *machine) Fenced(calls ...command.Call) bool {
-	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool { return m.fenced(m.table.lookup(c.Args), &c) })
+	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool {
+		return m.fenced(m.table.lookup(c.Args), &c)
+	})
 }
 
 func (m *machine) fenced(cmd *commandDef, c *command.Call) bool {

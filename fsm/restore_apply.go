@@ -34,7 +34,7 @@ func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 	if next == 0 {
 		return keyCursor{db: at.db + 1}
 	}
-	return keyCursor{at.db, next}
+	return keyCursor{db: at.db, hash: next}
 }
 
 // restoreKeeps reports whether an in-place restore leaves a key untouched: it is held, has dead letters, or
@@ -80,7 +80,11 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
-	prefix, database, deleted, bytes, held := string(args[1]), 0, 0, int64(0), []string{}
+	prefix := string(args[1])
+	database := 0
+	deleted := 0
+	bytes := int64(0)
+	held := []string{}
 	at = v.machine().scanKeys(at, func(db int, key string, e *record) {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
@@ -108,7 +112,8 @@ func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	switch {
 	case s.deleted.db < command.Databases:
 		s.deleted = t.machine().scanKeys(s.deleted, func(db int, key string, e *record) {
-			if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {
+			t.db = db
+			if RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {
 				t.delete([]byte(key))
 			}
 		})
@@ -131,12 +136,13 @@ func (t *txn) applyChunks(s *stagedRestore, chunks chunkList) chunkList {
 		if err != nil {
 			break // cannot happen: the items were decoded when they were staged
 		}
-		switch t.db = i.db; {
+		t.db = i.db
+		switch {
 		case i.more && s.stores(i.db, i.key):
 			t.continueValue([]byte(i.key), &i.record)
 		case i.more:
 		case t.restoreKey(s, &i):
-			s.stored = &dbKey{i.db, i.key}
+			s.stored = &dbKey{db: i.db, key: i.key}
 		default:
 			s.stored = nil
 		}
@@ -145,7 +151,7 @@ func (t *txn) applyChunks(s *stagedRestore, chunks chunkList) chunkList {
 }
 
 func (s *stagedRestore) stores(db int, key string) bool {
-	return s.stored != nil && *s.stored == dbKey{db, key}
+	return s.stored != nil && *s.stored == dbKey{db: db, key: key}
 }
 
 // restoreKey restores one key, and reports whether it stored the key's value. Grants are not restored, because
@@ -216,7 +222,8 @@ func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
 		found = found || n >= generation
 		return !found
 	}
-	if v.eachGeneration(h, check); v.keepsJobs() && deadLetters(h) > 0 {
+	v.eachGeneration(h, check)
+	if v.keepsJobs() && deadLetters(h) > 0 {
 		eachWithSuffix(h, deadSuffix, check)
 	}
 	return found

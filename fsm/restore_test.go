@@ -110,7 +110,8 @@ func TestQuorumLossRecoveryAbortsPartlyStagedRestore(t *testing.T) {
 		r := newHarness(t)
 		r.stage("", nil)
 		r.restoreStep(step, "id")
-		if r.m.BeginEpoch(Recovery{}); r.do(RestorePrepare, "id").IsError() == kept {
+		r.m.BeginEpoch(Recovery{})
+		if r.do(RestorePrepare, "id").IsError() == kept {
 			t.Errorf("recovery after %s left the wrong restore state: %+v", step, r.m.Restoring())
 		}
 	}
@@ -146,9 +147,20 @@ func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 	r.must("INCR p:k")
 	r.restoreStep(RestoreFence, "id")
 	for line, rejected := range map[string]bool{
-		"GET p:k": true, "SET p:new 1": true, "MGET other p:k": true, "RENAME other p:new": true, "FLUSHALL": true, "SWAPDB 0 1": true, "MOVE p:plain 1": true,
-		"REF.ACQUIRE p:r me": true, "LOCK.ACQUIRE p:free me 0": true,
-		"GET other": false, "INCR other": false, "DBSIZE": false, "PEXPIRE p:plain 1000": false, fmt.Sprint("LOCK.CHECK p:lock ", token): false,
+		"GET p:k":                               true,
+		"SET p:new 1":                           true,
+		"MGET other p:k":                        true,
+		"RENAME other p:new":                    true,
+		"FLUSHALL":                              true,
+		"SWAPDB 0 1":                            true,
+		"MOVE p:plain 1":                        true,
+		"REF.ACQUIRE p:r me":                    true,
+		"LOCK.ACQUIRE p:free me 0":              true,
+		"GET other":                             false,
+		"INCR other":                            false,
+		"DBSIZE":                                false,
+		"PEXPIRE p:plain 1000":                  false,
+		fmt.Sprint("LOCK.CHECK p:lock ", token): false,
 	} {
 		if got := r.line(line); equal(got, ErrRestoring) != rejected || !rejected && got.IsError() {
 			t.Errorf("%s: %s", line, show(got))
@@ -226,7 +238,8 @@ func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
 			if name == "lost by FLUSHALL" && prefix == "phonon_" {
 				want-- // the payload key is outside the restored prefix
 			}
-			if d.drain(r); d.views != want || r.do("DBSIZE").Int != 0 {
+			d.drain(r)
+			if d.views != want || r.do("DBSIZE").Int != 0 {
 				t.Errorf("%s, prefix %q: %d views, want %d; keys %s", name, prefix, d.views, want, show(r.do("KEYS", "*")))
 			}
 		}
@@ -252,7 +265,8 @@ func TestRestoreIntoNewClusterKeepsReferencesAndCountsDataOnce(t *testing.T) {
 			t.Errorf("got generation %d, want above %d; got %s references, want 2", got, generation, show(r.do("REF.COUNT", "page")))
 		}
 		r.must("INCRBY page 100", "SESSION.END b@eu expired", "SESSION.END "+restoredSession("a@eu")+"@eu expired")
-		if d.drain(r); d.views != 101 {
+		d.drain(r)
+		if d.views != 101 {
 			t.Errorf("%d views, want 101", d.views)
 		}
 	}

@@ -23,16 +23,66 @@ type lockScript struct {
 // lockScripts maps the SHA1 of each known Lua lock script to its Go implementation. If a client's script is
 // equivalent to one of them, the leader logs the built-in script instead: see [LockScripts].
 var lockScripts = scriptsBySHA(
-	lockScript{"5688a2541c9edd77746bcd2385e65ff3639a664f", "redis-py 2.10 LuaLock acquire", (*scriptRun).acquire, "setnx pexpire"},
-	lockScript{"c3f8721cbb97f72bc19e972846bd7aaf91901658", "redis-py release", (*scriptRun).release, "get del"},
-	lockScript{"4a484ac024e9b025224cd9f8e1d59dbf3c15d00d", "redis-py 2.10 to 3.3 extend", (*scriptRun).extend, "get pttl pexpire"},
-	lockScript{"a4e8783852e6b949f9ef3a97212805108459a890", "redis-py 3.4 extend", (*scriptRun).extendOrReplace, "get pttl pexpire"},
-	lockScript{"1cac51482acf5858da00f6d685d68f886cd6b6b2", "redis-py reacquire", touch(6), "get pttl pexpire"},
-	lockScript{"e950836ed1e694540c503ef9972b8de518044d3b", "redsync 4.12 delete", (*scriptRun).deleteOrAbsent, "get del"},
-	lockScript{"00583931c4e4d483f6233879c133c71ed5393f9d", "redsync delete", (*scriptRun).release, "get del"},
-	lockScript{"d75bb8b5bd13532ddedd17762e772346e39b321e", "redsync touch", touch(3), "get pexpire"},
-	lockScript{"53692746b44cae854b8dfa32b177218bbe40baee", "redsync 3 touch", touch(3), "get pexpire"},
-	lockScript{"b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79", "redsync 4.12 touch with SET NX", (*scriptRun).touchOrSet, "get set pexpire"},
+	lockScript{
+		sha:   "5688a2541c9edd77746bcd2385e65ff3639a664f",
+		name:  "redis-py 2.10 LuaLock acquire",
+		f:     (*scriptRun).acquire,
+		calls: "setnx pexpire",
+	},
+	lockScript{
+		sha:   "c3f8721cbb97f72bc19e972846bd7aaf91901658",
+		name:  "redis-py release",
+		f:     (*scriptRun).release,
+		calls: "get del",
+	},
+	lockScript{
+		sha:   "4a484ac024e9b025224cd9f8e1d59dbf3c15d00d",
+		name:  "redis-py 2.10 to 3.3 extend",
+		f:     (*scriptRun).extend,
+		calls: "get pttl pexpire",
+	},
+	lockScript{
+		sha:   "a4e8783852e6b949f9ef3a97212805108459a890",
+		name:  "redis-py 3.4 extend",
+		f:     (*scriptRun).extendOrReplace,
+		calls: "get pttl pexpire",
+	},
+	lockScript{
+		sha:   "1cac51482acf5858da00f6d685d68f886cd6b6b2",
+		name:  "redis-py reacquire",
+		f:     touch(6),
+		calls: "get pttl pexpire",
+	},
+	lockScript{
+		sha:   "e950836ed1e694540c503ef9972b8de518044d3b",
+		name:  "redsync 4.12 delete",
+		f:     (*scriptRun).deleteOrAbsent,
+		calls: "get del",
+	},
+	lockScript{
+		sha:   "00583931c4e4d483f6233879c133c71ed5393f9d",
+		name:  "redsync delete",
+		f:     (*scriptRun).release,
+		calls: "get del",
+	},
+	lockScript{
+		sha:   "d75bb8b5bd13532ddedd17762e772346e39b321e",
+		name:  "redsync touch",
+		f:     touch(3),
+		calls: "get pexpire",
+	},
+	lockScript{
+		sha:   "53692746b44cae854b8dfa32b177218bbe40baee",
+		name:  "redsync 3 touch",
+		f:     touch(3),
+		calls: "get pexpire",
+	},
+	lockScript{
+		sha:   "b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79",
+		name:  "redsync 4.12 touch with SET NX",
+		f:     (*scriptRun).touchOrSet,
+		calls: "get set pexpire",
+	},
 )
 
 func scriptsBySHA(list ...lockScript) map[string]*lockScript {
@@ -136,7 +186,8 @@ func (s *scriptRun) acquire() resp.Value {
 	if s.find(key) != nil {
 		return resp.Int(0)
 	}
-	s.changes, s.grows = true, true
+	s.changes = true
+	s.grows = true
 	if s.tx != nil {
 		s.tx.setPlainLock(key, string(token), 0)
 	}
@@ -181,7 +232,8 @@ func (s *scriptRun) extendOrReplace() resp.Value {
 	}
 	ttl := arg(s.argv, 2)
 	if string(arg(s.argv, 3)) == "0" {
-		if ttl, errReply = s.plus(left, 16); errReply.IsError() {
+		ttl, errReply = s.plus(left, 16)
+		if errReply.IsError() {
 			return errReply
 		}
 	}
@@ -256,7 +308,8 @@ func (s *scriptRun) touchOrSet() resp.Value {
 	case held:
 		return resp.Int(0)
 	}
-	s.changes, s.grows = true, true
+	s.changes = true
+	s.grows = true
 	if s.tx != nil {
 		s.tx.setPlainLock(s.keys[0], string(token), at)
 		s.tx.notify(EventGeneric, "expire", s.keys[0])

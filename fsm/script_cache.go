@@ -45,7 +45,7 @@ func (s *scripts) add(sha, text string) bool {
 	if s.bySHA.Has([]byte(sha)) {
 		return false
 	}
-	s.bySHA.Set(sha, savedScript{text, s.next})
+	s.bySHA.Set(sha, savedScript{text: text, seq: s.next})
 	s.order.Set(s.next, sha)
 	s.next++
 	for s.len() > 1 && (s.len() > maxScripts || s.bySHA.Bytes() > maxScriptBytes) {

@@ -176,13 +176,15 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 	if len(args[1]) != sha1Hex {
 		return nil, nil, nil, resp.ErrNoScript
 	}
-	if keys, argv, errReply = ScriptArgs(args); errReply.IsError() {
+	keys, argv, errReply = ScriptArgs(args)
+	if errReply.IsError() {
 		return nil, nil, nil, errReply
 	}
 	var lower [sha1Hex]byte
 	sha := unsafeString(appendLower(lower[:0], args[1]))
 	v.pin() // the cache has no version, and the log executes this call again
-	if s = lockScriptOf(args); s == nil || !v.hasScript(sha) {
+	s = lockScriptOf(args)
+	if s == nil || !v.hasScript(sha) {
 		return nil, nil, nil, resp.ErrNoScript
 	}
 	return s, keys, argv, errReply

@@ -152,7 +152,8 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 		changes.MinKept = 0
 		m.cfg.Changes = changes
 		m.cfg.Changed = func(int, string, string) {
-			if n++; n%5 == 0 { // simulate that another node has copied these changes to the mirror's Redis
+			n++
+			if n%5 == 0 { // simulate that another node has copied these changes to the mirror's Redis
 				changes.Done(m.version - 1)
 			}
 			if m == r.copies {

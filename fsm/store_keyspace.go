@@ -149,12 +149,14 @@ func (d *database) drop(old *dict.Item[record]) {
 func (d *database) index(key string, old, e *record) {
 	var before, after expiry.Time
 	if old != nil {
-		if before = old.expiry(); old.Kind() == object.KindStream {
+		before = old.expiry()
+		if old.Kind() == object.KindStream {
 			d.streams--
 		}
 	}
 	if e != nil {
-		if after = e.expiry(); e.Kind() == object.KindStream {
+		after = e.expiry()
+		if e.Kind() == object.KindStream {
 			d.streams++
 		}
 	}

@@ -60,7 +60,8 @@ func (e *record) footprint(key string) int64 {
 	case object.KindList:
 		fixed, each = heapsize.List, heapsize.Element
 	case object.KindZSet:
-		fixed, each = heapsize.ZSet, heapsize.ScoredMember-heapsize.PackedScore
+		fixed = heapsize.ZSet
+		each = heapsize.ScoredMember - heapsize.PackedScore
 	default:
 		return e.bytes(key)
 	}

@@ -39,7 +39,8 @@ func (c conversions) observe(m *machine) {
 	for _, kind := range collections.Kinds {
 		for _, key := range []string{kind + "0", kind + "1"} {
 			was, existed := c.was[key]
-			if c.was[key] = isPacked(m, key); !m.ks[0].keys.Has([]byte(key)) {
+			c.was[key] = isPacked(m, key)
+			if !m.ks[0].keys.Has([]byte(key)) {
 				delete(c.was, key)
 			} else if existed && was != c.was[key] {
 				c.counts[fmt.Sprint(kind, was)]++
@@ -159,10 +160,12 @@ func TestCollectionIsPackedAgainAtHalfTheLimit(t *testing.T) {
 			}
 		}
 		add, remove := calls(strings.Repeat("x", packed.MaxBytes))
-		if r.do(add...); isPacked(r.m, "k") {
+		r.do(add...)
+		if isPacked(r.m, "k") {
 			t.Errorf("%s with a long element is packed", kind)
 		}
-		if r.do(remove...); !isPacked(r.m, "k") {
+		r.do(remove...)
+		if !isPacked(r.m, "k") {
 			t.Errorf("%s is not packed after its long element was removed", kind)
 		}
 	}
@@ -185,7 +188,8 @@ func TestNamesWithEqualHashesAreNeverPacked(t *testing.T) {
 		if isPacked(r.m, "k") || isPacked(r.m, "union") || isPacked(restored(t, r.m), "k") {
 			t.Error("colliding names are packed")
 		}
-		if r.do("SREM", "k", a); !isPacked(r.m, "k") {
+		r.do("SREM", "k", a)
+		if !isPacked(r.m, "k") {
 			t.Error("the set is not packed after the collision has ended")
 		}
 	}

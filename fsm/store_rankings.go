@@ -59,7 +59,7 @@ func (r *rankings) replace(key string, old, e *record) {
 			r.locks.Delete(ranked{rank: was, name: key})
 		}
 		if is != 0 {
-			r.locks.Set(ranked{is, key, e.holderNames()})
+			r.locks.Set(ranked{rank: is, name: key, clients: e.holderNames()})
 		}
 		r.heldLocks += countHeld(is) - countHeld(was)
 	}
@@ -114,7 +114,7 @@ func (r *rankings) replaceResource(name string, was int, e *record) {
 		r.resources.Delete(ranked{rank: -int64(was), name: name})
 	}
 	if is >= 0 {
-		r.resources.Set(ranked{-int64(is), name, e.holderNames()})
+		r.resources.Set(ranked{rank: -int64(is), name: name, clients: e.holderNames()})
 	}
 	r.references += max(is, 0) - max(was, 0)
 }
@@ -126,16 +126,17 @@ type sessionRankings struct {
 }
 
 func (r sessionRankings) clone() sessionRankings {
-	return sessionRankings{r.own.Copy(), r.lossy.Copy()}
+	return sessionRankings{own: r.own.Copy(), lossy: r.lossy.Copy()}
 }
 
 // rankSession adds a session to the rankings, or removes it.
 func (m *machine) rankSession(s *sessionState, open bool) {
 	ranking := m.sessionRankings.own
 	if SessionGroup(s.id) != m.cfg.Group {
-		ranking, open = m.sessionRankings.lossy, open && s.losses > 0
+		ranking = m.sessionRankings.lossy
+		open = open && s.losses > 0
 	}
-	if entry := (ranked{s.opened, s.id, nameSetOf(s.id) | nameSetOf(s.name) | senderNames(s.client)}); open {
+	if entry := (ranked{rank: s.opened, name: s.id, clients: nameSetOf(s.id) | nameSetOf(s.name) | senderNames(s.client)}); open {
 		ranking.Set(entry)
 	} else {
 		ranking.Delete(entry)

@@ -43,7 +43,8 @@ func (a readyEntry) before(b readyEntry) bool {
 
 // classOf returns the class of the completion whose fields start with prefix.
 func classOf(h object.Hash, prefix string) (c readyClass) {
-	if c.hasPayload = h.Has([]byte(prefix + ".payload")); c.hasPayload {
+	c.hasPayload = h.Has([]byte(prefix + ".payload"))
+	if c.hasPayload {
 		recordType, _ := h.Get([]byte(prefix + ".type"))
 		c.recordType = strings.Clone(recordType) // it must not keep a packed hash alive
 	}
@@ -65,7 +66,9 @@ func (x readyIndex) candidates(q *recordQuery, limit int64) (found []ranked, ok 
 			return nil, false
 		}
 	}
-	slices.SortFunc(found, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name)) })
+	slices.SortFunc(found, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name))
+	})
 	return found, true
 }
 
@@ -76,7 +79,7 @@ func (x readyIndex) classes(q *recordQuery) func(yield func(readyClass) bool) {
 			return
 		}
 		if q.recordType != nil {
-			yield(readyClass{true, *q.recordType})
+			yield(readyClass{hasPayload: true, recordType: *q.recordType})
 			return
 		}
 		for next, more := (readyClass{hasPayload: true}), true; more; next.recordType += "\x00" {

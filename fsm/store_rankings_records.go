@@ -36,8 +36,12 @@ type backlog struct {
 
 func newRecordRankings(h dict.Hasher) recordRankings {
 	return recordRankings{
-		backlogs: dict.New(h, func(*dict.Item[backlog]) int64 { return 0 }),
-		timers:   newRanking(), pending: newRanking(), queued: newRanking(), ready: newRanking(), dead: newRanking(),
+		backlogs:   dict.New(h, func(*dict.Item[backlog]) int64 { return 0 }),
+		timers:     newRanking(),
+		pending:    newRanking(),
+		queued:     newRanking(),
+		ready:      newRanking(),
+		dead:       newRanking(),
 		readyIndex: newReadyIndex(),
 	}
 }
@@ -81,12 +85,14 @@ func backlogOf(e *record) (b backlog) {
 		return b
 	}
 	h := e.Object().(object.Hash)
-	if b.dead = deadLetters(h); e.lock() == nil || e.lock().mode != completions {
+	b.dead = deadLetters(h)
+	if e.lock() == nil || e.lock().mode != completions {
 		return b
 	}
 	oldest, prefix := uint64(math.MaxUint64), ""
 	eachQueued(h, func(n uint64, p string) bool {
-		if b.pending++; n <= oldest {
+		b.pending++
+		if n <= oldest {
 			oldest, prefix = n, p
 		}
 		return true
@@ -100,7 +106,9 @@ func backlogOf(e *record) (b backlog) {
 		j, tracked = oldestJob(h)
 	}
 	if tracked && b.pending > 0 {
-		b.merged, b.ended, b.failing = j.merged, j.ended, j.attempts > 0
+		b.merged = j.merged
+		b.ended = j.ended
+		b.failing = j.attempts > 0
 	}
 	return b
 }
@@ -138,7 +146,7 @@ func (r *recordRankings) replaceBacklog(name string, e *record) {
 		r.readyIndex.Delete(readyEntry{readyClass: was.class, name: name})
 	}
 	if is.ready {
-		r.readyIndex.Set(readyEntry{is.class, name, is.merged})
+		r.readyIndex.Set(readyEntry{readyClass: is.class, name: name, rank: is.merged})
 	}
 	rerank(r.dead, name, 0, was.dead > 0, 0, is.dead > 0)
 	r.completions += is.pending - was.pending
@@ -159,6 +167,8 @@ func (r *recordRankings) count(s *Stats, now, offset int64) {
 		}
 		return 0
 	}
-	s.Completions, s.DeadLetters, s.Failing = r.completions, r.deadLetters, r.failing
+	s.Completions = r.completions
+	s.DeadLetters = r.deadLetters
+	s.Failing = r.failing
 	s.OldestRecord, s.OldestCompletion = max(age(r.timers, now), age(r.pending, now+offset)), age(r.queued, now+offset)
 }

@@ -23,7 +23,7 @@ type waiter struct {
 // may unblock it.
 func (a *applying) wait(at int, o *proposer, r *oplog.Request) {
 	a.outcomes[at].Status = Waiting
-	a.waiters = append(a.waiters, waiter{at, o, r, ParseBlocking(r.Calls[0])})
+	a.waiters = append(a.waiters, waiter{at: at, proposer: o, request: r, call: ParseBlocking(r.Calls[0])})
 	if a.served == a.version { // nothing changed since the older blocked calls were tried, so try only the new one
 		a.serveFrom(len(a.waiters) - 1)
 	}

@@ -92,7 +92,10 @@ var claimWait = &waitDef{
 	queued: true,
 	parse: func(c *BlockingCall) {
 		if q, errReply := parseClaim(c.Args, maxTTL); !errReply.IsError() {
-			c.claim, c.Keys, c.Shared, c.ttl = &q, q.keys, q.shared, q.ttl
+			c.claim = &q
+			c.Keys = q.keys
+			c.Shared = q.shared
+			c.ttl = q.ttl
 			c.Session, c.Identity = q.session, identity(q.session, q.owner)
 		}
 	},
@@ -245,14 +248,14 @@ func (r *reservedKeys) add(c *BlockingCall) {
 		*r = reservedKeys{}
 	}
 	for _, key := range c.Keys {
-		(*r)[dbKey{c.DB, string(key)}] = struct{}{}
+		(*r)[dbKey{db: c.DB, key: string(key)}] = struct{}{}
 	}
 }
 
 // any reports whether any of the keys is reserved.
 func (r reservedKeys) any(db int, keys [][]byte) bool {
 	return len(r) > 0 && slices.ContainsFunc(keys, func(key []byte) bool {
-		_, is := r[dbKey{db, string(key)}]
+		_, is := r[dbKey{db: db, key: string(key)}]
 		return is
 	})
 }
@@ -266,6 +269,8 @@ func (t *txn) isReserved(keys [][]byte) bool {
 		return m.reserved.any(t.db, keys)
 	}
 	return slices.ContainsFunc(keys, func(key []byte) bool {
-		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool { return !w.Ending && !t.holdsClaim(&w.Call) })
+		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool {
+			return !w.Ending && !t.holdsClaim(&w.Call)
+		})
 	})
 }

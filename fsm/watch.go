@@ -62,7 +62,9 @@ func (w *watches) empty() bool { return w.current.Len()+w.previous.Len() == 0 }
 
 func (w *watches) bytes() int64 { return w.current.Bytes() + w.previous.Bytes() }
 
-func (w *watches) clone() watches { return watches{w.current.Clone(), w.previous.Clone(), w.since} }
+func (w *watches) clone() watches {
+	return watches{current: w.current.Clone(), previous: w.previous.Clone(), since: w.since}
+}
 
 // find returns a registration and its generation, which is nil if there is none.
 func (w *watches) find(name []byte) (registration, *dict.Dict[registration]) {
@@ -136,13 +138,15 @@ func watchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func watchCmd(t *txn, args [][]byte) resp.Value {
-	m, stamps := t.machine(), make([]resp.Value, len(args)-1)
+	m := t.machine()
+	stamps := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
 		r := registration{missing: t.find(key) == nil}
-		if r.stamp, _ = m.stamp(t.db, key); r.stamp == 0 {
+		r.stamp, _ = m.stamp(t.db, key)
+		if r.stamp == 0 {
 			r.stamp = m.newStamp(ofMissing, m.version)
 		}
-		t.watches, stamps[i] = append(t.watches, stagedWatch{dbKey{t.db, string(key)}, r}), resp.Int64(int64(r.stamp))
+		t.watches, stamps[i] = append(t.watches, stagedWatch{dbKey: dbKey{db: t.db, key: string(key)}, registration: r}), resp.Int64(int64(r.stamp))
 	}
 	return resp.List(stamps...)
 }
@@ -230,7 +234,8 @@ func (b *backup) WatchChunks(size int, keys []KeyName) (chunks []string) {
 		if generation == nil || stamp == 0 {
 			continue
 		}
-		if chunk = appendWatch(chunk, string(name), registration{r.missing, stamp}); len(chunk) >= size {
+		chunk = appendWatch(chunk, string(name), registration{missing: r.missing, stamp: stamp})
+		if len(chunk) >= size {
 			chunks, chunk = append(chunks, string(chunk)), nil
 		}
 	}
@@ -244,7 +249,7 @@ func (b *backup) WatchChunks(size int, keys []KeyName) (chunks []string) {
 func (m *machine) eachMissingWatch(yield func(KeyName, int64) bool) {
 	for _, generation := range [...]*dict.Dict[registration]{m.watches.current, m.watches.previous} {
 		for name := range generation.Each {
-			k := KeyName{int(name[0]), name[1:]}
+			k := KeyName{DB: int(name[0]), Key: name[1:]}
 			if !m.ks[k.DB].keys.Has([]byte(k.Key)) && !yield(k, int64(len(name))) {
 				return
 			}

@@ -26,7 +26,13 @@ func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
 		context = "multi"
 	}
 	line := c.infoLine(time.Now())
-	c.srv.users.denials.note(denial{client: line, reason: reasons[why], context: context, object: objectOf(e, what), user: u.Name})
+	c.srv.users.denials.note(denial{
+		client:  line,
+		reason:  reasons[why],
+		context: context,
+		object:  objectOf(e, what),
+		user:    u.Name,
+	})
 	c.auditDenied(e.spec, args)
 	c.reject(e.spec, deniedText(why, e))
 	return true
@@ -60,7 +66,8 @@ func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, obj
 	}
 	call := acl.Call{ID: e.id, Keys: keysToCheck(e.spec, args)}
 	call.Channels, call.Patterns = channelsOf(e.spec, args)
-	if why, object = u.Check(&call); why != acl.Allowed || e.spec.Calls == nil {
+	why, object = u.Check(&call)
+	if why != acl.Allowed || e.spec.Calls == nil {
 		return why, object
 	}
 	for _, name := range e.spec.Calls(args) {
@@ -69,7 +76,8 @@ func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, obj
 			call.Keys[i].Access = accessTo(inner.spec)
 		}
 		call.ID = inner.id
-		if why, object = u.Check(&call); why != acl.Allowed {
+		why, object = u.Check(&call)
+		if why != acl.Allowed {
 			return why, objectOf(inner, object)
 		}
 	}
@@ -104,7 +112,9 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 		if i > 0 {
 			first = others
 		}
-		if spec.MoreKeys == nil || slices.ContainsFunc(args[1:], func(arg []byte) bool { return bytes.Equal(arg, key) }) {
+		if spec.MoreKeys == nil || slices.ContainsFunc(args[1:], func(arg []byte) bool {
+			return bytes.Equal(arg, key)
+		}) {
 			keys = append(keys, acl.Key{Name: string(key), Access: parseAccess(first)})
 		}
 	}
@@ -215,7 +225,9 @@ func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value
 		return reply
 	}
 	hide := func(names resp.Value) resp.Value {
-		names.Elems = slices.DeleteFunc(slices.Clone(names.Elems), func(v resp.Value) bool { return !u.MayUse(acl.Key{Name: v.Str, Access: acl.Read}) })
+		names.Elems = slices.DeleteFunc(slices.Clone(names.Elems), func(v resp.Value) bool {
+			return !u.MayUse(acl.Key{Name: v.Str, Access: acl.Read})
+		})
 		return names
 	}
 	switch {

@@ -37,8 +37,10 @@ type denial struct {
 
 // note records a denial.
 func (d *denials) note(n denial) {
-	n.count, n.last = 1, time.Now()
-	n.object, n.user = n.object[:min(len(n.object), maxDenied)], n.user[:min(len(n.user), maxDenied)]
+	n.count = 1
+	n.last = time.Now()
+	n.object = n.object[:min(len(n.object), maxDenied)]
+	n.user = n.user[:min(len(n.user), maxDenied)]
 	if n.context == "" {
 		n.context = "toplevel"
 	}

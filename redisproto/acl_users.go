@@ -27,7 +27,9 @@ type inProcessConn struct {
 // InProcess wraps the server's end of an in-process connection. The client acts as user without a password; the
 // user "" is unrestricted. If addr is not empty, it is reported as the client's address: the console passes the
 // browser's.
-func InProcess(conn net.Conn, user, addr string) net.Conn { return &inProcessConn{conn, user, addr} }
+func InProcess(conn net.Conn, user, addr string) net.Conn {
+	return &inProcessConn{Conn: conn, user: user, addr: addr}
+}
 
 // account is a client's identity and permissions. Other goroutines read passwordHash and configured under users.mu.
 type account struct {
@@ -76,7 +78,8 @@ func (us *users) init(t *table, log *slog.Logger) {
 	for _, e := range t.all() {
 		commands = append(commands, acl.Command{Name: e.spec.Name, Categories: e.categories()})
 	}
-	us.catalog, us.log = acl.NewCatalog(commands, categoryNames, command.IsMissing), log
+	us.catalog = acl.NewCatalog(commands, categoryNames, command.IsMissing)
+	us.log = log
 	for _, e := range t.all() {
 		e.id = us.catalog.ID(e.spec.Name)
 	}
@@ -197,7 +200,8 @@ func (us *users) reset(a *account, source *users, anonymous bool) bool {
 	case anonymous || isOpen(source.named(defaultUser)):
 		u = us.named(defaultUser)
 	}
-	a.passwordHash, a.configured = "", false
+	a.passwordHash = ""
+	a.configured = false
 	a.perms.Store(u)
 	return u != nil
 }

@@ -28,19 +28,34 @@ const (
 )
 
 // Unaudited excludes a read-only administrative command from the audit log.
-func (c Command) Unaudited() Command { c.Audit.Policy = command.AuditNever; return c }
+func (c Command) Unaudited() Command {
+	c.Audit.Policy = command.AuditNever
+	return c
+}
 
 // AuditIfDenied audits a command only when it is denied. It is for steps that an operation repeats many times.
-func (c Command) AuditIfDenied() Command { c.Audit.Policy = command.AuditDenied; return c }
+func (c Command) AuditIfDenied() Command {
+	c.Audit.Policy = command.AuditDenied
+	return c
+}
 
 // ShowArgs includes the arguments in the audit log and the slow log. Once redacted, none may contain a secret or a value.
-func (c Command) ShowArgs() Command { c.Audit.Show = command.ShowAll; return c }
+func (c Command) ShowArgs() Command {
+	c.Audit.Show = command.ShowAll
+	return c
+}
 
 // AuditIf audits only the calls for which when returns true.
-func (c Command) AuditIf(when func(args [][]byte) bool) Command { c.Audit.When = when; return c }
+func (c Command) AuditIf(when func(args [][]byte) bool) Command {
+	c.Audit.When = when
+	return c
+}
 
 // Audited audits a command regardless of its flags.
-func (c Command) Audited() Command { c.Audit.Policy = command.AuditAlways; return c }
+func (c Command) Audited() Command {
+	c.Audit.Policy = command.AuditAlways
+	return c
+}
 
 // isSettingName is the [command.Audit.Show] of CONFIG SET.
 func isSettingName(i int) bool { return i%2 == 0 }

@@ -51,7 +51,9 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
-	if c.srv.users.hasConfiguredPassword(name) && slices.ContainsFunc(rules, func(r string) bool { return strings.EqualFold(r, "nopass") }) {
+	if c.srv.users.hasConfiguredPassword(name) && slices.ContainsFunc(rules, func(r string) bool {
+		return strings.EqualFold(r, "nopass")
+	}) {
 		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
 	}
 	return c.srv.changeUsers(c.ctx, func(users map[string]string) error {
@@ -263,7 +265,8 @@ func aclGenPass(_ *Client, args [][]byte) resp.Value {
 		if !ok {
 			return resp.ErrNotInteger
 		}
-		if bits = n; n < 1 || n > most {
+		bits = n
+		if n < 1 || n > most {
 			return resp.Err("ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096")
 		}
 	}

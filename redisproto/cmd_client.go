@@ -51,7 +51,9 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	if !errReply.IsError() && len(args) == 2 && slices.ContainsFunc(answers, resp.Value.IsError) { // release 0.4.0 needs a filter
 		normal, first := c.survey(args[0], args[1], []byte("TYPE"), []byte("normal"))
 		subscribers, second := c.survey(args[0], args[1], []byte("TYPE"), []byte("pubsub"))
-		if answers, errReply = append(normal, subscribers...), first; second.IsError() {
+		answers = append(normal, subscribers...)
+		errReply = first
+		if second.IsError() {
 			errReply = second
 		}
 	}
@@ -119,7 +121,8 @@ func (s *Server) list(f *clientFilter) string {
 
 // parseType parses the TYPE argument of CLIENT LIST and CLIENT KILL.
 func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
-	if f.kind = strings.ToLower(string(name)); !slices.Contains([]string{"normal", "pubsub", "master", "replica", "slave"}, f.kind) {
+	f.kind = strings.ToLower(string(name))
+	if !slices.Contains([]string{"normal", "pubsub", "master", "replica", "slave"}, f.kind) {
 		return resp.Err("ERR Unknown client type " + quoted(name))
 	}
 	return errReply
@@ -129,7 +132,9 @@ func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
 //
 // A client selected by id or address may be on another node.
 func clientKill(c *Client, args [][]byte) resp.Value {
-	f, query, killed := clientFilter{skipMe: len(args) > 3}, args, 0
+	f := clientFilter{skipMe: len(args) > 3}
+	query := args
+	killed := 0
 	if len(args) == 3 {
 		query = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
 	}
@@ -229,7 +234,8 @@ func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 				return errReply
 			}
 		case "user":
-			if f.user = string(value); users.named(f.user) == nil {
+			f.user = string(value)
+			if users.named(f.user) == nil {
 				return resp.Err("ERR No such user " + quoted(value))
 			}
 		case "skipme":

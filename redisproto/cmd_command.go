@@ -51,8 +51,13 @@ var categoryNames = []string{
 // groupCategory maps command groups to ACL categories. An unlisted group has the category of the same name; ""
 // means that only the command's flags determine its categories.
 var groupCategory = map[string]string{
-	"generic": "keyspace", "server": "", "cluster": "", "pubsub": "", "sorted-set": "sortedset", "transactions": "transaction",
-	"aggregator": "reference",
+	"generic":      "keyspace",
+	"server":       "",
+	"cluster":      "",
+	"pubsub":       "",
+	"sorted-set":   "sortedset",
+	"transactions": "transaction",
+	"aggregator":   "reference",
 }
 
 // categories returns the ACL categories of e, in Redis's order.
@@ -103,7 +108,9 @@ func (e *entry) info() resp.Value {
 	for _, sub := range e.sorted() {
 		subs = append(subs, sub.info())
 	}
-	first, last, step := s.FirstKey, s.LastKey, s.KeyStep
+	first := s.FirstKey
+	last := s.LastKey
+	step := s.KeyStep
 	if s.LastChannel != 0 {
 		first, last, step = 1, s.LastChannel, 1
 	}

@@ -14,7 +14,8 @@ import (
 func configGet(c *Client, args [][]byte) resp.Value {
 	found := map[string]Setting{} // keyed by the name as the client spelled it, unless a pattern matched
 	for _, arg := range args[2:] {
-		asked, lower := string(arg), strings.ToLower(string(arg))
+		asked := string(arg)
+		lower := strings.ToLower(string(arg))
 		if !strings.ContainsAny(asked, "[*?") {
 			if setting, ok := c.srv.settings[lower]; ok {
 				found[asked] = setting

@@ -99,7 +99,14 @@ type runFunc = func(c *Client, args [][]byte) resp.Value
 func newCommand(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
 	return Command{
 		Spec: command.Spec{
-			Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Complexity: complexity, Syntax: syntax, Summary: summary,
+			Name:       name,
+			Arity:      arity,
+			Flags:      flags,
+			Group:      "connection",
+			Since:      since,
+			Complexity: complexity,
+			Syntax:     syntax,
+			Summary:    summary,
 		},
 		Run: run,
 	}
@@ -126,7 +133,13 @@ func categories(c Command, names ...string) Command {
 
 func container(name string, arity int, group, since, summary string) command.Spec {
 	return command.Spec{
-		Name: name, Arity: arity, Flags: anyTime, Group: group, Since: since, Syntax: "subcommand [arg ...]", Summary: summary,
+		Name:    name,
+		Arity:   arity,
+		Flags:   anyTime,
+		Group:   group,
+		Since:   since,
+		Syntax:  "subcommand [arg ...]",
+		Summary: summary,
 	}
 }
 
@@ -166,11 +179,17 @@ func reset(c *Client, _ [][]byte) resp.Value {
 	c.leaveAll()
 	c.setMonitoring(false)
 	c.endTracking()
-	if c.localReads.reader, c.localReads.allowStale = nil, false; c.localReads.always {
+	c.localReads.reader = nil
+	c.localReads.allowStale = false
+	if c.localReads.always {
 		c.localReads.enable(c.srv.cfg.NewLocalReader)
 	}
 	c.forgetUser()
-	c.attrs.update(func() { c.attrs.db, c.attrs.name, c.attrs.noTouch = 0, "", false })
+	c.attrs.update(func() {
+		c.attrs.db = 0
+		c.attrs.name = ""
+		c.attrs.noTouch = false
+	})
 	c.wire.SetProto(2)
 	c.out.drop.all = false
 	return resp.Status("RESET")

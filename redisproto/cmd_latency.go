@@ -36,7 +36,8 @@ type event struct {
 type spike struct{ at, ms int64 }
 
 func (l *latencies) note(spec *command.Spec, took time.Duration) {
-	threshold, ms := l.threshold.Load(), took.Milliseconds()
+	threshold := l.threshold.Load()
+	ms := took.Milliseconds()
 	if threshold == 0 || ms < threshold {
 		return
 	}
@@ -57,7 +58,7 @@ func (l *latencies) note(spec *command.Spec, took time.Duration) {
 		e.spikes[n-1].ms = max(e.spikes[n-1].ms, ms)
 		return
 	}
-	e.spikes = append(e.spikes, spike{now, ms})
+	e.spikes = append(e.spikes, spike{at: now, ms: ms})
 	if extra := len(e.spikes) - maxSpikes; extra > 0 {
 		e.spikes = append(e.spikes[:0:0], e.spikes[extra:]...)
 	}
@@ -138,10 +139,13 @@ func latencyGraph(c *Client, args [][]byte) resp.Value {
 		b.WriteByte('\n')
 	}
 	b.WriteByte('\n')
-	now, ages, width := time.Now().Unix(), []string{}, 0
+	now := time.Now().Unix()
+	ages := []string{}
+	width := 0
 	for _, s := range e.spikes {
 		age := shortAge(now - s.at)
-		ages, width = append(ages, age), max(width, len(age))
+		ages = append(ages, age)
+		width = max(width, len(age))
 	}
 	for i := range width {
 		for _, age := range ages {
@@ -194,7 +198,9 @@ func latencyDoctor(c *Client, _ [][]byte) resp.Value {
 func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	var list []resp.Value
 	for _, m := range c.srv.meter.Commands() {
-		if m.Calls > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool { return namesCommand(string(a), m.Name) })) {
+		if m.Calls > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool {
+			return namesCommand(string(a), m.Name)
+		})) {
 			list = append(list, resp.Str(m.Name), histogram(&m))
 		}
 	}

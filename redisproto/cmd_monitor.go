@@ -73,7 +73,7 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	defer m.mu.RUnlock()
 	for _, box := range m.boxes {
 		if box != &c.box || spec.Name != "quit" { // a monitor does not see its own QUIT
-			box.send(frame{line, line})
+			box.send(frame{resp2: line, resp3: line})
 		}
 	}
 }

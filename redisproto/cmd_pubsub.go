@@ -166,7 +166,13 @@ func publish(shard bool) runFunc {
 		if len(c.batch.calls) > 0 {
 			c.executePending()
 		}
-		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c.tx.cause, c})
+		c.batch.messages = append(c.batch.messages, Message{
+			Shard:   shard,
+			Channel: string(args[1]),
+			Payload: string(args[2]),
+			Cause:   c.tx.cause,
+			from:    c,
+		})
 		c.batch.bytes += len(args[1]) + len(args[2])
 		if c.box.listening() || c.batch.full() {
 			c.executePending()
@@ -193,7 +199,9 @@ func pubsubChannels(c *Client, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	return resp.Strs(slices.DeleteFunc(union(answers), func(name string) bool { return !c.account.perms.Load().MaySubscribe(name, false) })...)
+	return resp.Strs(slices.DeleteFunc(union(answers), func(name string) bool {
+		return !c.account.perms.Load().MaySubscribe(name, false)
+	})...)
 }
 
 // union returns the names that occur in any of the lists, sorted.

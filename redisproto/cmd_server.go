@@ -188,7 +188,8 @@ func memoryMallocStats(*Client, [][]byte) resp.Value {
 	var b strings.Builder
 	for _, d := range metrics.All() {
 		if s := []metrics.Sample{{Name: d.Name}}; strings.HasPrefix(d.Name, "/memory/classes/") || strings.HasPrefix(d.Name, "/gc/") {
-			if metrics.Read(s); s[0].Value.Kind() == metrics.KindUint64 {
+			metrics.Read(s)
+			if s[0].Value.Kind() == metrics.KindUint64 {
 				fmt.Fprintf(&b, "%s %d\n", d.Name, s[0].Value.Uint64())
 			}
 		}

@@ -103,7 +103,10 @@ func (e *entry) join(row Command) {
 func newEntry(row Command) *entry {
 	spec := row.Spec
 	e := &entry{
-		spec: &spec, run: row.Run, early: row.Early, unqueued: row.Unqueued,
+		spec:     &spec,
+		run:      row.Run,
+		early:    row.Early,
+		unqueued: row.Unqueued,
 		dataless: row.Early || spec.Name == "exec" || spec.Name == "readonly" || spec.Name == "readwrite",
 		simple:   row.Early && spec.Group == "connection" && !spec.Has(command.NoAuth) && !strings.HasPrefix(spec.Name, "command"),
 	}
@@ -140,7 +143,8 @@ func (e *entry) add(sub *entry) {
 // only the subcommand is unknown, else nil. It does not allocate.
 func (t *table) find(args [][]byte) (e *entry, ok bool) {
 	var buf [maxName]byte
-	if e = t.byName[string(lower(&buf, args[0]))]; e == nil {
+	e = t.byName[string(lower(&buf, args[0]))]
+	if e == nil {
 		return nil, false
 	}
 	if e.subs == nil || len(args) == 1 {
@@ -176,7 +180,9 @@ func (t *table) all() (list []*entry) {
 
 // sorted returns the subcommands, sorted by name.
 func (e *entry) sorted() []*entry {
-	return slices.SortedFunc(maps.Values(e.subs), func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
+	return slices.SortedFunc(maps.Values(e.subs), func(a, b *entry) int {
+		return cmp.Compare(a.spec.Name, b.spec.Name)
+	})
 }
 
 // lower returns name in lower case, stored in buf. It returns nil if name is too long to be a command.
@@ -198,8 +204,13 @@ func helpCommand(e *entry) Command {
 	container := e.spec
 	return Command{
 		Spec: command.Spec{
-			Name: container.Name + "|help", Arity: 2, Flags: command.Loading | command.Stale | command.Local,
-			Group: container.Group, Since: "5.0.0", Complexity: "O(1)", Summary: "Shows the subcommands.",
+			Name:       container.Name + "|help",
+			Arity:      2,
+			Flags:      command.Loading | command.Stale | command.Local,
+			Group:      container.Group,
+			Since:      "5.0.0",
+			Complexity: "O(1)",
+			Summary:    "Shows the subcommands.",
 		},
 		Early: true,
 		Run: func(*Client, [][]byte) resp.Value {
@@ -222,15 +233,30 @@ const adminFlags = command.Admin | command.Local | command.Stale | command.NoScr
 // [Command.ShowArgs].
 func AdminCommand(name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value) Command {
 	return Command{
-		Spec: command.Spec{Name: name, Arity: arity, Flags: adminFlags, Group: "cluster", Complexity: complexity, Syntax: syntax, Summary: summary},
-		Run:  func(_ *Client, args [][]byte) resp.Value { return run(args) },
+		Spec: command.Spec{
+			Name:       name,
+			Arity:      arity,
+			Flags:      adminFlags,
+			Group:      "cluster",
+			Complexity: complexity,
+			Syntax:     syntax,
+			Summary:    summary,
+		},
+		Run: func(_ *Client, args [][]byte) resp.Value { return run(args) },
 	}
 }
 
 // AdminContainer declares an administration command that has only subcommands.
 func AdminContainer(name, summary string, subs ...Command) Command {
 	return Command{
-		Spec: command.Spec{Name: name, Arity: -2, Flags: adminFlags, Group: "cluster", Syntax: "subcommand [arg ...]", Summary: summary},
+		Spec: command.Spec{
+			Name:    name,
+			Arity:   -2,
+			Flags:   adminFlags,
+			Group:   "cluster",
+			Syntax:  "subcommand [arg ...]",
+			Summary: summary,
+		},
 		Subs: subs,
 	}
 }

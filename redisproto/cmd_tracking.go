@@ -31,7 +31,8 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if c.tracked != nil {
 		old = c.tracked.options.Load()
 	}
-	if errReply = o.fits(old, prefixes); errReply.IsError() {
+	errReply = o.fits(old, prefixes)
+	if errReply.IsError() {
 		return errReply
 	}
 	if o.bcast {
@@ -43,7 +44,8 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if o.noLoop {
 		o.trackingID = fmt.Sprint(c.srv.trackingTable.run, "-", c.id)
 	}
-	if errReply = c.srv.backend.Track(c.ctx); errReply.IsError() {
+	errReply = c.srv.backend.Track(c.ctx)
+	if errReply.IsError() {
 		return errReply
 	}
 	if to := c.srv.clients.get(o.redirect); to != nil {
@@ -163,10 +165,14 @@ func (c *Client) acceptRedirects(from *Client) {
 
 // CLIENT TRACKINGINFO
 func clientTrackingInfo(c *Client, _ [][]byte) resp.Value {
-	flags, redirect, prefixes := []string{"off"}, int64(-1), []string(nil)
+	flags := []string{"off"}
+	redirect := int64(-1)
+	prefixes := []string(nil)
 	if t := c.tracked; t != nil {
 		o, caching := t.options.Load(), t.caching.Load()
-		flags, redirect, prefixes = []string{"on"}, o.redirect, o.prefixes
+		flags = []string{"on"}
+		redirect = o.redirect
+		prefixes = o.prefixes
 		for _, f := range []struct {
 			name string
 			set  bool

@@ -64,7 +64,10 @@ func multiCommands() []Command {
 		rows[i].Group = "transactions"
 	}
 	watched := &rows[3]
-	watched.FirstKey, watched.LastKey, watched.KeyStep, watched.Access = 1, -1, 1, "RO"
+	watched.FirstKey = 1
+	watched.LastKey = -1
+	watched.KeyStep = 1
+	watched.Access = "RO"
 	forget := early("unwatch", 1, own|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "", "Unwatches all keys.")
 	forget.Group = "transactions"
 	return append(rows, forget)
@@ -98,7 +101,7 @@ func watch(c *Client, args [][]byte) resp.Value {
 	size := c.tx.watched.bytes
 	fresh := map[watchedKey]struct{}{}
 	for _, arg := range args[1:] {
-		k := watchedKey{c.attrs.db, string(arg)}
+		k := watchedKey{db: c.attrs.db, key: string(arg)}
 		_, before := c.tx.watched.seen[k]
 		if _, twice := fresh[k]; before || twice {
 			continue
@@ -135,7 +138,12 @@ func unwatch(c *Client, _ [][]byte) resp.Value {
 
 // end discards the transaction and the watched keys.
 func (t *transaction) end() {
-	t.open, t.aborted, t.watched, t.queue, t.bytes, t.perms = false, false, watches{}, nil, 0, nil
+	t.open = false
+	t.aborted = false
+	t.watched = watches{}
+	t.queue = nil
+	t.bytes = 0
+	t.perms = nil
 	t.length.Store(0)
 }
 
@@ -155,7 +163,7 @@ func (t *transaction) enqueue(e *entry, args [][]byte, maxBytes, maxCommands int
 		for i, a := range args {
 			own[i] = bytes.Clone(a)
 		}
-		t.queue = append(t.queue, queuedCommand{e, own})
+		t.queue = append(t.queue, queuedCommand{entry: e, args: own})
 	}
 	t.length.Add(1)
 	return true
@@ -189,7 +197,9 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	if len(calls) > 0 || len(c.tx.watched.versions) > 0 {
 		if c.tracked != nil {
 			// A queued CLIENT CACHING would run after the transaction's reads, so apply it to them in advance.
-			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Name == "client|caching" })
+			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool {
+				return cmd.spec.Name == "client|caching"
+			})
 			for _, call := range calls {
 				c.tracked.note(call.Spec, call.Args, caching)
 			}
@@ -234,7 +244,8 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		replies = replies[1:]
 	}
 	c.executePending()
-	c.tx.executing, c.tx.cause = false, nil
+	c.tx.executing = false
+	c.tx.cause = nil
 	return resp.Value{}
 }
 

@@ -198,7 +198,10 @@ func (c *Config) Validate() error {
 // limit sets the initial limits of t. CONFIG SET changes them until the node restarts.
 func (c *Config) limit(t *clientconn.Transport) {
 	l := &t.Limits
-	l.Args, l.Inline, l.WriteTimeout, l.HandshakeTimeout = c.MaxArgs, c.MaxInline, c.WriteTimeout, c.HandshakeTimeout
+	l.Args = c.MaxArgs
+	l.Inline = c.MaxInline
+	l.WriteTimeout = c.WriteTimeout
+	l.HandshakeTimeout = c.HandshakeTimeout
 	for at, n := range map[*atomic.Int64]int{
 		&l.Bulk: c.MaxBulk, &l.Query: c.MaxQuery, &l.Output: c.MaxOutput,
 		&l.PubSub: c.MaxPubSubOutput, &l.PubSubSoft: c.SoftPubSubOutput, &t.Budget.Limit: c.MaxBuffers,

@@ -75,7 +75,10 @@ func variable(name string, at *atomic.Int64, low, high, unit int64, parse func(s
 			if err == nil && (n < low || n > high) {
 				err = fmt.Errorf("argument must be between %d and %d inclusive", low, high)
 			}
-			return func(context.Context) error { at.Store(n * unit); return nil }, err
+			return func(context.Context) error {
+				at.Store(n * unit)
+				return nil
+			}, err
 		},
 	}
 }
@@ -155,7 +158,8 @@ func (s *Server) newSettings() map[string]Setting {
 
 // maxClients returns the maxclients setting.
 func (s *Server) maxClients() Setting {
-	row, limit := Number("maxclients", &s.clients.limit, 1, 1<<32-1), s.cfg.ClientsLimit
+	row := Number("maxclients", &s.clients.limit, 1, 1<<32-1)
+	limit := s.cfg.ClientsLimit
 	set := row.Set
 	row.Set = func(value string) (func(context.Context) error, error) {
 		apply, err := set(value)
@@ -203,7 +207,9 @@ func (s *Server) outputLimits() Setting {
 				return nil, settingError("Wrong number of arguments in buffer limit configuration.")
 			}
 			normal := t.Output.Load()
-			pubsub, pubsubSoft, softTimeout := t.PubSub.Load(), t.PubSubSoft.Load(), t.SoftTimeout.Load()
+			pubsub := t.PubSub.Load()
+			pubsubSoft := t.PubSubSoft.Load()
+			softTimeout := t.SoftTimeout.Load()
 			for ; len(words) > 0; words = words[4:] {
 				n, errHard := parseBytes(words[1])
 				soft, errSoft := parseBytes(words[2])
@@ -216,7 +222,9 @@ func (s *Server) outputLimits() Setting {
 				case n < minOutput:
 					return nil, fmt.Errorf("the hard limit must be at least %d", minOutput)
 				case strings.EqualFold(words[0], "pubsub"):
-					pubsub, pubsubSoft, softTimeout = n, soft, int64(time.Duration(seconds)*time.Second)
+					pubsub = n
+					pubsubSoft = soft
+					softTimeout = int64(time.Duration(seconds) * time.Second)
 				case soft != 0:
 					return nil, errors.New("this server supports no soft limit for normal clients")
 				default:

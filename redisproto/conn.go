@@ -118,8 +118,12 @@ type loopMember struct {
 
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	c := &Client{
-		srv: s, loop: s.loops[id%int64(len(s.loops))], id: id, created: time.Now(),
-		addr: conn.RemoteAddr().String(), laddr: conn.LocalAddr().String(),
+		srv:     s,
+		loop:    s.loops[id%int64(len(s.loops))],
+		id:      id,
+		created: time.Now(),
+		addr:    conn.RemoteAddr().String(),
+		laddr:   conn.LocalAddr().String(),
 	}
 	if in, ok := conn.(*inProcessConn); ok {
 		c.account.inProcess = in

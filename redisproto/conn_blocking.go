@@ -39,7 +39,8 @@ type blockedCall struct {
 func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
 	c.box.setBlocked(true)
 	defer c.box.setBlocked(false)
-	if c.flush(); c.quit { // send the replies to earlier commands
+	c.flush()
+	if c.quit { // send the replies to earlier commands
 		return errDisconnected
 	}
 	ctx, cancel := context.WithCancelCause(c.ctx)
@@ -53,7 +54,8 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	c.srv.clients.blocked.Add(1)
 	began := time.Now()
 	stop := c.wire.ReadAhead(func() {
-		if wait.gone = errDisconnected; time.Since(began) < halfCloseWindow {
+		wait.gone = errDisconnected
+		if time.Since(began) < halfCloseWindow {
 			wait.gone = errHalfClosed
 		}
 		cancel(errDisconnected)
@@ -63,7 +65,8 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 		c.waited += time.Since(began)
 		c.srv.clients.blocked.Add(-1)
 		c.blocked.Store(nil)
-		if cause = cmp.Or(wait.gone, cause); c.ctx.Err() != nil {
+		cause = cmp.Or(wait.gone, cause)
+		if c.ctx.Err() != nil {
 			cause = errDisconnected
 		}
 	}()
@@ -120,7 +123,8 @@ func (c *Client) executeBlocking(call command.Call) bool {
 		c.quit = true
 		return true
 	}
-	if c.quit = errors.Is(cause, errDisconnected); !c.quit {
+	c.quit = errors.Is(cause, errDisconnected)
+	if !c.quit {
 		c.record(call.Spec, call.Args, reply, 0)
 		c.reply(c.confirmGrant(call, reply))
 		c.flush()

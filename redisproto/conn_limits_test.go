@@ -249,7 +249,8 @@ func TestSlowReaderReceivesWholeLongReply(t *testing.T) {
 	for left := size; left > 0; {
 		eventually(t, "the queue to be full", func() bool { return srv.ClientBuffers() >= min(int64(left), 1<<20)-int64(2*len(part)) })
 		n, err := here.Read(part)
-		if left -= n; err != nil {
+		left -= n
+		if err != nil {
 			t.Fatalf("read reply with %d bytes outstanding: %v", left, err)
 		}
 	}

@@ -60,7 +60,8 @@ func (r *localReads) enable(newReader func() LocalReader) {
 	if newReader == nil {
 		return
 	}
-	if r.allowStale = true; r.reader == nil {
+	r.allowStale = true
+	if r.reader == nil {
 		r.reader = newReader()
 	}
 }

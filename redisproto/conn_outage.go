@@ -69,7 +69,8 @@ func (c *Client) closeInsteadOf(reply resp.Value) bool {
 	if c.tx.executing || !c.srv.cfg.CloseOnOutage || c.account.inProcess != nil || c.outage.knowsPhonond(c.attrs.libName) {
 		return false
 	}
-	c.outage.closing, c.quit = true, true
+	c.outage.closing = true
+	c.quit = true
 	c.srv.stats.Outages.Add(1)
 	if c.srv.outageWarning.due() {
 		c.srv.cfg.Logger.Warn("closing client connections instead of replying with an error, because resp.close_on_outage is set; see phononctl status",

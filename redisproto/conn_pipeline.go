@@ -59,7 +59,8 @@ func (c *Client) run(args [][]byte) {
 		c.executePending() // execute now, while CLIENT REPLY still suppresses this command's reply
 		c.out.drop.this = false
 	}
-	c.out.drop.this, c.out.drop.next = c.out.drop.next, false
+	c.out.drop.this = c.out.drop.next
+	c.out.drop.next = false
 	if c.tracked != nil && !c.tx.open {
 		c.tracked.endCaching(args)
 	}
@@ -227,7 +228,7 @@ func (c *Client) reply(v resp.Value) {
 	case c.batch.len() == 0:
 		c.write(v)
 	default:
-		c.batch.locals = append(c.batch.locals, localReply{c.batch.len(), v})
+		c.batch.locals = append(c.batch.locals, localReply{after: c.batch.len(), value: v})
 	}
 }
 
@@ -266,7 +267,10 @@ func (c *Client) deliver(replies []resp.Value) {
 	clear(c.batch.calls) // release the arguments
 	clear(c.batch.messages)
 	clear(c.batch.locals)
-	c.batch.calls, c.batch.messages, c.batch.locals, c.batch.bytes = c.batch.calls[:0], c.batch.messages[:0], c.batch.locals[:0], 0
+	c.batch.calls = c.batch.calls[:0]
+	c.batch.messages = c.batch.messages[:0]
+	c.batch.locals = c.batch.locals[:0]
+	c.batch.bytes = 0
 }
 
 // callBackend passes the pending calls or messages to the backend and returns the replies.
@@ -337,7 +341,8 @@ func (c *Client) write(v resp.Value) {
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
 	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
-		c.out.buf, c.out.unsent = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto()), behind
+		c.out.buf = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto())
+		c.out.unsent = behind
 		return
 	}
 	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.Out.Limit()
@@ -367,10 +372,13 @@ const maxUnsent = 32 << 20
 // complete. If the reply exceeds the output limit, Take blocks until the client has read enough.
 func (c *Client) Take(b []byte) []byte {
 	c.box.hold()
-	if c.out.unsent = max(c.out.unsent-int64(len(b)), 0); c.out.overlong {
+	c.out.unsent = max(c.out.unsent-int64(len(b)), 0)
+	if c.out.overlong {
 		c.wire.Out.WaitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
 	}
-	c.out.buf, c.inLoop.needsGoroutine, c.out.partial = b, true, true
+	c.out.buf = b
+	c.inLoop.needsGoroutine = true
+	c.out.partial = true
 	c.send()
 	return c.out.buffer()
 }
@@ -405,7 +413,8 @@ func (c *Client) send() {
 		*c.out.pooled = c.out.buf
 		outputs.Put(c.out.pooled)
 	}
-	c.out.pooled, c.out.buf = nil, nil
+	c.out.pooled = nil
+	c.out.buf = nil
 }
 
 // maxOutput is the largest buffer that is returned to the pool. It fits a backup chunk, so that the heap does

@@ -33,7 +33,8 @@ func (c *Client) readLoop() (looped bool) {
 	for !c.quit {
 		args, err := c.wire.In.Next()
 		if args != nil {
-			if c.run(args); !c.quit {
+			c.run(args)
+			if !c.quit {
 				continue
 			}
 		}
@@ -54,7 +55,8 @@ func (c *Client) readLoop() (looped bool) {
 		case c.loop.adopt(c):
 			return true
 		default:
-			if c.box.awaitBytes(); c.wire.Fill(c.box.listening()) != nil {
+			c.box.awaitBytes()
+			if c.wire.Fill(c.box.listening()) != nil {
 				return false
 			}
 		}

@@ -80,7 +80,8 @@ type loopState struct {
 
 func (l *eventLoop) start() {
 	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
-	if l.epoll = epoll; err == nil {
+	l.epoll = epoll
+	if err == nil {
 		if err = l.openWakeFD(); err != nil {
 			unix.Close(epoll)
 		}
@@ -89,7 +90,10 @@ func (l *eventLoop) start() {
 		l.srv.cfg.Logger.Warn("cannot start the event loop; falling back to one goroutine per client, which is slower", "error", os.NewSyscallError("epoll", err))
 		return
 	}
-	l.events, l.batchTimes, l.watchdogWake, l.closed = make([]unix.EpollEvent, maxEvents), map[BatchKey]*atomic.Int64{}, make(chan struct{}, 1), make(chan struct{})
+	l.events = make([]unix.EpollEvent, maxEvents)
+	l.batchTimes = map[BatchKey]*atomic.Int64{}
+	l.watchdogWake = make(chan struct{}, 1)
+	l.closed = make(chan struct{})
 	l.ends.Go(l.run)
 	l.ends.Go(l.watchdog)
 }
@@ -129,13 +133,16 @@ func (l *eventLoop) close() {
 func (l *eventLoop) adopt(c *Client) bool {
 	w, m := c.wire, &c.inLoop
 	if m.needsGoroutine || w.Buffered() || c.tx.open || c.receivesMessages() || c.out.drop.now() || c.box.held {
-		m.needsGoroutine, m.simplePipelines = false, 0
+		m.needsGoroutine = false
+		m.simplePipelines = 0
 		return false
 	}
-	if m.simplePipelines++; m.simplePipelines < adoptAfter || !w.Detachable() {
+	m.simplePipelines++
+	if m.simplePipelines < adoptAfter || !w.Detachable() {
 		return false
 	}
-	if l.begin.Do(l.start); l.wakeFD == nil {
+	l.begin.Do(l.start)
+	if l.wakeFD == nil {
 		return false
 	}
 	m.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
@@ -270,7 +277,8 @@ func (l *eventLoop) watchdog() {
 		if now != 0 && now == last && l.busyIteration.CompareAndSwap(now, 0) {
 			l.ends.Go(l.run)
 		}
-		if last = now; now != 0 {
+		last = now
+		if now != 0 {
 			quiet = 0
 		} else if quiet++; quiet > 50 {
 			tick.Stop()
@@ -297,10 +305,13 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 		}
 	}
 	before := l.served
-	l.iteration, l.served, l.again = l.iteration+1, 0, 0
+	l.iteration++
+	l.served = 0
+	l.again = 0
 	batches = l.take(batches, l.events[:n])
 	for polls, pauses := 1, 0; l.served < l.activeClients && polls < gatherPolls; polls++ {
-		if n = l.poll(); n > 0 {
+		n = l.poll()
+		if n > 0 {
 			batches = l.take(batches, l.events[:n])
 			continue
 		}
@@ -382,13 +393,17 @@ func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopB
 		if batchKey == (BatchKey{}) {
 			continue
 		}
-		i := slices.IndexFunc(batches, func(r *loopBatch) bool { return r.batchKey == batchKey && r.bytes < maxBatchBytes })
+		i := slices.IndexFunc(batches, func(r *loopBatch) bool {
+			return r.batchKey == batchKey && r.bytes < maxBatchBytes
+		})
 		if i < 0 {
 			i = len(batches)
 			batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
 		}
 		r := batches[i]
-		r.clients, r.calls, r.bytes = append(r.clients, c), append(r.calls, c.batch.calls...), r.bytes+c.batch.bytes
+		r.clients = append(r.clients, c)
+		r.calls = append(r.calls, c.batch.calls...)
+		r.bytes += c.batch.bytes
 	}
 	return batches
 }
@@ -436,7 +451,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	c.wire.In.Reset(nil)
 	c.inLoop.executes = true
 	for _, args := range commands {
-		if c.run(args); c.outage.closing {
+		c.run(args)
+		if c.outage.closing {
 			break
 		}
 	}
@@ -445,7 +461,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.finish(c, time.Now())
 		return batchKey, true
 	}
-	if batchKey = c.srv.backend.BatchKey(c.batch.calls); batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
+	batchKey = c.srv.backend.BatchKey(c.batch.calls)
+	if batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
 		l.handOff(c)
 		return BatchKey{}, false
 	}
@@ -493,15 +510,18 @@ func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 	var left []command.Call
 	for i, c := range r.clients {
 		var ok bool
-		if local[i], ok = s.cfg.ReadLatest(s.life.ctx, c.batch.calls, false); !ok {
-			local[i], left = nil, append(left, c.batch.calls...)
+		local[i], ok = s.cfg.ReadLatest(s.life.ctx, c.batch.calls, false)
+		if !ok {
+			local[i] = nil
+			left = append(left, c.batch.calls...)
 		}
 	}
 	fromLeader := s.do(s.life.ctx, left)
 	for i, c := range r.clients {
 		if local[i] == nil {
 			n := len(c.batch.calls)
-			local[i], fromLeader = fromLeader[:n], fromLeader[n:]
+			local[i] = fromLeader[:n]
+			fromLeader = fromLeader[n:]
 		}
 		replies = append(replies, local[i]...)
 	}
@@ -529,7 +549,8 @@ func (l *eventLoop) execute(r *loopBatch) {
 		c.recordCalls(replies[:n], now.Sub(began))
 		mine := replies[:n:n]
 		replies = replies[n:]
-		if c.out.unsent = resp.Size(mine); c.out.unsent > longReply {
+		c.out.unsent = resp.Size(mine)
+		if c.out.unsent > longReply {
 			// Leave long replies to the client's own goroutine. The event loop cannot wait for the client to
 			// read, and queueing them could exceed the output limit.
 			c.inLoop.longReplies = mine

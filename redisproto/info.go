@@ -13,7 +13,7 @@ import (
 // Field is one line of INFO.
 type Field struct{ Name, Value string }
 
-func field(name string, n int64) Field { return Field{name, strconv.FormatInt(n, 10)} }
+func field(name string, n int64) Field { return Field{Name: name, Value: strconv.FormatInt(n, 10)} }
 
 // Stats returns the server's counters.
 func (s *Server) Stats() *stats.Counters { return &s.stats }
@@ -83,8 +83,11 @@ func (s *Server) InfoStats() []Field {
 func (s *Server) InfoCommandStats() (list []Field) {
 	for _, c := range s.meter.Commands() {
 		usec := c.Took.Microseconds()
-		list = append(list, Field{"cmdstat_" + c.Name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
-			c.Calls, usec, float64(usec)/float64(max(c.Calls, 1)), c.Rejected, c.Failed)})
+		list = append(list, Field{
+			Name: "cmdstat_" + c.Name,
+			Value: fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+				c.Calls, usec, float64(usec)/float64(max(c.Calls, 1)), c.Rejected, c.Failed),
+		})
 	}
 	return list
 }
@@ -93,7 +96,7 @@ func (s *Server) InfoCommandStats() (list []Field) {
 func (s *Server) InfoErrorStats() (list []Field) {
 	counts := s.meter.Errors()
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
-		list = append(list, Field{"errorstat_" + kind, fmt.Sprintf("count=%d", counts[kind])})
+		list = append(list, Field{Name: "errorstat_" + kind, Value: fmt.Sprintf("count=%d", counts[kind])})
 	}
 	return list
 }
@@ -103,8 +106,10 @@ func (s *Server) InfoErrorStats() (list []Field) {
 func (s *Server) InfoLatencyStats() (list []Field) {
 	for _, c := range s.meter.Commands() {
 		if c.Calls > 0 {
-			list = append(list, Field{"latency_percentiles_usec_" + c.Name,
-				fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", c.Percentile(0.5), c.Percentile(0.99), c.Percentile(0.999))})
+			list = append(list, Field{
+				Name:  "latency_percentiles_usec_" + c.Name,
+				Value: fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", c.Percentile(0.5), c.Percentile(0.99), c.Percentile(0.999)),
+			})
 		}
 	}
 	return list

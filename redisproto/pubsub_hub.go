@@ -117,7 +117,8 @@ func (s *Server) Deliver(messages []Message) []int {
 func (h *hub) deliver(m Message) (count int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	channel, payload := resp.Str(m.Channel), resp.Str(m.Payload)
+	channel := resp.Str(m.Channel)
+	payload := resp.Str(m.Payload)
 	send := func(members map[*Client]struct{}, elems ...resp.Value) {
 		if len(members) == 0 {
 			return

@@ -14,7 +14,7 @@ type frame struct{ resp2, resp3 []byte }
 
 func newFrame(elems ...resp.Value) frame {
 	v := resp.Value{Kind: resp.Push, Elems: elems}
-	return frame{respcodec.AppendReply(nil, v, 2), respcodec.AppendReply(nil, v, 3)}
+	return frame{resp2: respcodec.AppendReply(nil, v, 2), resp3: respcodec.AppendReply(nil, v, 3)}
 }
 
 func (f frame) in(proto int) []byte {
@@ -102,7 +102,9 @@ func (b *mailbox) release() {
 			b.wire.Write(f.in(b.wire.Proto()))
 		}
 	}
-	b.queue, b.bytes, b.held = nil, 0, false
+	b.queue = nil
+	b.bytes = 0
+	b.held = false
 }
 
 // releaseAfter calls sendReplies and then sends the held messages, with no other message in between.
@@ -117,7 +119,9 @@ func (b *mailbox) releaseAfter(sendReplies func()) {
 func (b *mailbox) takeHeld() (held []frame) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	held, b.queue, b.bytes = b.queue, nil, 0
+	held = b.queue
+	b.queue = nil
+	b.bytes = 0
 	return held
 }
 

@@ -46,7 +46,8 @@ func TestHeldMessagesFollowTheReplies(t *testing.T) {
 		box.hold()
 		send("b ")
 		box.releaseAfter(func() { box.wire.Write([]byte("reply ")) })
-		if send("c "); out.String() != tt.want {
+		send("c ")
+		if out.String() != tt.want {
 			t.Errorf("%+v: got %q", tt, out)
 		}
 	}
@@ -72,7 +73,8 @@ func TestTrackerHoldsInvalidationsUntilReleased(t *testing.T) {
 			tr.invalidate(names)
 		}
 		early := out.String()
-		if tr.release(); early != "" || out.String() != tt.want {
+		tr.release()
+		if early != "" || out.String() != tt.want {
 			t.Errorf("got %q, of which %q before the release; want %q", out, early, tt.want)
 		}
 	}

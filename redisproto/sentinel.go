@@ -33,11 +33,17 @@ var sentinelShares = []string{
 // [Server.Restrict]. Unless requireAuth is set, clients need not authenticate.
 func (s *Server) NewSentinel(commands []Command, requireAuth bool) *Server {
 	cfg := s.cfg
-	cfg.Mode, cfg.Settings, cfg.loops = modeSentinel, nil, 1
-	cfg.MaxBulk, cfg.MaxQuery = sentinelMaxBulk, sentinelMaxQuery
-	cfg.MaxOutput, cfg.MaxPubSubOutput = sentinelMaxOutput, sentinelMaxOutput
+	cfg.Mode = modeSentinel
+	cfg.Settings = nil
+	cfg.loops = 1
+	cfg.MaxBulk = sentinelMaxBulk
+	cfg.MaxQuery = sentinelMaxQuery
+	cfg.MaxOutput = sentinelMaxOutput
+	cfg.MaxPubSubOutput = sentinelMaxOutput
 	sentinel := newServer(cfg, noData{}, newTable(nil, sharedWithSentinel(), commands))
-	sentinel.accounts, sentinel.anonymous, sentinel.hub.perClient = s, !requireAuth, sentinelMaxSubscriptions
+	sentinel.accounts = s
+	sentinel.anonymous = !requireAuth
+	sentinel.hub.perClient = sentinelMaxSubscriptions
 	return sentinel
 }
 
@@ -60,7 +66,8 @@ func (noData) AnnounceSubscribers(context.Context)          {}
 // RejectClients closes all connections once their pending messages are sent, and closes new ones without a reply until
 // it is called with false. Client libraries try the next sentinel after a connection error, but not after an error reply.
 func (s *Server) RejectClients(reject bool) {
-	if s.clients.rejecting.Store(reject); reject {
+	s.clients.rejecting.Store(reject)
+	if reject {
 		s.clients.drain(time.Now())
 	}
 }

@@ -11,7 +11,8 @@ import (
 // Restrict returns a command for the Sentinel port that only those users of s may run who may run its command named
 // equivalent. All calls are audited, with their arguments.
 func (s *Server) Restrict(cmd Command, equivalent string) Command {
-	audited, run := cmd.Audited().ShowArgs().Spec, cmd.Run
+	audited := cmd.Audited().ShowArgs().Spec
+	run := cmd.Run
 	cmd.Audit.Policy = command.AuditNever // the usual audit cannot tell a denial from an error
 	cmd.Run = func(c *Client, args [][]byte) resp.Value {
 		entry := AuditEntry{Client: c.addr}
@@ -20,9 +21,15 @@ func (s *Server) Restrict(cmd Command, equivalent string) Command {
 			s.audit(&audited, args, entry, AuditDenied)
 			return resp.ErrNoAuth
 		}
-		if entry.User = u.Name; !s.MayRun(u.Name, equivalent) {
+		entry.User = u.Name
+		if !s.MayRun(u.Name, equivalent) {
 			line := c.infoLine(time.Now())
-			s.users.denials.note(denial{client: line, reason: reasons[acl.DeniedCommand], object: equivalent, user: u.Name})
+			s.users.denials.note(denial{
+				client: line,
+				reason: reasons[acl.DeniedCommand],
+				object: equivalent,
+				user:   u.Name,
+			})
 			s.audit(&audited, args, entry, AuditDenied)
 			return deniedText(acl.DeniedCommand, s.table.byName[equivalent])
 		}

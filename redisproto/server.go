@@ -102,7 +102,8 @@ func (l *lifecycle) closeListeners() (first bool) {
 	for ln := range l.listeners {
 		ln.Close()
 	}
-	first, l.listeners = l.listeners != nil, nil
+	first = l.listeners != nil
+	l.listeners = nil
 	return first
 }
 
@@ -121,7 +122,8 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	s := newServer(cfg, backend, newTable(backend.Specs(), connCommands(), serverCommands(), cfg.Commands))
 	s.settings = s.newSettings()
 	set := s.table.named([]byte("config|set")).spec
-	set.Redact, set.Audit.Show = s.redactSetting, isSettingName
+	set.Redact = s.redactSetting
+	set.Audit.Show = isSettingName
 	return s, nil
 }
 
@@ -129,7 +131,8 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s := &Server{cfg: cfg, backend: backend, table: commands}
 	s.accounts = s
 	life := &s.life
-	life.gone, life.listeners = make(chan struct{}), map[net.Listener]struct{}{}
+	life.gone = make(chan struct{})
+	life.listeners = map[net.Listener]struct{}{}
 	life.ctx, life.cancel = context.WithCancel(context.Background())
 	life.open, life.shut = context.WithCancel(life.ctx)
 	s.transport = clientconn.Transport{Stats: &s.stats, Tasks: &life.wg, Open: life.open, Running: life.ctx}
@@ -138,7 +141,8 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s.clients.byID = map[int64]*Client{}
 	s.clients.limit.Store(int64(cfg.MaxClients))
 	s.users.init(commands, cfg.Logger)
-	s.hub.report, s.hub.perClient = backend.SetSubscribers, maxSubscriptions
+	s.hub.report = backend.SetSubscribers
+	s.hub.perClient = maxSubscriptions
 	s.trackingTable.init(cfg.MaxTracked, &s.clients)
 	var specs []*command.Spec
 	for _, e := range commands.all() {

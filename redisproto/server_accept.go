@@ -37,7 +37,8 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 		conn, err := ln.Accept()
 		if err == nil {
 			if c := s.admit(conn, config); c != nil {
-				if _, c.localReads.always = ln.(readOnlyListener); c.localReads.always {
+				_, c.localReads.always = ln.(readOnlyListener)
+				if c.localReads.always {
 					c.localReads.enable(s.cfg.NewLocalReader)
 				}
 				go s.serve(c)

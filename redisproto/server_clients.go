@@ -99,7 +99,8 @@ func (r *registry) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (so
 			continue
 		}
 		n := c.wire.Held()
-		if soon -= n; n > ownBytes {
+		soon -= n
+		if n > ownBytes {
 			most, ownBytes = c, n
 		}
 	}
@@ -117,7 +118,8 @@ func (s *Server) SetNode(number int64, started time.Time) {
 	r := &s.clients
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.node = number; r.last == 0 {
+	r.node = number
+	if r.last == 0 {
 		r.last = max(int64(started.Sub(idEpoch)/time.Second), 0) * clientsPerSecond
 	}
 }

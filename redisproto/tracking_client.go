@@ -92,7 +92,8 @@ func (t *tracker) invalidate(keys []string) {
 	for _, key := range keys {
 		t.bytes += len(key) + argOverhead
 	}
-	if t.all = t.all || keys == nil || t.bytes > maxMissed; t.all {
+	t.all = t.all || keys == nil || t.bytes > maxMissed
+	if t.all {
 		t.missed = nil
 	} else {
 		t.missed = append(t.missed, keys...)
@@ -106,7 +107,10 @@ func (t *tracker) release() {
 	}
 	t.mu.Lock()
 	keys, all := t.missed, t.all
-	t.busy, t.missed, t.bytes, t.all = false, nil, 0, false
+	t.busy = false
+	t.missed = nil
+	t.bytes = 0
+	t.all = false
 	t.mu.Unlock()
 	if all || len(keys) > 0 { // keys is nil if all is set
 		t.send(keys)
@@ -140,7 +144,8 @@ func (t *tracker) send(keys []string) {
 		to.send(f)
 	}
 	slices.Sort(keys)
-	switch keys = slices.Compact(keys); {
+	keys = slices.Compact(keys)
+	switch {
 	case keys == nil:
 		invalidate(resp.Null)
 	case t.options.Load().bcast:

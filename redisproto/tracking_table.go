@@ -34,7 +34,9 @@ type trackingTable struct {
 func (t *trackingTable) init(limit int, clients *registry) {
 	t.clients, t.run = clients, strconv.FormatUint(rand.Uint64(), 36)
 	t.limit.Store(int64(limit))
-	t.trackers, t.readers, t.listeners = map[int64]*tracker{}, map[string][]int64{}, map[string]map[*tracker]struct{}{}
+	t.trackers = map[int64]*tracker{}
+	t.readers = map[string][]int64{}
+	t.listeners = map[string]map[*tracker]struct{}{}
 }
 
 // keyBytesPerItem is how many bytes of a key name count as one extra entry in the tracking table.
@@ -126,14 +128,19 @@ func (t *trackingTable) remember(id int64, keys [][]byte) {
 // addReader adds id, which must not be present, to the readers of key. mu must be held.
 func (t *trackingTable) addReader(key string, id int64) {
 	ids := t.readers[key]
-	if t.items++; len(ids) == 0 {
+	t.items++
+	if len(ids) == 0 {
 		t.long += int64(len(key) / keyBytesPerItem)
 	}
 	at, _ := slices.BinarySearch(ids, id)
 	t.readers[key] = slices.Insert(ids, at, id)
 }
 
-func (t *trackingTable) forgetReaders() { t.readers, t.items, t.long = map[string][]int64{}, 0, 0 }
+func (t *trackingTable) forgetReaders() {
+	t.readers = map[string][]int64{}
+	t.items = 0
+	t.long = 0
+}
 
 // evict drops random keys until the table is within its limit. mu must be held.
 func (t *trackingTable) evict(pending map[*tracker][]string) {
@@ -171,7 +178,8 @@ func (t *trackingTable) remove(tr *tracker) {
 	delete(t.trackers, tr.id)
 	t.count.Store(int64(len(t.trackers)))
 	for _, prefix := range tr.options.Load().prefixes {
-		if delete(t.listeners[prefix], tr); len(t.listeners[prefix]) == 0 {
+		delete(t.listeners[prefix], tr)
+		if len(t.listeners[prefix]) == 0 {
 			delete(t.listeners, prefix)
 		}
 	}

@@ -236,7 +236,8 @@ func TestFullTrackingTableInvalidatesEvictedKeys(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%d keys were invalidated, then %v", len(told), err)
 		}
-		if first = first && v.Str != sentinel; first {
+		first = first && v.Str != sentinel
+		if first {
 			continue
 		}
 		if len(v.Elems) == 0 {

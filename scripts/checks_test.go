@@ -67,7 +67,14 @@ func TestArchiveCheckNamesPackagesAboveTheirLimit(t *testing.T) {
 func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
 	testtool.Need(t, "bash", "git")
 	dir := t.TempDir()
-	writeFiles(t, dir, map[string]string{"README.md": "", "a/a.go": "", "a/testdata/x/x.go": "", "b/b.go": "", "b/c/c.go": "", "gone/gone.go": ""})
+	writeFiles(t, dir, map[string]string{
+		"README.md":         "",
+		"a/a.go":            "",
+		"a/testdata/x/x.go": "",
+		"b/b.go":            "",
+		"b/c/c.go":          "",
+		"gone/gone.go":      "",
+	})
 	for _, step := range []struct{ change, want string }{
 		{"git init -q 2>/dev/null; " + commit + "; echo >>b/c/c.go", "./b/c\n"},
 		{commit, "./b/c\n"},

@@ -151,7 +151,8 @@ func (n *Node) reply(s *session, conn redcon.Conn, args []string) any {
 	case "HELLO":
 		return n.hello(s, args)
 	case "AUTH":
-		if s.known = args[len(args)-1] == n.password; !s.known {
+		s.known = args[len(args)-1] == n.password
+		if !s.known {
 			return wrongPassword
 		}
 		return Status("OK")

@@ -12,7 +12,18 @@ const maxConfusables = 5
 
 // lookalikes maps characters that web pages and word processors substitute to their ASCII originals.
 var lookalikes = map[rune]string{
-	'“': `"`, '”': `"`, '„': `"`, '‘': "'", '’': "'", '–': "-", '—': "-", '−': "-", '‐': "-", '‑': "-", '。': ".", '、': ",",
+	'“': `"`,
+	'”': `"`,
+	'„': `"`,
+	'‘': "'",
+	'’': "'",
+	'–': "-",
+	'—': "-",
+	'−': "-",
+	'‐': "-",
+	'‑': "-",
+	'。': ".",
+	'、': ",",
 }
 
 // findConfusables finds characters that look like others. They may be valid inside a value, so the caller
@@ -36,7 +47,10 @@ func findConfusables(data []byte) (found Problems) {
 			column++
 			indented = indented && unicode.IsSpace(r)
 			if what := describeConfusable(r, indented); what != "" && len(found) < maxConfusables {
-				found = append(found, Problem{line: number, Text: fmt.Sprintf("character %d of the line is %s", column, what)})
+				found = append(found, Problem{
+					line: number,
+					Text: fmt.Sprintf("character %d of the line is %s", column, what),
+				})
 			}
 		}
 	}

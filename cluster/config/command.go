@@ -17,7 +17,10 @@ var commandHelp = cli.Page{
 		`It reads the file, PHONOND_ variables and flags as "phonond server" would; "phonond server --help" lists the flags.`,
 	Sections: []cli.Section{{Title: "Flags", Items: []cli.Item{configFlag}}},
 	Examples: []cli.Example{
-		{Comment: "Check a file before you restart the node", Command: "phonond config check --config /etc/phonond/phonond.yaml"},
+		{
+			Comment: "Check a file before you restart the node",
+			Command: "phonond config check --config /etc/phonond/phonond.yaml",
+		},
 	},
 }
 
@@ -78,7 +81,10 @@ func (c *Config) checkFiles() (problems Problems) {
 		problems = append(problems, Problem{Text: err.Error()})
 	} else if conf != nil && time.Now().After(conf.Certificates[0].Leaf.NotAfter) {
 		// A node starts even with an expired certificate, because some clients do not check expiry.
-		problems = append(problems, Problem{Key: "resp.tls.cert", Text: "it " + EndsSoon(conf.Certificates[0].Leaf, time.Now())})
+		problems = append(problems, Problem{
+			Key:  "resp.tls.cert",
+			Text: "it " + EndsSoon(conf.Certificates[0].Leaf, time.Now()),
+		})
 	}
 	if _, _, err := c.OwnMirror(); err != nil {
 		problems = append(problems, Problem{Text: err.Error()})

@@ -50,7 +50,7 @@ func (c *Config) nodeChain(conf *tls.Config) []Certificate {
 func authorities(use, setting, file string) (list []Certificate) {
 	text, _ := readFile(file) // an unset file has no CAs, and the loader reports other errors
 	for _, cert := range pki.ParseCertificates(text) {
-		list = append(list, Certificate{cert, use, setting, true})
+		list = append(list, Certificate{Cert: cert, Use: use, Setting: setting, Issuer: true})
 	}
 	slices.SortStableFunc(list, lastExpiryFirst)
 	seen := map[string]bool{}
@@ -72,7 +72,7 @@ func ownChain(use, setting string, conf *tls.Config, roots []Certificate) []Cert
 	}
 	candidates := slices.Clone(roots)
 	for _, cert := range chain(conf.Certificates[0]) {
-		candidates = append(candidates, Certificate{cert, use, setting, true})
+		candidates = append(candidates, Certificate{Cert: cert, Use: use, Setting: setting, Issuer: true})
 	}
 	slices.SortStableFunc(candidates, lastExpiryFirst)
 	list := []Certificate{{conf.Certificates[0].Leaf, use, setting, false}}

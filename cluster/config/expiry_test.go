@@ -73,7 +73,8 @@ func TestCheckNamesTheCAThatExpires(t *testing.T) {
 			file := writeFile(t, filepath.Join(t.TempDir(), "p.yaml"), minimal+"\nnode: n1\ncluster.tls: {cert: node.crt, key: "+key+", ca: ca.crt}\n"+
 				"resp.tls: {cert: node.crt, key: "+key+", client_ca: ca.crt}\n", 0o644)
 			got, err := Check([]string{"--config", file}, nil, nil)
-			if got = slices.DeleteFunc(got, func(w string) bool { return !strings.Contains(w, "expire") }); err != nil {
+			got = slices.DeleteFunc(got, func(w string) bool { return !strings.Contains(w, "expire") })
+			if err != nil {
 				got = []string{err.Error()}
 			}
 			if !slices.EqualFunc(got, tt.want, strings.HasPrefix) {

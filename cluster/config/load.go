@@ -153,7 +153,7 @@ func (l *loader) flags(args []string) (found []given, path string, err error) {
 	fs.StringVar(&path, "config", "", "")
 	for key, s := range l.settings {
 		fs.Func(s.Flag(), "", func(text string) error {
-			found = append(found, given{key, "--" + s.Flag(), text})
+			found = append(found, given{key: key, where: "--" + s.Flag(), text: text})
 			return nil
 		})
 	}
@@ -163,7 +163,10 @@ func (l *loader) flags(args []string) (found []given, path string, err error) {
 	case err != nil:
 		return nil, "", Problems{{Where: "command line", Text: err.Error()}}
 	case fs.NArg() > 0:
-		return nil, "", Problems{{Where: "command line", Text: fmt.Sprintf("%q is not a flag: write --NAME VALUE", fs.Arg(0))}}
+		return nil, "", Problems{{
+			Where: "command line",
+			Text:  fmt.Sprintf("%q is not a flag: write --NAME VALUE", fs.Arg(0)),
+		}}
 	}
 	return found, path, nil
 }
@@ -181,7 +184,7 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 		switch {
 		case known && text == "" && !l.settings[key].optional(): // an empty variable counts as unset, unless the setting may be empty
 		case known:
-			found = append(found, given{key, variable, text})
+			found = append(found, given{key: key, where: variable, text: text})
 		case variable == envPrefix+"CONFIG":
 			path = text
 		case strings.HasPrefix(variable, envPrefix) && !fromKubernetes(variable):
@@ -209,7 +212,8 @@ func Usage(w io.Writer) error {
 		}
 		return cli.Item{Term: name, Text: text + ")"}
 	}
-	flags, mirror := []cli.Item{configFlag}, []cli.Item(nil)
+	flags := []cli.Item{configFlag}
+	mirror := []cli.Item(nil)
 	for _, s := range Settings() {
 		flags = append(flags, describe("--"+s.Flag(), s))
 	}

@@ -160,7 +160,8 @@ func (c *Config) OwnMirror() (*Mirror, *tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: m.TLS.ServerName}
 	var err error
 	if m.TLS.CA != "" {
-		if conf.RootCAs, err = pool(m.TLS.CA); err != nil {
+		conf.RootCAs, err = pool(m.TLS.CA)
+		if err != nil {
 			return nil, nil, fmt.Errorf("mirror.%s.tls.ca: %w", c.Region, err)
 		}
 	}
@@ -246,7 +247,10 @@ func (v mirrorsValue) check() error {
 		wrong = append(wrong, m.check().withPrefix(region)...)
 		for _, other := range regions[:i] {
 			if o := (*v.p)[other]; m.conflictsWith(&o) {
-				wrong = append(wrong, Problem{Key: region + ".prefix", Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: use different databases, prefixes that do not overlap, or identical settings"})
+				wrong = append(wrong, Problem{
+					Key:  region + ".prefix",
+					Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: use different databases, prefixes that do not overlap, or identical settings",
+				})
 			}
 		}
 	}

@@ -38,8 +38,15 @@ mirror:
 	}
 	m, conf, err := c.OwnMirror()
 	want := &Mirror{
-		Addresses: []string{"10.0.0.5:6379", "[::1]:7000"}, Username: "mirror", Password: "hunter2", PasswordFile: password,
-		Databases: map[int]int{1: 0, 2: 5}, Include: []string{"*.*"}, Exclude: []string{"*.tmp", "a,b.*"}, Prefix: "live[*]:", RateLimit: 5000,
+		Addresses:    []string{"10.0.0.5:6379", "[::1]:7000"},
+		Username:     "mirror",
+		Password:     "hunter2",
+		PasswordFile: password,
+		Databases:    map[int]int{1: 0, 2: 5},
+		Include:      []string{"*.*"},
+		Exclude:      []string{"*.tmp", "a,b.*"},
+		Prefix:       "live[*]:",
+		RateLimit:    5000,
 	}
 	if err != nil || conf != nil || !reflect.DeepEqual(m, want) {
 		t.Errorf("got %+v, %v, %v, want %+v", m, conf, err, want)
@@ -183,7 +190,10 @@ func TestMirrorSettingsLoadTLSFiles(t *testing.T) {
 	cert, key := ca.sign(t, "", nil)
 	c := Default()
 	c.Region = "east"
-	c.Mirror = Mirrors{"east": {Addresses: []string{"h"}, TLS: MirrorTLS{Enabled: true, CA: ca.write(t), Cert: cert, Key: key, ServerName: "redis"}}}
+	c.Mirror = Mirrors{"east": {
+		Addresses: []string{"h"},
+		TLS:       MirrorTLS{Enabled: true, CA: ca.write(t), Cert: cert, Key: key, ServerName: "redis"},
+	}}
 	_, conf, err := c.OwnMirror()
 	if err != nil || conf.ServerName != "redis" || len(conf.Certificates) != 1 || conf.RootCAs == nil {
 		t.Errorf("OwnMirror TLS config = %+v, %v", conf, err)

@@ -11,15 +11,25 @@ import (
 // Configuration files written for the first release must mean the same in this one.
 func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 	mirror := Mirror{
-		Addresses: []string{"redis.east.example.com", "10.0.0.9:6380"}, Username: "phonond", Password: "m1", PasswordFile: "mirror-password",
-		TLS:       MirrorTLS{Enabled: true, CA: "redis-ca.crt", Cert: "mirror.crt", Key: "mirror.key", ServerName: "redis.example.com"},
-		Databases: map[int]int{1: 0, 2: 3}, Include: []string{"User.*", "*.*"}, Exclude: []string{"*.tmp"}, Prefix: "live:", RateLimit: 5000,
+		Addresses:    []string{"redis.east.example.com", "10.0.0.9:6380"},
+		Username:     "phonond",
+		Password:     "m1",
+		PasswordFile: "mirror-password",
+		TLS:          MirrorTLS{Enabled: true, CA: "redis-ca.crt", Cert: "mirror.crt", Key: "mirror.key", ServerName: "redis.example.com"},
+		Databases:    map[int]int{1: 0, 2: 3},
+		Include:      []string{"User.*", "*.*"},
+		Exclude:      []string{"*.tmp"},
+		Prefix:       "live:",
+		RateLimit:    5000,
 	}
 	for file, want := range map[string]Config{
 		"0.1.0.yaml": {
 			Node: "east-a", Region: "east", DataDir: "/var/lib/phonond", LogStore: "wal",
 			Regions: Regions{
-				{Name: "east", Hosts: []string{"10.0.0.1:7379", "10.0.0.2:7400"}}, {Name: "west", Hosts: []string{"10.1.0.1:7379", "10.1.0.2:7379"}},
+				{Name: "east", Hosts: []string{"10.0.0.1:7379", "10.0.0.2:7400"}}, {
+					Name:  "west",
+					Hosts: []string{"10.1.0.1:7379", "10.1.0.2:7379"},
+				},
 				{Name: "north", Hosts: []string{"10.2.0.1:7379"}},
 			},
 			WitnessRegions: []string{"north"}, SurvivalGoal: GoalRegion,
@@ -32,7 +42,10 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 				WriteTimeout: 30 * time.Second, QueryBuffer: 32 << 20, MaxBulk: 8 << 20, MaxKey: 1 << 10, MaxTracked: 1e6, Debug: "local",
 			},
 			Cluster: Cluster{
-				Name: "production", Listen: "0.0.0.0:7379", Advertise: "10.0.0.1", TLS: ClusterTLS{Cert: "node.crt", Key: "node.key", CA: "cluster-ca.crt"},
+				Name:      "production",
+				Listen:    "0.0.0.0:7379",
+				Advertise: "10.0.0.1",
+				TLS:       ClusterTLS{Cert: "node.crt", Key: "node.key", CA: "cluster-ca.crt"},
 			},
 			Gossip:   Gossip{Listen: "0.0.0.0:7950", Advertise: "10.0.0.1:7951", Keys: Secrets{testKey}, KeysFile: "gossip.keys"},
 			Raft:     Raft{ElectionTimeout: 2 * time.Second},
@@ -47,8 +60,18 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 			SurvivalGoal: GoalNode, RequestTimeout: 10 * time.Second,
 			Mirror: Mirrors{"east": {Addresses: []string{"127.0.0.2"}, Password: "mirror #1", Include: []string{"*.*"}}},
 			RESP: RESP{
-				Listen: "127.0.0.1:6379", Password: "clients: 'all'", MaxClients: 10_000, OutputBuffer: 32 << 20, PubsubBuffer: 32 << 20, MaxBuffers: 128 << 20,
-				WriteTimeout: time.Minute, QueryBuffer: 63 << 20, MaxBulk: 16 << 20, MaxKey: 64 << 10, MaxTracked: 1e6, Debug: "no",
+				Listen:       "127.0.0.1:6379",
+				Password:     "clients: 'all'",
+				MaxClients:   10_000,
+				OutputBuffer: 32 << 20,
+				PubsubBuffer: 32 << 20,
+				MaxBuffers:   128 << 20,
+				WriteTimeout: time.Minute,
+				QueryBuffer:  63 << 20,
+				MaxBulk:      16 << 20,
+				MaxKey:       64 << 10,
+				MaxTracked:   1e6,
+				Debug:        "no",
 			},
 			Cluster:  Cluster{Name: "phonond", Listen: "127.0.0.1:7379"},
 			Gossip:   Gossip{Listen: "127.0.0.1:7946", Keys: Secrets{"AAECAwQFBgcICQoLDA0ODw==", testKey}},

@@ -16,7 +16,8 @@ var switchedByRestart = []string{"resp.password", "resp.tls.cert", "resp.tls.cli
 func (c *Config) AwaitingRestart(next *Config) (keys []string) {
 	running := c.withoutMirrorCredentials().settings()
 	for i, s := range next.withoutMirrorCredentials().settings() {
-		was, is := running[i].value.String(), s.value.String()
+		was := running[i].value.String()
+		is := s.value.String()
 		reloaded := slices.Contains(switchedByRestart, s.Key) && was != "" && is != ""
 		if was != is && !reloaded && !slices.Contains(notByRestart, s.Key) {
 			keys = append(keys, s.Key)
@@ -30,7 +31,10 @@ func (c *Config) withoutMirrorCredentials() *Config {
 	bare := *c
 	bare.Mirror = Mirrors{}
 	for region, m := range c.Mirror {
-		m.Username, m.Password, m.PasswordFile, m.TLS = "", "", "", MirrorTLS{}
+		m.Username = ""
+		m.Password = ""
+		m.PasswordFile = ""
+		m.TLS = MirrorTLS{}
 		bare.Mirror[region] = m
 	}
 	return &bare

@@ -32,7 +32,8 @@ type Rules []Rule
 // add appends a rule. It leaves the keyword spread unresolved, because a region may have that name and only
 // [Config.Normalize] knows the regions.
 func (rs *Rules) add(prefix, region string) error {
-	if region = strings.TrimSpace(region); region == "" {
+	region = strings.TrimSpace(region)
+	if region == "" {
 		return fmt.Errorf("the rule for %q names no region: name one, or write %s", prefix, PlacementSpread)
 	}
 	*rs = append(*rs, Rule{Prefix: prefix, Region: region})
@@ -123,7 +124,8 @@ func (v rulesValue) check() error {
 func TrapIn(prefix string) string {
 	if _, tag, braces := strings.Cut(prefix, "{"); braces {
 		write := "the start of the tag"
-		if tag, _, _ = strings.Cut(tag, "}"); tag != "" {
+		tag, _, _ = strings.Cut(tag, "}")
+		if tag != "" {
 			write = strconv.Quote(tag)
 		}
 		return fmt.Sprintf("%q never matches keys with a {hash tag}, because rules compare only the tag: write %s", prefix, write)

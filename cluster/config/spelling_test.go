@@ -154,7 +154,10 @@ func TestEmptyEnvVariableClearsOnlyOptionalSettings(t *testing.T) {
 
 func TestSizeWithoutUnitWarns(t *testing.T) {
 	for args, want := range map[string]string{
-		"--max-memory=512": "max_memory is only 512 bytes", "--disk-low=256": "disk.low is only 256 bytes", "--max-memory=512mb": "", "--max-memory=0": "",
+		"--max-memory=512":   "max_memory is only 512 bytes",
+		"--disk-low=256":     "disk.low is only 256 bytes",
+		"--max-memory=512mb": "",
+		"--max-memory=0":     "",
 	} {
 		c, err := loadText(t, minimal, args)
 		if err != nil {

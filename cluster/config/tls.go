@@ -76,7 +76,8 @@ func (c *Config) RESPTLS() (*tls.Config, error) {
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{cert}}
 	if files.ClientCA != "" {
-		if conf.ClientCAs, err = pool(files.ClientCA); err != nil {
+		conf.ClientCAs, err = pool(files.ClientCA)
+		if err != nil {
 			return nil, fmt.Errorf("resp.tls.client_ca: %w", err)
 		}
 		conf.ClientAuth = tls.RequireAndVerifyClientCert
@@ -132,7 +133,10 @@ func verify(leaf *x509.Certificate, chain []*x509.Certificate, ca *x509.CertPool
 		between.AddCert(c)
 	}
 	_, err := leaf.Verify(x509.VerifyOptions{
-		Roots: ca, Intermediates: between, CurrentTime: time.Now(), KeyUsages: []x509.ExtKeyUsage{usage},
+		Roots:         ca,
+		Intermediates: between,
+		CurrentTime:   time.Now(),
+		KeyUsages:     []x509.ExtKeyUsage{usage},
 	})
 	return err
 }

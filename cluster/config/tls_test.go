@@ -43,7 +43,8 @@ func newAuthority(t *testing.T) *authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return a
@@ -162,20 +163,24 @@ func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 		config   func(*Config)
 		wantText string
 	}{
-		"another node's":            {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
-		"another region's":          {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
-		"without a name":            {"", nil, nil, "the certificate names no node"},
-		"with another name":         {"spiffe://phonond/east/n1", nil, nil, "the certificate names no node"},
-		"with two names":            {uri, func(c *x509.Certificate) { c.URIs = append(c.URIs, c.URIs[0]) }, nil, "the certificate names two nodes"},
-		"with a long path":          {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
-		"with a short path":         {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
-		"with a query":              {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},
-		"with an escape":            {"phonond://phonond/east/n%2f1", nil, nil, "is not phonond://cluster/region/node"},
-		"for servers only":          {uri, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, nil, "incompatible key usage"},
-		"expired":                   {uri, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
-		"of another CA":             {uri, nil, func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) }, "cluster.tls.cert"},
-		"with an invalid CA file":   {uri, nil, func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, "holds no certificate"},
-		"with another key":          {uri, nil, func(c *Config) { _, c.Cluster.TLS.Key = ca.sign(t, uri, nil) }, "private key does not match"},
+		"another node's":    {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
+		"another region's":  {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
+		"without a name":    {"", nil, nil, "the certificate names no node"},
+		"with another name": {"spiffe://phonond/east/n1", nil, nil, "the certificate names no node"},
+		"with two names": {uri, func(c *x509.Certificate) {
+			c.URIs = append(c.URIs, c.URIs[0])
+		}, nil, "the certificate names two nodes"},
+		"with a long path":        {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
+		"with a short path":       {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
+		"with a query":            {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},
+		"with an escape":          {"phonond://phonond/east/n%2f1", nil, nil, "is not phonond://cluster/region/node"},
+		"for servers only":        {uri, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, nil, "incompatible key usage"},
+		"expired":                 {uri, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
+		"of another CA":           {uri, nil, func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) }, "cluster.tls.cert"},
+		"with an invalid CA file": {uri, nil, func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, "holds no certificate"},
+		"with another key": {uri, nil, func(c *Config) {
+			_, c.Cluster.TLS.Key = ca.sign(t, uri, nil)
+		}, "private key does not match"},
 		"with a world-readable key": {uri, nil, func(c *Config) { os.Chmod(c.Cluster.TLS.Key, 0o644) }, "is world-accessible"},
 		"with no file":              {uri, nil, func(c *Config) { c.Cluster.TLS.Cert += "x" }, "no such file"},
 	} {
@@ -224,7 +229,8 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	c := tls.Client(conn, client)
-	if clientErr = c.Handshake(); clientErr == nil {
+	clientErr = c.Handshake()
+	if clientErr == nil {
 		// With TLS 1.3, a client learns that its certificate was rejected only on its first read.
 		_, clientErr = c.Read(make([]byte, 1))
 	} else {

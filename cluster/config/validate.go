@@ -104,7 +104,12 @@ func (c *Config) plan() (placement.Placement, error) {
 	for _, r := range c.Regions {
 		for _, h := range r.Hosts {
 			_, mirror := c.Mirror[r.Name]
-			nodes = append(nodes, placement.Node{ID: h, Region: r.Name, Witness: slices.Contains(c.WitnessRegions, r.Name), Mirror: mirror})
+			nodes = append(nodes, placement.Node{
+				ID:      h,
+				Region:  r.Name,
+				Witness: slices.Contains(c.WitnessRegions, r.Name),
+				Mirror:  mirror,
+			})
 		}
 	}
 	return placement.Plan(nodes, c.Homes(), placement.Goal(c.SurvivalGoal))

@@ -61,11 +61,11 @@ func path(p *string) value {
 		}
 		return filepath.Join(dir, rest), nil
 	}
-	return scalar[string]{p, parse, strings.Clone, alwaysValid[string], "text"}
+	return scalar[string]{p: p, parse: parse, format: strings.Clone, valid: alwaysValid[string], what: "text"}
 }
 
 func text(p *string) value {
-	return scalar[string]{p, verbatim, strings.Clone, alwaysValid[string], "text"}
+	return scalar[string]{p: p, parse: verbatim, format: strings.Clone, valid: alwaysValid[string], what: "text"}
 }
 
 // redisVersion accepts a version such as 7.4.0, and completes 7.4 or 8 with zeros, because libraries expect three numbers.
@@ -79,7 +79,7 @@ func redisVersion(p *string) value {
 		}
 		return nil
 	}
-	return scalar[string]{p, complete, strings.Clone, check, "version"}
+	return scalar[string]{p: p, parse: complete, format: strings.Clone, valid: check, what: "version"}
 }
 
 var threeNumbers = regexp.MustCompile(`^\d{1,3}\.\d{1,3}\.\d{1,3}$`)
@@ -89,7 +89,7 @@ var threeNumbers = regexp.MustCompile(`^\d{1,3}\.\d{1,3}\.\d{1,3}$`)
 const MaxName = 64
 
 func name(p *string) value {
-	return scalar[string]{p, verbatim, strings.Clone, checkName, "name"}
+	return scalar[string]{p: p, parse: verbatim, format: strings.Clone, valid: checkName, what: "name"}
 }
 
 func checkName(s string) error {
@@ -107,21 +107,33 @@ func checkName(s string) error {
 
 // address parses an address to listen on; target parses one to dial, whose port is optional.
 func address(p *string) scalar[string] {
-	return scalar[string]{p, verbatim, strings.Clone, checkAddress, "host:port"}
+	return scalar[string]{p: p, parse: verbatim, format: strings.Clone, valid: checkAddress, what: "host:port"}
 }
 
 func target(p *string) value {
-	return optional(scalar[string]{p, verbatim, strings.Clone, checkHost, "host or host:port"})
+	return optional(scalar[string]{
+		p:      p,
+		parse:  verbatim,
+		format: strings.Clone,
+		valid:  checkHost,
+		what:   "host or host:port",
+	})
 }
 
 func addressOrOff(p *string) value {
 	parse := func(s string) (string, error) { return offIfFalse(s), nil }
-	return scalar[string]{p, parse, strings.Clone, func(s string) error {
-		if s == Off {
-			return nil
-		}
-		return checkAddress(s)
-	}, "host:port or off"}
+	return scalar[string]{
+		p:      p,
+		parse:  parse,
+		format: strings.Clone,
+		valid: func(s string) error {
+			if s == Off {
+				return nil
+			}
+			return checkAddress(s)
+		},
+		what: "host:port or off",
+	}
 }
 
 // offIfFalse maps any spelling of false to [Off], and returns other strings unchanged.
@@ -160,8 +172,9 @@ func choice[T ~string](p *T, options ...T) scalar[T] {
 		words = append(words, string(o))
 	}
 	want := strings.Join(words, " or ")
-	return scalar[T]{p,
-		func(s string) (T, error) {
+	return scalar[T]{
+		p: p,
+		parse: func(s string) (T, error) {
 			for _, o := range options {
 				if strings.EqualFold(strings.TrimSpace(s), string(o)) {
 					return o, nil
@@ -169,13 +182,15 @@ func choice[T ~string](p *T, options ...T) scalar[T] {
 			}
 			return T(s), nil
 		},
-		func(t T) string { return string(t) },
-		func(t T) error {
+		format: func(t T) string { return string(t) },
+		valid: func(t T) error {
 			if !slices.Contains(options, t) {
 				return fmt.Errorf("%q is not %s", string(t), want)
 			}
 			return nil
-		}, want}
+		},
+		what: want,
+	}
 }
 
 // optional allows a setting with a fixed list of values to be empty.
@@ -191,12 +206,18 @@ func optional[T ~string](v scalar[T]) value {
 }
 
 func ranged[T int | time.Duration | Size](p *T, parse func(string) (T, error), format func(T) string, lo, hi T, what string) value {
-	return scalar[T]{p, parse, format, func(t T) error {
-		if t < lo || t > hi {
-			return fmt.Errorf("%s is out of range: %s to %s", format(t), format(lo), format(hi))
-		}
-		return nil
-	}, fmt.Sprintf("%s, %s to %s", what, format(lo), format(hi))}
+	return scalar[T]{
+		p:      p,
+		parse:  parse,
+		format: format,
+		valid: func(t T) error {
+			if t < lo || t > hi {
+				return fmt.Errorf("%s is out of range: %s to %s", format(t), format(lo), format(hi))
+			}
+			return nil
+		},
+		what: fmt.Sprintf("%s, %s to %s", what, format(lo), format(hi)),
+	}
 }
 
 func count(p *int, lo, hi int) value {
@@ -298,7 +319,7 @@ func boolean(p *bool) value {
 		}
 		return b, nil
 	}
-	return scalar[bool]{p, parse, strconv.FormatBool, alwaysValid[bool], "true or false"}
+	return scalar[bool]{p: p, parse: parse, format: strconv.FormatBool, valid: alwaysValid[bool], what: "true or false"}
 }
 
 // YesNo maps any spelling of a boolean to "yes" or "no", and returns other strings unchanged.
@@ -335,12 +356,16 @@ type items struct {
 	what   string
 }
 
-func list(p *[]string) value { return items{p, false, alwaysValid[string], "list of strings"} }
+func list(p *[]string) value {
+	return items{p: p, hidden: false, valid: alwaysValid[string], what: "list of strings"}
+}
 
-func names(p *[]string) value { return items{p, false, checkName, "list of names"} }
+func names(p *[]string) value {
+	return items{p: p, hidden: false, valid: checkName, what: "list of names"}
+}
 
 func secrets(p *Secrets) value {
-	return items{(*[]string)(p), true, alwaysValid[string], "list of strings"}
+	return items{p: (*[]string)(p), hidden: true, valid: alwaysValid[string], what: "list of strings"}
 }
 
 func (v items) Set(s string) error {
@@ -349,7 +374,8 @@ func (v items) Set(s string) error {
 		return nil
 	}
 	for item := range strings.SplitSeq(s, ",") {
-		if item = strings.TrimSpace(item); item == "" {
+		item = strings.TrimSpace(item)
+		if item == "" {
 			return errors.New("has an empty item")
 		}
 		*v.p = append(*v.p, item)

@@ -29,7 +29,7 @@ func at(n *yaml.Node, err error) error {
 	if err == nil || errors.As(err, new(*lineError)) || errors.As(err, new(Problems)) {
 		return err
 	}
-	return &lineError{n.Line, err}
+	return &lineError{line: n.Line, err: err}
 }
 
 // redisConfLine matches a line found in nearly every redis.conf and in no valid phonond configuration.
@@ -43,7 +43,10 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	case errors.Is(err, io.EOF):
 		return nil, nil
 	case err != nil && strings.Contains(err.Error(), "anchor"): // hide the YAML library's error: it quotes the text, which may be a password
-		return nil, &lineError{aliasLine(data), errors.New("anchors are not supported: quote a value that starts with * or &")}
+		return nil, &lineError{
+			line: aliasLine(data),
+			err:  errors.New("anchors are not supported: quote a value that starts with * or &"),
+		}
 	case err != nil:
 		return nil, err
 	}
@@ -68,7 +71,10 @@ func aliasLine(data []byte) int {
 // file applies a configuration file. It returns false if the file is not YAML.
 func (l *loader) file(path string, data []byte) bool {
 	if redisConfLine.Match(data) {
-		l.problems = append(l.problems, Problem{Where: path, Text: "this is a Redis configuration file; phonond has its own settings, such as resp.listen for the port: see docs/configuration.md"})
+		l.problems = append(l.problems, Problem{
+			Where: path,
+			Text:  "this is a Redis configuration file; phonond has its own settings, such as resp.listen for the port: see docs/configuration.md",
+		})
 		return false
 	}
 	root, err := parseYAML(data)
@@ -220,7 +226,7 @@ func setYAML(v value, n *yaml.Node) error {
 		err = hintTrailingPeriod(s, v.Set(s))
 	}
 	if err != nil {
-		return &lineError{n.Line, err}
+		return &lineError{line: n.Line, err: err}
 	}
 	return nil
 }

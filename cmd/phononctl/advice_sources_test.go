@@ -57,7 +57,8 @@ func commandOf(t *testing.T, root *cobra.Command, where, text string) string {
 	}
 	for _, word := range words {
 		if name, isFlag := strings.CutPrefix(word, "--"); isFlag && name != "" && c != root {
-			if key = append(key, word); c.Flag(name) == nil {
+			key = append(key, word)
+			if c.Flag(name) == nil {
 				t.Errorf("%s suggests phononctl%s, which has no flag %s", where, text, word)
 			}
 		}

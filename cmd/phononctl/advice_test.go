@@ -20,8 +20,16 @@ type adviceCase struct {
 }
 
 var (
-	threeNodes = operation{regions: []clustertest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1}}, goal: config.GoalNode, first: "east-1"}
-	sixNodes   = operation{regions: []clustertest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 3}}, goal: config.GoalNode, first: "east-1"}
+	threeNodes = operation{
+		regions: []clustertest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1}},
+		goal:    config.GoalNode,
+		first:   "east-1",
+	}
+	sixNodes = operation{
+		regions: []clustertest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 3}},
+		goal:    config.GoalNode,
+		first:   "east-1",
+	}
 )
 
 func down(nodes ...string) func(*matrixHarness) {
@@ -59,7 +67,13 @@ var adviceCases = []adviceCase{
 	{cluster: threeNodes, prepare: ran("node pause"), asks: "status", advice: "node resume"},
 	{cluster: threeNodes, prepare: ran("transfer-leader east west-1"), asks: "status", advice: "transfer-leader east"},
 	{cluster: threeNodes, prepare: failRecord, asks: "status", advice: "records retry --all"},
-	{cluster: threeNodes, prepare: ran("place --rate 1kb"), asks: "place jobs: west --dry-run", advice: "place --rate", run: "place --rate unlimited"},
+	{
+		cluster: threeNodes,
+		prepare: ran("place --rate 1kb"),
+		asks:    "place jobs: west --dry-run",
+		advice:  "place --rate",
+		run:     "place --rate unlimited",
+	},
 	{cluster: sixNodes, asks: "region remove east", advice: "region primary NAME", run: "region primary west"},
 	{cluster: threeNodes, asks: "node remove east-2", advice: "node leave east-2 --force"},
 	{cluster: threeNodes, prepare: down("east-2"), asks: "node leave east-2", advice: "node remove east-2 --force"},

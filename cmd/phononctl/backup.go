@@ -175,8 +175,14 @@ func (p printer) summary(s backup.Summary) error {
 }
 
 func (a *app) restore() *cobra.Command {
-	cancel, keysOnly, inPlace := false, false, replaceFlags{}
-	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Args: argCount(0, 1), Annotations: mutating}
+	cancel := false
+	keysOnly := false
+	inPlace := replaceFlags{}
+	c := &cobra.Command{
+		Use:         "restore FILE | restore --replace FILE | restore --cancel",
+		Args:        argCount(0, 1),
+		Annotations: mutating,
+	}
 	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a running or interrupted restore")
 	c.Flags().BoolVar(&keysOnly, "keys-only", false, "do not restore users, settings and placement rules")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
@@ -213,7 +219,8 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 	}
 	defer in.Close()
 	j, done := a.job()
-	j.KeysOnly, j.WithUsers = keysOnly, withUsers
+	j.KeysOnly = keysOnly
+	j.WithUsers = withUsers
 	r, begun, err := j.Restore(ctx, in)
 	done()
 	if err != nil {
@@ -256,9 +263,15 @@ func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, parti
 		return usageError{errors.New("--nightly writes to a directory, not to standard output")}
 	}
 	settings.Partial = settings.Partial || partial
-	j := nightly.Job{Settings: settings, Client: a.client, Dir: dir, Output: a.stderr, Logf: func(format string, args ...any) {
-		a.notify("phononctl: "+format, args...)
-	}}
+	j := nightly.Job{
+		Settings: settings,
+		Client:   a.client,
+		Dir:      dir,
+		Output:   a.stderr,
+		Logf: func(format string, args ...any) {
+			a.notify("phononctl: "+format, args...)
+		},
+	}
 	switch r, err := j.Run(ctx); {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted")

@@ -46,15 +46,23 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 	r.do("RPUSH", "list", "a", "b")
 	r.ctl(exitOK, "", "backup", "good")
 	var err error
-	if r.good, err = os.ReadFile("good"); err != nil {
+	r.good, err = os.ReadFile("good")
+	if err != nil {
 		t.Fatal(err)
 	}
 	for name, test := range map[string]func(*backupHarness){
-		"files to read": (*backupHarness).filesToRead, "files to write": (*backupHarness).filesToWrite, "passwords": (*backupHarness).passwords,
-		"interrupted backup": (*backupHarness).interruptedBackup, "interrupted restore": (*backupHarness).interruptedRestore, "two restores": (*backupHarness).twoRestores,
-		"restore in place": (*backupHarness).restoreInPlace, "files to keep": (*backupHarness).filesToKeep,
-		"two restores in place": (*backupHarness).twoRestoresInPlace, "prefixes": (*backupHarness).prefixes,
-		"users": (*backupHarness).users, "golden files": (*backupHarness).goldenFiles,
+		"files to read":         (*backupHarness).filesToRead,
+		"files to write":        (*backupHarness).filesToWrite,
+		"passwords":             (*backupHarness).passwords,
+		"interrupted backup":    (*backupHarness).interruptedBackup,
+		"interrupted restore":   (*backupHarness).interruptedRestore,
+		"two restores":          (*backupHarness).twoRestores,
+		"restore in place":      (*backupHarness).restoreInPlace,
+		"files to keep":         (*backupHarness).filesToKeep,
+		"two restores in place": (*backupHarness).twoRestoresInPlace,
+		"prefixes":              (*backupHarness).prefixes,
+		"users":                 (*backupHarness).users,
+		"golden files":          (*backupHarness).goldenFiles,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sub := *r
@@ -72,10 +80,15 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 
 func (r *backupHarness) start() {
 	r.Helper()
-	c := startCluster(r.T, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}}, Password: backupPassword, Flags: []string{"--resp-password", backupPassword}})
+	c := startCluster(r.T, proctest.Options{
+		Regions:  []proctest.Region{{Name: "a", Nodes: 1}},
+		Password: backupPassword,
+		Flags:    []string{"--resp-password", backupPassword},
+	})
 	var err error
 	r.addr = c.Nodes()[0].RESP
-	if r.conn, err = c.Nodes()[0].Dial(); err != nil {
+	r.conn, err = c.Nodes()[0].Dial()
+	if err != nil {
 		r.Fatal(err)
 	}
 	r.Cleanup(func() { r.conn.Close() })
@@ -123,9 +136,18 @@ func (r *backupHarness) filesToRead() {
 	r.write("packed", []byte("BZh91AY"))
 	r.socket("socket")
 	for name, wantText := range map[string]string{
-		"empty": "it is empty\nUse another copy", "cut": "truncated after", "longer": "trailing data", "damaged": "corrupt near byte",
-		"newer": "use a newer release", "other": "unrecognized file header", "rdb": "phononctl import", "packed": "unpack it first", ".": "is a directory", "socket": "is not a regular file",
-		"missing": "no such file", "good": "use \"phononctl restore --replace\": it first saves them",
+		"empty":   "it is empty\nUse another copy",
+		"cut":     "truncated after",
+		"longer":  "trailing data",
+		"damaged": "corrupt near byte",
+		"newer":   "use a newer release",
+		"other":   "unrecognized file header",
+		"rdb":     "phononctl import",
+		"packed":  "unpack it first",
+		".":       "is a directory",
+		"socket":  "is not a regular file",
+		"missing": "no such file",
+		"good":    "use \"phononctl restore --replace\": it first saves them",
 	} {
 		r.ctl(exitFailed, wantText, "restore", name)
 		if name != "good" {
@@ -147,7 +169,10 @@ func (r *backupHarness) socket(name string) {
 func (r *backupHarness) filesToWrite() {
 	r.socket("pipe")
 	for name, wantText := range map[string]string{
-		".": "is a directory", "pipe": "is not a regular file", "": "the file name is empty", "missing/file": "in the directory missing: no such file",
+		".":            "is a directory",
+		"pipe":         "is not a regular file",
+		"":             "the file name is empty",
+		"missing/file": "in the directory missing: no such file",
 	} {
 		r.ctl(exitFailed, wantText, "backup", name)
 	}

@@ -86,7 +86,9 @@ func timeChanges(wrong []client.TimeChange) (texts []string) {
 	}
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
 	for _, g := range wrong {
-		by, way, ended := inMs(g.MovedMs).Round(time.Second/10), "ahead", "sooner"
+		by := inMs(g.MovedMs).Round(time.Second / 10)
+		way := "ahead"
+		ended := "sooner"
 		if by < 0 {
 			by, way, ended = -by, "back", "later"
 		}

@@ -38,11 +38,14 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 	given, err := l.scan(args, flagsOf(root))
 	wantsHelp := errors.Is(err, pflag.ErrHelp)
 	if len(l.positional) > 0 && l.positional[0] == "help" {
-		l.positional, err, wantsHelp = l.positional[1:], nil, true
+		l.positional = l.positional[1:]
+		err = nil
+		wantsHelp = true
 	}
 	l.findCommand()
 	if strings.HasPrefix(pathOf(l.command), recordsName+" ") { // clients choose the names of resources, which may start with a dash
-		l.positional, l.child = append(l.positional, l.child...), nil
+		l.positional = append(l.positional, l.child...)
+		l.child = nil
 	}
 	switch {
 	case l.command == root && len(l.positional) > 0:
@@ -50,7 +53,8 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 	case err != nil && !wantsHelp:
 		return l, usageError{err}
 	case wantsHelp:
-		l.flags, l.positional = []string{"--help"}, nil
+		l.flags = []string{"--help"}
+		l.positional = nil
 		return l, nil
 	}
 	if given, err = translateRedisFlags(l.command, given); err != nil {
@@ -105,7 +109,7 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 		default:
 			value, args = args[0], args[1:]
 		}
-		given = append(given, givenFlag{f, value})
+		given = append(given, givenFlag{Flag: f, value: value})
 	}
 	return given, nil
 }
@@ -142,7 +146,8 @@ func (l *commandLine) findCommand() {
 		if i < 0 {
 			return
 		}
-		l.command, l.positional = l.command.Commands()[i], l.positional[1:]
+		l.command = l.command.Commands()[i]
+		l.positional = l.positional[1:]
 	}
 }
 

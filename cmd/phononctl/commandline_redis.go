@@ -21,10 +21,13 @@ var (
 	passwordFlag = &pflag.Flag{Name: "a"}
 )
 
-var redisFlags = cli.Section{Title: "As in redis-cli", Items: []cli.Item{
-	{Term: "-h HOST, -p PORT", Text: "same as --addr HOST:PORT"},
-	{Term: "-a PASSWORD", Text: "same as --password"},
-}}
+var redisFlags = cli.Section{
+	Title: "As in redis-cli",
+	Items: []cli.Item{
+		{Term: "-h HOST, -p PORT", Text: "same as --addr HOST:PORT"},
+		{Term: "-a PASSWORD", Text: "same as --password"},
+	},
+}
 
 // redisFlag returns the flag of redis-cli with the given letter, or nil.
 func redisFlag(letter string) *pflag.Flag {
@@ -37,18 +40,20 @@ func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []give
 	for _, g := range given {
 		switch g.Flag {
 		case hostFlag:
-			if host, found = g.value, true; host == "" || host[0] == '-' {
+			host, found = g.value, true
+			if host == "" || host[0] == '-' {
 				return nil, errors.New("-h needs a host, as in redis-cli; for help, use --help")
 			}
 			if !c.HasParent() {
 				return nil, fmt.Errorf("missing command: as in redis-cli, -h %s names a host", host)
 			}
 		case portFlag:
-			if port, found = g.value, true; !isPort(port) {
+			port, found = g.value, true
+			if !isPort(port) {
 				return nil, fmt.Errorf("-p %s: want a port, as in redis-cli", port)
 			}
 		case passwordFlag:
-			translated = append(translated, givenFlag{c.Flag("password"), g.value})
+			translated = append(translated, givenFlag{Flag: c.Flag("password"), value: g.value})
 		default:
 			translated = append(translated, g)
 		}
@@ -65,7 +70,7 @@ func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []give
 		}
 		host = net.JoinHostPort(strings.Trim(host, "[]"), port)
 	}
-	return append(translated, givenFlag{c.Flag("addr"), host}), nil
+	return append(translated, givenFlag{Flag: c.Flag("addr"), value: host}), nil
 }
 
 func isPort(s string) bool {

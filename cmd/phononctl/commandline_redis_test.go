@@ -21,8 +21,16 @@ func TestConnectionFlagsOfRedisCLIWork(t *testing.T) {
 
 func TestAddressesDefaultToTheRedisPort(t *testing.T) {
 	for args, want := range map[string]string{
-		"--addr localhost": "localhost:6379", "--addr ::1": "[::1]:6379", "--addr [::1]": "[::1]:6379", "--addr [::1]:7": "[::1]:7", "--addr fe80::1%eth0": "[fe80::1%eth0]:6379",
-		"--addr a,b:7": "a:6379 b:7", "-h a": "a:6379", "-h ::1 -p 7": "[::1]:7", "-p 7 -h [::1]": "[::1]:7", "-p 7": "127.0.0.1:7",
+		"--addr localhost":    "localhost:6379",
+		"--addr ::1":          "[::1]:6379",
+		"--addr [::1]":        "[::1]:6379",
+		"--addr [::1]:7":      "[::1]:7",
+		"--addr fe80::1%eth0": "[fe80::1%eth0]:6379",
+		"--addr a,b:7":        "a:6379 b:7",
+		"-h a":                "a:6379",
+		"-h ::1 -p 7":         "[::1]:7",
+		"-p 7 -h [::1]":       "[::1]:7",
+		"-p 7":                "127.0.0.1:7",
 	} {
 		a := &app{}
 		line, err := parseCommandLine(a.commands(), strings.Fields("status --config none "+args))

@@ -87,8 +87,16 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		{"members -", exitUsage, ""},
 	} {
 		replies := map[string]any{
-			"LOCK.LIST": l{"0", l{}}, "LOCK.FORCE": 1, "LOCK.AUDIT": l{}, "SESSION.LIST": l{}, "SESSION.CLOSE": 1, "REF.PENDING": l{}, "REF.INFO": m{},
-			"LOCK.STATS": m{}, "PHONON.DIGEST": l{}, "PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
+			"LOCK.LIST":                      l{"0", l{}},
+			"LOCK.FORCE":                     1,
+			"LOCK.AUDIT":                     l{},
+			"SESSION.LIST":                   l{},
+			"SESSION.CLOSE":                  1,
+			"REF.PENDING":                    l{},
+			"REF.INFO":                       m{},
+			"LOCK.STATS":                     m{},
+			"PHONON.DIGEST":                  l{},
+			"PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
 		}
 		maps.Copy(replies, cluster)
 		maps.Copy(replies, mirrors)

@@ -128,7 +128,9 @@ func generations(ctx context.Context, a *app, before []string, _ string) []strin
 	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return recordsOf(ctx, db, before[0], maxCompletions)
 	})
-	return mapSlice(list, func(r client.RecordInfo) string { return strconv.FormatUint(r.Generation, 10) + "\t" + r.State })
+	return mapSlice(list, func(r client.RecordInfo) string {
+		return strconv.FormatUint(r.Generation, 10) + "\t" + r.State
+	})
 }
 
 // resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.
@@ -139,7 +141,8 @@ func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names
 		for _, key := range keys {
 			names = append(names, strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix))
 		}
-		if cursor = next; err != nil || next == 0 {
+		cursor = next
+		if err != nil || next == 0 {
 			break
 		}
 	}

@@ -109,12 +109,14 @@ func (o *connection) config() (cfg client.Config, err error) {
 	o.addr = cmp.Or(o.addr, defaultAddr)
 	addrs := strings.Split(o.addr, ",")
 	for i := range addrs {
-		if addrs[i], err = withPort(strings.TrimSpace(addrs[i])); err != nil {
+		addrs[i], err = withPort(strings.TrimSpace(addrs[i]))
+		if err != nil {
 			return cfg, err
 		}
 	}
 	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2, Dial: o.dial}
-	if cfg.Password, err = o.findPassword(); err != nil {
+	cfg.Password, err = o.findPassword()
+	if err != nil {
 		return cfg, err
 	}
 	if o.timeout <= 0 {
@@ -189,7 +191,8 @@ func (o *connection) applyDefaults() error {
 	fields := map[string]*string{"addr": &o.addr, "user": &o.user, "sni": &o.sni}
 	files := map[string]*string{"password-file": &o.passwordFile, "cacert": &o.cacert, "cert": &o.cert, "key": &o.key}
 	for i, line := range strings.Split(string(input.Text(data)), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, value, _ := strings.Cut(line, "=")

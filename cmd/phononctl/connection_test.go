@@ -10,8 +10,15 @@ import (
 // During a rotation, a node's password file lists the current password first.
 func TestPasswordFileUsesFirstPassword(t *testing.T) {
 	for text, want := range map[string]string{
-		"sesame\n": "sesame", "new\r\nold\n": "new", "sesame": "sesame", "\xef\xbb\xbfsesame\r\n": "sesame", "\xff\xfeo\x00n\x00e\x00\n\x00": "one", "": "", "\nold\n": "old",
-		"# rotated in May\n \n#old\nnew \n": "new", "#only\n": "",
+		"sesame\n":                          "sesame",
+		"new\r\nold\n":                      "new",
+		"sesame":                            "sesame",
+		"\xef\xbb\xbfsesame\r\n":            "sesame",
+		"\xff\xfeo\x00n\x00e\x00\n\x00":     "one",
+		"":                                  "",
+		"\nold\n":                           "old",
+		"# rotated in May\n \n#old\nnew \n": "new",
+		"#only\n":                           "",
 	} {
 		path := filepath.Join(t.TempDir(), "password")
 		mustSucceed(t, os.WriteFile(path, []byte(text), 0o600))
@@ -65,7 +72,8 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 		"not on a node":        {false, connection{}, "  "},
 		"a client's directory": {false, connection{defaults: dir}, "a:1,b:1 /ca.crt " + password},
 	} {
-		if nodeDefaults = path; !tt.onNode {
+		nodeDefaults = path
+		if !tt.onNode {
 			nodeDefaults += ".missing"
 		}
 		o := tt.given

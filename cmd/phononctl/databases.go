@@ -29,7 +29,7 @@ func (d *database) Set(s string) error {
 	if err != nil || n < 0 || n >= client.Databases {
 		return fmt.Errorf("want a database from 0 to %d", client.Databases-1)
 	}
-	*d = database{n, true}
+	*d = database{number: n, given: true}
 	return nil
 }
 
@@ -61,7 +61,8 @@ func find[T any](ctx context.Context, a *app, name string, read func(client.Admi
 	var values [client.Databases]T
 	dbs, err := inDatabases(ctx, a, func(db client.Admin) (dbs []int, err error) {
 		var found bool
-		if values[db.DB()], found, err = read(db); found {
+		values[db.DB()], found, err = read(db)
+		if found {
 			dbs = []int{db.DB()}
 		}
 		if holdsOtherData(err) {

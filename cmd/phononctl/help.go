@@ -47,7 +47,8 @@ func help(w io.Writer, c *cobra.Command) {
 		}
 		page.Footer = "For a command's flags and examples: \"phononctl help COMMAND\".\n" + page.Footer
 	case flagsTopic:
-		page.Sections, page.Footer = []cli.Section{flagSection(c.Root().PersistentFlags()), redisFlags}, ""
+		page.Sections = []cli.Section{flagSection(c.Root().PersistentFlags()), redisFlags}
+		page.Footer = ""
 	default:
 		subcommands := cli.Section{Title: "Commands"}
 		for _, sub := range c.Commands() {
@@ -82,7 +83,9 @@ func addHelpers(root *cobra.Command) {
 		case "help":
 			c.Use = "help [COMMAND]"
 		case "completion":
-			c.Use, c.Args, c.RunE = "completion bash|zsh|fish|powershell", nil, usageOf
+			c.Use = "completion bash|zsh|fish|powershell"
+			c.Args = nil
+			c.RunE = usageOf
 		case lockName:
 			c.ValidArgsFunction = func(_ *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
 				if len(words) > 0 {

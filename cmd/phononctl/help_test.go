@@ -56,7 +56,9 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			t.Errorf("only one page should describe the connection flags:\n%s", page)
 		}
 		for _, example := range examples {
-			args := mapSlice(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string { return strings.Trim(word, `"'`) })
+			args := mapSlice(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string {
+				return strings.Trim(word, `"'`)
+			})
 			line, err := parseCommandLine((&app{}).commands(), args)
 			if err == nil {
 				err = line.command.ParseFlags(line.flags)

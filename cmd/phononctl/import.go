@@ -87,17 +87,19 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	defer stop()
 	o, err := m.options()
 	if err != nil {
-		return exitCode{exitUsage, err.Error()}
+		return exitCode{code: exitUsage, text: err.Error()}
 	}
 	var other transfer.Server
 	var address redisAddress
 	var db string
 	if verb == "import" && isFile(m.url) {
-		if o.File, err = openRDB(ctx, m.url, a.stdin); err == nil {
+		o.File, err = openRDB(ctx, m.url, a.stdin)
+		if err == nil {
 			defer o.File.Close()
 			other.Name, m.url = o.File.Name(), o.File.Name()
 			if o.File.IsPipe() { // a name such as /dev/fd/63 means nothing to the next run
-				other.Name, m.url = "stdin", infile.Stdin
+				other.Name = "stdin"
+				m.url = infile.Stdin
 			}
 		}
 	} else {
@@ -105,14 +107,18 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		other.Name = address.name()
 	}
 	if err != nil {
-		return exitCode{exitUsage, map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error()}
+		return exitCode{
+			code: exitUsage,
+			text: map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error(),
+		}
 	}
 	if db != "" && (verb == "export" || o.Databases != nil) {
-		return exitCode{exitUsage, "name databases with --db, not in the URL"}
+		return exitCode{code: exitUsage, text: "name databases with --db, not in the URL"}
 	}
 	if db != "" {
-		if o.Databases, err = databases([]string{db}); err != nil {
-			return exitCode{exitUsage, err.Error()}
+		o.Databases, err = databases([]string{db})
+		if err != nil {
+			return exitCode{code: exitUsage, text: err.Error()}
 		}
 	}
 	if o.State == "" {
@@ -130,9 +136,13 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 			return copyError(err, o, transfer.Report{})
 		}
 	}
-	o.From, o.To = cluster, other
+	o.From = cluster
+	o.To = other
 	if verb == "import" {
-		o.From, o.To, o.Prepare, o.CheckCapacity = other, cluster, record.prepare, record.checkEarly
+		o.From = other
+		o.To = cluster
+		o.Prepare = record.prepare
+		o.CheckCapacity = record.checkEarly
 		o.Pacer = bulk.NewPacer(bulk.Loads, bulk.RemoteRate(a.client.Do, "PHONON.IMPORT"))
 	}
 	c := transfer.New(o)
@@ -190,7 +200,15 @@ func resume(o transfer.Options, r transfer.Report) string {
 
 // options converts the flags to transfer options.
 func (m *copyFlags) options() (o transfer.Options, err error) {
-	o = transfer.Options{Match: m.match, Exclude: m.exclude, AllowStale: m.partial, DryRun: m.dryRun, NoVerify: m.trust, State: m.state, Workers: m.parallel}
+	o = transfer.Options{
+		Match:      m.match,
+		Exclude:    m.exclude,
+		AllowStale: m.partial,
+		DryRun:     m.dryRun,
+		NoVerify:   m.trust,
+		State:      m.state,
+		Workers:    m.parallel,
+	}
 	switch {
 	case m.parallel < 1 || m.parallel > 100:
 		return o, errors.New("--parallel must be from 1 to 100")

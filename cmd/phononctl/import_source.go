@@ -72,7 +72,8 @@ func (r redisAddress) name() string {
 // Open is a [transfer.Server.Open].
 func (r redisAddress) Open(db int, greet transfer.ConnectHook) *redis.Client {
 	o := r.Options
-	o.DB, o.OnConnect = db, greet
+	o.DB = db
+	o.OnConnect = greet
 	if o.Dialer == nil {
 		o.Dialer = redis.NewDialer(&o)
 	}
@@ -112,10 +113,14 @@ func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db
 	if o.Password == "" {
 		o.Password = input.Getenv(redisPassword)
 	}
-	o.Protocol, o.MaxRetries, o.PoolSize = 2, -1, workers+1
-	o.ReadTimeout, o.ContextTimeoutEnabled = client.DefaultTimeout, true
+	o.Protocol = 2
+	o.MaxRetries = -1
+	o.PoolSize = workers + 1
+	o.ReadTimeout = client.DefaultTimeout
+	o.ContextTimeoutEnabled = true
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	o.Dialer, o.DialTimeout = dial, redisDial
+	o.Dialer = dial
+	o.DialTimeout = redisDial
 	s.Options = *o
 	return s, db, nil
 }
@@ -151,7 +156,8 @@ func (r redisAddress) resolve(ctx context.Context, say func(string)) (transfer.S
 			return transfer.Server{}, fmt.Errorf("the Sentinel %s: %w", r.Addr, err)
 		}
 		say(fmt.Sprintf("%s is a Sentinel. Its master %q is %s.", r.Addr, name, addr))
-		if r.Addr = addr; r.TLSConfig != nil {
+		r.Addr = addr
+		if r.TLSConfig != nil {
 			r.TLSConfig = r.TLSConfig.Clone()
 			r.TLSConfig.ServerName, _, _ = net.SplitHostPort(addr)
 		}
@@ -167,16 +173,18 @@ func (r redisAddress) dialSentinel(ctx context.Context) (_ *redis.Client, first 
 	type login struct{ user, password string }
 	logins := []login{{r.Username, r.Password}, {}}
 	if password := input.Getenv(sentinelPassword); password != "" {
-		logins = slices.Insert(logins, 0, login{r.sentinelUser, password})
+		logins = slices.Insert(logins, 0, login{user: r.sentinelUser, password: password})
 	}
 	for _, l := range slices.Compact(logins) {
-		r.Username, r.Password = l.user, l.password
+		r.Username = l.user
+		r.Password = l.password
 		c := r.Open(0, nil)
 		text, err := c.Info(ctx, "server").Result()
 		if info := externalredis.Info(text); info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
 			return c, nil
 		}
-		if c.Close(); !externalredis.IsReply(err) {
+		c.Close()
+		if !externalredis.IsReply(err) {
 			return nil, err
 		}
 		if first == nil {
@@ -203,7 +211,8 @@ func findMaster(ctx context.Context, sentinel *redis.Client, wanted string) (nam
 			return m["name"], net.JoinHostPort(m["ip"], m["port"]), nil
 		}
 	}
-	if slices.Sort(names); len(names) == 0 {
+	slices.Sort(names)
+	if len(names) == 0 {
 		return "", "", errors.New("it monitors no master")
 	}
 	return "", "", fmt.Errorf("it monitors %q: choose one with ?master_name=NAME in the URL", names)

@@ -37,9 +37,10 @@ func (a *app) lock() *cobra.Command {
 	j := lockJob{app: a, lockFlags: newLockFlags(c.Flags())}
 	c.RunE = a.untimed(func(ctx context.Context, words []string) error {
 		if err := j.check(words, a.line.child, a.line.dashes); err != nil {
-			return exitCode{exitInternal, err.Error()}
+			return exitCode{code: exitInternal, text: err.Error()}
 		}
-		j.name, j.child = words[0], a.line.child
+		j.name = words[0]
+		j.child = a.line.child
 		return runLocked(ctx, &j)
 	})
 	info := &cobra.Command{Use: "info KEY", Args: argCount(1, 1)}
@@ -48,7 +49,9 @@ func (a *app) lock() *cobra.Command {
 	audit.RunE = a.timed(func(ctx context.Context, _ []string) error { return lockAudit(ctx, a) })
 	force := &cobra.Command{Use: "force KEY TOKEN", Args: argCount(2, 2), Annotations: mutating}
 	reason := force.Flags().String("reason", "", "`TEXT` to record for lock audit")
-	force.RunE = a.timed(func(ctx context.Context, words []string) error { return lockForce(ctx, a, words[0], words[1], *reason) })
+	force.RunE = a.timed(func(ctx context.Context, words []string) error {
+		return lockForce(ctx, a, words[0], words[1], *reason)
+	})
 	a.db.flag(c.Flags(), "database `NUMBER` of the lock (default 0)")
 	a.db.flag(force.Flags(), "database `NUMBER` of the lock (default 0)")
 	a.db.flag(info.Flags(), findsDatabase)

@@ -45,7 +45,9 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 		c.tty, c.shared = tty, tracksOrphans || foreground(tty) == c.group
 	}
 	cmd := exec.Command(j.child[0], j.child[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.Env = append(os.Environ(), "PHONOND_LOCK_KEY="+j.name, "PHONOND_LOCK_TOKEN="+strconv.FormatUint(l.Token(), 10))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if c.shared {
@@ -56,11 +58,12 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 	dieWithParent(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-			return nil, exitCode{exitNotFound, err.Error()}
+			return nil, exitCode{code: exitNotFound, text: err.Error()}
 		}
-		return nil, exitCode{exitNoExec, err.Error()}
+		return nil, exitCode{code: exitNoExec, text: err.Error()}
 	}
-	if c.pid = cmd.Process.Pid; !c.shared {
+	c.pid = cmd.Process.Pid
+	if !c.shared {
 		c.group = c.pid
 	}
 	return c, nil
@@ -116,7 +119,10 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 // runChild runs the command, and terminates it early if the lock is lost or its session is about to expire.
 func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
 	if l.Context().Err() != nil {
-		return exitCode{exitLost, fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context()))}
+		return exitCode{
+			code: exitLost,
+			text: fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context())),
+		}
 	}
 	began := time.Now()
 	runtime.LockOSThread() // Pdeathsig fires when the thread that started the command exits
@@ -152,7 +158,8 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 			}
 			c.forward(s.(syscall.Signal))
 		case at := <-d:
-			if term = nil; !at.IsZero() {
+			term = nil
+			if !at.IsZero() {
 				term = time.After(time.Until(at) - killMargin - j.killAfter)
 			}
 		case <-term:
@@ -175,8 +182,8 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 		}
 	}
 	if why != "" {
-		c.signal(syscall.SIGKILL, 0)   // kill the descendants that wait(2) does not see
-		return exitCode{exitLost, why} // closing the session releases the lock
+		c.signal(syscall.SIGKILL, 0)               // kill the descendants that wait(2) does not see
+		return exitCode{code: exitLost, text: why} // closing the session releases the lock
 	}
 	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
 		err = j.extendHold(p, l, left)
@@ -184,7 +191,7 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 		err = unlock(l)
 	}
 	if err != nil {
-		return exitCode{exitLost, fmt.Sprintf("the lock was lost while the command ran: %v", err)}
+		return exitCode{code: exitLost, text: fmt.Sprintf("the lock was lost while the command ran: %v", err)}
 	}
 	return exitError(status)
 }
@@ -226,7 +233,8 @@ func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) err
 		tx.Do(ctx, "SET", j.name, owner, "PX", ms, "NX")
 		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", fmt.Sprintf("the command has exited: --hold-at-least %v", j.holdAtLeast))
 		_, err := tx.Exec(ctx)
-		switch err = client.Classify(err); {
+		err = client.Classify(err)
+		switch {
 		case tries == 1 && errors.Is(released.Err(), redis.Nil):
 			return fmt.Errorf("%w: %s", client.ErrLost, j.name)
 		case !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome), ctx.Err() != nil:

@@ -47,7 +47,7 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 		}
 		parent, _ := strconv.Atoi(string(fields[1]))
 		in, _ := strconv.Atoi(string(fields[2]))
-		children[parent] = append(children[parent], process{pid, in, fields[0][0] == 'Z'})
+		children[parent] = append(children[parent], process{pid: pid, group: in, zombie: fields[0][0] == 'Z'})
 	}
 	for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
 		p := next[0]

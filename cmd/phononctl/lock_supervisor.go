@@ -60,11 +60,11 @@ func runLocked(ctx context.Context, j *lockJob) error {
 func runSupervisor() error {
 	program, err := os.Executable()
 	if err != nil {
-		return exitCode{exitInternal, err.Error()}
+		return exitCode{code: exitInternal, text: err.Error()}
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return exitCode{exitInternal, err.Error()}
+		return exitCode{code: exitInternal, text: err.Error()}
 	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwarded()...)
@@ -72,14 +72,16 @@ func runSupervisor() error {
 	// Keep the pipe's descriptor number: ExtraFiles would use 3, which the command may need to inherit.
 	fd := int(r.Fd())
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
-		return exitCode{exitInternal, err.Error()}
+		return exitCode{code: exitInternal, text: err.Error()}
 	}
 	supervisor := exec.Command(program, os.Args[1:]...)
 	supervisor.Args[0] = supervisorName
-	supervisor.Stdin, supervisor.Stdout, supervisor.Stderr = os.Stdin, os.Stdout, os.Stderr
+	supervisor.Stdin = os.Stdin
+	supervisor.Stdout = os.Stdout
+	supervisor.Stderr = os.Stderr
 	supervisor.Env = append(os.Environ(), supervisorPipeEnv+"="+strconv.Itoa(fd))
 	if err := supervisor.Start(); err != nil {
-		return exitCode{exitInternal, err.Error()}
+		return exitCode{code: exitInternal, text: err.Error()}
 	}
 	r.Close()
 	var interrupted atomic.Bool
@@ -102,7 +104,10 @@ func runSupervisor() error {
 	for killOrphans() {
 		time.Sleep(killPause)
 	}
-	return exitCode{exitLost, fmt.Sprintf("the lock supervisor was killed (%v), so the command was terminated", status.Signal())}
+	return exitCode{
+		code: exitLost,
+		text: fmt.Sprintf("the lock supervisor was killed (%v), so the command was terminated", status.Signal()),
+	}
 }
 
 // receive returns the signals sent through the pipe. The channel is closed when the parent exits.
@@ -142,12 +147,13 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 		if err == nil {
 			l, err = j.waitForLock(ctx, p)
 		}
-		answered <- answer{p, l, err}
+		answered <- answer{p: p, l: l, err: err}
 	}()
 	for by := os.Signal(nil); ; {
 		select {
 		case s, more := <-signals:
-			if by = s; !more { // the parent has exited
+			by = s
+			if !more { // the parent has exited
 				by, signals = syscall.SIGKILL, nil
 			}
 			cancel()
@@ -189,7 +195,9 @@ func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, er
 	defer cancel()
 	host, _ := os.Hostname()
 	p, err := j.client.OpenProcess(ctx, client.ProcessOptions{
-		TTL: j.ttl, Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()), Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
+		TTL:  j.ttl,
+		Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()),
+		Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
 		OnJeopardy: func(inJeopardy bool) {
 			var end time.Time
 			if inJeopardy { // the client reports jeopardy (failing keep-alives) when half of the session's TTL is left
@@ -218,9 +226,12 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 	l, err := j.acquire(ctx, p)
 	switch {
 	case errors.Is(err, client.ErrNotAcquired):
-		return nil, exitCode{exitTimeout, j.name + " is not free" + j.describeHolder()}
+		return nil, exitCode{code: exitTimeout, text: j.name + " is not free" + j.describeHolder()}
 	case errors.Is(err, context.DeadlineExceeded) && !j.try:
-		return nil, exitCode{exitTimeout, fmt.Sprintf("%s was not free within %v%s", j.name, j.wait, j.describeHolder())}
+		return nil, exitCode{
+			code: exitTimeout,
+			text: fmt.Sprintf("%s was not free within %v%s", j.name, j.wait, j.describeHolder()),
+		}
 	case err != nil:
 		return nil, j.requestError(err, limit)
 	}
@@ -231,13 +242,13 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 // leader.
 func (j *lockJob) requestError(err error, within time.Duration) error {
 	if !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, context.DeadlineExceeded) {
-		return exitCode{exitInternal, explain(err)}
+		return exitCode{code: exitInternal, text: explain(err)}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	regions, failed := j.client.Admin().Regions(ctx)
 	if failed != nil {
-		return exitCode{exitInternal, explain(failed)}
+		return exitCode{code: exitInternal, text: explain(failed)}
 	}
 	text := fmt.Sprintf("the command was not run: the cluster did not reply within %v", within)
 	for _, r := range regions {
@@ -245,7 +256,7 @@ func (j *lockJob) requestError(err error, within time.Duration) error {
 			text += "; region " + sanitize(r.Name) + " has no leader"
 		}
 	}
-	return exitCode{exitInternal, text}
+	return exitCode{code: exitInternal, text: text}
 }
 
 // exitError converts a wait status to an exitCode error, or nil for success.

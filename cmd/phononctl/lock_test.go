@@ -61,7 +61,8 @@ func newLockHarness(t *testing.T) *lockHarness {
 	c := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}}})
 	r := &lockHarness{t: t, dir: t.TempDir(), program: linkPhononctl(t), addr: c.Nodes()[1].RESP}
 	var err error
-	if r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Timeout}); err != nil {
+	r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Timeout})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { r.client.Close() })

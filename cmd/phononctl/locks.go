@@ -26,9 +26,11 @@ func (a *app) locks() *cobra.Command {
 	a.db.flag(c.Flags(), listsDatabase)
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		if filter.Older < 0 {
-			return exitCode{exitUsage, fmt.Sprintf("--older %v: must not be negative", filter.Older)}
+			return exitCode{code: exitUsage, text: fmt.Sprintf("--older %v: must not be negative", filter.Older)}
 		}
-		locks, err := inDatabases(ctx, a, func(db client.Admin) ([]client.LockInfo, error) { return db.Locks(ctx, filter) })
+		locks, err := inDatabases(ctx, a, func(db client.Admin) ([]client.LockInfo, error) {
+			return db.Locks(ctx, filter)
+		})
 		if err != nil {
 			return err
 		}
@@ -213,7 +215,9 @@ func lockAudit(ctx context.Context, a *app) error {
 func (a *app) sessions() *cobra.Command {
 	c := &cobra.Command{Use: "sessions [close ID]", Args: argCount(0, 0)}
 	c.AddCommand(&cobra.Command{
-		Use: "close ID", Args: argCount(1, 1), Annotations: mutating,
+		Use:         "close ID",
+		Args:        argCount(1, 1),
+		Annotations: mutating,
 		RunE: a.timed(func(ctx context.Context, args []string) error {
 			done, err := a.client.Admin().CloseSession(ctx, args[0])
 			if err == nil && !done {

@@ -34,7 +34,13 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 	})
 	key := regexp.MustCompile(`\bk\d\b`)
 	for args, want := range map[string]string{
-		"locks": "k1 k2 k3 k4 k5", "members": "k1 k2 k3", "sessions": "k1 k2 k3", "refs": "k1 k2", "references": "k1 k2 k3", "references x": "k1 k2", "lock audit": "k1 k2",
+		"locks":        "k1 k2 k3 k4 k5",
+		"members":      "k1 k2 k3",
+		"sessions":     "k1 k2 k3",
+		"refs":         "k1 k2",
+		"references":   "k1 k2 k3",
+		"references x": "k1 k2",
+		"lock audit":   "k1 k2",
 	} {
 		for _, format := range []string{"table", "json"} {
 			_, stdout, stderr := run(append([]string{"--addr", node.Addr, "-o", format}, strings.Fields(args)...)...)
@@ -91,7 +97,11 @@ func TestReferencesSaysWhenItsListIsCut(t *testing.T) {
 }
 
 func TestRefsIsAnOlderNameOfReferences(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{}, "REF.PENDING": l{"views"}, "REF.INFO views": m{"processes", l{m{"process", "views-worker"}}}})
+	node := clienttest.Start(t, map[string]any{
+		"LOCK.STATS":     m{},
+		"REF.PENDING":    l{"views"},
+		"REF.INFO views": m{"processes", l{m{"process", "views-worker"}}},
+	})
 	t.Setenv("PHONONCTL_ADDR", node.Addr)
 	for old, current := range map[string]string{"refs": "references --pending", "refs views": "references views"} {
 		_, want, _ := run(strings.Fields(current)...)

@@ -67,7 +67,8 @@ func Run(args []string, stdout, stderr io.Writer) int {
 func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.commands()
 	var err error
-	if a.line, err = parseCommandLine(root, args); err == nil {
+	a.line, err = parseCommandLine(root, args)
+	if err == nil {
 		root.SetArgs(a.line.args())
 		err = root.ExecuteContext(ctx)
 	}
@@ -77,7 +78,9 @@ func (a *app) execute(ctx context.Context, args []string) int {
 // commands builds the command tree.
 func (a *app) commands() *cobra.Command {
 	root := &cobra.Command{
-		Use: "phononctl", SilenceErrors: true, SilenceUsage: true,
+		Use:           "phononctl",
+		SilenceErrors: true,
+		SilenceUsage:  true,
 		RunE: func(c *cobra.Command, _ []string) error {
 			help(a.stderr, c)
 			return exitCode{code: exitUsage}
@@ -143,7 +146,8 @@ func (a *app) connect(c *cobra.Command) error {
 	cfg.DB = a.db.number
 	a.out = newPrinter(a.stdout, a.format)
 	logging.Disable() // go-redis would log errors that report prints anyway
-	if a.client, err = client.New(cfg); err != nil {
+	a.client, err = client.New(cfg)
+	if err != nil {
 		return err
 	}
 	if os.Getenv(supervisorPipeEnv) == "" { // in the lock supervisor, the parent has already printed the warnings
@@ -252,14 +256,18 @@ func pathOf(c *cobra.Command) string {
 var version string
 
 func (a *app) version() *cobra.Command {
-	return &cobra.Command{Use: "version", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
-		v := struct {
-			Version string `json:"version"`
-			Commit  string `json:"commit"`
-			Go      string `json:"go"`
-		}{release.Version(version), release.Hash(), runtime.Version()}
-		return a.out.view(v, nil, func() [][]string {
-			return [][]string{{"version", v.Version}, {"commit", v.Commit}, {"go", v.Go}}
-		})
-	})}
+	return &cobra.Command{
+		Use:  "version",
+		Args: argCount(0, 0),
+		RunE: a.timed(func(context.Context, []string) error {
+			v := struct {
+				Version string `json:"version"`
+				Commit  string `json:"commit"`
+				Go      string `json:"go"`
+			}{release.Version(version), release.Hash(), runtime.Version()}
+			return a.out.view(v, nil, func() [][]string {
+				return [][]string{{"version", v.Version}, {"commit", v.Commit}, {"go", v.Go}}
+			})
+		}),
+	}
 }

@@ -56,8 +56,13 @@ var operations = []operation{
 		outcome: byKeys("restore"),
 	},
 	{
-		name: "restore-in-place", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
-		prepare: prepareReplace,
+		name:        "restore-in-place",
+		regions:     topology(2, 2, 1),
+		goal:        config.GoalRegion,
+		first:       "east-1",
+		target:      "west-1",
+		otherRegion: "west",
+		prepare:     prepareReplace,
 		run: func(ctx context.Context, s *matrixHarness) {
 			s.try(ctx, "restore", "--replace", "--prefix", "app:", "--save", filepath.Join(s.dir, "saved"), s.backupFile())
 		},
@@ -96,8 +101,17 @@ var operations = []operation{
 		leaving: []string{"east-1"}, background: true, prepare: prepareKeys, run: command("node leave east-1"), outcome: byMembers,
 	},
 	{
-		name: "leave-region", regions: topology(2, 2, 1), goal: config.GoalNode, first: "west-1", target: "north-1", otherRegion: "north",
-		leaving: []string{"west-1", "west-2"}, background: true, prepare: prepareKeys, run: command("region remove west --force"), outcome: byMembers,
+		name:        "leave-region",
+		regions:     topology(2, 2, 1),
+		goal:        config.GoalNode,
+		first:       "west-1",
+		target:      "north-1",
+		otherRegion: "north",
+		leaving:     []string{"west-1", "west-2"},
+		background:  true,
+		prepare:     prepareKeys,
+		run:         command("region remove west --force"),
+		outcome:     byMembers,
 	},
 	{
 		name: "recover", regions: topology(2, 2, 2), goal: config.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
@@ -108,9 +122,16 @@ var operations = []operation{
 		outcome: func(*matrixHarness, client.Status) outcome { return forward },
 	},
 	{
-		name: "upgrade", regions: topology(2, 2, 2), goal: config.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
-		waitsFor: []faultKind{partition}, waitsWith: "run an older release or are unreachable",
-		prepare: prepareKeys,
+		name:        "upgrade",
+		regions:     topology(2, 2, 2),
+		goal:        config.GoalRegion,
+		level:       system.FeatureChunks,
+		first:       "east-1",
+		target:      "west-1",
+		otherRegion: "west",
+		waitsFor:    []faultKind{partition},
+		waitsWith:   "run an older release or are unreachable",
+		prepare:     prepareKeys,
 		run: func(ctx context.Context, s *matrixHarness) {
 			for _, node := range []string{"east-1", "west-1"} {
 				if !s.try(ctx, "node", "may-restart", node, "--wait", "--timeout", "15s") {

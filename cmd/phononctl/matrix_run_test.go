@@ -44,7 +44,8 @@ func (s *matrixHarness) runCase(c matrixCase) (r result) {
 	s.op.prepare(s)
 	r.steps = s.runUntil(c)
 	if c.step == 0 {
-		if r.outcome = s.op.outcome(s, s.status()); r.outcome != forward {
+		r.outcome = s.op.outcome(s, s.status())
+		if r.outcome != forward {
 			s.t.Fatalf("without a fault, the operation did not complete: %q", s.status().Warnings)
 		}
 		s.checkOpen(forward)
@@ -140,15 +141,19 @@ func (s *matrixHarness) followAdvice(choice int, r *result) {
 		s.note("status:\n    %s", strings.Join(status.Warnings, "\n    "))
 		if hasQuorum(status) {
 			s.checkOthers()
-			if r.outcome = s.op.outcome(s, status); r.outcome != inProgress {
+			r.outcome = s.op.outcome(s, status)
+			if r.outcome != inProgress {
 				return
 			}
 		}
-		if suggestions = s.advice(status); r.alternatives == 0 && len(suggestions) > 0 {
-			if r.alternatives = len(suggestions); s.op.background {
+		suggestions = s.advice(status)
+		if r.alternatives == 0 && len(suggestions) > 0 {
+			r.alternatives = len(suggestions)
+			if s.op.background {
 				r.alternatives++ // waiting without running any suggested command also counts as an alternative
 			}
-			if choice %= r.alternatives; choice == len(suggestions) {
+			choice %= r.alternatives
+			if choice == len(suggestions) {
 				choice, wait = 0, idleRounds
 			}
 		}
@@ -196,7 +201,9 @@ func (s *matrixHarness) advice(status client.Status) (suggestions [][]string) {
 			switch {
 			case showsOnly.MatchString(text):
 				s.must(command...)
-			case s.conditionHolds(clause, command) && !slices.ContainsFunc(suggestions, func(c []string) bool { return slices.Equal(c, command) }):
+			case s.conditionHolds(clause, command) && !slices.ContainsFunc(suggestions, func(c []string) bool {
+				return slices.Equal(c, command)
+			}):
 				suggestions = append(suggestions, command)
 			}
 		}
@@ -248,7 +255,8 @@ func (s *matrixHarness) awaitHealth() {
 	const trouble = `restore|key migration|phononctl (import|place|recover|upgrade)|is leaving|^group \S+: |node \S+ is (down|unreachable)|were recovered`
 	var status client.Status
 	for range 120 {
-		if status = s.status(); status.Healthy && !warns(status, trouble) {
+		status = s.status()
+		if status.Healthy && !warns(status, trouble) {
 			return
 		}
 		time.Sleep(time.Second)

@@ -93,7 +93,9 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	if err := waitForMirror(ctx, a, region); err != nil {
 		return err
 	}
-	if err := a.withTimeout(ctx, func(ctx context.Context) error { return a.client.Admin().VerifyMirror(ctx, region) }); err != nil {
+	if err := a.withTimeout(ctx, func(ctx context.Context) error {
+		return a.client.Admin().VerifyMirror(ctx, region)
+	}); err != nil {
 		return err
 	}
 	defer a.progress("")
@@ -152,10 +154,10 @@ func behind(list []client.MirrorStatus) (late []string) {
 	type place struct{ region, group string }
 	written := map[place]bool{}
 	for _, s := range list {
-		written[place{s.Region, s.Group}] = written[place{s.Region, s.Group}] || s.Role == "writer"
+		written[place{region: s.Region, group: s.Group}] = written[place{region: s.Region, group: s.Group}] || s.Role == "writer"
 	}
 	for _, s := range list {
-		at := place{s.Region, s.Group}
+		at := place{region: s.Region, group: s.Group}
 		switch {
 		case s.Group == "":
 		case s.Role == "writer" && (s.State != "ok" && s.State != "incomplete" || s.LagMs > maxMirrorLag.Milliseconds()):

@@ -16,7 +16,8 @@ var mirrors = map[string]any{
 		m{"region", "us-east-1", "node", "use1-b", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "standby", "state", "ok", "writer", "use1-a", "error_ms", -1},
 		m{"region", "us-east-1", "node", "use1-c", "group", "", "state", "unknown", "error", "the node is unreachable"},
 	},
-	"PHONON.MIRROR RESYNC": clienttest.Status("OK"), "PHONON.MIRROR VERIFY": clienttest.Status("OK"),
+	"PHONON.MIRROR RESYNC":           clienttest.Status("OK"),
+	"PHONON.MIRROR VERIFY":           clienttest.Status("OK"),
 	"PHONON.MIRROR STATUS us-west-1": clienttest.Error("ERR region us-west-1 has no mirror, only us-east-1"),
 	"PHONON.MIRROR VERIFIED":         l{m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "compared", 1200, "keys", 1200, "took_ms", 31}},
 }
@@ -44,14 +45,38 @@ func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 		status, verified any // replies to MIRROR STATUS and VERIFIED; nil keeps those in the mirrors variable
 		args, out, err   string
 	}{
-		{name: "differs", verified: east("different", 1, "ttl", 2, "examples", l{"db 1 User.1: the value differs"}), out: "User.1", err: "the mirror differs from the cluster: 3 keys"},
-		{name: "aborted", verified: east("error", "use1-a has lost its\nconnection"), out: "us-west-1", err: "comparison incomplete: use1-a has lost its?connection"},
+		{
+			name:     "differs",
+			verified: east("different", 1, "ttl", 2, "examples", l{"db 1 User.1: the value differs"}),
+			out:      "User.1",
+			err:      "the mirror differs from the cluster: 3 keys",
+		},
+		{
+			name:     "aborted",
+			verified: east("error", "use1-a has lost its\nconnection"),
+			out:      "us-west-1",
+			err:      "comparison incomplete: use1-a has lost its?connection",
+		},
 		{name: "nothing", verified: l{}, out: "REGION", err: "nothing was compared"},
-		{name: "behind", status: east("role", "writer", "state", "ok", "waiting", 7, "lag_ms", 3000), err: "us-east-1: 7 keys of group us-west-1 are queued, lag 3s"},
-		{name: "incomplete", status: east("role", "writer", "state", "incomplete"), verified: east("missing", 1), out: "us-west-1", err: "differs from the cluster: 1 keys"},
+		{
+			name:   "behind",
+			status: east("role", "writer", "state", "ok", "waiting", 7, "lag_ms", 3000),
+			err:    "us-east-1: 7 keys of group us-west-1 are queued, lag 3s",
+		},
+		{
+			name:     "incomplete",
+			status:   east("role", "writer", "state", "incomplete"),
+			verified: east("missing", 1),
+			out:      "us-west-1",
+			err:      "differs from the cluster: 1 keys",
+		},
 		{name: "resyncing", status: east("role", "writer", "state", "resync", "error", "an old one"), err: "state resync\n"},
 		{name: "full", status: east("role", "writer", "state", "full", "error", "no memory"), err: "state full: no memory"},
-		{name: "no writer", status: east("role", "standby", "state", "refused", "error", "read-only"), err: "no node mirrors group us-west-1: read-only"},
+		{
+			name:   "no writer",
+			status: east("role", "standby", "state", "refused", "error", "read-only"),
+			err:    "no node mirrors group us-west-1: read-only",
+		},
 		{name: "no mirror", args: "us-west-1", err: "region us-west-1 has no mirror, only us-east-1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

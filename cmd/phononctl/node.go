@@ -58,9 +58,13 @@ func (a *app) transferLeader() *cobra.Command {
 			Result string `json:"result"`
 			Leader string `json:"leader"`
 			Pinned bool   `json:"pinned,omitempty"`
-		}{Group: args[0], Result: "accepted"}
+		}{
+			Group:  args[0],
+			Result: "accepted",
+		}
 		if len(args) > 1 {
-			result.Node, result.Leader = args[1], args[1]
+			result.Node = args[1]
+			result.Leader = args[1]
 		}
 		if err := a.client.Admin().TransferLeader(ctx, result.Group, result.Node); err != nil {
 			return err

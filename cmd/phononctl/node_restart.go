@@ -45,7 +45,7 @@ func (a *app) mayRestart() *cobra.Command {
 			}
 			answer, err := a.pollRestart(ctx, args[0], maxDown, wait)
 			if err != nil {
-				return exitCode{exitUnknown, err.Error()}
+				return exitCode{code: exitUnknown, text: err.Error()}
 			}
 			text := "yes: node " + answer.Node + " may be restarted"
 			if !answer.May {
@@ -144,7 +144,9 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errOldRelease)
 	}
 	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
-	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {
+	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool {
+		return mayBeMajority(g, node)
+	}) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}
 	if len(answer.Why) == 0 {

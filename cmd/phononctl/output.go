@@ -165,7 +165,8 @@ func (a *app) notify(format string, args ...any) {
 	var b strings.Builder
 	columns := newPrinter(a.stderr, a.format).columns
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
-		if line = cli.Escape(line); columns > 0 {
+		line = cli.Escape(line)
+		if columns > 0 {
 			line = cli.Hang(line, 0, columns)
 		}
 		b.WriteString(line + "\n")

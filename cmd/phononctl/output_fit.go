@@ -113,7 +113,8 @@ func (t table) allot(rows [][]string, full []int, available int) []int {
 	}
 	order := make([]int, len(t))
 	for i, c := range t {
-		if order[i] = i; c.importance == essential {
+		order[i] = i
+		if c.importance == essential {
 			widths[i] = least(i)
 		}
 	}
@@ -152,7 +153,9 @@ func (t table) allot(rows [][]string, full []int, available int) []int {
 
 // hasValues reports whether a column has a cell that is not empty. In a table without rows, all columns count.
 func hasValues(rows [][]string, column int) bool {
-	return len(rows) == 1 || slices.ContainsFunc(rows[1:], func(row []string) bool { return len(row) > 1 && row[column] != "-" && row[column] != "" })
+	return len(rows) == 1 || slices.ContainsFunc(rows[1:], func(row []string) bool {
+		return len(row) > 1 && row[column] != "-" && row[column] != ""
+	})
 }
 
 // widthsOf returns the column widths, ignoring single-cell rows.

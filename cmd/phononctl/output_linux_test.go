@@ -268,8 +268,11 @@ to see all.
 func TestNamesCannotReorderOrEraseTerminalText(t *testing.T) {
 	const name, escaped = "a\u202eb\x1b[2J", `a\u202eb\x1b[2J`
 	node := clienttest.Start(t, map[string]any{
-		"LOCK.STATS":   m{},
-		"SESSION.LIST": l{m{"id", "1f", "name", name}}, "LOCK.FORCE": 1, "SESSION.CLOSE": 0, "PHONON.DIGEST": clienttest.Error("ERR no group " + name),
+		"LOCK.STATS":    m{},
+		"SESSION.LIST":  l{m{"id", "1f", "name", name}},
+		"LOCK.FORCE":    1,
+		"SESSION.CLOSE": 0,
+		"PHONON.DIGEST": clienttest.Error("ERR no group " + name),
 	})
 	for _, args := range [][]string{{"sessions"}, {"sessions", "-o", "wide"}, {"lock", "force", name, "7"}, {"sessions", "close", name}, {"digest"}} {
 		if got := runOnTerminal(t, 80, append(args, "--addr", node.Addr)...); !strings.Contains(got, escaped) || strings.ContainsAny(got, "\u202e\x1b") {

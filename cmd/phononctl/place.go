@@ -23,7 +23,11 @@ func (a *app) place() *cobra.Command {
 	var p placeFlags
 	var rate string
 	m := &placementChange{a: a, announce: true}
-	c := &cobra.Command{Use: "place PREFIX REGION|spread|default|everywhere|home", Args: argCount(0, 2), Annotations: mutating}
+	c := &cobra.Command{
+		Use:         "place PREFIX REGION|spread|default|everywhere|home",
+		Args:        argCount(0, 2),
+		Annotations: mutating,
+	}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		limited := c.Flags().Changed("rate")
 		limit, ok := input.Rate(rate)

@@ -63,7 +63,8 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 	if err != nil {
 		return err
 	}
-	result.DryRun, result.Moves = m.dry, changes
+	result.DryRun = m.dry
+	result.Moves = changes
 	return m.a.out.view(result, nil, func() (rows [][]string) {
 		if !announced {
 			rows = lines(changes)
@@ -95,9 +96,14 @@ func (a *app) region() *cobra.Command {
 		{"witness", "Region %s is a witness region."},
 	} {
 		m := &placementChange{a: a}
-		sub := &cobra.Command{Use: s.name + " REGION", Args: argCount(1, 1), Annotations: mutating, RunE: a.timed(func(ctx context.Context, args []string) error {
-			return m.do(ctx, changeResult{Region: args[0]}, strings.ReplaceAll(s.did, "%s", args[0]), "PHONON.REGION", strings.ToUpper(s.name), args[0])
-		})}
+		sub := &cobra.Command{
+			Use:         s.name + " REGION",
+			Args:        argCount(1, 1),
+			Annotations: mutating,
+			RunE: a.timed(func(ctx context.Context, args []string) error {
+				return m.do(ctx, changeResult{Region: args[0]}, strings.ReplaceAll(s.did, "%s", args[0]), "PHONON.REGION", strings.ToUpper(s.name), args[0])
+			}),
+		}
 		m.addFlags(sub)
 		c.AddCommand(sub)
 	}

@@ -26,7 +26,8 @@ type progress struct {
 func newProgress(w io.Writer) *progress {
 	p := &progress{w: w, every: 10 * time.Second}
 	if isTerminal(w) {
-		p.bar, p.every = true, time.Second/4
+		p.bar = true
+		p.every = time.Second / 4
 	}
 	return p
 }
@@ -126,9 +127,10 @@ const rateWindow = 10 * time.Second
 
 func (p *rateMeter) at(now time.Time, n transfer.Progress) float64 {
 	if n.Phase != p.phase {
-		p.phase, p.seen = n.Phase, nil
+		p.phase = n.Phase
+		p.seen = nil
 	}
-	p.seen = append(p.seen, reading{now, n.Done})
+	p.seen = append(p.seen, reading{at: now, done: n.Done})
 	for len(p.seen) > 2 && now.Sub(p.seen[0].at) > rateWindow {
 		p.seen = p.seen[1:]
 	}

@@ -137,7 +137,9 @@ func resourceArgument(resource string) string {
 // findRecord reads the record that the arguments RESOURCE [GENERATION] name: see [find]. Without a generation, that
 // is the resource's first record, for which the others wait.
 func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInfo, err error) {
-	resource, generation, missing := args[0], uint64(0), "no records"
+	resource := args[0]
+	generation := uint64(0)
+	missing := "no records"
 	if len(args) > 1 {
 		if generation, err = parseGeneration(resource, args[1]); err != nil {
 			return r, err

@@ -40,7 +40,9 @@ func (a *app) showAggregator() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := a.out.view(info, nil, func() [][]string { return aggregatorFields(info) }); err != nil || info.Confirmed {
+		if err := a.out.view(info, nil, func() [][]string {
+			return aggregatorFields(info)
+		}); err != nil || info.Confirmed {
 			return err
 		}
 		a.notify("phononctl: the sources wait until a worker that stores this aggregator has compared their positions with the database's")

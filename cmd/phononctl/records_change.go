@@ -42,7 +42,9 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 		list := make([]client.RecordInfo, 1)
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			if *all {
-				list, err = inDatabases(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) { return db.Records(ctx, filter) })
+				list, err = inDatabases(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+					return db.Records(ctx, filter)
+				})
 			} else {
 				list[0], err = a.findRecord(ctx, args)
 			}
@@ -151,7 +153,8 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 	case err != nil:
 		return err
 	}
-	result, text := "retried", "Ended the backoff of "+describeRecord(r)+"."
+	result := "retried"
+	text := "Ended the backoff of " + describeRecord(r) + "."
 	switch {
 	case r.Type == client.RecordTypeAggregator && r.State == client.RecordDead:
 		text = fmt.Sprintf("Added the row %s to generation %d of %s.", cli.Escape(r.Key), generation, cli.Escape(r.Resource))
@@ -162,7 +165,7 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 	case r.State != client.RecordBackoff:
 		result, text = "unchanged", fmt.Sprintf("Nothing to do: %s is already %s.", describeRecord(r), r.State)
 	}
-	return a.out.message(changedRecord{r.Resource, r.DB, generation, result}, text)
+	return a.out.message(changedRecord{Resource: r.Resource, DB: r.DB, Generation: generation, Result: result}, text)
 }
 
 func (a *app) dropRecord(ctx context.Context, r client.RecordInfo) error {
@@ -174,7 +177,7 @@ func (a *app) dropRecord(ctx context.Context, r client.RecordInfo) error {
 	case !dropped:
 		return errGone(r)
 	}
-	return a.out.message(changedRecord{r.Resource, r.DB, r.Generation, "dropped"}, "Dropped "+describeRecord(r)+".")
+	return a.out.message(changedRecord{Resource: r.Resource, DB: r.DB, Generation: r.Generation, Result: "dropped"}, "Dropped "+describeRecord(r)+".")
 }
 
 // changeBatch is how many records share a pipeline, and one --timeout.
@@ -206,7 +209,8 @@ func (a *app) changeDeadLetters(ctx context.Context, dead []client.RecordInfo, d
 				gone++
 			case !stop:
 				// If the cluster is unavailable, each further batch would only wait for its timeout.
-				if stop = errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome); stop || failure == nil {
+				stop = errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
+				if stop || failure == nil {
 					failure = fmt.Errorf("%s: %w", describeRecord(batch[i]), err)
 				}
 			}

@@ -97,11 +97,17 @@ func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 		"REF.RECORDS": dead, "REF.RETRY": 9999, "REF.RETRY views 2": nil, "REF.RETRY views 3": clienttest.Error("ERR too many generations"),
 	})
 	expect(t, "", "records retry --all", exitFailed, "500 of 502 dead letters retried", "1 dead letter may be left", "generation 3 of views: ERR too many")
-	if got := slices.DeleteFunc(node.Received(), func(c string) bool { return !strings.HasPrefix(c, "REF.RETRY") }); !slices.Equal(got, want) {
+	if got := slices.DeleteFunc(node.Received(), func(c string) bool {
+		return !strings.HasPrefix(c, "REF.RETRY")
+	}); !slices.Equal(got, want) {
 		t.Errorf("the node received %q", got)
 	}
 
-	node = fakeRecords(t, map[string]any{"REF.RECORDS": dead, "REF.RETRY": clienttest.Error("CLUSTERDOWN no leader"), "REF.RETRY views 1": 9999})
+	node = fakeRecords(t, map[string]any{
+		"REF.RECORDS":       dead,
+		"REF.RETRY":         clienttest.Error("CLUSTERDOWN no leader"),
+		"REF.RETRY views 1": 9999,
+	})
 	expect(t, "", "records retry --all -o json", exitFailed, `"failed": 501`, `"retried": 1`, "no leader", "!Nothing was done")
 	if slices.Contains(node.Received(), want[changeBatch]) {
 		t.Error("a second batch was sent to an unavailable cluster")
@@ -234,7 +240,10 @@ func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
 	fakeRecords(t, map[string]any{
 		"AGG.INFO views": m{"fields", m{"n", "sum"}, "rows", 1200, "age-ms", 4000, "dead-letters", 1, "workers", 2, "confirmed", 0, "sources", m{"log", "17-0"}},
 		"AGG.INFO":       clienttest.Error("NOAGGREGATOR no such aggregator"),
-		"AGG.FORGET":     1, "REF.RECORDS": l{dead}, "REF.INSPECT": l{dead}, "REF.RETRY": 9,
+		"AGG.FORGET":     1,
+		"REF.RECORDS":    l{dead},
+		"REF.INSPECT":    l{dead},
+		"REF.RETRY":      9,
 	})
 	expect(t, "", "records aggregator views", 0, "fields n (sum) rows waiting 1200", "source log at 17-0", "the sources wait")
 	expect(t, "", "records aggregator views -o json", 0, `"log": "17-0"`)

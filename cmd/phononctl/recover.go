@@ -45,7 +45,9 @@ func (a *app) recoverGroup() *cobra.Command {
 				return err
 			}
 		}
-		if err := a.withTimeout(ctx, func(ctx context.Context) error { return a.client.Admin().Recover(ctx, left.Group, left.From) }); err != nil {
+		if err := a.withTimeout(ctx, func(ctx context.Context) error {
+			return a.client.Admin().Recover(ctx, left.Group, left.From)
+		}); err != nil {
 			return err
 		}
 		if err := a.awaitLeader(ctx, left.Group); err != nil {

@@ -12,9 +12,11 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 	left := m{"group", "system", "from", "b-1", "wall", 1766199761000, "silent", l{"a-1", "a-2"},
 		"replicas", l{m{"node", "b-1", "replica", "b-1", "term", 2, "index", 19, "wall", 1766199761000}, m{"node", "b-2", "replica", "b-2", "term", 2, "index", 18, "wall", 0}}}
 	node := clienttest.Start(t, map[string]any{
-		"PHONON.RECOVER system": left, "PHONON.RECOVER system FROM b-1": clienttest.Status("OK"), "PHONON.RECOVER a": clienttest.Error("ERR group a has a leader: there is nothing to recover"),
-		"PHONON.RECOVER b": m{"group", "b", "from", "b-1", "first", "system"},
-		"PHONON.GROUPS":    l{m{"group", "system", "leader", "b-1"}},
+		"PHONON.RECOVER system":          left,
+		"PHONON.RECOVER system FROM b-1": clienttest.Status("OK"),
+		"PHONON.RECOVER a":               clienttest.Error("ERR group a has a leader: there is nothing to recover"),
+		"PHONON.RECOVER b":               m{"group", "b", "from", "b-1", "first", "system"},
+		"PHONON.GROUPS":                  l{m{"group", "system", "leader", "b-1"}},
 	})
 	changed := func() bool { return slices.Contains(node.Received(), "PHONON.RECOVER system FROM b-1") }
 	for _, tt := range []struct {

@@ -38,25 +38,30 @@ func (a *app) references() *cobra.Command {
 // refs is the released name of references. Scripts rely on it to list the names of the pending completions of one
 // database.
 func (a *app) refs() *cobra.Command {
-	c := &cobra.Command{Use: "refs [RESOURCE]", Hidden: true, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
-		if len(args) > 0 {
-			return a.showReferences(ctx, args[0])
-		}
-		all, err := a.pending(ctx)
-		if err != nil {
-			return err
-		}
-		names := []string{}
-		for _, p := range all {
-			if p.DB == a.db.number {
-				names = append(names, p.Resource)
+	c := &cobra.Command{
+		Use:    "refs [RESOURCE]",
+		Hidden: true,
+		Args:   argCount(0, 1),
+		RunE: a.timed(func(ctx context.Context, args []string) error {
+			if len(args) > 0 {
+				return a.showReferences(ctx, args[0])
 			}
-		}
-		if len(names) < len(all) || isTerminal(a.stderr) {
-			a.notify(`phononctl: refs lists only database %d; "phononctl references --pending" lists all`, a.db.number)
-		}
-		return a.out.view(names, pendingTable[:1], func() [][]string { return lines(names) })
-	})}
+			all, err := a.pending(ctx)
+			if err != nil {
+				return err
+			}
+			names := []string{}
+			for _, p := range all {
+				if p.DB == a.db.number {
+					names = append(names, p.Resource)
+				}
+			}
+			if len(names) < len(all) || isTerminal(a.stderr) {
+				a.notify(`phononctl: refs lists only database %d; "phononctl references --pending" lists all`, a.db.number)
+			}
+			return a.out.view(names, pendingTable[:1], func() [][]string { return lines(names) })
+		}),
+	}
 	a.db.flag(c.Flags(), "database `NUMBER` (default 0)")
 	return c
 }
@@ -73,7 +78,7 @@ func (a *app) pending(ctx context.Context) ([]pendingResource, error) {
 		slices.Sort(names)
 		list := make([]pendingResource, len(names))
 		for i, name := range names {
-			list[i] = pendingResource{name, db.DB()}
+			list[i] = pendingResource{Resource: name, DB: db.DB()}
 		}
 		return list, err
 	})

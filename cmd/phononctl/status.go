@@ -23,44 +23,48 @@ import (
 var errUnhealthy = errors.New("the cluster is not healthy")
 
 func (a *app) status() *cobra.Command {
-	return &cobra.Command{Use: "status", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
-		s, err := a.client.Admin().Status(ctx)
-		if err != nil {
+	return &cobra.Command{
+		Use:  "status",
+		Args: argCount(0, 0),
+		RunE: a.timed(func(ctx context.Context, _ []string) error {
+			s, err := a.client.Admin().Status(ctx)
+			if err != nil {
+				return err
+			}
+			err = a.out.view(s, nil, func() [][]string {
+				rows := [][]string{
+					{"node", s.Node + " in " + s.Region},
+					{"version", s.Version},
+					{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
+					{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
+					{"size", plural(s.Nodes, "node") + ", " + regionCount(s) + ", " + plural(s.Groups, "group")},
+					{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
+				}
+				if s.WitnessRegions != "" {
+					rows = append(rows, []string{"witness regions", s.WitnessRegions})
+				}
+				if s.DefaultPlacement != "" {
+					rows = append(rows, []string{"placement", s.DefaultPlacement})
+				}
+				rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
+				if s.LastBackup != 0 {
+					rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
+				}
+				if s.BackTo != "" {
+					rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
+				}
+				rows = append(rows, []string{"healthy", healthText(s)})
+				for _, g := range s.Health {
+					rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
+				}
+				return append(rows, a.warningRows(s.Warnings, widthsOf(rows)[0]+gap)...)
+			})
+			if err == nil && !s.Healthy {
+				err = errUnhealthy
+			}
 			return err
-		}
-		err = a.out.view(s, nil, func() [][]string {
-			rows := [][]string{
-				{"node", s.Node + " in " + s.Region},
-				{"version", s.Version},
-				{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
-				{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
-				{"size", plural(s.Nodes, "node") + ", " + regionCount(s) + ", " + plural(s.Groups, "group")},
-				{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
-			}
-			if s.WitnessRegions != "" {
-				rows = append(rows, []string{"witness regions", s.WitnessRegions})
-			}
-			if s.DefaultPlacement != "" {
-				rows = append(rows, []string{"placement", s.DefaultPlacement})
-			}
-			rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
-			if s.LastBackup != 0 {
-				rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
-			}
-			if s.BackTo != "" {
-				rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
-			}
-			rows = append(rows, []string{"healthy", healthText(s)})
-			for _, g := range s.Health {
-				rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
-			}
-			return append(rows, a.warningRows(s.Warnings, widthsOf(rows)[0]+gap)...)
-		})
-		if err == nil && !s.Healthy {
-			err = errUnhealthy
-		}
-		return err
-	})}
+		}),
+	}
 }
 
 // regionCount counts all regions, witnesses too.
@@ -137,24 +141,30 @@ func plural[N int | int64](n N, thing string) string {
 }
 
 func (a *app) members() *cobra.Command {
-	return &cobra.Command{Use: "members", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
-		members, err := a.client.Admin().Members(ctx)
-		if err != nil {
-			return err
-		}
-		slices.SortFunc(members, func(x, y client.Member) int { return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID)) })
-		return a.out.view(members, membersTable, func() (rows [][]string) {
-			stateOf := a.nodeStates(ctx)
-			for _, m := range members {
-				state := status.NodeUp
-				if m.Status != "alive" {
-					state = stateOf(m.ID)
-				}
-				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(state, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+	return &cobra.Command{
+		Use:  "members",
+		Args: argCount(0, 0),
+		RunE: a.timed(func(ctx context.Context, _ []string) error {
+			members, err := a.client.Admin().Members(ctx)
+			if err != nil {
+				return err
 			}
-			return rows
-		})
-	})}
+			slices.SortFunc(members, func(x, y client.Member) int {
+				return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID))
+			})
+			return a.out.view(members, membersTable, func() (rows [][]string) {
+				stateOf := a.nodeStates(ctx)
+				for _, m := range members {
+					state := status.NodeUp
+					if m.Status != "alive" {
+						state = stateOf(m.ID)
+					}
+					rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(state, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+				}
+				return rows
+			})
+		}),
+	}
 }
 
 // nodeStates returns a function that names the state of a node that did not respond. Release 0.3.0 reports no
@@ -187,29 +197,33 @@ func mark(name string, yes bool) string {
 }
 
 func (a *app) groups() *cobra.Command {
-	return &cobra.Command{Use: "groups", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
-		groups, err := a.client.Admin().Groups(ctx)
-		if err != nil {
-			return err
-		}
-		return a.out.view(groups, groupsTable, func() (rows [][]string) {
-			stateOf := a.nodeStates(ctx)
-			for _, g := range groups {
-				term := strconv.FormatUint(g.Term, 10)
-				if len(g.Replicas) == 0 {
-					rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
-				}
-				for _, r := range g.Replicas {
-					if r.State == status.NodeUnreachable && stateOf(r.Node) != status.NodeUp {
-						r.State = stateOf(r.Node)
-					}
-					r.State = noted(r.State, "pinned", r.Node == g.Pinned)
-					rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
-				}
+	return &cobra.Command{
+		Use:  "groups",
+		Args: argCount(0, 0),
+		RunE: a.timed(func(ctx context.Context, _ []string) error {
+			groups, err := a.client.Admin().Groups(ctx)
+			if err != nil {
+				return err
 			}
-			return rows
-		})
-	})}
+			return a.out.view(groups, groupsTable, func() (rows [][]string) {
+				stateOf := a.nodeStates(ctx)
+				for _, g := range groups {
+					term := strconv.FormatUint(g.Term, 10)
+					if len(g.Replicas) == 0 {
+						rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
+					}
+					for _, r := range g.Replicas {
+						if r.State == status.NodeUnreachable && stateOf(r.Node) != status.NodeUp {
+							r.State = stateOf(r.Node)
+						}
+						r.State = noted(r.State, "pinned", r.Node == g.Pinned)
+						rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
+					}
+				}
+				return rows
+			})
+		}),
+	}
 }
 
 func replicaCells(r client.Replica, leads bool) []string {
@@ -224,30 +238,35 @@ func replicaCells(r client.Replica, leads bool) []string {
 }
 
 func (a *app) regions() *cobra.Command {
-	return &cobra.Command{Use: "regions", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
-		regions, err := a.client.Admin().Regions(ctx)
-		if err != nil {
-			return err
-		}
-		return a.out.view(regions, regionsTable, func() (rows [][]string) {
-			for _, r := range regions {
-				epoch, home := strconv.FormatUint(r.Epoch, 10), r.Home
-				if r.Witness {
-					epoch, home = "", "(witness)"
-				}
-				rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, localReads(r), r.RoundTrips})
+	return &cobra.Command{
+		Use:  "regions",
+		Args: argCount(0, 0),
+		RunE: a.timed(func(ctx context.Context, _ []string) error {
+			regions, err := a.client.Admin().Regions(ctx)
+			if err != nil {
+				return err
 			}
-			for _, r := range regions {
-				for _, prefix := range strings.Fields(r.Wanted) {
-					rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
+			return a.out.view(regions, regionsTable, func() (rows [][]string) {
+				for _, r := range regions {
+					epoch := strconv.FormatUint(r.Epoch, 10)
+					home := r.Home
+					if r.Witness {
+						epoch, home = "", "(witness)"
+					}
+					rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, localReads(r), r.RoundTrips})
 				}
-				for _, prefix := range strings.Fields(r.WantedEverywhere) {
-					rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are read remotely far more often than written; consider: phononctl place %s everywhere", prefix, shellQuote(prefix))})
+				for _, r := range regions {
+					for _, prefix := range strings.Fields(r.Wanted) {
+						rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
+					}
+					for _, prefix := range strings.Fields(r.WantedEverywhere) {
+						rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are read remotely far more often than written; consider: phononctl place %s everywhere", prefix, shellQuote(prefix))})
+					}
 				}
-			}
-			return rows
-		})
-	})}
+				return rows
+			})
+		}),
+	}
 }
 
 // localReads formats a region's counts of linearizable and READONLY local reads, and the latter's staleness.
@@ -281,23 +300,27 @@ func isShellSafe(word string) bool {
 var errDiverged = errors.New("replicas differ")
 
 func (a *app) digest() *cobra.Command {
-	return &cobra.Command{Use: "digest [GROUP]", Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
-		group := ""
-		if len(args) > 0 {
-			group = args[0]
-		}
-		digests, err := a.client.Admin().Digest(ctx, group)
-		if err != nil {
-			return err
-		}
-		err = a.out.view(digests, digestTable, func() (rows [][]string) {
-			for _, d := range digests {
-				rows = append(rows, []string{d.Group, d.Node, strconv.FormatUint(d.Index, 10), d.Digest})
+	return &cobra.Command{
+		Use:  "digest [GROUP]",
+		Args: argCount(0, 1),
+		RunE: a.timed(func(ctx context.Context, args []string) error {
+			group := ""
+			if len(args) > 0 {
+				group = args[0]
 			}
-			return rows
-		})
-		return errors.Join(err, compare(digests))
-	})}
+			digests, err := a.client.Admin().Digest(ctx, group)
+			if err != nil {
+				return err
+			}
+			err = a.out.view(digests, digestTable, func() (rows [][]string) {
+				for _, d := range digests {
+					rows = append(rows, []string{d.Group, d.Node, strconv.FormatUint(d.Index, 10), d.Digest})
+				}
+				return rows
+			})
+			return errors.Join(err, compare(digests))
+		}),
+	}
 }
 
 // compare returns an error if replicas of a group differ at the same log index.
@@ -309,7 +332,7 @@ func compare(digests []client.Digest) error {
 	first := map[point]client.Digest{}
 	var found []error
 	for _, d := range digests {
-		at := point{d.Group, d.Index}
+		at := point{group: d.Group, index: d.Index}
 		f, seen := first[at]
 		switch {
 		case !seen:

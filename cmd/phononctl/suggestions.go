@@ -24,9 +24,17 @@ var commandSuggestions = map[string]string{
 
 // flagSuggestions maps flag names from Consul, etcd, redis-cli and CockroachDB to ours.
 var flagSuggestions = map[string]string{
-	"json": "-o json", "yaml": "-o json", "format": "-o json",
-	"endpoints": "--addr HOST:PORT", "host": "--addr HOST:PORT", "http-addr": "--addr HOST:PORT", "port": "--addr HOST:PORT",
-	"n": "--db NUMBER", "u": urlSuggestion, "uri": urlSuggestion, "url": urlSuggestion,
+	"json":      "-o json",
+	"yaml":      "-o json",
+	"format":    "-o json",
+	"endpoints": "--addr HOST:PORT",
+	"host":      "--addr HOST:PORT",
+	"http-addr": "--addr HOST:PORT",
+	"port":      "--addr HOST:PORT",
+	"n":         "--db NUMBER",
+	"u":         urlSuggestion,
+	"uri":       urlSuggestion,
+	"url":       urlSuggestion,
 }
 
 const urlSuggestion = "--addr HOST:PORT, with --user, --password and --tls for the other parts of a URL"
@@ -37,7 +45,8 @@ var commonRedisCommands = strings.Fields("get set del exists keys scan ttl expir
 
 func unknownCommandError(root *cobra.Command, name string) error {
 	root.SuggestionsMinimumDistance = 2
-	text, lower := fmt.Sprintf("unknown command %q", name), strings.ToLower(name)
+	text := fmt.Sprintf("unknown command %q", name)
+	lower := strings.ToLower(name)
 	known := commandSuggestions[lower]
 	if _, ours := topics[lower]; ours {
 		known = lower

@@ -92,7 +92,8 @@ func (t *terminal) expect(pattern string) (group string) {
 		if at == nil {
 			return false
 		}
-		if t.read += at[1]; len(at) > 2 {
+		t.read += at[1]
+		if len(at) > 2 {
 			group = text[at[2]:at[3]]
 		}
 		return true
@@ -103,7 +104,12 @@ func (t *terminal) expect(pattern string) (group string) {
 func TestRiskyCommandsAskAtATerminalAndWarnInAScript(t *testing.T) {
 	for args, command := range map[string]string{"records retry --all": "REF.RETRY", "records retry views 7": "REF.RETRY", "mirror resync": "PHONON.MIRROR"} {
 		dead := l{m{"resource", "views", "generation", 7, "state", "dead"}}
-		node := fakeRecords(t, map[string]any{"REF.RECORDS": dead, "REF.INSPECT": dead, "REF.RETRY": 9, "PHONON.MIRROR": clienttest.Status("OK")})
+		node := fakeRecords(t, map[string]any{
+			"REF.RECORDS":   dead,
+			"REF.INSPECT":   dead,
+			"REF.RETRY":     9,
+			"PHONON.MIRROR": clienttest.Status("OK"),
+		})
 		sent := func() bool {
 			return slices.ContainsFunc(node.Received(), func(c string) bool { return strings.HasPrefix(c, command) })
 		}
@@ -114,7 +120,8 @@ func TestRiskyCommandsAskAtATerminalAndWarnInAScript(t *testing.T) {
 		}
 		keys.Close()
 		screen.Close()
-		if expect(t, "", args, exitOK, "A re"); !sent() {
+		expect(t, "", args, exitOK, "A re")
+		if !sent() {
 			t.Errorf("%s in a script: the node received %q", args, node.Received())
 		}
 	}

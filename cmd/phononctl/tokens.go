@@ -43,7 +43,9 @@ func (a *app) tokens() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.out.view(v, nil, func() [][]string { return [][]string{{"highest token", strconv.FormatUint(v.Highest, 10)}} })
+		return a.out.view(v, nil, func() [][]string {
+			return [][]string{{"highest token", strconv.FormatUint(v.Highest, 10)}}
+		})
 	})
 	return c
 }

@@ -15,7 +15,10 @@ func (a *app) upgrade() *cobra.Command {
 		return a.timed(func(ctx context.Context, _ []string) error {
 			u, err := a.client.Admin().Upgrade(ctx, verb)
 			if redis.HasErrorPrefix(err, "unknown command") {
-				return exitCode{exitFailed, "this node runs an older release: use --addr to select one that runs the new release"}
+				return exitCode{
+					code: exitFailed,
+					text: "this node runs an older release: use --addr to select one that runs the new release",
+				}
 			}
 			if err != nil {
 				return err

@@ -29,8 +29,14 @@ var devHelp = cli.Page{
 	Sections: []cli.Section{{Title: "Type while it runs", Items: devCommands}},
 	Examples: []cli.Example{
 		{Comment: "Run four nodes in two regions", Command: "phonond dev"},
-		{Comment: "Simulate the distance between two regions", Command: "phonond dev --topology east=3,west=2 --latency east:west=70ms"},
-		{Comment: "Keep the data, and mirror payloads to a Redis", Command: "phonond dev --dir data --mirror 127.0.0.1:6400"},
+		{
+			Comment: "Simulate the distance between two regions",
+			Command: "phonond dev --topology east=3,west=2 --latency east:west=70ms",
+		},
+		{
+			Comment: "Keep the data, and mirror payloads to a Redis",
+			Command: "phonond dev --dir data --mirror 127.0.0.1:6400",
+		},
 	},
 }
 
@@ -74,7 +80,13 @@ type devRegion struct {
 
 // runDev runs a whole cluster until ctx is done.
 func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	d := devCluster{latency: map[[2]string]time.Duration{}, mirrors: map[string]string{}, stdout: stdout, stderr: stderr, events: make(chan nodeEvent)}
+	d := devCluster{
+		latency: map[[2]string]time.Duration{},
+		mirrors: map[string]string{},
+		stdout:  stdout,
+		stderr:  stderr,
+		events:  make(chan nodeEvent),
+	}
 	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
 	fs.IntVar(&d.port, "port", 6379, "client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 for HTTP and 20000 for Sentinel")
@@ -116,7 +128,7 @@ func (d *devCluster) setTopology(s string) error {
 		if d.region(name) >= 0 {
 			return fmt.Errorf("--topology: region %s is listed twice", name)
 		}
-		d.topology = append(d.topology, devRegion{name, n})
+		d.topology = append(d.topology, devRegion{name: name, nodes: n})
 		total += n
 	}
 	if total > maxDevNodes {
@@ -304,7 +316,8 @@ func (d *devCluster) configs(dir string) []*config.Config {
 		for i := range r.nodes {
 			at := len(confs)
 			c := config.Default()
-			c.Node, c.Region = fmt.Sprintf("%s-%d", r.name, i+1), r.name
+			c.Node = fmt.Sprintf("%s-%d", r.name, i+1)
+			c.Region = r.name
 			c.DataDir = filepath.Join(dir, c.Node)
 			c.SurvivalGoal, c.DefaultPlacement, c.PlacementRules = d.goal, config.Placement(strings.ToLower(d.keys)), d.rules
 			c.Cluster.Name, c.Reads = "dev", strings.ToLower(d.reads)
@@ -332,7 +345,8 @@ func (d *devCluster) configs(dir string) []*config.Config {
 		mirrors[region] = config.MirrorTo(addr)
 	}
 	for _, c := range confs {
-		c.Regions, c.Mirror = regions, mirrors
+		c.Regions = regions
+		c.Mirror = mirrors
 		c.Normalize()
 	}
 	return confs

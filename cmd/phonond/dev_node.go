@@ -53,24 +53,29 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 	running, cancel := context.WithCancel(ctx)
 	log := d.stderr
 	if !d.verbose {
-		log = quietLog{running, log}
+		log = quietLog{running: running, Writer: log}
 	}
 	report := func(err error) {
 		select {
-		case d.events <- nodeEvent{n, running, err}:
+		case d.events <- nodeEvent{node: n, running: running, err: err}:
 		case <-running.Done():
 		}
 	}
 	cfg := launch.DevConfig{
-		Config: n.conf, Version: release.Version(version), Log: logger(n.conf.Log, log), LogLevel: &logLevel,
-		Fatal: func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
+		Config:   n.conf,
+		Version:  release.Version(version),
+		Log:      logger(n.conf.Log, log),
+		LogLevel: &logLevel,
+		Fatal:    func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
 	}
 	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf))
 	if err != nil {
 		cancel()
 		return err
 	}
-	n.node, n.state, n.cancel = node, nodeStarting, cancel
+	n.node = node
+	n.state = nodeStarting
+	n.cancel = cancel
 	go func() { report(node.Ready(running)) }()
 	return nil
 }
@@ -102,7 +107,8 @@ func (d *devCluster) skipUnusableSentinel(n *devNode) {
 	}
 	fmt.Fprintf(d.stderr, "phonond dev: warning: node %s has no Sentinel port: %v\n", n.conf.Node, err)
 	conf := *n.conf // a node's settings are never modified, not even after it has stopped
-	conf.Sentinel.Listen, n.conf = config.Off, &conf
+	conf.Sentinel.Listen = config.Off
+	n.conf = &conf
 }
 
 // stop takes the node down, if it is up: abruptly if state is nodeKilled, and gracefully otherwise.
@@ -118,5 +124,6 @@ func (n *devNode) stop(state nodeState) {
 		defer cancel()
 		n.node.Stop(ctx)
 	}
-	n.node, n.state = nil, state
+	n.node = nil
+	n.state = state
 }

@@ -198,7 +198,8 @@ type backgroundTerminal struct {
 }
 
 func (b *backgroundTerminal) Read(p []byte) (int, error) {
-	if b.failures--; b.failures >= 0 {
+	b.failures--
+	if b.failures >= 0 {
 		return 0, syscall.EIO
 	}
 	return b.Reader.Read(p)
@@ -219,7 +220,12 @@ func TestDevClusterStartsIfSentinelPortIsTaken(t *testing.T) {
 		t.Errorf("printed %v, which includes the port that is taken", addrs)
 	}
 	d.await("^ready$")
-	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrs, MaxRetries: 20, ReadTimeout: time.Minute})
+	client := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName:    "mymaster",
+		SentinelAddrs: addrs,
+		MaxRetries:    20,
+		ReadTimeout:   time.Minute,
+	})
 	defer client.Close()
 	if n, err := client.Incr(t.Context(), "n").Result(); n != 1 || err != nil {
 		t.Errorf("INCR through Sentinel = %d, %v; want 1", n, err)

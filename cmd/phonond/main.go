@@ -66,17 +66,31 @@ type command struct {
 func commands(ctx context.Context, environ []string, stdout, stderr io.Writer) []commandGroup {
 	return []commandGroup{
 		{"Run commands", []command{
-			{"dev", "Run a whole cluster on this machine, to try it out", func(args []string) int { return runDev(ctx, args, os.Stdin, stdout, stderr) }},
-			{"server", "Run one node of a cluster", func(args []string) int { return runServer(ctx, args, environ, stdout, stderr) }},
+			{"dev", "Run a whole cluster on this machine, to try it out", func(args []string) int {
+				return runDev(ctx, args, os.Stdin, stdout, stderr)
+			}},
+			{"server", "Run one node of a cluster", func(args []string) int {
+				return runServer(ctx, args, environ, stdout, stderr)
+			}},
 		}},
 		{"Setup commands", []command{
-			{"init", "Generate configuration and certificates for all nodes and clients", func(args []string) int { return provision.Init(args, stdout, stderr, cluster.CheckNew) }},
-			{"install", "Install a node's files on this machine, and start the node", func(args []string) int { return provision.Install(args, stdout, stderr, cluster.CheckData) }},
-			{"config", "Check a node's configuration", func(args []string) int { return config.Command(args, environ, stdout, stderr, cluster.CheckData) }},
-			{"cert", "Generate only the certificates, keys and password", func(args []string) int { return provision.Cert(args, stdout, stderr) }},
+			{"init", "Generate configuration and certificates for all nodes and clients", func(args []string) int {
+				return provision.Init(args, stdout, stderr, cluster.CheckNew)
+			}},
+			{"install", "Install a node's files on this machine, and start the node", func(args []string) int {
+				return provision.Install(args, stdout, stderr, cluster.CheckData)
+			}},
+			{"config", "Check a node's configuration", func(args []string) int {
+				return config.Command(args, environ, stdout, stderr, cluster.CheckData)
+			}},
+			{"cert", "Generate only the certificates, keys and password", func(args []string) int {
+				return provision.Cert(args, stdout, stderr)
+			}},
 		}},
 		{"Other commands", []command{
-			{"version", "Show the version of phonond", func(args []string) int { return runVersion(args, stdout, stderr) }},
+			{"version", "Show the version of phonond", func(args []string) int {
+				return runVersion(args, stdout, stderr)
+			}},
 		}},
 	}
 }

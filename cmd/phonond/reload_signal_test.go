@@ -56,7 +56,8 @@ func reloadWhileStarting(t *testing.T, before, after string) {
 			"--resp-listen=" + loopback(port), "--cluster-listen=" + loopback(port+clusterPorts), "--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=off",
 		}, nil, io.Discard, log)
 	})
-	if <-waiting.Done(); waiting.Err() != context.Canceled {
+	<-waiting.Done()
+	if waiting.Err() != context.Canceled {
 		t.Fatal("the node has not reloaded")
 	}
 }

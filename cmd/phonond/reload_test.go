@@ -65,10 +65,17 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	// login opens a new connection and returns the serial number of the server's certificate.
 	login := func(password string) (*redis.Client, string, error) {
 		serial := ""
-		client := redis.NewClient(&redis.Options{Addr: loopback(port), Password: password, MaxRetries: -1, DialTimeout: time.Minute, ReadTimeout: time.Minute, TLSConfig: &tls.Config{RootCAs: roots, VerifyConnection: func(s tls.ConnectionState) error {
-			serial = s.PeerCertificates[0].SerialNumber.String()
-			return nil
-		}}})
+		client := redis.NewClient(&redis.Options{
+			Addr:        loopback(port),
+			Password:    password,
+			MaxRetries:  -1,
+			DialTimeout: time.Minute,
+			ReadTimeout: time.Minute,
+			TLSConfig: &tls.Config{RootCAs: roots, VerifyConnection: func(s tls.ConnectionState) error {
+				serial = s.PeerCertificates[0].SerialNumber.String()
+				return nil
+			}},
+		})
 		t.Cleanup(func() { client.Close() })
 		err := client.Ping(ctx).Err()
 		return client, serial, err

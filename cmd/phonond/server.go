@@ -88,13 +88,20 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}()
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
-	nc := cluster.Config{Config: conf, Version: release.Version(version), Log: log, LogLevel: &logLevel, Wall: wall(wallFile), Fatal: func(err error) {
-		if errors.Is(err, launch.ErrLeft) {
-			leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
-			return
-		}
-		die(log, conf.DataDir, err)
-	}}
+	nc := cluster.Config{
+		Config:   conf,
+		Version:  release.Version(version),
+		Log:      log,
+		LogLevel: &logLevel,
+		Wall:     wall(wallFile),
+		Fatal: func(err error) {
+			if errors.Is(err, launch.ErrLeft) {
+				leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
+				return
+			}
+			die(log, conf.DataDir, err)
+		},
+	}
 	nc.LoadConfig = func() (*config.Config, error) { return config.Load(args, environ) }
 	nc.CheckConfig = func() error {
 		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
@@ -102,7 +109,8 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		})
 		return err
 	}
-	if nc.ClusterTLS, err = conf.ClusterTLS(); err == nil {
+	nc.ClusterTLS, err = conf.ClusterTLS()
+	if err == nil {
 		nc.ClientTLS, err = conf.RESPTLS()
 	}
 	if err == nil {
@@ -136,7 +144,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		}
 	}()
 	go scavenge(ctx, log, node.Clients)
-	go reloader{log, nc.LoadConfig, node.Renew}.run(ctx, conf, secrets, sighup)
+	go reloader{log: log, load: nc.LoadConfig, apply: node.Renew}.run(ctx, conf, secrets, sighup)
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()

@@ -38,7 +38,8 @@ func TestWatchdogPingsStopWhenNodeHangs(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "4000")
 	asked, hangs := 0, make(chan struct{})
 	go newSupervisor(slog.Default()).watch(func() error {
-		if asked++; asked > 3 {
+		asked++
+		if asked > 3 {
 			close(hangs)
 			select {}
 		}

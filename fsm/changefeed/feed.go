@@ -62,13 +62,16 @@ func (c *Feed) Take(n int) []Change {
 	list := make([]Change, 0, min(n, c.keys()+command.Databases))
 	for k := c.oldest(); k != nil && len(list) < n; {
 		taken := k.Change
-		taken.Old, taken.missing, taken.resets = c.dbs[k.DB].atTarget[k.Key], c.missing, c.resets
+		taken.Old = c.dbs[k.DB].atTarget[k.Key]
+		taken.missing = c.missing
+		taken.resets = c.resets
 		list = append(list, taken)
 		if k.All {
 			c.dropKept()
 		}
 		c.dbs[k.DB].remove(k)
-		if k = c.oldest(); k == nil || k.Version > taken.Version { // SWAPDB gives two changes the same version
+		k = c.oldest()
+		if k == nil || k.Version > taken.Version { // SWAPDB gives two changes the same version
 			c.missing = max(c.missing, taken.Version)
 		}
 	}
@@ -102,7 +105,8 @@ func (c *Feed) Done(version uint64) (more bool) {
 	c.copied = max(c.copied, version)
 	n := 0
 	for k := c.oldest(); k != nil && k.Version <= version; k = c.oldest() {
-		if n++; n > maxDoneBatch {
+		n++
+		if n > maxDoneBatch {
 			c.missing = max(c.missing, k.Version-1)
 			return true
 		}
@@ -152,7 +156,8 @@ func (c *Feed) Since() uint64 {
 func (c *Feed) KeepOldValues(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.keeping = on; !on {
+	c.keeping = on
+	if !on {
 		c.dropKept()
 	}
 }
@@ -183,7 +188,9 @@ func (c *Feed) Add(ch Change, old func() Image) {
 	if s := d.byName[ch.Key]; s != 0 {
 		k := d.at(s)
 		d.unlink(k)
-		k.Version, k.Index, k.Clock = ch.Version, ch.Index, ch.Clock
+		k.Version = ch.Version
+		k.Index = ch.Index
+		k.Clock = ch.Clock
 		d.link(k, 0)
 	} else if c.keys() < c.limit {
 		if c.keeping && !d.all() {
@@ -219,8 +226,10 @@ func (c *Feed) signal() {
 
 // reset empties the list. Only changes after this version will be listed.
 func (c *Feed) reset(version uint64) {
-	c.dbs, c.keeping = [command.Databases]changedKeys{}, false
-	c.missing, c.copied = version, version
+	c.dbs = [command.Databases]changedKeys{}
+	c.keeping = false
+	c.missing = version
+	c.copied = version
 	c.resets++
 	c.signal()
 }

@@ -16,7 +16,8 @@ func (m *machine) StateVersion() uint64 { return m.version }
 
 func (m *machine) write(db int, keys ...string) {
 	for _, key := range keys {
-		if m.version++; m.feed.Covers(db, key) {
+		m.version++
+		if m.feed.Covers(db, key) {
 			m.feed.Add(Change{DB: db, Key: key, Version: m.version}, func() Image { return nil })
 		}
 	}

@@ -64,7 +64,9 @@ type image struct {
 // NewImage returns the image of a key at the time now.
 //
 //go:noinline
-func NewImage(v object.Value, k Key, now expiry.Instant) Image { return &image{v, k, now} }
+func NewImage(v object.Value, k Key, now expiry.Instant) Image {
+	return &image{value: v, key: k, taken: now}
+}
 
 func (i *image) Type() string { return i.value.Kind().String() }
 
@@ -160,7 +162,8 @@ func (i *image) buildString(key string, yield func([]any) bool) {
 		if !yield([]any{name, key, rest[:n]}) {
 			return
 		}
-		if name, rest = "APPEND", rest[n:]; rest == "" {
+		name, rest = "APPEND", rest[n:]
+		if rest == "" {
 			return
 		}
 	}
@@ -202,5 +205,7 @@ func (b *builder) flush() {
 	if b.elements > 0 && !b.stopped {
 		b.stopped = !b.yield(b.command)
 	}
-	b.command, b.elements, b.bytes = nil, 0, 0
+	b.command = nil
+	b.elements = 0
+	b.bytes = 0
 }

@@ -63,7 +63,8 @@ func (d *changedKeys) take() *changedKey {
 		d.blocks = append(d.blocks, block)
 		for i := range block {
 			if self := first + position(i); self != 0 {
-				block[i].self, block[i].next = self, d.free
+				block[i].self = self
+				block[i].next = d.free
 				d.free = self
 			}
 		}
@@ -86,7 +87,8 @@ func (d *changedKeys) keep(key string, e Image) {
 
 // link puts k before next, or at the end if next is 0.
 func (d *changedKeys) link(k *changedKey, next position) {
-	k.next, k.prev = next, d.last
+	k.next = next
+	k.prev = d.last
 	if next != 0 {
 		k.prev, d.at(next).prev = d.at(next).prev, k.self
 	} else {

@@ -28,10 +28,13 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	if !i.value.IsString() {
 		p.left = min(p.left, maxPatchElements)
 	}
-	p.builder = builder{key: key, yield: func(command []any) bool {
-		commands = append(commands, command)
-		return true
-	}}
+	p.builder = builder{
+		key: key,
+		yield: func(command []any) bool {
+			commands = append(commands, command)
+			return true
+		},
+	}
 	switch now := i.value.Object().(type) {
 	case nil:
 		p.text(was.value.Str(), i.value.Str())
@@ -40,7 +43,9 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	case object.Set:
 		difference(&p, was.value.Object().(object.Set).Elements, now.Elements, "SREM", func(n *dict.Item[struct{}]) { p.add("SADD", n.Key) })
 	case object.Hash:
-		difference(&p, was.value.Object().(object.Hash).Elements, now.Elements, "HDEL", func(n *dict.Item[string]) { p.add("HSET", n.Key, n.Val) })
+		difference(&p, was.value.Object().(object.Hash).Elements, now.Elements, "HDEL", func(n *dict.Item[string]) {
+			p.add("HSET", n.Key, n.Val)
+		})
 	case *stream.Stream:
 		p.stream(was.value.Object().(*stream.Stream), now)
 	case object.ZSet:
@@ -78,7 +83,8 @@ func (p *patch) addCommand(command ...any) {
 func difference[V comparable](p *patch, was, now object.Elements[V], remove string, set func(*dict.Item[V])) {
 	var gone []string
 	object.Diff(was, now, func(n *dict.Item[V], exists bool) bool {
-		if p.left--; exists {
+		p.left--
+		if exists {
 			set(n)
 		} else {
 			gone = append(gone, n.Key)
@@ -94,7 +100,8 @@ func difference[V comparable](p *patch, was, now object.Elements[V], remove stri
 // elements, and push new ones. If the two do not overlap, the new list is sent whole.
 func (p *patch) list(was, now object.List) {
 	inWas, inNow, n := object.Overlap(was, now)
-	if p.left -= now.Len() - n; n <= 0 || p.left < 0 {
+	p.left -= now.Len() - n
+	if n <= 0 || p.left < 0 {
 		p.left = -1
 		return
 	}
@@ -132,7 +139,8 @@ func (p *patch) text(was, now string) {
 	for len(was) == len(now) && to > from && was[to-1] == now[to-1] {
 		to--
 	}
-	if p.left -= to - from; p.left < 0 {
+	p.left -= to - from
+	if p.left < 0 {
 		return
 	}
 	for ; from < to; from += MaxCommandString {

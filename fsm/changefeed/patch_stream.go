@@ -48,7 +48,8 @@ func (p *patch) stream(was, now *stream.Stream) {
 		for _, text := range added[i].Elems() {
 			command = append(command, text)
 		}
-		if p.left--; p.left < 0 || p.stopped {
+		p.left--
+		if p.left < 0 || p.stopped {
 			return
 		}
 		p.addCommand(command...)
@@ -118,7 +119,8 @@ func (p *patch) streamGroup(s *stream.Stream, was, now *stream.Group) {
 		if last.Consumer != e.Consumer || last.At != e.At || last.Count != e.Count || len(claim) > MaxCommandElements {
 			send()
 		}
-		if last = e; claim == nil {
+		last = e
+		if claim == nil {
 			claim = []any{"XCLAIM", p.key, now.Name, e.Consumer, "0"}
 		}
 		claim = append(claim, e.ID.String())

@@ -34,7 +34,7 @@ func reply(text, released string) resp.Value {
 // format declares a reply with arguments. Each is %v in text, and ${1}, ${2} and so on in released.
 func format(text, released string) func(args ...any) resp.Value {
 	expr := "(?s)^" + strings.ReplaceAll(regexp.QuoteMeta(text), "%v", "(.*)") + "$"
-	formatted = append(formatted, pattern{regexp.MustCompile(expr), released})
+	formatted = append(formatted, pattern{text: regexp.MustCompile(expr), released: released})
 	return func(args ...any) resp.Value { return resp.Err(fmt.Sprintf(text, args...)) }
 }
 

@@ -74,7 +74,8 @@ func TestUndeclaredErrorsKeepTheirReleasedTexts(t *testing.T) {
 		}
 	}
 	for line := range strings.Lines(read(t, "testdata/literals-0.3.0.txt")) {
-		if line = strings.TrimSpace(line); !literals[line] {
+		line = strings.TrimSpace(line)
+		if !literals[line] {
 			t.Errorf("%s is gone from the source, but older releases hash it. To reword the error, declare it in "+
 				"fsm/errtext/replies.go with its released text, and only then delete it from literals-0.3.0.txt", line)
 		}

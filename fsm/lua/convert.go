@@ -205,7 +205,8 @@ func (r *run) field(name, v vm.Value) vm.Value {
 func (r *run) errorTable(text string) *vm.Table {
 	code, msg := "ERR", cString(text)
 	if after, ok := strings.CutPrefix(msg, "-"); ok {
-		if msg = after; strings.Contains(after, " ") {
+		msg = after
+		if strings.Contains(after, " ") {
 			code, msg, _ = strings.Cut(after, " ")
 		}
 	}

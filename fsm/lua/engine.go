@@ -134,7 +134,8 @@ func (e *Engine) Run(ctx context.Context, host Host, sha, text string, keys, arg
 // begin prepares an interpreter state for one run. After the run, the caller has to pass it to end.
 func (e *Engine) begin(ctx context.Context, host Host, steps int64) *run {
 	r := e.runs.Get().(*run)
-	r.host, r.proto = host, 2
+	r.host = host
+	r.proto = 2
 	r.settings.Reset()
 	e.mu.Lock()
 	r.settings.Rand = e.rand

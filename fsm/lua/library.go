@@ -76,7 +76,8 @@ func LibraryName(code string) (name string, errReply resp.Value) {
 	if !ended || !closed {
 		return "", resp.Err("ERR Invalid library metadata")
 	}
-	engine, named := string(parts[0][len("#!"):]), false
+	engine := string(parts[0][len("#!"):])
+	named := false
 	for _, part := range parts[1:] {
 		const key = "name="
 		option := string(part)
@@ -160,8 +161,12 @@ func (r *run) load(l *Library, first bool) *registration {
 	reg := &registration{first: first, callbacks: st.NewTable(0, 0)}
 	st.Hold(vm.TableValue(reg.callbacks))
 	own := st.Globals
-	st.Globals, r.loading = loadGlobals, reg
-	defer func() { st.Globals, r.loading = own, nil }()
+	st.Globals = loadGlobals
+	r.loading = reg
+	defer func() {
+		st.Globals = own
+		r.loading = nil
+	}()
 	st.Execute(l.program)
 	return reg
 }
@@ -178,10 +183,12 @@ func (r *run) registerFunction(args []vm.Value) []vm.Value {
 		f, callback = r.namedArguments(args[0])
 	case 2:
 		var ok bool
-		if f.Name, ok = args[0].ToText(); !ok {
+		f.Name, ok = args[0].ToText()
+		if !ok {
 			r.raise("first argument to redis.register_function must be a string")
 		}
-		if callback = args[1]; !callback.IsFunction() {
+		callback = args[1]
+		if !callback.IsFunction() {
 			r.raise("second argument to redis.register_function must be a function")
 		}
 	default:
@@ -214,15 +221,18 @@ func (r *run) namedArguments(arg vm.Value) (f Function, callback vm.Value) {
 		text, isText := v.ToText()
 		switch key {
 		case "function_name":
-			if f.Name = text; !isText {
+			f.Name = text
+			if !isText {
 				r.raise("function_name argument given to redis.register_function must be a string")
 			}
 		case "description":
-			if f.Description = append([]byte{}, text...); !isText {
+			f.Description = append([]byte{}, text...)
+			if !isText {
 				r.raise("description argument given to redis.register_function must be a string")
 			}
 		case "callback":
-			if callback = v; !v.IsFunction() {
+			callback = v
+			if !v.IsFunction() {
 				r.raise("callback argument given to redis.register_function must be a function")
 			}
 		case "flags":

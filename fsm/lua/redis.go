@@ -125,7 +125,11 @@ func redisLibrary(all ...functions) *vm.Table {
 // withReplFlags adds the constants for redis.set_repl.
 func withReplFlags(t *vm.Table) *vm.Table {
 	for name, n := range map[string]int{
-		"REPL_NONE": 0, "REPL_AOF": replAOF, "REPL_SLAVE": replReplica, "REPL_REPLICA": replReplica, "REPL_ALL": replAOF | replReplica,
+		"REPL_NONE":    0,
+		"REPL_AOF":     replAOF,
+		"REPL_SLAVE":   replReplica,
+		"REPL_REPLICA": replReplica,
+		"REPL_ALL":     replAOF | replReplica,
 	} {
 		t.Define(name, vm.Int(n))
 	}

@@ -77,7 +77,8 @@ func runScript(e *Engine, host Host, script string) resp.Value {
 func compare(t *testing.T, e *Engine, server realRedis, host Host, scripts []string) {
 	t.Helper()
 	for _, s := range scripts {
-		if s = strings.TrimSpace(s); s == "" {
+		s = strings.TrimSpace(s)
+		if s == "" {
 			continue
 		}
 		want := string(respcodec.AppendReply(nil, server.do("EVAL", s, "2", "k1", "k2", "10", "b", "\x00\xff"), 3))

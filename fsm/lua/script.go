@@ -59,7 +59,8 @@ func (e *Engine) script(sha, text string) *script {
 func (e *Engine) compile(sha, text string) *script {
 	s := &script{sha: sha, size: len(text)}
 	var body string
-	if s.flags, body, s.errReply = shebang(text); s.errReply.IsError() {
+	s.flags, body, s.errReply = shebang(text)
+	if s.errReply.IsError() {
 		return s
 	}
 	if len(text) > e.limits.Source {

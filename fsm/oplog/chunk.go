@@ -15,11 +15,18 @@ type Fragment struct {
 // AppendChunk appends to b a [Chunk] request that carries request[from:to].
 func AppendChunk(b, request []byte, from, to int) []byte {
 	d := decoder{b: request}
-	kind, proposer, seq := d.byte(), d.uint64(), d.uvarint()
+	kind := d.byte()
+	proposer := d.uint64()
+	seq := d.uvarint()
 	if d.err != nil || RequestKind(kind) == Chunk {
 		panic("oplog: AppendChunk: request is malformed or already a chunk")
 	}
-	p := Request{Kind: Chunk, ProposerID: proposer, Seq: seq, Fragment: Fragment{uint64(len(request)), uint64(from), request[from:to]}}
+	p := Request{
+		Kind:       Chunk,
+		ProposerID: proposer,
+		Seq:        seq,
+		Fragment:   Fragment{Whole: uint64(len(request)), From: uint64(from), Data: request[from:to]},
+	}
 	return p.Append(b)
 }
 
@@ -30,7 +37,7 @@ func (p *Fragment) append(b []byte) []byte {
 }
 
 func (d *decoder) chunk(p *Fragment) {
-	*p = Fragment{d.uvarint(), d.uvarint(), d.bytes()}
+	*p = Fragment{Whole: d.uvarint(), From: d.uvarint(), Data: d.bytes()}
 	if left := p.Whole - p.From; d.err == nil && (p.From > p.Whole || uint64(len(p.Data)) > left || len(p.Data) == 0) {
 		d.fail("invalid chunk: offset %d, length %d, request length %d", p.From, len(p.Data), p.Whole)
 	}

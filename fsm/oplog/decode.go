@@ -16,8 +16,12 @@ func DecodeEntry(b []byte) (*Entry, error) {
 		return nil, fmt.Errorf("%w: unsupported format version %d, want %d", ErrEntry, v, EntryVersion)
 	}
 	e := &Entry{
-		Epoch: d.uvarint(), Term: d.uvarint(), Stamp: d.varint(), Wall: d.varint(),
-		CheckIndex: d.uvarint(), CheckDigest: d.uint64(),
+		Epoch:       d.uvarint(),
+		Term:        d.uvarint(),
+		Stamp:       d.varint(),
+		Wall:        d.varint(),
+		CheckIndex:  d.uvarint(),
+		CheckDigest: d.uint64(),
 	}
 	e.Requests = decodeSlice(&d, minRequest, (*decoder).request)
 	if d.err == nil && len(d.b) > 0 {

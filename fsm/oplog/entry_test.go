@@ -48,7 +48,14 @@ func laterEntry() *Entry {
 	taking := callOf(3, "SETNX", "l", "me")
 	taking.Client = new("10.0.0.1:4000 worker")
 	return &Entry{Epoch: 1, Term: 8, Stamp: 123457, Wall: testWall, Requests: []Request{
-		{Kind: Exec, ProposerID: 5, Seq: 2, Acked: 1, Reads: read, Calls: []command.Call{callOf(2, "INCR", "w"), taking, callOf(0, "GET", "k")}},
+		{
+			Kind:       Exec,
+			ProposerID: 5,
+			Seq:        2,
+			Acked:      1,
+			Reads:      read,
+			Calls:      []command.Call{callOf(2, "INCR", "w"), taking, callOf(0, "GET", "k")},
+		},
 		{
 			Kind: Effects, ProposerID: 5, Seq: 3, Acked: 2, Reads: read, StateVersion: 700,
 			Calls: []command.Call{callOf(2, "SREM", "w", "m")}, Replies: []resp.Value{resp.Int(1), resp.List(resp.Str("m"), resp.Null)},

@@ -208,7 +208,8 @@ func OlderListpack(b []byte) []byte {
 		n := backBytes(size)
 		if size>>(7*(n-1)) == 0 && n > 1 && len(in.B) > 0 && in.B[0] != 0 {
 			at := len(b) - len(in.B)
-			out, copied = append(append(out, b[copied:at]...), 0, b[at]|0x80), at+1
+			out = append(append(out, b[copied:at]...), 0, b[at]|0x80)
+			copied = at + 1
 			n--
 		}
 		in.Bytes(uint64(n))

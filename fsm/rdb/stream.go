@@ -71,7 +71,8 @@ func ReadStream(r Source, rdbType byte, node func(master string)) (s Stream) {
 	}
 	repeat(func() { node(r.Text()) })
 	s.Length, s.Last = r.Number(), id()
-	if s.Added = s.Length; rdbType >= Stream2 {
+	s.Added = s.Length
+	if rdbType >= Stream2 {
 		s.First, s.MaxDeleted, s.Added = id(), id(), r.Number()
 	}
 	repeat(func() {
@@ -79,7 +80,9 @@ func ReadStream(r Source, rdbType byte, node func(master string)) (s Stream) {
 		if rdbType >= Stream2 {
 			g.Read = int64(r.Number())
 		}
-		repeat(func() { g.Pending = append(g.Pending, PendingEntry{rawID(), int64(r.Uint(8)), int64(r.Number())}) })
+		repeat(func() {
+			g.Pending = append(g.Pending, PendingEntry{ID: rawID(), At: int64(r.Uint(8)), Count: int64(r.Number())})
+		})
 		repeat(func() {
 			c := Consumer{Name: r.Text(), Seen: int64(r.Uint(8))}
 			if rdbType >= Stream3 {
@@ -98,7 +101,10 @@ func ReadStream(r Source, rdbType byte, node func(master string)) (s Stream) {
 		r.Number()
 		repeat(func() {
 			r.Text()
-			repeat(func() { r.Text(); id() })
+			repeat(func() {
+				r.Text()
+				id()
+			})
 		})
 		r.Number()
 		r.Number()
@@ -143,7 +149,8 @@ func (w *Writer) Stream(s *Stream, rdbType byte) {
 	w.Length(uint64(len(s.Groups)))
 	for _, g := range s.Groups {
 		w.Text(g.Name)
-		if numbers(g.Last.Ms, g.Last.Seq); rdbType >= Stream2 {
+		numbers(g.Last.Ms, g.Last.Seq)
+		if rdbType >= Stream2 {
 			w.Length(uint64(g.Read))
 		}
 		w.Length(uint64(len(g.Pending)))
@@ -154,7 +161,8 @@ func (w *Writer) Stream(s *Stream, rdbType byte) {
 		w.Length(uint64(len(g.Consumers)))
 		for _, c := range g.Consumers {
 			w.Text(c.Name)
-			if w.B = binary.LittleEndian.AppendUint64(w.B, uint64(c.Seen)); rdbType >= Stream3 {
+			w.B = binary.LittleEndian.AppendUint64(w.B, uint64(c.Seen))
+			if rdbType >= Stream3 {
 				w.B = binary.LittleEndian.AppendUint64(w.B, uint64(c.Active))
 			}
 			w.Length(uint64(len(c.IDs)))
@@ -190,7 +198,9 @@ func ParseNode(master string, elems []string) (node Node, ok bool) {
 	if len(master) != 16 {
 		return node, false
 	}
-	ms, seq, ok := binary.BigEndian.Uint64([]byte(master)), binary.BigEndian.Uint64([]byte(master[8:])), true
+	ms := binary.BigEndian.Uint64([]byte(master))
+	seq := binary.BigEndian.Uint64([]byte(master[8:]))
+	ok = true
 	take := func(n int64) (taken []string) {
 		if ok = ok && n >= 0 && n <= int64(len(elems)); ok {
 			taken, elems = elems[:n], elems[n:]
@@ -207,7 +217,10 @@ func ParseNode(master string, elems []string) (node Node, ok bool) {
 	integer() // a terminator
 	for ok && len(elems) > 0 {
 		flags, n := integer(), int64(len(node.Names))
-		e := Entry{ID: streamid.ID{Ms: ms + uint64(integer()), Seq: seq + uint64(integer())}, SameFields: flags&EntrySameFields != 0}
+		e := Entry{
+			ID:         streamid.ID{Ms: ms + uint64(integer()), Seq: seq + uint64(integer())},
+			SameFields: flags&EntrySameFields != 0,
+		}
 		if !e.SameFields {
 			fields := integer()
 			n, ok = 2*fields, ok && fields > 0
@@ -242,23 +255,30 @@ func RestorableStream(dump []byte) []byte {
 		listpack := []byte(r.Text())
 		older := OlderListpack(listpack)
 		node, ok := ParseNode(master, r.Listpack(string(older)))
-		if r.Bad = r.Bad || !ok; len(node.Entries) == 0 {
+		r.Bad = r.Bad || !ok
+		if len(node.Entries) == 0 {
 			return
 		}
-		kept, length, newest = kept+1, length+uint64(len(node.Entries)), node.Entries[len(node.Entries)-1].ID
-		if nodes.Text(master); len(older) == len(listpack) {
+		kept++
+		length += uint64(len(node.Entries))
+		newest = node.Entries[len(node.Entries)-1].ID
+		nodes.Text(master)
+		if len(older) == len(listpack) {
 			nodes.B = append(nodes.B, stored[:len(stored)-len(r.B)]...) // it stays compressed
 		} else {
 			nodes.Text(string(older))
 		}
 	})
-	if s.Length, s.Added = length, max(s.Added, length); s.Last.Before(newest) {
+	s.Length = length
+	s.Added = max(s.Added, length)
+	if s.Last.Before(newest) {
 		s.Last = newest
 	}
 	for i := range s.Groups {
 		g := &s.Groups[i]
 		unowned, err := g.Unowned()
-		if r.Bad = r.Bad || err != nil; len(unowned) == 0 {
+		r.Bad = r.Bad || err != nil
+		if len(unowned) == 0 {
 			continue
 		}
 		if len(g.Consumers) == 0 {

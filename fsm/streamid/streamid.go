@@ -13,7 +13,7 @@ import (
 type ID struct{ Ms, Seq uint64 }
 
 // Max is the highest id.
-var Max = ID{math.MaxUint64, math.MaxUint64}
+var Max = ID{Ms: math.MaxUint64, Seq: math.MaxUint64}
 
 func (a ID) Before(b ID) bool { return a.Ms < b.Ms || a.Ms == b.Ms && a.Seq < b.Seq }
 
@@ -23,9 +23,9 @@ func (a ID) Next() (id ID, ok bool) {
 	case a == Max:
 		return a, false
 	case a.Seq == math.MaxUint64:
-		return ID{a.Ms + 1, 0}, true
+		return ID{Ms: a.Ms + 1, Seq: 0}, true
 	}
-	return ID{a.Ms, a.Seq + 1}, true
+	return ID{Ms: a.Ms, Seq: a.Seq + 1}, true
 }
 
 // Previous returns the highest id below a. ok is false if a is the lowest one.
@@ -34,9 +34,9 @@ func (a ID) Previous() (id ID, ok bool) {
 	case a == ID{}:
 		return a, false
 	case a.Seq == 0:
-		return ID{a.Ms - 1, math.MaxUint64}, true
+		return ID{Ms: a.Ms - 1, Seq: math.MaxUint64}, true
 	}
-	return ID{a.Ms, a.Seq - 1}, true
+	return ID{Ms: a.Ms, Seq: a.Seq - 1}, true
 }
 
 func (a ID) String() string {
@@ -57,7 +57,8 @@ func ParseNew(arg []byte, seq uint64) (id ID, auto, ok bool) {
 	}
 	arg, _, _ = bytes.Cut(arg, []byte{0}) // Redis reads it as a C string
 	ms, number, both := bytes.Cut(arg, []byte{'-'})
-	if id.Ms, ok = numeric.ParseUnsigned(ms); !ok || !both {
+	id.Ms, ok = numeric.ParseUnsigned(ms)
+	if !ok || !both {
 		id.Seq = seq
 		return id, false, ok
 	}
@@ -76,7 +77,8 @@ func ParseBound(arg []byte, seq uint64) (id ID, beyond, ok bool) {
 	case "+":
 		return Max, false, true
 	}
-	if beyond = len(arg) > 1 && arg[0] == '('; beyond {
+	beyond = len(arg) > 1 && arg[0] == '('
+	if beyond {
 		arg = arg[1:]
 	}
 	id, ok = Parse(arg, seq)

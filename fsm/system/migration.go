@@ -62,10 +62,14 @@ func (m *Migration) Destination() KeyPlacement {
 }
 
 // KeyPlacement returns the current placement, which during a migration is the old one.
-func (s *State) KeyPlacement() KeyPlacement { return KeyPlacement{s.Slots, s.Rules, s.Spread} }
+func (s *State) KeyPlacement() KeyPlacement {
+	return KeyPlacement{Slots: s.Slots, Rules: s.Rules, Spread: s.Spread}
+}
 
 // FinishMigration adopts the migration's placement, and clears the migration.
 func (s *State) FinishMigration() {
-	s.Slots, s.Rules, s.Spread = s.Migration.Slots, s.Migration.Rules, s.Migration.Spread
+	s.Slots = s.Migration.Slots
+	s.Rules = s.Migration.Rules
+	s.Spread = s.Migration.Spread
 	s.Migration = nil
 }

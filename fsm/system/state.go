@@ -220,7 +220,7 @@ type Version struct {
 }
 
 // Version returns the version of this state.
-func (s *State) Version() Version { return Version{s.RecoveryGen(), s.Epoch} }
+func (s *State) Version() Version { return Version{RecoveryGen: s.RecoveryGen(), Epoch: s.Epoch} }
 
 // After reports whether v is newer than other.
 func (v Version) After(other Version) bool {
@@ -328,7 +328,8 @@ func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 		return resp.OK
 	}
 	*old = n
-	if s.Epoch++; s.validate() != nil {
+	s.Epoch++
+	if s.validate() != nil {
 		return errtext.State
 	}
 	t.PutString(key, s.Encode())
@@ -371,7 +372,8 @@ func putSetting(t fsm.StringWriter, args [][]byte) resp.Value {
 		s.Settings = map[string]string{}
 	}
 	s.Settings[name] = value
-	if s.Epoch++; s.validate() != nil {
+	s.Epoch++
+	if s.validate() != nil {
 		return errtext.Setting
 	}
 	t.PutString(key, s.Encode())

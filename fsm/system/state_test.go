@@ -135,7 +135,11 @@ func newGroup(t *testing.T) *group {
 var table = Commands()
 
 func (g *group) config() fsm.Config {
-	return fsm.Config{Group: "system", Table: table, OnPanic: func(name string, panicked any) { g.t.Errorf("%s panicked: %v", name, panicked) }}
+	return fsm.Config{
+		Group:   "system",
+		Table:   table,
+		OnPanic: func(name string, panicked any) { g.t.Errorf("%s panicked: %v", name, panicked) },
+	}
 }
 
 func (g *group) apply(r oplog.Request) fsm.Outcome {
@@ -266,7 +270,11 @@ func TestSysSettingStoresValuesWithinLimits(t *testing.T) {
 
 // Library code must survive encoding byte for byte, and duplicate function names must be rejected.
 func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
-	one := Library{Name: "one", Code: []byte("<\xff\x00>"), Functions: []Function{{Name: "f", Description: []byte("\xfe")}, {Name: "g", Flags: []string{"no-writes"}}}}
+	one := Library{
+		Name:      "one",
+		Code:      []byte("<\xff\x00>"),
+		Functions: []Function{{Name: "f", Description: []byte("\xfe")}, {Name: "g", Flags: []string{"no-writes"}}},
+	}
 	for _, tt := range []struct {
 		libraries []Library
 		level     int

@@ -156,7 +156,8 @@ const maxUsers = 256 << 10
 func (s *State) validateUsers() error {
 	size := 0
 	for name, rules := range s.Users {
-		if size += len(name) + len(rules); name == "" || !utf8.ValidString(name+rules) {
+		size += len(name) + len(rules)
+		if name == "" || !utf8.ValidString(name+rules) {
 			return fmt.Errorf("user %q has an empty name, or is not valid UTF-8", name)
 		}
 	}

@@ -83,7 +83,8 @@ type set []uint64
 func (s set) has(id int) bool { return s[id/64]&(1<<(id%64)) != 0 }
 
 func (s set) put(id int, in bool) {
-	if s[id/64] &^= 1 << (id % 64); in {
+	s[id/64] &^= 1 << (id % 64)
+	if in {
 		s[id/64] |= 1 << (id % 64)
 	}
 }

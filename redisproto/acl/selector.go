@@ -66,7 +66,7 @@ func (s *selector) apply(c *Catalog, rule string) error {
 	case rule[0] == '+' || rule[0] == '-':
 		return s.applyCommand(c, strings.ToLower(rule))
 	case rule[0] == '~':
-		return s.addKeys(keyPattern{Read | Write, rule[1:]})
+		return s.addKeys(keyPattern{access: Read | Write, pattern: rule[1:]})
 	case rule[0] == '%':
 		return s.applyAccess(rule[1:])
 	case rule[0] == '&':
@@ -105,7 +105,7 @@ func (s *selector) applyAccess(rule string) error {
 }
 
 func (s *selector) addKeys(k keyPattern) error {
-	all := keyPattern{Read | Write, every}
+	all := keyPattern{access: Read | Write, pattern: every}
 	if slices.Contains(s.keys, all) && k != all {
 		return errKeysClosed
 	}
@@ -211,7 +211,9 @@ func (s *selector) check(call *Call) (reason Reason, object string) {
 }
 
 func (s *selector) mayUse(key Key) bool {
-	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.access&key.Access == key.Access && k.covers(key) })
+	return slices.ContainsFunc(s.keys, func(k keyPattern) bool {
+		return k.access&key.Access == key.Access && k.covers(key)
+	})
 }
 
 func (k keyPattern) covers(key Key) bool {
@@ -223,7 +225,9 @@ func (k keyPattern) covers(key Key) bool {
 }
 
 func (s *selector) maySubscribe(name string, pattern bool) bool {
-	return slices.ContainsFunc(s.channels, func(p string) bool { return p == every || pattern && p == name || !pattern && glob.Match(p, name) })
+	return slices.ContainsFunc(s.channels, func(p string) bool {
+		return p == every || pattern && p == name || !pattern && glob.Match(p, name)
+	})
 }
 
 // Permissions describes a selector as ACL GETUSER does.
@@ -241,7 +245,11 @@ func (s *selector) permissions() Permissions {
 	if len(commands) == 0 || commands[0][1:] != "@all" {
 		commands = append([]string{"-@all"}, commands...)
 	}
-	return Permissions{strings.Join(commands, " "), strings.Join(keys, " "), strings.Join(channels, " ")}
+	return Permissions{
+		Commands: strings.Join(commands, " "),
+		Keys:     strings.Join(keys, " "),
+		Channels: strings.Join(channels, " "),
+	}
 }
 
 // String returns the rules that recreate the selector.

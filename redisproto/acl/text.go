@@ -84,7 +84,8 @@ func ParseFile(text string) ([]Line, error) {
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
-		users[name], lines = true, append(lines, Line{i + 1, name, rules})
+		users[name] = true
+		lines = append(lines, Line{Number: i + 1, User: name, Rules: rules})
 	}
 	return lines, nil
 }
@@ -109,7 +110,9 @@ func (c *Catalog) UserOf(l Line) (*User, error) {
 // mayBePassword reports whether rule i may be a password without its ">", or the rest of a password that
 // contains a space.
 func (l Line) mayBePassword(i int) bool {
-	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool { return IsPassword(r) || strings.EqualFold(r, "nopass") })
+	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool {
+		return IsPassword(r) || strings.EqualFold(r, "nopass")
+	})
 	return Redact(l.Rules[i]) == "" && (!needsNone || i > 0 && IsPassword(l.Rules[i-1]))
 }
 

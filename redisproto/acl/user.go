@@ -71,7 +71,7 @@ const maxPasswords, maxSelectors = 16, 16
 // invalid, the user is unchanged.
 func (u *User) Apply(rule string) error {
 	if err := u.apply(rule); err != nil {
-		return &Error{rule, err}
+		return &Error{Rule: rule, Err: err}
 	}
 	u.unlimited = slices.ContainsFunc(u.selectors, func(s selector) bool {
 		return s.mayUse(Key{Access: Read | Write, Prefix: true}) && s.maySubscribe(every, true) && s.allowed.count() == len(u.catalog.commands)
@@ -94,10 +94,12 @@ func (u *User) apply(rule string) error {
 		u.On = len(rule) == len("on")
 		return nil
 	case "nopass":
-		u.NoPassword, u.Passwords = true, nil
+		u.NoPassword = true
+		u.Passwords = nil
 		return nil
 	case "resetpass":
-		u.NoPassword, u.Passwords = false, nil
+		u.NoPassword = false
+		u.Passwords = nil
 		return nil
 	case "reset":
 		*u = *u.catalog.New(u.Name)

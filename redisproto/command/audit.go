@@ -85,7 +85,9 @@ func (s *Spec) AuditText(args [][]byte) string {
 			b.WriteString("(hidden)")
 		case len(shown) > maxAuditArg:
 			b.WriteString(strconv.QuoteToASCII(shown[:maxAuditArg]) + "...")
-		case shown[0] == '(' || strings.ContainsFunc(shown, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }):
+		case shown[0] == '(' || strings.ContainsFunc(shown, func(r rune) bool {
+			return r <= ' ' || r > '~' || r == '"'
+		}):
 			b.WriteString(strconv.QuoteToASCII(shown))
 		default:
 			b.WriteString(shown)

@@ -88,7 +88,8 @@ func (c *conn) record(b []byte) {
 	c.received = append(c.received, b...)
 	end := bytes.IndexByte(c.received, '\n')
 	if behind := end >= 0 && end < len(c.received)-1; behind || c.received[0] != '-' || len(c.received) > maxReason {
-		c.received, c.more = nil, true
+		c.received = nil
+		c.more = true
 	}
 }
 
@@ -99,5 +100,5 @@ func (c *conn) explain(err error) error {
 	if err == nil || !bytes.HasSuffix(c.received, []byte("\n")) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
 		return err
 	}
-	return &Error{strings.TrimSpace(string(c.received[1:])), err}
+	return &Error{Reason: strings.TrimSpace(string(c.received[1:])), Err: err}
 }

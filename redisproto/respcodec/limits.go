@@ -74,7 +74,8 @@ func (r *Reader) validate() (whole bool, err error) {
 		if r.buf[end] != '\r' || r.buf[end+1] != '\n' {
 			return false, ProtocolError("invalid bulk length")
 		}
-		r.pos, r.size = end+2, -1
+		r.pos = end + 2
+		r.size = -1
 	}
 	return true, nil
 }
@@ -91,7 +92,9 @@ func (r *Reader) validateCount() (valid bool, err error) {
 		return false, ProtocolError("unauthenticated multibulk length")
 	}
 	r.count = int(max(n, 0))
-	r.pos, r.missing, r.size = after, r.count, -1
+	r.pos = after
+	r.missing = r.count
+	r.size = -1
 	return true, nil
 }
 
@@ -117,7 +120,8 @@ func (r *Reader) validateLength() (valid bool, err error) {
 	case after-r.start+int(n)+2 > r.Query:
 		return false, ErrTooBigQuery
 	}
-	r.pos, r.size = after, int(n)
+	r.pos = after
+	r.size = int(n)
 	return true, nil
 }
 
@@ -150,7 +154,8 @@ func (r *Reader) validateInline() (whole bool, err error) {
 	if i < 0 {
 		return false, nil
 	}
-	r.pos, r.seen = r.pos+length+1, 0
+	r.pos = r.pos + length + 1
+	r.seen = 0
 	return true, nil
 }
 
@@ -174,7 +179,8 @@ func (r *Reader) number(tooBig, invalid string) (n int64, after int, err error) 
 	if i > maxCountLine {
 		return 0, 0, ProtocolError(tooBig)
 	}
-	if r.seen = i; i+1 == len(line) {
+	r.seen = i
+	if i+1 == len(line) {
 		return 0, 0, nil
 	}
 	// Redis ignores the byte after the CR. Requiring an LF detects a desynchronized stream sooner.

@@ -76,7 +76,10 @@ func (r *Reader) Reset(bytes []byte) {
 }
 
 // Rewind makes Next return the commands in the buffer again.
-func (r *Reader) Rewind() { r.start, r.validator = 0, validator{} }
+func (r *Reader) Rewind() {
+	r.start = 0
+	r.validator = validator{}
+}
 
 // Empty reports whether all buffered input has been returned by Next.
 func (r *Reader) Empty() bool { return r.start == len(r.buf) }

@@ -179,7 +179,8 @@ func FuzzReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if longer %= 100 << 10; longer > 0 && len(v.Elems) > 0 { // make the reply long enough to be sent in chunks
+		longer %= 100 << 10
+		if longer > 0 && len(v.Elems) > 0 { // make the reply long enough to be sent in chunks
 			v.Elems[0].Str += strings.Repeat("x", longer)
 		}
 		for proto := 2; proto <= 3; proto++ {

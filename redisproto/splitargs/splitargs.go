@@ -32,10 +32,12 @@ func Split(line []byte) (words [][]byte, ok bool) {
 				continue
 			}
 			n := 0
-			if word, n = appendQuoted(word, line[i:], quote); n == 0 {
+			word, n = appendQuoted(word, line[i:], quote)
+			if n == 0 {
 				return nil, false
 			}
-			if i += n; i < len(line) && !blankByte(line[i]) {
+			i += n
+			if i < len(line) && !blankByte(line[i]) {
 				return nil, false
 			}
 		}

@@ -82,7 +82,9 @@ func (m *Meter) Reject(spec *command.Spec, errText string) {
 var rejectionPrefixes = []string{"NOAUTH ", "OOM ", "MISCONF ", "LOADING ", "CLUSTERDOWN ", "CROSSSLOT "}
 
 func isRejection(errText string) bool {
-	return slices.ContainsFunc(rejectionPrefixes, func(prefix string) bool { return strings.HasPrefix(errText, prefix) })
+	return slices.ContainsFunc(rejectionPrefixes, func(prefix string) bool {
+		return strings.HasPrefix(errText, prefix)
+	})
 }
 
 // separators escapes INFO's field separators, as Redis does.

@@ -45,7 +45,8 @@ func TestRepliesDecideHowCallsAreCounted(t *testing.T) {
 	if got := sums(); got != [4]int64{2, 1, 2, 1} {
 		t.Errorf("hits, misses, errors and long values = %v, want 2, 1, 2 and 1", got)
 	}
-	if m.Reset(); len(m.Commands())+len(m.Errors()) > 0 || sums() != [4]int64{} {
+	m.Reset()
+	if len(m.Commands())+len(m.Errors()) > 0 || sums() != [4]int64{} {
 		t.Errorf("Reset left %v, %v and %v", m.Commands(), m.Errors(), sums())
 	}
 }

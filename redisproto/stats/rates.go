@@ -25,7 +25,7 @@ type rateSample struct {
 }
 
 func (s *Counters) current(now time.Time) rateSample {
-	return rateSample{now, s.Commands.Load(), s.InputBytes.Load(), s.OutputBytes.Load()}
+	return rateSample{at: now, commands: s.Commands.Load(), input: s.InputBytes.Load(), output: s.OutputBytes.Load()}
 }
 
 // Sample takes a sample for [Counters.Rates] if one is due. It never blocks.

@@ -33,7 +33,8 @@ func updates(ctx context.Context, args []string) (err error) {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	if o.Only, err = regexp.Compile(*only); err != nil {
+	o.Only, err = regexp.Compile(*only)
+	if err != nil {
 		return fmt.Errorf("%w: -only: %w", proctest.ErrUsage, err)
 	}
 	if fs.NArg() > 0 || !o.Valid() {
@@ -44,28 +45,46 @@ func updates(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if o.Clients, err = exactlyonce.OpenVersion(ctx, *clients, filepath.Join(dir, "clients")); err != nil {
+	o.Clients, err = exactlyonce.OpenVersion(ctx, *clients, filepath.Join(dir, "clients"))
+	if err != nil {
 		return err
 	}
 	version, err := exactlyonce.OpenVersion(ctx, *servers, filepath.Join(dir, "servers"))
 	if err != nil {
 		return err
 	}
-	if o.Server, err = version.BuildServer(ctx); err != nil {
+	o.Server, err = version.BuildServer(ctx)
+	if err != nil {
 		return err
 	}
 
-	began, experiments, trials := time.Now(), 0, 0
+	began := time.Now()
+	experiments := 0
+	trials := 0
 	var failed error
 	// The names of experiments are known only after a run without faults, which a choice of trials need not wait for.
 	if !strings.Contains(*only, "storing") && !strings.Contains(*only, "aggregating") || strings.Contains(*only, "|") {
 		experiments, failed = exactlyonce.Run(ctx, o)
 	}
 	if *clients == "" && ctx.Err() == nil {
-		trials, err = storing.Run(ctx, storing.Options{Source: o.Clients.Source(), Server: o.Server, Dir: dir, Only: o.Only, Short: o.Short, Timeout: o.Timeout})
+		trials, err = storing.Run(ctx, storing.Options{
+			Source:  o.Clients.Source(),
+			Server:  o.Server,
+			Dir:     dir,
+			Only:    o.Only,
+			Short:   o.Short,
+			Timeout: o.Timeout,
+		})
 	}
 	if *clients == "" && *servers == "" && ctx.Err() == nil {
-		n, aggregatingErr := aggregating.Run(ctx, aggregating.Options{Source: o.Clients.Source(), Server: o.Server, Dir: dir, Only: o.Only, Short: o.Short, Timeout: o.Timeout})
+		n, aggregatingErr := aggregating.Run(ctx, aggregating.Options{
+			Source:  o.Clients.Source(),
+			Server:  o.Server,
+			Dir:     dir,
+			Only:    o.Only,
+			Short:   o.Short,
+			Timeout: o.Timeout,
+		})
 		trials, err = trials+n, errors.Join(err, aggregatingErr)
 	}
 	if err = errors.Join(failed, err, ctx.Err()); err == nil && experiments+trials == 0 {

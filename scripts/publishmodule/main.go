@@ -38,11 +38,11 @@ func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 	if name, err = check(name); err != nil {
 		return err
 	}
-	top, err := repository{ctx, dir}.git("rev-parse", "--show-toplevel")
+	top, err := repository{ctx: ctx, dir: dir}.git("rev-parse", "--show-toplevel")
 	if err != nil {
 		return err
 	}
-	user := repository{ctx, top}
+	user := repository{ctx: ctx, dir: top}
 	shallow, err := user.git("rev-parse", "--is-shallow-repository")
 	if err != nil {
 		return err
@@ -59,9 +59,9 @@ func run(ctx context.Context, dir, name string, out io.Writer) (err error) {
 		return err
 	}
 	defer os.RemoveAll(temp)
-	work := repository{ctx, filepath.Join(temp, "phonond")}
+	work := repository{ctx: ctx, dir: filepath.Join(temp, "phonond")}
 	// Remove the worktree even if ctx is cancelled or "worktree add" was interrupted.
-	defer repository{context.WithoutCancel(ctx), top}.git("worktree", "remove", "--force", "--force", work.dir)
+	defer repository{ctx: context.WithoutCancel(ctx), dir: top}.git("worktree", "remove", "--force", "--force", work.dir)
 	if _, err := user.git("worktree", "add", "--detach", work.dir, "HEAD"); err != nil {
 		return err
 	}
@@ -245,7 +245,8 @@ func (r repository) git(args ...string) (string, error) {
 		}
 	}
 	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("git %s: %w\n%s", args[0], err, strings.TrimSpace(errs.String()+out.String()))
 	}

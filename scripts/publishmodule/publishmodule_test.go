@@ -276,7 +276,8 @@ func TestPublishSucceedsAfterKilledRun(t *testing.T) {
 	u.commit("client/client.go", "package client // 2\n")
 	runs := 0
 	err := run(u.ctx, u.dir, name, writer(func() {
-		if runs++; runs > 1 {
+		runs++
+		if runs > 1 {
 			return
 		}
 		// The first run has not cleaned up yet, which is the state that a kill would leave.

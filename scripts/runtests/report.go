@@ -40,7 +40,13 @@ type packageRun struct {
 }
 
 func newReport(out io.Writer, packages int, verbose bool) *report {
-	return &report{out: out, verbose: verbose, packages: packages, running: map[string]*packageRun{}, missing: map[string]bool{}}
+	return &report{
+		out:      out,
+		verbose:  verbose,
+		packages: packages,
+		running:  map[string]*packageRun{},
+		missing:  map[string]bool{},
+	}
 }
 
 // follow reports the events in a stream until it ends. Whenever no package has ended for an interval, it says what is

@@ -67,7 +67,9 @@ func (s *suite) read(pkg, path string) error {
 			continue
 		}
 		s.tests[pkg] = append(s.tests[pkg], f.Name.Name)
-		if f.Doc != nil && slices.ContainsFunc(f.Doc.List, func(c *ast.Comment) bool { return c.Text == longDirective }) {
+		if f.Doc != nil && slices.ContainsFunc(f.Doc.List, func(c *ast.Comment) bool {
+			return c.Text == longDirective
+		}) {
 			s.long[f.Name.Name] = true
 		}
 	}

@@ -155,7 +155,8 @@ func head() (c release.Commit, err error) {
 		if err != nil {
 			return c, fmt.Errorf("git rev-list: %w", err)
 		}
-		if c.Count++; c.Count == 1 {
+		c.Count++
+		if c.Count == 1 {
 			c.Hash = hash
 		}
 		if at := time.Unix(seconds, 0); at.After(c.Time) {

@@ -165,5 +165,6 @@ func (f *changeBatch) flush(to Feed) {
 	if len(f.keys) > 0 || f.all {
 		to.Changed(f.keys, f.all)
 	}
-	f.keys, f.all = nil, false
+	f.keys = nil
+	f.all = false
 }

@@ -117,7 +117,8 @@ func (c *Config) raftConfig() *raft.Config {
 	conf.ElectionTimeout = c.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(c.Timing.Lease, c.Timing.Election)
 	// Disable raft's snapshot trigger, which counts only entries. The snapshotter replaces it.
-	conf.SnapshotThreshold, conf.SnapshotInterval = math.MaxInt64, time.Hour
+	conf.SnapshotThreshold = math.MaxInt64
+	conf.SnapshotInterval = time.Hour
 	conf.NoLegacyTelemetry = true
 	return conf
 }
@@ -179,8 +180,12 @@ func (t Timing) pollTimeout() time.Duration { return t.Lease / 2 }
 // DefaultTiming suits replicas with round trips of up to about 140 ms between them.
 func DefaultTiming() Timing {
 	return Timing{
-		Election: time.Second, InitialElection: time.Second, HomeElection: time.Second,
-		Lease: 500 * time.Millisecond, RPC: 10 * time.Second, DiskStall: 10 * time.Second,
+		Election:        time.Second,
+		InitialElection: time.Second,
+		HomeElection:    time.Second,
+		Lease:           500 * time.Millisecond,
+		RPC:             10 * time.Second,
+		DiskStall:       10 * time.Second,
 	}
 }
 
@@ -193,9 +198,13 @@ const (
 // ForVoter returns the timing for one voter. election is the home voters' election timeout, which should be at
 // least seven round trips. home reports whether the voter is in the home region.
 func (t Timing) ForVoter(election time.Duration, home bool) Timing {
-	t.Election, t.InitialElection, t.HomeElection, t.Lease = election, election, election, election/2
+	t.Election = election
+	t.InitialElection = election
+	t.HomeElection = election
+	t.Lease = election / 2
 	if !home {
-		t.Election, t.InitialElection = time.Duration(float64(election)*awayElection), awayFirst*election
+		t.Election = time.Duration(float64(election) * awayElection)
+		t.InitialElection = awayFirst * election
 	}
 	return t
 }
@@ -243,8 +252,13 @@ func (l Limits) withDefaults() Limits {
 // DefaultLimits returns the default [Limits].
 func DefaultLimits() Limits {
 	return Limits{
-		SnapshotInterval: 2 * time.Minute, SnapshotEntries: 65536, SnapshotBytes: 64 << 20,
-		TrailingBytes: 128 << 20, CatchUpBytes: 1 << 30, TrailingEntries: 256, QueueBytes: 64 << 20,
+		SnapshotInterval: 2 * time.Minute,
+		SnapshotEntries:  65536,
+		SnapshotBytes:    64 << 20,
+		TrailingBytes:    128 << 20,
+		CatchUpBytes:     1 << 30,
+		TrailingEntries:  256,
+		QueueBytes:       64 << 20,
 	}
 }
 

@@ -63,8 +63,15 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) groupapi.Peers 
 		b := make([]byte, 49)
 		_, err = io.ReadFull(c, b)
 		return groupapi.HeartbeatResponse{
-			Term: binary.BigEndian.Uint64(b), Index: binary.BigEndian.Uint64(b[8:]), Clock: int64(binary.BigEndian.Uint64(b[16:])),
-			Space: status.Space{Level: status.SpaceLevel(b[24]), Free: binary.BigEndian.Uint64(b[25:]), Room: binary.BigEndian.Uint64(b[33:])}, LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
+			Term:  binary.BigEndian.Uint64(b),
+			Index: binary.BigEndian.Uint64(b[8:]),
+			Clock: int64(binary.BigEndian.Uint64(b[16:])),
+			Space: status.Space{
+				Level: status.SpaceLevel(b[24]),
+				Free:  binary.BigEndian.Uint64(b[25:]),
+				Room:  binary.BigEndian.Uint64(b[33:]),
+			},
+			LeaseGrant: time.Duration(binary.BigEndian.Uint64(b[41:])),
 		}, err
 	}
 	return heartbeatOnly(ask)

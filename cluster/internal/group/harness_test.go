@@ -124,7 +124,8 @@ func (r *harness) tryOpen(name string) (*replica, error) {
 	if r.config != nil {
 		r.config(&cfg)
 	}
-	if n.Group, err = Open(cfg); err != nil {
+	n.Group, err = Open(cfg)
+	if err != nil {
 		return nil, err
 	}
 	n.opened.Store(true)
@@ -278,7 +279,9 @@ func sendTo(results chan<- result) func(answer.Answer) {
 // send submits an attempt of a request, as a node does, and returns a channel for its outcome.
 func (n *replica) send(req oplog.Request, retry bool) <-chan result {
 	done := make(chan result, 2)
-	n.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r groupapi.Result) { done <- result{r.Replies, r.Err} })
+	n.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r groupapi.Result) {
+		done <- result{r.Replies, r.Err}
+	})
 	return done
 }
 
@@ -293,7 +296,13 @@ func (n *replica) submit(req oplog.Request) <-chan result {
 // request returns the next request of the replica's proposer.
 func (n *replica) request(calls ...command.Call) oplog.Request {
 	n.proposerState.seq++
-	return oplog.Request{Kind: oplog.Run, ProposerID: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
+	return oplog.Request{
+		Kind:       oplog.Run,
+		ProposerID: n.proposerState.proposerID,
+		Seq:        n.proposerState.seq,
+		Acked:      n.proposerState.seq,
+		Calls:      calls,
+	}
 }
 
 // do executes one command through the log.

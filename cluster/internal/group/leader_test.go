@@ -153,7 +153,8 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		lead := n.lead.Current()
 		e := oplog.Entry{Term: lead.Term - 1, Stamp: lead.Now() + 1e9, Requests: []oplog.Request{n.request(call("INCR", "k"))}}
 		f := n.raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
-		if must(t, f.Error()); !f.Response().(applied.Result).Void {
+		must(t, f.Error())
+		if !f.Response().(applied.Result).Void {
 			t.Error("the entry is not void")
 		}
 		if v := n.must("GET", "k"); v.Str != "1" {

@@ -57,11 +57,14 @@ func (g *Group) ProbeMembers(index uint64) []status.Member {
 	probes := make(chan probe, len(members))
 	for i, m := range members {
 		if m.Name == g.cfg.Replica || g.cfg.Peers == nil {
-			probes <- probe{i, m.Name == g.cfg.Replica}
+			probes <- probe{of: i, up: m.Name == g.cfg.Replica}
 			continue
 		}
 		g.cfg.Peers.Heartbeat(m.Name, false, func(p groupapi.HeartbeatResponse, err error) {
-			probes <- probe{i, err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull}
+			probes <- probe{
+				of: i,
+				up: err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull,
+			}
 		})
 	}
 	timeout := time.NewTimer(g.cfg.Timing.Election)
@@ -103,7 +106,8 @@ func (m *membership) change(s placement.Step) error {
 	m.changing.Store(true) // must precede raft's switch to the new configuration: see committed
 	defer m.changing.Store(false)
 	m.lease.Drop()
-	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)
+	id := raft.ServerID(s.Name)
+	addr := raft.ServerAddress(s.Name)
 	switch s.Action {
 	case placement.Add:
 		return m.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()

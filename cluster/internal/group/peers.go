@@ -60,7 +60,8 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	}
 	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	clock := g.state.Clock()
-	p.Clock, p.Index = clock.Estimate, clock.Applied
+	p.Clock = clock.Estimate
+	p.Index = clock.Applied
 	return p
 }
 
@@ -79,8 +80,13 @@ func (g *Group) Peers() []status.Peer {
 		if string(s.ID) != g.cfg.Replica {
 			name, p := string(s.ID), g.raft.Progress(s.ID)
 			list = append(list, status.Peer{
-				Node: placement.ReplicaNode(name), Replica: name, Voter: s.Suffrage == raft.Voter,
-				Last: p.Match, Filling: p.Installing, Space: g.admission.VoterSpace(name), Contact: p.Contact,
+				Node:    placement.ReplicaNode(name),
+				Replica: name,
+				Voter:   s.Suffrage == raft.Voter,
+				Last:    p.Match,
+				Filling: p.Installing,
+				Space:   g.admission.VoterSpace(name),
+				Contact: p.Contact,
 			})
 		}
 	}

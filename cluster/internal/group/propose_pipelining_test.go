@@ -27,7 +27,8 @@ func runDistant(t *testing.T, configure func(*Config), test func(r *harness, n *
 	t.Helper()
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {
-			if c.Scripts.Engine = (lineScripts{}); configure != nil {
+			c.Scripts.Engine = (lineScripts{})
+			if configure != nil {
 				configure(c)
 			}
 		}
@@ -205,7 +206,8 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 			n.submit(n.unacked("SET", "k", "new"))
 			time.Sleep(2 * minEntrySpacing)
 			script := n.evaluate(req)
-			if time.Sleep(time.Second); n.Status().Scripts != 2 || len(script) > 0 {
+			time.Sleep(time.Second)
+			if n.Status().Scripts != 2 || len(script) > 0 {
 				t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.Status().Scripts, len(script))
 			}
 			r.net.Isolate(n.name)
@@ -234,7 +236,8 @@ func TestLaggingFollowerGetsItsBacklogAtOnceWhenQuorumNeedsIt(t *testing.T) {
 		}
 		r.disks[slow.name].repair()
 		began := time.Now()
-		if n.must("INCR", "n"); time.Since(began) > 10*time.Millisecond {
+		n.must("INCR", "n")
+		if time.Since(began) > 10*time.Millisecond {
 			t.Errorf("the write took %v", time.Since(began))
 		}
 	}, "a", "b", "c")

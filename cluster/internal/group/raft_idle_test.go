@@ -19,7 +19,8 @@ func (r *harness) idleGroup() *replica {
 func (r *harness) convergesWithin(limit time.Duration, after string) {
 	r.t.Helper()
 	began := time.Now()
-	if r.awaitConvergence(); time.Since(began) > limit {
+	r.awaitConvergence()
+	if time.Since(began) > limit {
 		r.t.Errorf("the replicas converged %v after %s, want at most %v", time.Since(began), after, limit)
 	}
 }

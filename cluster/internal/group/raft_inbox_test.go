@@ -21,7 +21,12 @@ func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) r
 		req.PrevLogTerm = 1 // entry 1, the bootstrap configuration, has term 1
 	}
 	for i := prev + 1; i <= last; i++ {
-		req.Entries = append(req.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: applied.AppendChecksum((&oplog.Entry{Term: term}).Append(nil))})
+		req.Entries = append(req.Entries, &raft.Log{
+			Index: i,
+			Term:  term,
+			Type:  raft.LogCommand,
+			Data:  applied.AppendChecksum((&oplog.Entry{Term: term}).Append(nil)),
+		})
 	}
 	var out raft.AppendEntriesResponse
 	must(t, p.trans.AppendEntries("v", "v", req, &out))

@@ -66,7 +66,8 @@ func deposeLeaderWithBacklog(r *harness, writesBeforePartition int) {
 	for index := uint64(1); index <= learner.raft.CommitIndex(); index++ {
 		var got, want raft.Log
 		must(r.t, learner.raft.GetLog(index, &got))
-		if must(r.t, next.raft.GetLog(index, &want)); got.Term != want.Term {
+		must(r.t, next.raft.GetLog(index, &want))
+		if got.Term != want.Term {
 			r.t.Fatalf("entry %d has term %d on the learner, and term %d on the leader", index, got.Term, want.Term)
 		}
 	}

@@ -62,7 +62,7 @@ func (g *Group) View(f func(m fsm.State)) {
 // or SWAPDB, which may change any key. Both callbacks block Apply and must be fast.
 // There can be only one watcher at a time.
 func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop func()) {
-	g.applier.watch.Store(&watcher{changed, replaced})
+	g.applier.watch.Store(&watcher{changed: changed, replaced: replaced})
 	return func() { g.applier.watch.Store(nil) }
 }
 

@@ -61,7 +61,12 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 	}
 	defer func() { err = errors.Join(err, to.Storage.Close()) }()
 	if to.Calls != nil {
-		e := oplog.Entry{Epoch: m.Epoch(), Term: end.Term, Stamp: m.Clock(), Wall: g.cfg.Clocks.WallTime(m.Clock() + m.Offset())}
+		e := oplog.Entry{
+			Epoch: m.Epoch(),
+			Term:  end.Term,
+			Stamp: m.Clock(),
+			Wall:  g.cfg.Clocks.WallTime(m.Clock() + m.Offset()),
+		}
 		e.Requests = []oplog.Request{{Kind: oplog.FromLeader, Calls: to.Calls}}
 		end.Index++
 		done, err := m.Apply(end.Index, end.Term, &e)

@@ -84,7 +84,12 @@ func TestLockScriptOnForkDoesNotDependOnRejectedRequest(t *testing.T) {
 		sha := fmt.Sprintf("%x", sha1.Sum([]byte(text)))
 		var rejected, released <-chan result
 		n.inOneBatch(func() {
-			rejected = n.send(oplog.Request{Kind: oplog.Run, ProposerID: 77, Seq: 1, Calls: []command.Call{interpreted, call("SCRIPT", "LOAD", text)}}, false)
+			rejected = n.send(oplog.Request{
+				Kind:       oplog.Run,
+				ProposerID: 77,
+				Seq:        1,
+				Calls:      []command.Call{interpreted, call("SCRIPT", "LOAD", text)},
+			}, false)
 			released = n.send(n.request(interpreted, call("EVALSHA", sha, "1", "lock", "me")), false)
 		})
 		if out := <-rejected; !errors.Is(out.err, groupapi.ErrUnknownProposer) {

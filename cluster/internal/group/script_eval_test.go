@@ -54,7 +54,8 @@ func (lineScripts) Refresh(done func())                           { done() }
 
 func (lineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, argv [][]byte) (reply resp.Value) {
 	if text == release {
-		switch reply = call([][]byte{[]byte("GET"), keys[0]}); {
+		reply = call([][]byte{[]byte("GET"), keys[0]})
+		switch {
 		case reply.IsError():
 			return reply
 		case reply.Str != string(argv[0]):
@@ -81,7 +82,8 @@ func (lineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.V
 				return resp.Err("ERR " + context.Cause(ctx).Error())
 			}
 		default:
-			if reply = call(args); reply.IsError() {
+			reply = call(args)
+			if reply.IsError() {
 				return reply
 			}
 		}
@@ -363,7 +365,8 @@ func TestScriptRetriedOnNewLeaderRunsOnce(t *testing.T) {
 func TestBlockedPopIsServedBetweenTwoScripts(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
-		push, pop := n.evaluate(n.request(call("EVAL", "RPUSH KEYS[1] a\nRPUSH KEYS[1] b", "1", "k"))), n.evaluate(n.request(call("EVAL", "LPOP KEYS[1]", "1", "k")))
+		push := n.evaluate(n.request(call("EVAL", "RPUSH KEYS[1] a\nRPUSH KEYS[1] b", "1", "k")))
+		pop := n.evaluate(n.request(call("EVAL", "LPOP KEYS[1]", "1", "k")))
 		if out := <-push; out.err != nil || out.replies[0].Int != 2 {
 			t.Fatalf("push script = %+v, want 2", out)
 		}

@@ -57,9 +57,12 @@ var serialKeys = strings.Fields("free claimed string list set zset hash hll stre
 type serialScripts struct{ lineScripts }
 
 func (s serialScripts) Function(name string) (scripts.Function, bool) {
-	return scripts.Function{Name: name, Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (resp.Value, bool) {
-		return s.Run(ctx, user, call, "", innerScript, keys, argv)
-	}}, true
+	return scripts.Function{
+		Name: name,
+		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (resp.Value, bool) {
+			return s.Run(ctx, user, call, "", innerScript, keys, argv)
+		},
+	}, true
 }
 
 // Every command runs behind a slow script, while another client changes the coordination state. Its arguments come
@@ -87,7 +90,8 @@ func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
 				}
 			}
 		}
-		if t.Logf("%d cases; only errors for %q", s.cases, s.failing); len(s.failing) > 5 {
+		t.Logf("%d cases; only errors for %q", s.cases, s.failing)
+		if len(s.failing) > 5 {
 			t.Errorf("no valid arguments were found for %d commands: extend placeholders or handWritten", len(s.failing))
 		}
 	}, "v")
@@ -129,7 +133,8 @@ func (s *serialTest) calls(lines string) (calls []command.Call) {
 	for line := range strings.Lines(lines) {
 		args := strings.Fields(line)
 		for i := range args {
-			if args[i] = s.names.Replace(args[i]); args[i] == "TOKEN" {
+			args[i] = s.names.Replace(args[i])
+			if args[i] == "TOKEN" {
 				args[i] = fmt.Sprint(s.tokenOf(args[i-1]))
 			}
 		}
@@ -152,9 +157,22 @@ func (s *serialTest) tokenOf(key string) uint64 {
 
 // placeholders holds the arguments for the words of a syntax. Other lower-case words are 1.
 var placeholders = map[string]string{
-	"key": "KEY", "source": "KEY", "src": "KEY", "resource": "KEY", "destination": "free", "dst": "free", "destkey": "free", "newkey": "free",
-	"token": "TOKEN", "process": "PROCESS", "milliseconds": "60000", "cursor": "0", "index": "0", "pattern": "*",
-	"script": "INNER", "sha1": fmt.Sprintf("%x", sha1.Sum([]byte(innerScript))),
+	"key":          "KEY",
+	"source":       "KEY",
+	"src":          "KEY",
+	"resource":     "KEY",
+	"destination":  "free",
+	"dst":          "free",
+	"destkey":      "free",
+	"newkey":       "free",
+	"token":        "TOKEN",
+	"process":      "PROCESS",
+	"milliseconds": "60000",
+	"cursor":       "0",
+	"index":        "0",
+	"pattern":      "*",
+	"script":       "INNER",
+	"sha1":         fmt.Sprintf("%x", sha1.Sum([]byte(innerScript))),
 }
 
 // handWritten holds forms that cannot be derived from the syntax.
@@ -229,7 +247,13 @@ func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value
 			calls[i] = call(strings.Fields(innerScript)...)
 		}
 	}
-	e := oplog.Entry{Epoch: m.Epoch(), Term: m.Term(), Stamp: m.Clock(), Wall: m.Clock() + m.Offset(), Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: calls}}}
+	e := oplog.Entry{
+		Epoch:    m.Epoch(),
+		Term:     m.Term(),
+		Stamp:    m.Clock(),
+		Wall:     m.Clock() + m.Offset(),
+		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: calls}},
+	}
 	outcomes, err := m.Apply(m.Index()+1, m.Term(), &e)
 	must(t, err)
 	return outcomes[0].Replies
@@ -242,7 +266,8 @@ func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 	claim, tested, other := s.calls(serialScript)[0], s.calls(line)[0], s.calls(serialOther)
 	script := serialScript + "\nsleep 50ms"
 	req := s.request(call("EVAL", script, "0"), tested)
-	if req.Kind = kind; inScript {
+	req.Kind = kind
+	if inScript {
 		req.Calls = oneCall("EVAL", script+"\n"+line, "0")
 	}
 	slow := s.send(req, false)

@@ -127,7 +127,8 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 		index, _ := n.Digest()
 		all := []*blockedCall{first, both, permit, elected}
 		for len(first.got) == 0 {
-			if time.Sleep(10 * time.Millisecond); time.Since(began) > time.Minute {
+			time.Sleep(10 * time.Millisecond)
+			if time.Since(began) > time.Minute {
 				t.Fatal("lock was not granted to the next waiter")
 			}
 		}

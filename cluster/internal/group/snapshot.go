@@ -53,7 +53,8 @@ func (s *snapshotter) run() {
 		low = s.cfg.Space().Level != status.SpaceOK
 		urgent = low && (urgent || !wasLow) // compact the log as soon as the disk becomes low on space
 		s.adjustRetention(low)
-		entries, bytes := s.stats.entries.Load(), s.stats.bytes.Load()
+		entries := s.stats.entries.Load()
+		bytes := s.stats.bytes.Load()
 		if !urgent && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
 			continue
 		}

@@ -24,8 +24,11 @@ type snapshotSchedule struct {
 
 func newSchedule(l Limits, offset float64) *snapshotSchedule {
 	return &snapshotSchedule{
-		limits: l, offset: offset, since: time.Now().Add(-part(l.SnapshotInterval, offset)),
-		entries: -part(l.SnapshotEntries, offset), bytes: -part(l.SnapshotBytes, offset),
+		limits:  l,
+		offset:  offset,
+		since:   time.Now().Add(-part(l.SnapshotInterval, offset)),
+		entries: -part(l.SnapshotEntries, offset),
+		bytes:   -part(l.SnapshotBytes, offset),
 	}
 }
 
@@ -58,5 +61,8 @@ func (s *snapshotSchedule) due(entries, bytes int64, low bool) bool {
 
 // taken records that a snapshot was taken, so that the limits count from now.
 func (s *snapshotSchedule) taken(entries, bytes int64) {
-	s.since, s.last, s.entries, s.bytes = time.Now(), entries, entries, bytes
+	s.since = time.Now()
+	s.last = entries
+	s.entries = entries
+	s.bytes = bytes
 }

@@ -78,7 +78,13 @@ func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
 }
 
 func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
-	never := Limits{SnapshotInterval: 1000 * time.Hour, SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 50, QueueBytes: 1 << 20, TrailingBytes: 1 << 20}
+	never := Limits{
+		SnapshotInterval: 1000 * time.Hour,
+		SnapshotEntries:  1 << 40,
+		SnapshotBytes:    1 << 50,
+		QueueBytes:       1 << 20,
+		TrailingBytes:    1 << 20,
+	}
 	for _, tc := range []struct {
 		name  string
 		limit func(*Limits)

@@ -32,12 +32,25 @@ type counters struct {
 func (g *Group) Status() status.Status {
 	stats := &g.applier.stats
 	s := status.Status{
-		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: strings.ToLower(g.raft.State().String()),
-		Term: g.raft.CurrentTerm(), Leader: g.Leader(), LastLog: g.raft.LastIndex(), Commit: g.raft.CommitIndex(),
-		Elected: g.terms.Elected(), Entries: stats.entries.Load(), Requests: stats.requests.Load(), Snapshots: stats.snapshots.Load(),
-		SnapshotBytes: stats.snapshotBytes.Load(), SnapshotStall: micros(&stats.snapshotStall),
-		SnapshotTook: micros(&stats.snapshotTook), RestoreTook: micros(&stats.restored), Space: g.cfg.Space(),
-		LogWrite: g.raft.WriteLatency(), Waiting: g.Waiters(),
+		Group:         g.cfg.Name,
+		Node:          g.cfg.Node,
+		Replica:       g.cfg.Replica,
+		State:         strings.ToLower(g.raft.State().String()),
+		Term:          g.raft.CurrentTerm(),
+		Leader:        g.Leader(),
+		LastLog:       g.raft.LastIndex(),
+		Commit:        g.raft.CommitIndex(),
+		Elected:       g.terms.Elected(),
+		Entries:       stats.entries.Load(),
+		Requests:      stats.requests.Load(),
+		Snapshots:     stats.snapshots.Load(),
+		SnapshotBytes: stats.snapshotBytes.Load(),
+		SnapshotStall: micros(&stats.snapshotStall),
+		SnapshotTook:  micros(&stats.snapshotTook),
+		RestoreTook:   micros(&stats.restored),
+		Space:         g.cfg.Space(),
+		LogWrite:      g.raft.WriteLatency(),
+		Waiting:       g.Waiters(),
 	}
 	s.Scripts, s.ScriptRetries = g.scripts.Runs()
 	_, s.DiskWait = g.raft.DiskWait()

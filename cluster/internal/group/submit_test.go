@@ -40,7 +40,12 @@ func TestSlowScriptDoesNotCommitWhatItReadFromRejectedScript(t *testing.T) {
 		var rejected, slow <-chan result
 		n.inOneBatch(func() {
 			rejected = n.send(oplog.Request{Kind: oplog.Run, ProposerID: 77, Seq: 1, Calls: oneCall("EVAL", "INCR k", "0")}, false)
-			slow = n.send(oplog.Request{Kind: oplog.Run, ProposerID: n.proposerState.proposerID, Seq: 100, Calls: oneCall("EVAL", "GET k\nsleep 10ms\nSET copy $", "0")}, false)
+			slow = n.send(oplog.Request{
+				Kind:       oplog.Run,
+				ProposerID: n.proposerState.proposerID,
+				Seq:        100,
+				Calls:      oneCall("EVAL", "GET k\nsleep 10ms\nSET copy $", "0"),
+			}, false)
 		})
 		if out := <-rejected; !errors.Is(out.err, groupapi.ErrUnknownProposer) {
 			t.Fatalf("the first script = %+v, want ErrUnknownProposer", out)
@@ -73,7 +78,8 @@ func TestRetriedScriptIsAppliedAndPublishedOnce(t *testing.T) {
 			runGroup(t, func(r *harness) {
 				published := 0
 				r.config = func(cfg *Config) {
-					cfg.Scripts.Engine, cfg.Scripts.Publish = lineScripts{}, func(m []scripts.Message) { published += len(m) }
+					cfg.Scripts.Engine = lineScripts{}
+					cfg.Scripts.Publish = func(m []scripts.Message) { published += len(m) }
 				}
 				n := r.open("v")
 				r.leader().must("SCRIPT", "LOAD", script)

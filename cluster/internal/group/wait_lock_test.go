@@ -274,7 +274,9 @@ func TestDowngradingLockToSharedAdmitsWaitingReaders(t *testing.T) {
 func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		token := n.take("me", "60000")
-		gone, over, next := n.lockWait(1, "gone", "60000"), n.lockWait(2, "over", "60000"), n.lockWait(3, "next", "60000")
+		gone := n.lockWait(1, "gone", "60000")
+		over := n.lockWait(2, "over", "60000")
+		next := n.lockWait(3, "next", "60000")
 		n.CancelWait(gone.Wait)
 		n.EndWait(over.Wait)
 		gone.want(t, groupapi.ErrUncertain.Error())
@@ -290,7 +292,9 @@ func TestSharedWaitersProceedWhenExclusiveWaiterLeaves(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				n.take("r1", "60000", "SHARED")
-				writer, reader, last := n.lockWait(1, "w", "60000"), n.lockWait(2, "r2", "60000", "SHARED"), n.lockWait(3, "w2", "60000")
+				writer := n.lockWait(1, "w", "60000")
+				reader := n.lockWait(2, "r2", "60000", "SHARED")
+				last := n.lockWait(3, "w2", "60000")
 				switch how {
 				case "cancelled":
 					n.CancelWait(writer.Wait)

@@ -328,7 +328,9 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "a", "b", "c")
-		ended, cancelled, again := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0"), newWait(3, "BLPOP", "k", "0")
+		ended := n.waitFor(1, "BLPOP", "k", "0")
+		cancelled := n.waitFor(2, "BLPOP", "k", "0")
+		again := newWait(3, "BLPOP", "k", "0")
 		n.EndWait(ended.Wait)
 		n.CancelWait(cancelled.Wait)
 		n.waitFor(3, "BLPOP", "k", "0")
@@ -512,7 +514,8 @@ func TestLockWaitOnMigratingKeyIsRedirected(t *testing.T) {
 		n := r.leader()
 		n.must("MOVE.BEGIN", "1", "all")
 		n.registerWaitProposer()
-		other, holder := n.waitFor(1, "LOCK.ACQUIRE", "k", "you", "1000", "WAIT", "0"), n.waitFor(2, "LOCK.ACQUIRE", "k", "me", "60000", "WAIT", "1")
+		other := n.waitFor(1, "LOCK.ACQUIRE", "k", "you", "1000", "WAIT", "0")
+		holder := n.waitFor(2, "LOCK.ACQUIRE", "k", "me", "60000", "WAIT", "1")
 		n.EndWait(holder.Wait)
 		other.want(t, "ELSEWHERE 1 eu 0")
 		holder.want(t, "ELSEWHERE 1 eu 0")

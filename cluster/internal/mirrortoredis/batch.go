@@ -52,7 +52,7 @@ func (d *batch) do(db int, args ...any) {
 
 // remove adds a deletion. Deletions are executed before the commands.
 func (d *batch) remove(db int, key string) {
-	d.deletions = append(d.deletions, dbKey{db, key})
+	d.deletions = append(d.deletions, dbKey{db: db, key: key})
 	d.bytes += 16 + len(key)
 }
 

@@ -88,7 +88,8 @@ func (c *copier) transact(send func(next cursor) error) error {
 // nextCursor returns the cursor (the progress record in the target) for the next transaction to write. It holds
 // the position reached before that transaction: see advance.
 func (c *copier) nextCursor() cursor {
-	at, offset := c.progress.reached, c.progress.offset
+	at := c.progress.reached
+	offset := c.progress.offset
 	for _, s := range c.progress.sweeps {
 		offset = c.conn.cursor.offset
 		if s.from.version < at.version {
@@ -104,10 +105,21 @@ func (c *copier) nextCursor() cursor {
 	}
 	last := c.conn.cursor
 	next := cursor{
-		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
-		writer: c.mirror.cfg.Node, heartbeat: last.heartbeat + 1, selection: c.conn.selection,
-		generation: c.progress.generation, ownership: c.progress.ownership.published, changed: last.changed, basis: c.progress.ownership.basis,
-		origin: c.mirror.cfg.Layout.Restored().Origin, time: timestamp(),
+		cluster:    c.mirror.cfg.Cluster,
+		epoch:      epoch,
+		version:    at.version,
+		index:      at.index,
+		seen:       seen,
+		offset:     offset,
+		writer:     c.mirror.cfg.Node,
+		heartbeat:  last.heartbeat + 1,
+		selection:  c.conn.selection,
+		generation: c.progress.generation,
+		ownership:  c.progress.ownership.published,
+		changed:    last.changed,
+		basis:      c.progress.ownership.basis,
+		origin:     c.mirror.cfg.Layout.Restored().Origin,
+		time:       timestamp(),
 	}
 	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {
 		next.changed = strconv.FormatUint(next.heartbeat, 10)

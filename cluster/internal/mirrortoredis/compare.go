@@ -58,7 +58,8 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 	p := v.conn.redis.Pipeline()
 	p.Do(ctx, "SELECT", to)
 	clock := p.Time(ctx)
-	left, values := make([]*redis.Cmd, len(list)), make([]*redis.Cmd, len(list))
+	left := make([]*redis.Cmd, len(list))
+	values := make([]*redis.Cmd, len(list))
 	for n, it := range list {
 		key := v.mirror.cfg.Target.Prefix + it.key
 		left[n] = p.Do(ctx, "PTTL", key)

@@ -76,7 +76,7 @@ func dial(ctx context.Context, t *Target, key string) (*connection, error) {
 	for i, addr := range t.Addresses {
 		go func() {
 			conn, err := dialTo(ctx, t, addr, key)
-			answers <- answer{i, conn, err}
+			answers <- answer{at: i, conn: conn, err: err}
 		}()
 	}
 	var best answer
@@ -118,12 +118,23 @@ func dial(ctx context.Context, t *Target, key string) (*connection, error) {
 func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
 	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB()}
 	o := &redis.Options{
-		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.cursorDB,
-		Protocol: 2, DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		Addr:                     addr,
+		Username:                 t.Username,
+		Password:                 t.Password,
+		TLSConfig:                t.TLS,
+		DB:                       conn.cursorDB,
+		Protocol:                 2,
+		DisableIdentity:          true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		// Disable retries: a command without a reply may have been executed. The copier resolves that by
 		// reading the cursor.
-		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
-		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
+		MaxRetries:            -1,
+		DialerRetries:         1,
+		DialTimeout:           dialTimeout,
+		ReadTimeout:           replyTimeout,
+		WriteTimeout:          replyTimeout,
+		ContextTimeoutEnabled: true,
+		PoolSize:              1,
 	}
 	o.Dialer = externalredis.WithCloseReason(redis.NewDialer(o))
 	conn.client = redis.NewClient(o)

@@ -14,7 +14,12 @@ import (
 // must stay matched to their commands.
 func TestErrorInsideTransactionKeepsRepliesInSync(t *testing.T) {
 	for errReply, want := range map[string]error{
-		"ERR wrong": nil, "NOPERM no permissions": errRefused, "OOM command not allowed": errFull, "READONLY a replica": errRefused, "MOVED 1 a:1": errRefused, "LOADING wait": nil,
+		"ERR wrong":               nil,
+		"NOPERM no permissions":   errRefused,
+		"OOM command not allowed": errFull,
+		"READONLY a replica":      errRefused,
+		"MOVED 1 a:1":             errRefused,
+		"LOADING wait":            nil,
 	} {
 		conn := dialFake(t, errReply)
 		next := cursor{}

@@ -66,9 +66,16 @@ type copier struct {
 
 func newCopier(m *mirror, s Source, changes *changefeed.Feed) *copier {
 	return &copier{
-		mirror: m, group: s.Name(), source: s, changes: changes, log: m.cfg.Log.With("group", s.Name()),
-		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout,
-		published: guarded[storedStatus]{value: storedStatus{role: Standby, state: OK}},
+		mirror:          m,
+		group:           s.Name(),
+		source:          s,
+		changes:         changes,
+		log:             m.cfg.Log.With("group", s.Name()),
+		woken:           make(chan struct{}, 1),
+		stopped:         make(chan struct{}),
+		byteLimit:       startByteLimit,
+		takeoverTimeout: takeoverTimeout,
+		published:       guarded[storedStatus]{value: storedStatus{role: Standby, state: OK}},
 	}
 }
 
@@ -97,7 +104,8 @@ func (c *copier) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.conn, c.incomplete = conn, false
+	c.conn = conn
+	c.incomplete = false
 	defer func() {
 		c.resign(ctx)
 		c.conn.close()
@@ -151,7 +159,9 @@ func (c *copier) errForeign(group string, at cursor) error {
 func (c *copier) standBy(ctx context.Context) error {
 	c.changes.KeepOldValues(false)
 	conn := c.conn
-	first, last, since := conn.cursor.version, conn.cursor, time.Now()
+	first := conn.cursor.version
+	last := conn.cursor
+	since := time.Now()
 	defer c.published.update(func(n *storedStatus) { n.unattended = time.Time{} })
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
@@ -202,14 +212,16 @@ func (c *copier) takeOver(ctx context.Context) error {
 			return err
 		}
 		if now.addr != conn.addr {
-			c.conn, c.incomplete = now, false
+			c.conn = now
+			c.incomplete = false
 			conn.close()
 			return nil
 		}
 		now.close()
 	}
 	next := last
-	next.cluster, next.writer = c.mirror.cfg.Cluster, c.mirror.cfg.Node
+	next.cluster = c.mirror.cfg.Cluster
+	next.writer = c.mirror.cfg.Node
 	next.heartbeat++
 	if !last.exists() {
 		if err := c.checkKeys(ctx); err != nil {
@@ -247,7 +259,11 @@ const resignTimeout = 300 * time.Millisecond
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
-	c.published.update(func(n *storedStatus) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
+	c.published.update(func(n *storedStatus) {
+		n.role = Writer
+		n.target = c.conn.addr
+		n.writer = c.conn.cursor.writer
+	})
 	began, first := time.Now(), c.conn.cursor.version
 	for c.progress.generation == c.replicaGeneration() {
 		if err := c.followOwnership(ctx); err != nil {
@@ -336,7 +352,8 @@ func (c *copier) checkOtherGroups(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.foundGroups, c.foundAt = groups, time.Now()
+		c.foundGroups = groups
+		c.foundAt = time.Now()
 	}
 	cursors, err := c.cursorsOf(ctx, c.conn, c.foundGroups)
 	for _, group := range c.foundGroups {

@@ -35,13 +35,15 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 			if v.mirror.Wanted(db, key) || matchesAny(v.mirror.filter.exclude, key) {
 				continue
 			}
-			if count++; len(examples) < maxUncovered {
+			count++
+			if len(examples) < maxUncovered {
 				examples = append(examples, fmt.Sprintf("database %d, %.200q: %s", db, key, v.mirror.howToCover(db, key)))
 			}
 		}
 	}
 	v.comparison.update(func(r *Comparison) {
-		r.Uncovered, r.UncoveredExamples = r.Uncovered+count, append(r.UncoveredExamples, examples...)
+		r.Uncovered += count
+		r.UncoveredExamples = append(r.UncoveredExamples, examples...)
 	})
 	return nil
 }

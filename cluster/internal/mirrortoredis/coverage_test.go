@@ -42,7 +42,11 @@ func TestVerifyReportsDataKeysThatSettingsDoNotCopy(t *testing.T) {
 	c.do(0, "REF.ACQUIRE", "list", "worker")
 	c.do(0, "RPUSH", "list", "1")
 
-	m, _ := c.start("a", Target{Addresses: []string{proctest.RunRedis(t)}, Databases: map[int]int{0: 0, 1: 1, 4: 4}, Exclude: []string{"scratch_*"}})
+	m, _ := c.start("a", Target{
+		Addresses: []string{proctest.RunRedis(t)},
+		Databases: map[int]int{0: 0, 1: 1, 4: 4},
+		Exclude:   []string{"scratch_*"},
+	})
 	got := verified(t, m)
 	want := []string{
 		`database 0, "views_alice": add a pattern such as "views_*" to include`,

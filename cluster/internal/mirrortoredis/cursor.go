@@ -105,15 +105,23 @@ func parseCursor(reply any) (c cursor, err error) {
 	if none == len(list) {
 		return c, nil
 	}
-	c.cluster, c.writer, c.selection = text[0], text[6], text[8]
-	c.generation, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
-	c.origin, c.time = text[13], text[14]
+	c.cluster = text[0]
+	c.writer = text[6]
+	c.selection = text[8]
+	c.generation = text[9]
+	c.ownership = text[10]
+	c.changed = text[11]
+	c.basis = text[12]
+	c.origin = text[13]
+	c.time = text[14]
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
-		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
+		*p, err = strconv.ParseUint(text[i], 10, 64)
+		if err != nil {
 			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])
 		}
 	}
-	if c.offset, err = strconv.ParseInt(text[5], 10, 64); err != nil || c.cluster == "" {
+	c.offset, err = strconv.ParseInt(text[5], 10, 64)
+	if err != nil || c.cluster == "" {
 		return cursor{}, errCursor
 	}
 	return c, nil

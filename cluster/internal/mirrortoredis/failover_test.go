@@ -36,7 +36,8 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if conn.close(); conn.addr != tt.want || time.Since(began) >= min(pace.Stretch(replyTimeout/2), replyTimeout) {
+		conn.close()
+		if conn.addr != tt.want || time.Since(began) >= min(pace.Stretch(replyTimeout/2), replyTimeout) {
 			t.Errorf("dial(%q) chose %s after %v, want %s promptly", tt.addresses, conn.addr, time.Since(began), tt.want)
 		}
 	}

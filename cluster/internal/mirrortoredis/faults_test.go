@@ -130,7 +130,9 @@ func TestMirrorRecoversFromTargetFailures(t *testing.T) {
 		c.do(0, "SET", "large.1", strings.Repeat("x", 100_000))
 		c.do(0, "DEL", "k.4")
 		r.follow(0)
-		await(t, "the state full, and the deletion", func() bool { return m.Status()[0].State == Full && target.Exists(t.Context(), "k.4").Val() == 0 })
+		await(t, "the state full, and the deletion", func() bool {
+			return m.Status()[0].State == Full && target.Exists(t.Context(), "k.4").Val() == 0
+		})
 		target.ConfigSet(t.Context(), "maxmemory", "0")
 		expectEqual(t, r, server.Addr, "")
 		await(t, "the state ok", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })

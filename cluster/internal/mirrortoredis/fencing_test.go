@@ -30,7 +30,9 @@ func TestMirrorWriterNoticesBeingReplacedBetweenExecAndWatch(t *testing.T) {
 		next := conn.cursor
 		next.cluster, next.writer, next.heartbeat = "c1", "a", next.heartbeat+1
 		gate.interrupt("UNWATCH", func() {
-			await(t, "the transaction", func() bool { return target.HGet(t.Context(), "cursor", "beat").Val() == fmt.Sprint(next.heartbeat) })
+			await(t, "the transaction", func() bool {
+				return target.HGet(t.Context(), "cursor", "beat").Val() == fmt.Sprint(next.heartbeat)
+			})
 			target.HSet(t.Context(), "cursor", "writer", "b")
 		})
 		if err := migrate(next); !errors.Is(err, errCursorChanged) || conn.cursor.writer != "b" {

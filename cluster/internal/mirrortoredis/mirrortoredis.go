@@ -203,14 +203,16 @@ type credentials struct {
 }
 
 func (m *mirror) Renew(username, password string, conf *tls.Config) {
-	m.credentials.Store(&credentials{username, password, conf})
+	m.credentials.Store(&credentials{username: username, password: password, tls: conf})
 }
 
 // target returns the target with the current credentials.
 func (m *mirror) target() *Target {
 	t := m.cfg.Target
 	if l := m.credentials.Load(); l != nil {
-		t.Username, t.Password, t.TLS = l.username, l.password, l.tls
+		t.Username = l.username
+		t.Password = l.password
+		t.TLS = l.tls
 	}
 	return &t
 }
@@ -224,7 +226,11 @@ func New(cfg Config) (Mirror, error) {
 		cfg.Target.Include = DefaultInclude
 	}
 	logging.Disable() // go-redis would duplicate the node's log on stderr
-	m := &mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}, predecessorTimeout: predecessorTimeout}
+	m := &mirror{
+		cfg:                cfg,
+		filter:             filter{include: cfg.Target.Include, exclude: cfg.Target.Exclude},
+		predecessorTimeout: predecessorTimeout,
+	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -238,7 +244,9 @@ func (m *mirror) Add(s Source, c *changefeed.Feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := newCopier(m, s, c)
-	at, _ := slices.BinarySearchFunc(m.copiers, s.Name(), func(c *copier, name string) int { return strings.Compare(c.group, name) })
+	at, _ := slices.BinarySearchFunc(m.copiers, s.Name(), func(c *copier, name string) int {
+		return strings.Compare(c.group, name)
+	})
 	m.copiers = slices.Insert(m.copiers, at, k)
 	ctx, stop := context.WithCancel(m.ctx)
 	k.stop = stop

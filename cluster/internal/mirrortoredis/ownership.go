@@ -47,7 +47,8 @@ func (c *copier) followOwnership(ctx context.Context) error {
 	var now string
 	c.source.View(func(m fsm.State) { now = m.Ownership() })
 	if now != o.latest {
-		o.latest, o.since = now, time.Now()
+		o.latest = now
+		o.since = time.Now()
 	}
 	if !c.mirror.cfg.Layout.Moving() || time.Since(o.since) >= stallTimeout {
 		o.published = now
@@ -57,7 +58,8 @@ func (c *copier) followOwnership(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		o.others, o.readAt = others, time.Now()
+		o.others = others
+		o.readAt = time.Now()
 	}
 	if basis := basisOf(o.published, o.others); basis != o.basis {
 		o.basis = basis

@@ -44,7 +44,8 @@ func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 	for _, stale := range []string{"old", ""} {
 		r := newRegion(t)
 		leader := r.east.c.newReplica(r.mirror)
-		if write(leader, "SET", "moves.1", "old"); stale == "" {
+		write(leader, "SET", "moves.1", "old")
+		if stale == "" {
 			write(leader, "DEL", "moves.1")
 		}
 		old := len(leader.c.entries)

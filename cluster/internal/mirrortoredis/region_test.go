@@ -159,7 +159,9 @@ func (r *region) awaitResyncOfWest() {
 func (r *region) awaitIdle() {
 	r.t.Helper()
 	await(r.t, "two idle writers", func() bool {
-		return !slices.ContainsFunc(r.mirror.Status(), func(s Status) bool { return s.Role != Writer || s.State != OK || s.Waiting > 0 || s.Resyncs == 0 })
+		return !slices.ContainsFunc(r.mirror.Status(), func(s Status) bool {
+			return s.Role != Writer || s.State != OK || s.Waiting > 0 || s.Resyncs == 0
+		})
 	})
 }
 

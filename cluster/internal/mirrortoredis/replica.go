@@ -16,7 +16,9 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 		last := c.known
 		c.known = at
 		if c.later(last, at) { // the target lost its last writes, for example in a failover
-			c.known.generation, c.known.epoch, c.known.seen = last.generation, last.epoch, last.seen
+			c.known.generation = last.generation
+			c.known.epoch = last.epoch
+			c.known.seen = last.seen
 		}
 	}
 	mine := cursor{generation: c.replicaGeneration()}

@@ -44,7 +44,11 @@ func (c *cluster) do(db int, args ...string) {
 	}
 	now := time.Now()
 	c.entries = append(c.entries, &oplog.Entry{
-		Epoch: c.epoch, Term: c.term, Stamp: now.Sub(c.began).Milliseconds(), Wall: now.UnixMilli() + c.ahead, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{call}}},
+		Epoch:    c.epoch,
+		Term:     c.term,
+		Stamp:    now.Sub(c.began).Milliseconds(),
+		Wall:     now.UnixMilli() + c.ahead,
+		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{call}}},
 	})
 }
 

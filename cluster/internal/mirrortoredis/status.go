@@ -113,8 +113,19 @@ func (c *Comparison) Equal() bool {
 func (c *copier) status() Status {
 	n := c.published.load()
 	s := Status{
-		Group: c.group, Node: c.mirror.cfg.Node, Target: n.target, Role: n.role, State: n.state, Writer: n.writer,
-		Waiting: c.changes.Len() + n.copying, Copied: n.copied, Deleted: n.deleted, Commands: n.sent, Resyncs: n.resyncs, Error: strings.ReplaceAll(n.err, "\n", "; "), ErrorMs: -1,
+		Group:    c.group,
+		Node:     c.mirror.cfg.Node,
+		Target:   n.target,
+		Role:     n.role,
+		State:    n.state,
+		Writer:   n.writer,
+		Waiting:  c.changes.Len() + n.copying,
+		Copied:   n.copied,
+		Deleted:  n.deleted,
+		Commands: n.sent,
+		Resyncs:  n.resyncs,
+		Error:    strings.ReplaceAll(n.err, "\n", "; "),
+		ErrorMs:  -1,
 	}
 	if !n.errAt.IsZero() {
 		s.ErrorMs = time.Since(n.errAt).Milliseconds()
@@ -123,10 +134,13 @@ func (c *copier) status() Status {
 	c.source.View(func(m fsm.State) {
 		first, ok := c.changes.Oldest()
 		if n.copying > 0 {
-			first.Index, first.Clock, ok = n.index, n.clock, true
+			first.Index = n.index
+			first.Clock = n.clock
+			ok = true
 		}
 		if ok {
-			s.LagEntries, s.LagMs = m.Index()-first.Index+1, max(now-first.Clock, 0)
+			s.LagEntries = m.Index() - first.Index + 1
+			s.LagMs = max(now-first.Clock, 0)
 		}
 		for _, w := range n.sweeps {
 			s.Waiting += max(size(m, w.db)-w.read, 0)
@@ -139,7 +153,9 @@ func (c *copier) status() Status {
 		s.LagMs = max(s.LagMs, age.Milliseconds())
 	}
 	if age >= staleAfter && (s.State == OK || s.State == Resync || s.State == Incomplete) {
-		s.State, s.Error, s.ErrorMs = Stale, reason, 0
+		s.State = Stale
+		s.Error = reason
+		s.ErrorMs = 0
 	}
 	return s
 }
@@ -155,9 +171,11 @@ const (
 // replicaAge returns for how long this node and the target may have been missing the group's changes, and why.
 func (c *copier) replicaAge() (age time.Duration, reason string) {
 	unattended := c.published.load().unattended
-	age, reason = c.source.SinceLeader(), "the replica on this node has not heard from a leader for %v: see \"phononctl status\""
+	age = c.source.SinceLeader()
+	reason = "the replica on this node has not heard from a leader for %v: see \"phononctl status\""
 	if !unattended.IsZero() && age < staleAfter && time.Since(unattended) > max(age, takeoverTimeout) {
-		age, reason = time.Since(unattended), "no node has copied for %v, and the replica on this node has to catch up first"
+		age = time.Since(unattended)
+		reason = "no node has copied for %v, and the replica on this node has to catch up first"
 	}
 	return age, fmt.Sprintf(reason, age.Round(time.Second))
 }
@@ -231,7 +249,10 @@ func (c *copier) noteMissingDatabase(db int) {
 	c.incomplete = true
 	to, _ := c.mirror.cfg.Target.database(db)
 	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror", c.conn.addr, to, db)
-	c.published.update(func(n *storedStatus) { n.err, n.errAt = text, time.Now() })
+	c.published.update(func(n *storedStatus) {
+		n.err = text
+		n.errAt = time.Now()
+	})
 	c.log.Warn("the mirror is incomplete", "error", text)
 }
 
@@ -249,7 +270,10 @@ func (c *copier) noteSuccess(role Role) {
 	}
 	c.published.update(func(n *storedStatus) {
 		n.sweeps = sweeps
-		n.role, n.state, n.target, n.writer = role, state, c.conn.addr, c.conn.cursor.writer
+		n.role = role
+		n.state = state
+		n.target = c.conn.addr
+		n.writer = c.conn.cursor.writer
 	})
 	if c.outage.ended() {
 		c.log.Info("the mirror's target is available again", "target", c.conn.addr, "role", role, "waiting", c.changes.Len())

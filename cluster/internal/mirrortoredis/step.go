@@ -17,7 +17,9 @@ const pageSize = 128
 type position struct{ version, index uint64 }
 
 // positionBefore returns the position just before a change.
-func positionBefore(ch *changefeed.Change) position { return position{ch.Version - 1, ch.Index - 1} }
+func positionBefore(ch *changefeed.Change) position {
+	return position{version: ch.Version - 1, index: ch.Index - 1}
+}
 
 // pendingChange is a change taken from the change list, with the key's value at that moment.
 type pendingChange struct {
@@ -40,7 +42,8 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var end position
 	var newEpoch, restoring bool
 	c.source.View(func(m fsm.State) {
-		if newEpoch = m.Epoch() != c.progress.epoch; newEpoch {
+		newEpoch = m.Epoch() != c.progress.epoch
+		if newEpoch {
 			return
 		}
 		restoring = replacing(m)
@@ -66,7 +69,9 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	}
 	if len(list) > 0 {
 		c.published.update(func(n *storedStatus) {
-			n.copying, n.index, n.clock = len(list), list[0].change.Index, list[0].change.Clock
+			n.copying = len(list)
+			n.index = list[0].change.Index
+			n.clock = list[0].change.Clock
 		})
 	}
 	done, err := c.copyAll(ctx, list, end)
@@ -97,7 +102,7 @@ func (c *copier) endPosition(m fsm.State) position {
 	if first, ok := c.changes.Oldest(); ok {
 		return positionBefore(&first)
 	}
-	return position{m.StateVersion(), m.Index()}
+	return position{version: m.StateVersion(), index: m.Index()}
 }
 
 // copyAll copies changes and returns how many have certainly reached the target.
@@ -166,7 +171,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 				if _, toCopy := payload(m, ch.DB, ch.Key); ch.All || toCopy {
 					later = append(later, ch)
 				} else if to, ok := c.database(ch.DB); ok {
-					gone = append(gone, dbKey{to, c.mirror.cfg.Target.Prefix + ch.Key})
+					gone = append(gone, dbKey{db: to, key: c.mirror.cfg.Target.Prefix + ch.Key})
 				}
 			}
 		})

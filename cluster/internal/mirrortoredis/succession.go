@@ -37,7 +37,9 @@ type succession struct {
 // inherit takes the target over from a predecessor, if there is one. A refusal stands until an operator requests a
 // resync, so that a practice cluster does not seize the target when the live cluster has an outage.
 func (c *copier) inherit(ctx context.Context) error {
-	r, at, last := c.mirror.cfg.Layout.Restored(), c.conn.cursor, c.succession
+	r := c.mirror.cfg.Layout.Restored()
+	at := c.conn.cursor
+	last := c.succession
 	forced := c.force.Swap(false)
 	switch {
 	case r == Restore{} || at.exists() && !c.isPredecessor(at, r):
@@ -57,7 +59,7 @@ func (c *copier) inherit(ctx context.Context) error {
 	for now, began := first, time.Now(); ; {
 		predecessor, refusal := c.checkPredecessor(r, first, now, forced)
 		if predecessor == "" || refusal != nil {
-			c.succession = succession{r, refusal}
+			c.succession = succession{restore: r, refusal: refusal}
 			return cmp.Or(refusal, c.conn.watch(ctx))
 		}
 		if time.Since(began) >= c.mirror.predecessorTimeout {
@@ -69,7 +71,8 @@ func (c *copier) inherit(ctx context.Context) error {
 			}
 		}
 		c.published.update(func(n *storedStatus) {
-			n.state, n.errAt = Takeover, time.Now()
+			n.state = Takeover
+			n.errAt = time.Now()
 			n.err = fmt.Sprintf("waiting until cluster %s has not written for %v", predecessor, c.mirror.predecessorTimeout)
 		})
 		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
@@ -93,7 +96,8 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 		if !c.isPredecessor(at, r) {
 			continue
 		}
-		if id = at.cluster; at != first[group] || at.writtenAfter(r.TimeMs) && !forced {
+		id = at.cluster
+		if at != first[group] || at.writtenAfter(r.TimeMs) && !forced {
 			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"", errRefused, id)
 		}
 	}
@@ -106,7 +110,8 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 
 // findGroups returns this cluster's groups, and those of any cluster that has cursors in the target.
 func (c *copier) findGroups(ctx context.Context) ([]string, error) {
-	groups, prefix := slices.Clone(c.mirror.cfg.Layout.Groups()), c.mirror.cursorKey("")
+	groups := slices.Clone(c.mirror.cfg.Layout.Groups())
+	prefix := c.mirror.cursorKey("")
 	for from := ""; from != "0"; {
 		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), prefix)
 		if err != nil {

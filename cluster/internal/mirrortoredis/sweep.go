@@ -51,17 +51,20 @@ func (c *copier) resume() {
 		c.changes.KeepOldValues(len(c.progress.sweeps) == 0)
 		return
 	}
-	c.progress.written, c.progress.sweeps, c.progress.generation = at, nil, generation
+	c.progress.written = at
+	c.progress.sweeps = nil
+	c.progress.generation = generation
 	c.progress.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m fsm.State) {
-		c.progress.epoch, c.progress.offset = m.Epoch(), at.offset
+		c.progress.epoch = m.Epoch()
+		c.progress.offset = at.offset
 		if !sameGeneration(at.generation, generation) || at.epoch != c.progress.epoch || at.version == 0 || at.selection != c.conn.selection {
 			c.progress.offset = m.Offset()
 			c.startResync()
 			return
 		}
-		c.progress.reached = position{at.version, at.index}
+		c.progress.reached = position{version: at.version, index: at.index}
 		c.findGaps(m)
 	})
 }
@@ -75,10 +78,15 @@ func (c *copier) findGaps(m fsm.State) {
 			if m.ReplacedSince(db, since) {
 				c.addSweep(sweep{db: db, from: c.progress.reached, findExtra: true})
 			} else {
-				c.addSweep(sweep{db: db, from: c.progress.reached, newerThan: since, findExtra: m.DeletedSince(db, since)})
+				c.addSweep(sweep{
+					db:        db,
+					from:      c.progress.reached,
+					newerThan: since,
+					findExtra: m.DeletedSince(db, since),
+				})
 			}
 		}
-		c.progress.reached = position{known, m.Index()}
+		c.progress.reached = position{version: known, index: m.Index()}
 	}
 	if drift := m.Offset() - c.progress.offset; max(drift, -drift) > maxDrift {
 		c.progress.offset = m.Offset()
@@ -109,11 +117,14 @@ func (c *copier) addSweep(s sweep) {
 	c.changes.KeepOldValues(false)
 	for _, o := range c.progress.sweeps {
 		if o.db == s.db && o.readFrom == 0 && o.scanFrom == "0" {
-			o.newerThan, o.onlyExpiring, o.findExtra = min(o.newerThan, s.newerThan), o.onlyExpiring && s.onlyExpiring, o.findExtra || s.findExtra
+			o.newerThan = min(o.newerThan, s.newerThan)
+			o.onlyExpiring = o.onlyExpiring && s.onlyExpiring
+			o.findExtra = o.findExtra || s.findExtra
 			return
 		}
 	}
-	s.scanFrom, s.began = "0", time.Now()
+	s.scanFrom = "0"
+	s.began = time.Now()
 	c.progress.sweeps = append(c.progress.sweeps, &s)
 }
 
@@ -129,10 +140,12 @@ func (c *copier) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.readFrom = next; next != 0 {
+	s.readFrom = next
+	if next != 0 {
 		return nil
 	}
-	if c.progress.sweeps = c.progress.sweeps[1:]; len(c.progress.sweeps) == 0 {
+	c.progress.sweeps = c.progress.sweeps[1:]
+	if len(c.progress.sweeps) == 0 {
 		c.changes.KeepOldValues(true)
 		c.published.update(func(n *storedStatus) { n.resyncs++ })
 	}
@@ -146,7 +159,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i changefeed.Image) {
 			s.read++
 			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
-				list = append(list, item{key, i})
+				list = append(list, item{key: key, image: i})
 			}
 		})
 	})
@@ -198,7 +211,8 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 			return err
 		}
 	}
-	s.scanFrom, s.findExtra = next, next != "0"
+	s.scanFrom = next
+	s.findExtra = next != "0"
 	return nil
 }
 
@@ -211,7 +225,8 @@ func (c *copier) scan(ctx context.Context, conn *connection, db int, from string
 	prefix := c.mirror.cfg.Target.Prefix
 	found, next, err := conn.scan(ctx, db, from, prefix)
 	for _, key := range found {
-		if key = strings.TrimPrefix(key, prefix); c.mirror.filter.copies(key) {
+		key = strings.TrimPrefix(key, prefix)
+		if c.mirror.filter.copies(key) {
 			keys = append(keys, key)
 		}
 	}

@@ -75,7 +75,14 @@ func newStressTest(t *testing.T, seed uint64) *stressTest {
 	}
 	t.Cleanup(func() { server.Kill() })
 	r := &stressTest{
-		Rand: rand.New(rand.NewPCG(seed, 0)), t: t, ctx: ctx, server: server, dir: dir, target: connect(t, server.Addr), cluster: newCluster(t), load: 20,
+		Rand:    rand.New(rand.NewPCG(seed, 0)),
+		t:       t,
+		ctx:     ctx,
+		server:  server,
+		dir:     dir,
+		target:  connect(t, server.Addr),
+		cluster: newCluster(t),
+		load:    20,
 	}
 	for _, list := range []string{"RPUSH", "SADD"} {
 		args := []string{list, "large." + list}

@@ -16,7 +16,8 @@ func (m *mirror) Verify() {
 	for _, c := range m.all() {
 		mine, start := c.isWriterOrVacant(), false
 		c.comparison.update(func(r *Comparison) {
-			switch start = mine && !r.Running; {
+			start = mine && !r.Running
+			switch {
 			case start:
 				*r = Comparison{Group: c.group, Node: m.cfg.Node, Running: true}
 			case !mine:
@@ -74,7 +75,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 		return err
 	}
 	defer conn.close()
-	v := &verifier{c, conn}
+	v := &verifier{copier: c, conn: conn}
 	c.comparison.update(func(r *Comparison) { r.Keys = v.keys() })
 	var suspects []dbKey
 	for db := range command.Databases {
@@ -122,7 +123,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 		v.source.View(func(m fsm.State) {
 			cursor = m.Images(db, cursor, pageSize, func(key string, i changefeed.Image) {
 				if v.isCopied(m, db, key, i) {
-					list = append(list, item{key, i})
+					list = append(list, item{key: key, image: i})
 				}
 			})
 		})
@@ -131,7 +132,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 			return nil, err
 		}
 		for key := range differing {
-			suspects = append(suspects, dbKey{db, key})
+			suspects = append(suspects, dbKey{db: db, key: key})
 		}
 		v.comparison.update(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
@@ -144,7 +145,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 			v.source.View(func(m fsm.State) {
 				for _, key := range keys[n:min(n+pageSize, len(keys))] {
 					if v.isExtra(m, db, key) {
-						suspects = append(suspects, dbKey{db, key})
+						suspects = append(suspects, dbKey{db: db, key: key})
 					}
 				}
 			})

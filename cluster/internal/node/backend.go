@@ -58,7 +58,8 @@ func (b *backend) Loading() (errReply resp.Value, loading bool) {
 
 // serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
 func (b *backend) serving() (r *route.Router, errReply resp.Value) {
-	switch r = b.router.Load(); {
+	r = b.router.Load()
+	switch {
 	case r == nil:
 		return nil, b.loading()
 	case b.restoreGate.Load():

@@ -68,7 +68,9 @@ func TestChangingBootstrapOnlySettingsWarns(t *testing.T) {
 			[]string{"default_placement has no effect: it says primary, but this cluster has spread"}},
 		"a rule": {func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "us-west-1"}} },
 			[]string{"placement_rules has no effect: it says eu:=us-west-1, but this cluster has nothing"}},
-		"the goal":           {func(c *config.Config) { c.SurvivalGoal = config.GoalRegion }, []string{"survival_goal has no effect: it says region"}},
+		"the goal": {func(c *config.Config) {
+			c.SurvivalGoal = config.GoalRegion
+		}, []string{"survival_goal has no effect: it says region"}},
 		"other nodes":        {func(c *config.Config) { c.Regions[1].Hosts = []string{"c", "d", "e"} }, nil},
 		"a node that joined": {func(c *config.Config) { c.Regions = c.Regions[1:] }, nil},
 		"another first region": {func(c *config.Config) { c.Regions[0], c.Regions[1] = c.Regions[1], c.Regions[0] },

@@ -90,8 +90,11 @@ func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
 		return
 	}
 	c.console = console.New(c.dialLocal)
-	conf.Console, conf.Log = c.console, c.log
-	conf.HasPassword, conf.Login, conf.Allowed = c.server.HasPassword, c.server.Authenticate, c.server.MayRun
+	conf.Console = c.console
+	conf.Log = c.log
+	conf.HasPassword = c.server.HasPassword
+	conf.Login = c.server.Authenticate
+	conf.Allowed = c.server.MayRun
 	c.http = httpserver.New(conf)
 	c.tasks.Go(func() {
 		if err := c.http.Serve(ln); err != nil {

@@ -61,32 +61,74 @@ func (b *backend) requireRunning(list []redisproto.Command) []redisproto.Command
 }
 
 func (n *Node) wireCommands() {
-	c, b, conf := &n.commands, &n.backend, n.cfg.Config
+	c := &n.commands
+	b := &n.backend
+	conf := n.cfg.Config
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
 	c.info = info.Commands{
-		Source: n.metricsSource(), Config: conf, Started: n.started, RunID: hex.EncodeToString(run), Memory: &n.memory,
-		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Nodes: n.membership.Nodes,
+		Source:  n.metricsSource(),
+		Config:  conf,
+		Started: n.started,
+		RunID:   hex.EncodeToString(run),
+		Memory:  &n.memory,
+		State:   &n.state,
+		Table:   &b.table,
+		Peers:   n.peers,
+		Survey:  &n.survey,
+		Router:  b.router.Load,
+		Nodes:   n.membership.Nodes,
 	}
 	c.locks = lockquery.Commands{State: &n.state, Table: &b.table, Router: b.router.Load}
 	c.functions = scripting.Commands{
-		Scripts: b.scripts, State: &n.state, Peers: n.peers, Router: b.router.Load, Groups: n.localGroups,
-		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.Full,
+		Scripts:    b.scripts,
+		State:      &n.state,
+		Peers:      n.peers,
+		Router:     b.router.Load,
+		Groups:     n.localGroups,
+		Supported:  func() int { return n.membership.Supported("") },
+		MemoryFull: n.memory.Full,
 	}
 	c.backup = backup.Commands{
-		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
-		Libraries: c.functions.Parse, HasMirror: conf.Mirror.Has, Server: n.clients.Server, Tasks: &n.tasks, Log: n.log,
+		State:     &n.state,
+		Table:     &b.table,
+		Peers:     n.peers,
+		Survey:    &n.survey,
+		Router:    b.router.Load,
+		Groups:    n.localGroups,
+		Libraries: c.functions.Parse,
+		HasMirror: conf.Mirror.Has,
+		Server:    n.clients.Server,
+		Tasks:     &n.tasks,
+		Log:       n.log,
 	}
 	c.backup.Readers.Pacer = bulk.NewPacer(bulk.Backups, bulk.CounterRate(n.requestsServed))
 	c.admin = admin.Commands{
-		Config: conf, Region: conf.Region, Version: n.cfg.Version, Started: n.started, Log: n.log, HasMirror: conf.Mirror.Has,
-		State: &n.state, Table: &b.table, Peers: n.peers, Survey: &n.survey, Router: b.router.Load, Groups: n.localGroups,
-		Clock: &n.controllers.clock, Migrator: &n.controllers.migrator, Leader: &n.controllers.leader, Membership: n.membership,
-		History: &n.telemetry.sampler.Recorder, Archive: &n.telemetry.archive, FileWarnings: n.fileWarnings, CheckConfig: n.cfg.CheckConfig,
-		LocalReads: b.localReads.Answered, EverywhereReads: b.localReads.AnsweredLatest,
-		ClientRate: c.backup.ClientRate,
-		Mirror:     func() mirrortoredis.Mirror { return n.replicas.Mirror },
-		Gossip:     func() []gossip.Member { return n.ports.gossip.Members() },
+		Config:          conf,
+		Region:          conf.Region,
+		Version:         n.cfg.Version,
+		Started:         n.started,
+		Log:             n.log,
+		HasMirror:       conf.Mirror.Has,
+		State:           &n.state,
+		Table:           &b.table,
+		Peers:           n.peers,
+		Survey:          &n.survey,
+		Router:          b.router.Load,
+		Groups:          n.localGroups,
+		Clock:           &n.controllers.clock,
+		Migrator:        &n.controllers.migrator,
+		Leader:          &n.controllers.leader,
+		Membership:      n.membership,
+		History:         &n.telemetry.sampler.Recorder,
+		Archive:         &n.telemetry.archive,
+		FileWarnings:    n.fileWarnings,
+		CheckConfig:     n.cfg.CheckConfig,
+		LocalReads:      b.localReads.Answered,
+		EverywhereReads: b.localReads.AnsweredLatest,
+		ClientRate:      c.backup.ClientRate,
+		Mirror:          func() mirrortoredis.Mirror { return n.replicas.Mirror },
+		Gossip:          func() []gossip.Member { return n.ports.gossip.Members() },
 	}
 }
 

@@ -42,8 +42,15 @@ func (c *controllers) start(tasks *tasks.Tasks) {
 func (n *Node) wireControllers(clocks *clocksync.Clocks) {
 	c, conf := &n.controllers, n.cfg.Config
 	c.clock = clocksync.Monitor{
-		Clocks: clocks, Peers: n.peers, Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
-		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: n.survey.CheckSetTime,
+		Clocks:     clocks,
+		Peers:      n.peers,
+		Tasks:      &n.tasks,
+		Log:        n.log,
+		Wall:       n.cfg.Wall,
+		Uptime:     n.cfg.Uptime,
+		GroupTimes: n.groupTimes,
+		SetTime:    n.setTime,
+		CanSetTime: n.survey.CheckSetTime,
 		Greet: func(ctx context.Context, node string) {
 			if addr, ok := n.ports.book.Addr(node); ok {
 				_, _ = n.membership.Greet(ctx, addr)
@@ -51,20 +58,43 @@ func (n *Node) wireControllers(clocks *clocksync.Clocks) {
 		},
 	}
 	c.leader = rebalance.Leader{
-		Node: n.ID(), Region: conf.Region, HomeDelay: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
-		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.localGroups,
+		Node:      n.ID(),
+		Region:    conf.Region,
+		HomeDelay: n.cfg.Settle,
+		Log:       n.log,
+		Tasks:     &n.tasks,
+		State:     &n.state,
+		Peers:     n.peers,
+		Survey:    &n.survey,
+		Writes:    &n.disk.Writes,
+		Space:     n.disk.Space,
+		Groups:    n.localGroups,
 		DialledBy: func(node string, within time.Duration) bool { return n.ports.mux.DialledBy(node, within) },
 	}
 	c.repairer = rebalance.Repairer{
-		Node: n.ID(), Delay: conf.RepairAfter, Log: n.log, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
-		HasMirror: conf.Mirror.Has, LastHeard: n.membership.LastHeard,
+		Node:      n.ID(),
+		Delay:     conf.RepairAfter,
+		Log:       n.log,
+		Tasks:     &n.tasks,
+		State:     &n.state,
+		Survey:    &n.survey,
+		HasMirror: conf.Mirror.Has,
+		LastHeard: n.membership.LastHeard,
 		Record: func(node, what string) {
 			n.telemetry.sampler.AddEvent(history.Event{At: time.Now().UnixMilli(), Node: node, What: what})
 		},
 	}
 	c.migrator = migration.Migrator{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.backend.table, Peers: n.peers, Survey: &n.survey, Router: n.backend.router.Load,
-		Groups: n.localGroups, OnFinish: n.commands.admin.AnnounceMigration, Limits: migration.DefaultLimits(),
+		Log:         n.log,
+		Tasks:       &n.tasks,
+		State:       &n.state,
+		Table:       &n.backend.table,
+		Peers:       n.peers,
+		Survey:      &n.survey,
+		Router:      n.backend.router.Load,
+		Groups:      n.localGroups,
+		OnFinish:    n.commands.admin.AnnounceMigration,
+		Limits:      migration.DefaultLimits(),
 		KeyCommands: func() int64 { return n.clients.server.Meter().KeyCommands() },
 	}
 	if hook := n.cfg.Hooks.Migration; hook != nil {

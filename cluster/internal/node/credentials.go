@@ -75,7 +75,9 @@ func (c *credentials) clientTLS() *tls.Config {
 	if c.Load().clients == nil {
 		return nil
 	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.Load().clients, nil }}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return c.Load().clients, nil
+	}}
 }
 
 // watchExpiry logs certificate expiry warnings once a day, until the node stops.

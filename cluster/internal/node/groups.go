@@ -21,7 +21,8 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
 	conf.Events = events.Add
 	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.telemetry.timers(conf.Name, &n.disk.Writes)
-	conf.Space, conf.MemoryFull = n.disk.Space, n.memory.Full
+	conf.Space = n.disk.Space
+	conf.MemoryFull = n.memory.Full
 	if conf.Name != placement.System {
 		conf.Feed = source
 	}
@@ -39,14 +40,19 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 
 // setMachine configures the state machine of a group.
 func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
-	conf.Group, conf.Seed, conf.Table = name, seed, systemCommands
-	conf.EncodingLimits, conf.OpenBackup = n.commands.settings.Packing, n.commands.backup.OpenReader
-	conf.ParsePlan, conf.Tag = migration.ParsePlan, route.Tag
+	conf.Group = name
+	conf.Seed = seed
+	conf.Table = systemCommands
+	conf.EncodingLimits = n.commands.settings.Packing
+	conf.OpenBackup = n.commands.backup.OpenReader
+	conf.ParsePlan = migration.ParsePlan
+	conf.Tag = route.Tag
 	conf.OnPanic = func(command string, p any) {
 		n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 	}
 	if name != placement.System { // the system group holds no client keys
-		conf.Table, conf.Events = dataCommands, n.commands.settings.WantedEvents
+		conf.Table = dataCommands
+		conf.Events = n.commands.settings.WantedEvents
 	}
 }
 
@@ -57,7 +63,8 @@ func (n *Node) limits(groups int) group.Limits {
 	limits.SnapshotEntries = int64(snapshot.Entries)
 	limits.SnapshotBytes = int64(snapshot.Bytes)
 	if share := n.disk.LogShare(groups); share > 0 { // only a small disk restricts the size of the Raft log
-		limits.TrailingBytes, limits.SnapshotBytes = min(limits.TrailingBytes, share), min(limits.SnapshotBytes, share)
+		limits.TrailingBytes = min(limits.TrailingBytes, share)
+		limits.SnapshotBytes = min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
 	}
 	return limits
@@ -66,25 +73,37 @@ func (n *Node) limits(groups int) group.Limits {
 // setElections configures a group's clocks, its connections to the other replicas, and its failover order.
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
-	conf.Clocks.WallTime, conf.Clocks.SyncWallTime = n.controllers.clock.Clocks.Time, n.controllers.clock.Learn
-	conf.Peers, conf.OnLeaderChange = n.peers.ForGroup(name), n.sentinel.LeaderChanged
+	conf.Clocks.WallTime = n.controllers.clock.Clocks.Time
+	conf.Clocks.SyncWallTime = n.controllers.clock.Learn
+	conf.Peers = n.peers.ForGroup(name)
+	conf.OnLeaderChange = n.sentinel.LeaderChanged
 	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }
 
 // scriptHost returns how a group's leader runs scripts and checks their commands.
 func (n *Node) scriptHost(name string, publish func([]scripts.Message)) scripts.Host {
 	return scripts.Host{
-		Engine: n.backend.scripts, Publish: publish, Subscribers: n.backend.broker.Subscribers, CheckFeatureLevel: n.backend.checkFeatureLevel,
-		WrongGroup: func(c *command.Call) string { return n.backend.table.Load().WrongGroup(name, c) },
-		Stamp:      func(c command.Call) command.Call { return n.backend.table.Load().Stamp(c) },
-		CheckACL:   func(user string, args [][]byte) resp.Value { return n.clients.server.CheckScriptCall(user, args) },
-		Audit:      func(c command.Call, reply resp.Value, denied bool) { n.clients.server.AuditScript(c, reply, denied) },
+		Engine:            n.backend.scripts,
+		Publish:           publish,
+		Subscribers:       n.backend.broker.Subscribers,
+		CheckFeatureLevel: n.backend.checkFeatureLevel,
+		WrongGroup:        func(c *command.Call) string { return n.backend.table.Load().WrongGroup(name, c) },
+		Stamp:             func(c command.Call) command.Call { return n.backend.table.Load().Stamp(c) },
+		CheckACL: func(user string, args [][]byte) resp.Value {
+			return n.clients.server.CheckScriptCall(user, args)
+		},
+		Audit: func(c command.Call, reply resp.Value, denied bool) {
+			n.clients.server.AuditScript(c, reply, denied)
+		},
 	}
 }
 
 // features returns what a group's leader may assume of the other nodes.
 func (n *Node) features(name string) group.Features {
-	f := group.Features{CanDrain: n.canDrainSessions, CanChunk: func() bool { return n.state.Supports(system.FeatureChunks) }}
+	f := group.Features{
+		CanDrain: n.canDrainSessions,
+		CanChunk: func() bool { return n.state.Supports(system.FeatureChunks) },
+	}
 	if name != placement.System {
 		f.CanRaiseTokens = func() bool { return n.state.Supports(system.FeatureMembers) }
 		f.Level = func() int { return n.state.Load().Features }

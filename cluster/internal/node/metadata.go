@@ -82,7 +82,8 @@ func (n *Node) invalidateReplicas(s *system.State) {
 
 // setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
-	previous, recovered := n.backend.table.Load(), metadata.HasNewRecovery(n.state.Load(), s)
+	previous := n.backend.table.Load()
+	recovered := metadata.HasNewRecovery(n.state.Load(), s)
 	if recovered { // a recovered source may serve slots again that it had closed
 		previous = nil
 	}

@@ -147,7 +147,8 @@ func (n *Node) Leads(name string) bool {
 // Statuses returns the status of each local replica, sorted by group name.
 func (n *Node) Statuses() []status.Status {
 	var all []status.Status
-	full, used := n.memory.Full(), n.memory.Used().Live
+	full := n.memory.Full()
+	used := n.memory.Used().Live
 	for _, g := range n.localGroups() {
 		s := g.Status()
 		s.SlowDisk = n.controllers.leader.Slow.Recently()

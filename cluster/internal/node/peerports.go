@@ -24,14 +24,23 @@ type peerPorts struct {
 // muxConfig returns the configuration of a cluster port that dials nobody.
 func (p *peerPorts) muxConfig(node string) transport.Config {
 	conf := p.cfg.Config
-	return transport.Config{Network: p.cfg.Network, Addr: conf.Cluster.Listen, TLS: p.cfg.ClusterTLS, Log: p.log, Self: conf.Identity(node)}
+	return transport.Config{
+		Network: p.cfg.Network,
+		Addr:    conf.Cluster.Listen,
+		TLS:     p.cfg.ClusterTLS,
+		Log:     p.log,
+		Self:    conf.Identity(node),
+	}
 }
 
 // openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
 func (p *peerPorts) openMux(m *membership.Membership) (err error) {
 	conf := p.muxConfig(m.Self().ID)
-	conf.Resolve, conf.Trust, conf.Relay = p.book.Addr, m.ExchangePositions, p.cfg.Config.Cluster.Relay
-	if p.mux, err = transport.New(conf); err != nil {
+	conf.Resolve = p.book.Addr
+	conf.Trust = m.ExchangePositions
+	conf.Relay = p.cfg.Config.Cluster.Relay
+	p.mux, err = transport.New(conf)
+	if err != nil {
 		return err
 	}
 	m.Mux = p.mux
@@ -60,9 +69,16 @@ func (p *peerPorts) openGossip(self system.Node) (err error) {
 func (p *peerPorts) gossipConfig(self system.Node) gossip.Config {
 	conf := p.cfg.Config
 	return gossip.Config{
-		Self: membership.GossipMember(self), ClusterName: conf.Cluster.Name, BindAddr: conf.Gossip.Listen, AdvertiseAddr: conf.GossipAddr(),
-		Keys: p.cfg.GossipKeys, Transport: p.cfg.Gossip, WAN: len(conf.Regions) > 1, Lookup: p.cfg.Lookup, Log: p.log,
-		Seeds: func() []string { return p.seeds(self.ID) },
+		Self:          membership.GossipMember(self),
+		ClusterName:   conf.Cluster.Name,
+		BindAddr:      conf.Gossip.Listen,
+		AdvertiseAddr: conf.GossipAddr(),
+		Keys:          p.cfg.GossipKeys,
+		Transport:     p.cfg.Gossip,
+		WAN:           len(conf.Regions) > 1,
+		Lookup:        p.cfg.Lookup,
+		Log:           p.log,
+		Seeds:         func() []string { return p.seeds(self.ID) },
 		OnChange: func(ms []gossip.Member) {
 			for _, m := range ms {
 				if m.ID != self.ID {

@@ -30,7 +30,13 @@ func (n *Node) Renew(conf *config.Config) error {
 	if !n.isRunning() {
 		return metadata.ErrStarting
 	}
-	next := &secrets{nodes, clients, conf.Certificates(nodes, clients, mirrorTLS), &conf.RESP, keys}
+	next := &secrets{
+		nodes:        nodes,
+		clients:      clients,
+		certificates: conf.Certificates(nodes, clients, mirrorTLS),
+		resp:         &conf.RESP,
+		gossipKeys:   keys,
+	}
 	if err := n.credentials.checkRenewal(next); err != nil {
 		return err
 	}

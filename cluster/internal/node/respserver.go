@@ -43,10 +43,15 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.Debug = conf.RESP.Debug
 	rc.CloseOnOutage = conf.RESP.CloseOnOutage
 	rc.Databases = command.Databases
-	rc.Logger, rc.Audit = n.log, n.telemetry.audit.Record
+	rc.Logger = n.log
+	rc.Audit = n.telemetry.audit.Record
 	rc.Commands, rc.Mode = n.commands.all(&n.backend), info.Mode(conf)
 	rc.Settings = settings.Params{
-		Config: conf, Log: n.log, LogLevel: n.cfg.LogLevel, MaxMemory: &n.memory.Limit, Shared: &n.commands.settings,
+		Config:    conf,
+		Log:       n.log,
+		LogLevel:  n.cfg.LogLevel,
+		MaxMemory: &n.memory.Limit,
+		Shared:    &n.commands.settings,
 		Share: func(ctx context.Context, name, value string) error {
 			if !n.isRunning() {
 				return metadata.ErrStarting
@@ -55,11 +60,13 @@ func (n *Node) respConfig() redisproto.Config {
 		},
 	}.Settings()
 	rc.Version = conf.RESP.RedisVersion
-	rc.SessionOf, rc.AdoptSession = fsm.SessionOf, n.backend.adoptSession
+	rc.SessionOf = fsm.SessionOf
+	rc.AdoptSession = n.backend.adoptSession
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.backend.rejectsOOM
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel
-	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.backend.localReads.Begin() }, n.backend.localReads.ReadLatest
+	rc.NewLocalReader = func() redisproto.LocalReader { return n.backend.localReads.Begin() }
+	rc.ReadLatest = n.backend.localReads.ReadLatest
 	if conf.Sentinel.Replicas {
 		rc.Master = n.sentinel.Master
 	}
@@ -81,9 +88,16 @@ func (n *Node) openResp() error {
 		return err
 	}
 	n.clients.openHTTP(n.cfg.Config.HTTP.Listen, httpserver.Config{
-		TLS: n.credentials.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.telemetry.metrics.Handler(n.log),
-		Targets:          n.httpAddrs,
-		NeedsCertificate: func() bool { c := n.credentials.Load().clients; return c != nil && c.ClientCAs != nil },
+		TLS:     n.credentials.clientTLS(),
+		Alive:   n.Alive,
+		Serves:  n.probes.Serving,
+		Ready:   n.ReadyNow,
+		Metrics: n.telemetry.metrics.Handler(n.log),
+		Targets: n.httpAddrs,
+		NeedsCertificate: func() bool {
+			c := n.credentials.Load().clients
+			return c != nil && c.ClientCAs != nil
+		},
 	})
 	return n.clients.openSentinel(n.sentinel, &n.cfg.Config.Sentinel, n.credentials.clientTLS())
 }

@@ -16,18 +16,37 @@ func (n *Node) newRouter() *route.Router {
 	}
 	b := &n.backend
 	r := route.New(route.Config{
-		Peers: n.peers, Groups: n.localGroups, Home: n.homeGroup(), Table: b.table.Load,
-		Regions: n.state.Regions, Replicas: n.state.LeaderCandidates, Voters: n.state.Voters, Generation: n.state.Generation,
-		Commands: dataCommands, Compile: b.scripts.Compile, LockScript: b.scripts.LockScript, FailScript: b.scripts.FailScript,
-		Supports: n.state.Supports, MayWait: b.everywhere.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
+		Peers:        n.peers,
+		Groups:       n.localGroups,
+		Home:         n.homeGroup(),
+		Table:        b.table.Load,
+		Regions:      n.state.Regions,
+		Replicas:     n.state.LeaderCandidates,
+		Voters:       n.state.Voters,
+		Generation:   n.state.Generation,
+		Commands:     dataCommands,
+		Compile:      b.scripts.Compile,
+		LockScript:   b.scripts.LockScript,
+		FailScript:   b.scripts.FailScript,
+		Supports:     n.state.Supports,
+		MayWait:      b.everywhere.WaitsForIntent,
+		Timeout:      n.cfg.Config.RequestTimeout,
 		ProposerIdle: n.cfg.Hooks.ProposerIdle,
 	})
 	n.state.Run = r.Run
 	r.Sessions = sessionlease.New(sessionlease.Config{
-		Home: n.homeGroup(), Groups: n.state.Regions, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
-		ErrorReply: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
-		Detached: r.Detached(), Log: n.log, CanDrain: n.canDrainSessions,
-		Peers: n.peers, CanAdopt: func() bool { return n.state.Supports(system.FeatureAttempts) },
+		Home:       n.homeGroup(),
+		Groups:     n.state.Regions,
+		Run:        r.Run,
+		Owner:      r.Owner,
+		Commands:   dataCommands,
+		ErrorReply: route.ErrorReply,
+		Timeout:    n.cfg.Config.RequestTimeout,
+		Detached:   r.Detached(),
+		Log:        n.log,
+		CanDrain:   n.canDrainSessions,
+		Peers:      n.peers,
+		CanAdopt:   func() bool { return n.state.Supports(system.FeatureAttempts) },
 	})
 	n.peers.Register(r.Sessions.Handlers())
 	return r

@@ -76,8 +76,15 @@ func mirrorTarget(m *config.Mirror, tls *tls.Config) *mirrortoredis.Target {
 		return nil
 	}
 	return &mirrortoredis.Target{
-		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
-		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
+		Addresses: m.Addresses,
+		Username:  m.Username,
+		Password:  string(m.Password),
+		TLS:       tls,
+		Databases: m.Databases,
+		Include:   m.Include,
+		Exclude:   m.Exclude,
+		Prefix:    m.Prefix,
+		RateLimit: m.RateLimit,
 	}
 }
 
@@ -88,12 +95,20 @@ func (n *Node) load() error {
 	if err != nil {
 		return err
 	}
-	nodes, clients := n.cfg.ClusterTLS, n.cfg.ClientTLS
-	n.credentials.Store(&secrets{nodes, clients, conf.Certificates(nodes, clients, mirrorTLS), &conf.RESP, n.cfg.GossipKeys})
+	nodes := n.cfg.ClusterTLS
+	clients := n.cfg.ClientTLS
+	n.credentials.Store(&secrets{
+		nodes:        nodes,
+		clients:      clients,
+		certificates: conf.Certificates(nodes, clients, mirrorTLS),
+		resp:         &conf.RESP,
+		gossipKeys:   n.cfg.GossipKeys,
+	})
 	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
 		return err
 	}
-	if n.lock, err = storage.LockDir(conf.DataDir); err != nil {
+	n.lock, err = storage.LockDir(conf.DataDir)
+	if err != nil {
 		return err
 	}
 	stat := n.cfg.Space
@@ -108,8 +123,14 @@ func (n *Node) load() error {
 	n.log = n.log.With("node", id.Node)
 	n.ports.log = n.log
 	n.self.Store(&system.Node{
-		ID: id.Node, Region: id.Region, Identity: id.Mark, Incarnation: id.Incarnation, Version: n.cfg.Version,
-		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
+		ID:          id.Node,
+		Region:      id.Region,
+		Identity:    id.Mark,
+		Incarnation: id.Incarnation,
+		Version:     n.cfg.Version,
+		ClusterAddr: conf.ClusterAddr(),
+		RESPAddr:    conf.RESPAddr(),
+		GossipAddr:  conf.GossipAddr(),
 	})
 	n.ports.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
 	if errors.Is(err, gossip.ErrInvalidAddressBook) {

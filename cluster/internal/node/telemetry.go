@@ -38,7 +38,8 @@ func (t *telemetry) start(tasks *tasks.Tasks) {
 func (t *telemetry) timers(name string, slowDisk group.Observer) group.Timers {
 	timers := t.metrics.Timers(name)
 	commits, syncs := t.sampler.Timers(name)
-	timers.LogWrite, timers.Commit = observers{timers.LogWrite, slowDisk, syncs}, observers{timers.Commit, commits}
+	timers.LogWrite = observers{timers.LogWrite, slowDisk, syncs}
+	timers.Commit = observers{timers.Commit, commits}
 	return timers
 }
 
@@ -55,8 +56,13 @@ func (n *Node) wireTelemetry() {
 	t, source := &n.telemetry, n.metricsSource()
 	t.metrics = metrics.New(source)
 	t.sampler = history.NewSampler(history.Source{
-		Server: n.clients.Server, Groups: n.localGroups, Memory: &n.memory, Disk: n.disk,
-		Mirrors: source.Mirrors, Down: n.downNodes, TracksRecords: source.TracksRecords,
+		Server:        n.clients.Server,
+		Groups:        n.localGroups,
+		Memory:        &n.memory,
+		Disk:          n.disk,
+		Mirrors:       source.Mirrors,
+		Down:          n.downNodes,
+		TracksRecords: source.TracksRecords,
 	}, n.cfg.Uptime)
 	t.archive.Fetch = func(after int64) map[string]history.History {
 		if !n.isRunning() { // the other nodes are not known yet
@@ -64,37 +70,46 @@ func (n *Node) wireTelemetry() {
 		}
 		return rpc.CallAllJSON[history.History](n.peers, "history", after)
 	}
-	t.audit.Log, t.audit.History = n.log, &t.sampler.Recorder
+	t.audit.Log = n.log
+	t.audit.History = &t.sampler.Recorder
 }
 
 // metricsSource returns the accessors behind the metrics and INFO.
 func (n *Node) metricsSource() metrics.Source {
 	return metrics.Source{
-		Node: n.ID(), Region: n.cfg.Config.Region, Version: n.cfg.Version,
-		Serves:    func() error { return n.probes.Serving(n.tasks.Ctx, "") },
-		Ready:     func() error { return n.ReadyNow(n.tasks.Ctx, "") },
-		Gated:     n.backend.restoreGate.Err,
-		Restoring: func() bool { s := n.state.Load(); return s != nil && metadata.Restoring(s.Settings) },
-		Server:    n.clients.Server,
-		Groups:    n.localGroups,
-		State:     n.state.Load,
-		Links:     n.failedLinks,
+		Node:    n.ID(),
+		Region:  n.cfg.Config.Region,
+		Version: n.cfg.Version,
+		Serves:  func() error { return n.probes.Serving(n.tasks.Ctx, "") },
+		Ready:   func() error { return n.ReadyNow(n.tasks.Ctx, "") },
+		Gated:   n.backend.restoreGate.Err,
+		Restoring: func() bool {
+			s := n.state.Load()
+			return s != nil && metadata.Restoring(s.Settings)
+		},
+		Server: n.clients.Server,
+		Groups: n.localGroups,
+		State:  n.state.Load,
+		Links:  n.failedLinks,
 		Mirrors: func() []mirrortoredis.Status {
 			if n.isRunning() && n.replicas.Mirror != nil {
 				return n.replicas.Mirror.Status()
 			}
 			return nil
 		},
-		Disk:          func() (status.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
-		Memory:        func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
-		MemoryFull:    n.memory.Full,
-		Certificates:  func() map[string]time.Time { return n.credentials.Load().expiry() },
-		Backup:        func() time.Time { return backup.LastBackup(n.state.Load()) },
-		Clocks:        n.controllers.clock.Clocks.Comparison,
-		Deadlocks:     n.countDeadlocks,
-		TracksRecords: func() bool { return n.state.Supports(system.FeatureJobs) },
-		LocalReads:    n.backend.localReads.Answered, EverywhereReads: n.backend.localReads.AnsweredLatest,
-		FencingRejects: n.backend.fencing.Load, MessagesLost: n.backend.broker.Lost.Load, EventsDropped: n.backend.broker.Dropped.Load,
+		Disk:            func() (status.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
+		Memory:          func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
+		MemoryFull:      n.memory.Full,
+		Certificates:    func() map[string]time.Time { return n.credentials.Load().expiry() },
+		Backup:          func() time.Time { return backup.LastBackup(n.state.Load()) },
+		Clocks:          n.controllers.clock.Clocks.Comparison,
+		Deadlocks:       n.countDeadlocks,
+		TracksRecords:   func() bool { return n.state.Supports(system.FeatureJobs) },
+		LocalReads:      n.backend.localReads.Answered,
+		EverywhereReads: n.backend.localReads.AnsweredLatest,
+		FencingRejects:  n.backend.fencing.Load,
+		MessagesLost:    n.backend.broker.Lost.Load,
+		EventsDropped:   n.backend.broker.Dropped.Load,
 	}
 }
 

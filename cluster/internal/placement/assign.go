@@ -48,9 +48,17 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 		}
 	}
 	t := &topology{
-		goal: goal, regions: regions, distance: ByOrder(regions),
-		nodes: byID(nodes), mirror: map[string]bool{}, at: map[string][]string{}, regionOf: map[string]string{},
-		replicas: map[string]int{}, leads: map[string]int{}, dead: map[string]bool{}, copies: map[string][]string{},
+		goal:     goal,
+		regions:  regions,
+		distance: ByOrder(regions),
+		nodes:    byID(nodes),
+		mirror:   map[string]bool{},
+		at:       map[string][]string{},
+		regionOf: map[string]string{},
+		replicas: map[string]int{},
+		leads:    map[string]int{},
+		dead:     map[string]bool{},
+		copies:   map[string][]string{},
 	}
 	for _, n := range t.nodes {
 		_, twice := t.regionOf[n.ID]
@@ -193,7 +201,8 @@ func (t *topology) newAssignment(name, home string) *assignment {
 	d := &assignment{topology: t, name: name, home: home, taken: map[string]int{}}
 	for _, g := range t.current {
 		if g.Name == name {
-			d.current, d.home = g, g.Home
+			d.current = g
+			d.home = g.Home
 		}
 	}
 	d.away = t.away(d.home)
@@ -215,7 +224,8 @@ func (d *assignment) currentRole(id string) int {
 // learner that has just returned comes before a voter that is down.
 func (d *assignment) claim(id string) int {
 	up := !slices.Contains(d.health.Down, id)
-	voter, learner := slices.Contains(d.current.Voters, id), slices.Contains(d.current.Learners, id)
+	voter := slices.Contains(d.current.Voters, id)
+	learner := slices.Contains(d.current.Learners, id)
 	inOrder := []bool{voter && up, learner && slices.Contains(d.health.Returned, id), voter, learner && up, learner, up, true}
 	return -slices.Index(inOrder, true)
 }

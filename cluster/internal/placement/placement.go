@@ -178,7 +178,8 @@ func PlanWith(h Health, current []Group, nodes []Node, regions []string, goal Go
 			return Placement{}, err
 		}
 	}
-	m.current, m.health = current, h
+	m.current = current
+	m.health = h
 	groups := []Group{m.system()}
 	names := slices.Clone(regions)
 	for _, g := range current {

@@ -36,7 +36,8 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 	if err != nil {
 		return nil, err
 	}
-	t.current, t.health = current, h
+	t.current = current
+	t.health = h
 	for _, g := range current {
 		for _, id := range slices.Concat(g.Voters, g.Learners) {
 			t.replicas[id]++
@@ -50,7 +51,8 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 		if !slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] }) || d.tolerance(g.Voters, d.up).Nodes < 0 {
 			continue
 		}
-		if d.replaceDead(); !slices.Equal(d.voters, g.Voters) {
+		d.replaceDead()
+		if !slices.Equal(d.voters, g.Voters) {
 			repaired[i] = d.group()
 		}
 		if learners := d.learners(replicas); len(learners)+len(d.voters) > len(replicas) || !slices.Equal(d.voters, g.Voters) {
@@ -67,7 +69,8 @@ func Substitute(current []Group, nodes []Node, regions []string, goal Goal, h He
 	if err != nil {
 		return nil, err
 	}
-	t.current, t.health = current, h
+	t.current = current
+	t.health = h
 	changed := slices.Clone(current)
 	for i, g := range current {
 		d := t.newAssignment(g.Name, g.Home)
@@ -94,7 +97,9 @@ func (d *assignment) avoidDead() {
 		if !d.dead[id] {
 			continue
 		}
-		swaps := slices.DeleteFunc(d.alternatives(id), func(voters []string) bool { return len(voters) < len(d.voters) || d.concentrates(voters) })
+		swaps := slices.DeleteFunc(d.alternatives(id), func(voters []string) bool {
+			return len(voters) < len(d.voters) || d.concentrates(voters)
+		})
 		if len(swaps) > 0 {
 			d.choose(swaps)
 		}
@@ -148,7 +153,9 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 		}
 	}
 	options = slices.DeleteFunc(options, func(voters []string) bool {
-		return !slices.ContainsFunc(voters, func(id string) bool { return d.up(id) && !slices.Contains(d.witness, d.regionOf[id]) })
+		return !slices.ContainsFunc(voters, func(id string) bool {
+			return d.up(id) && !slices.Contains(d.witness, d.regionOf[id])
+		})
 	})
 	slices.SortStableFunc(options, func(a, b []string) int { return slices.Compare(d.cost(a), d.cost(b)) })
 	return options
@@ -218,7 +225,8 @@ func QuorumRegion(voters []string, regionOf func(node string) string) string {
 	votes := map[string]int{}
 	for _, id := range voters {
 		region := regionOf(id)
-		if votes[region]++; votes[region] >= quorum(len(voters)) {
+		votes[region]++
+		if votes[region] >= quorum(len(voters)) {
 			return region
 		}
 	}
@@ -258,7 +266,9 @@ func ToleranceOf(voters []string, up func(node string) bool, regionOf func(node 
 
 // Below reports whether t fails to survive something that other survives.
 func (t Tolerance) Below(other Tolerance) bool {
-	return other.Nodes >= 0 && (t.Nodes < other.Nodes || slices.ContainsFunc(t.Fatal, func(region string) bool { return !slices.Contains(other.Fatal, region) }))
+	return other.Nodes >= 0 && (t.Nodes < other.Nodes || slices.ContainsFunc(t.Fatal, func(region string) bool {
+		return !slices.Contains(other.Fatal, region)
+	}))
 }
 
 func without(list []string, id string) []string {

@@ -27,7 +27,8 @@ const MaxRules = 256
 // most one. Without regions it returns nil.
 func Slots(regions []string) (ranges []Range) {
 	for i, r := range regions {
-		first, end := i*SlotCount/len(regions), (i+1)*SlotCount/len(regions)
+		first := i * SlotCount / len(regions)
+		end := (i + 1) * SlotCount / len(regions)
 		if first < end {
 			ranges = append(ranges, Range{First: uint16(first), Last: uint16(end - 1), Region: r})
 		}

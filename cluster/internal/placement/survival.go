@@ -71,7 +71,9 @@ func (p Placement) Warnings() []string {
 	for _, g := range p.Groups {
 		for _, r := range p.regions {
 			others := p.nodesIn(r)
-			voters := slices.DeleteFunc(slices.Clone(g.Voters), func(id string) bool { return !slices.Contains(others, id) })
+			voters := slices.DeleteFunc(slices.Clone(g.Voters), func(id string) bool {
+				return !slices.Contains(others, id)
+			})
 			if g.Name != System && r != g.Home && len(p.nodesIn(g.Home)) > 0 && len(others) > 1 && len(voters) > (len(g.Voters)-1)/2 {
 				warn("group %s stops while region %s is down, because a quorum of its voters is there; add nodes in %s", g.Name, r, g.Home)
 			}
@@ -92,9 +94,12 @@ func (p Placement) mirroredBy(n Node) (groups []string) {
 	if !n.Mirror {
 		return nil
 	}
-	stopped, region := p.StopsWithout(n.ID), p.nodesIn(n.Region)
+	stopped := p.StopsWithout(n.ID)
+	region := p.nodesIn(n.Region)
 	for _, g := range p.Groups {
-		here := slices.DeleteFunc(slices.Concat(g.Voters, g.Learners), func(id string) bool { return !slices.Contains(region, id) })
+		here := slices.DeleteFunc(slices.Concat(g.Voters, g.Learners), func(id string) bool {
+			return !slices.Contains(region, id)
+		})
 		if g.Name != System && slices.Equal(here, []string{n.ID}) && !slices.Contains(stopped, g.Name) {
 			groups = append(groups, g.Name)
 		}

@@ -72,7 +72,14 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 
 // quickReads are reads whose cost is proportional to the size of the reply. They can be batched, because the
 // server moves clients with large replies off the event loop.
-var quickReads = map[string]bool{"hgetall": true, "hkeys": true, "hvals": true, "hmget": true, "mget": true, "smembers": true}
+var quickReads = map[string]bool{
+	"hgetall":  true,
+	"hkeys":    true,
+	"hvals":    true,
+	"hmget":    true,
+	"mget":     true,
+	"smembers": true,
+}
 
 // writesWithData are the writes that return stored data but lack the "access" key flag.
 var writesWithData = map[string]bool{"getset": true, "getex": true, "xclaim": true, "xautoclaim": true}

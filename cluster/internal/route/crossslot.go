@@ -110,7 +110,9 @@ func (t *Table) WrongGroup(region string, c *command.Call) string {
 
 // hasMatches reports whether region owns every key that the patterns of c (such as SORT BY) can match.
 func (t *Table) hasMatches(c *command.Call, region string) bool {
-	return t.only != "" || !slices.ContainsFunc(patterns(c), func(p []byte) bool { return t.regionOfPattern(p, "*") != region })
+	return t.only != "" || !slices.ContainsFunc(patterns(c), func(p []byte) bool {
+		return t.regionOfPattern(p, "*") != region
+	})
 }
 
 // patterns returns the key patterns in the arguments of c.

@@ -115,7 +115,8 @@ var (
 // noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix
 // for a server that cannot persist data; no client library retries it.
 func noSpaceReply(name string, why *groupapi.NoSpaceError) resp.Value {
-	state, takes := "nearly full", "it accepts only commands that need no space"
+	state := "nearly full"
+	takes := "it accepts only commands that need no space"
 	if why.Level == status.SpaceFull {
 		state, takes = "full", "it serves only reads"
 	}

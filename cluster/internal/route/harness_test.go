@@ -125,11 +125,18 @@ func (r *harness) config(name string, groups map[string]*group.Group) Config {
 	})
 	members := func(g string) []string { return []string{r.leads[g]} }
 	return Config{
-		Peers: peers, Groups: func() map[string]*group.Group { return groups }, Home: "east", Table: r.table.Load, Replicas: members, Voters: members,
+		Peers:      peers,
+		Groups:     func() map[string]*group.Group { return groups },
+		Home:       "east",
+		Table:      r.table.Load,
+		Replicas:   members,
+		Voters:     members,
 		Regions:    func() []string { return []string{"east", "west"} },
 		Generation: func(string) uint64 { return 0 },
-		Commands:   dataTable, Compile: oneLine{}.Compile, Timeout: 10 * time.Second,
-		Supports: func(int) bool { return true },
+		Commands:   dataTable,
+		Compile:    oneLine{}.Compile,
+		Timeout:    10 * time.Second,
+		Supports:   func(int) bool { return true },
 	}
 }
 
@@ -142,10 +149,20 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 	}
 	id := host.Name()
 	g, err := group.Open(group.Config{
-		Name: name, Node: id, Storage: storage.Memory(), Stream: soloStream{ln},
+		Name:    name,
+		Node:    id,
+		Storage: storage.Memory(),
+		Stream:  soloStream{ln},
 		Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}},
-		Machine: fsm.Config{Group: name, Seed: [2]uint64{1, 2}, Table: dataTable, ParsePlan: func(string) (fsm.MigrationPlan, error) { return toWest{r.table.Load()}, nil }},
-		Timing:  group.DefaultTiming(), Limits: group.DefaultLimits(), Log: slog.New(slog.DiscardHandler),
+		Machine: fsm.Config{
+			Group:     name,
+			Seed:      [2]uint64{1, 2},
+			Table:     dataTable,
+			ParsePlan: func(string) (fsm.MigrationPlan, error) { return toWest{r.table.Load()}, nil },
+		},
+		Timing: group.DefaultTiming(),
+		Limits: group.DefaultLimits(),
+		Log:    slog.New(slog.DiscardHandler),
 		Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
 		Space: func() status.Space {
 			return status.Space{Level: status.SpaceLevel(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
@@ -248,7 +265,8 @@ func calls(all ...[]string) []command.Call {
 func (r *harness) keyIn(region string, n int) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprintf("key-%d", i); r.table.Load().Region([]byte(key)) == region {
-			if n--; n < 0 {
+			n--
+			if n < 0 {
 				return key
 			}
 		}

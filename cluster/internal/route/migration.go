@@ -23,10 +23,12 @@ type Places struct {
 // Of returns the groups that own key before and after the migration. It implements [fsm.MigrationPlan].
 func (p Places) Of(key []byte) (from, to string, slot int) {
 	tag := Tag(key)
-	if from, to = p.Before.place(tag), p.After.place(tag); from == to {
+	from, to = p.Before.place(tag), p.After.place(tag)
+	if from == to {
 		return from, to, 0 // the key does not migrate
 	}
-	switch slot = int(slotOf(tag)); {
+	slot = int(slotOf(tag))
+	switch {
 	case p.Halted == nil:
 		return from, to, slot
 	case slot >= p.Halted[from][to]:
@@ -101,7 +103,13 @@ func (p *Progress) Held() bool { return p != nil && p.holds.Load() > 0 }
 
 // During returns the table that applies during the migration.
 func (p Places) During(progress *Progress) *Table {
-	t := &Table{epoch: p.Before.epoch, migration: &p, progress: progress, latest: progress.Move(), regions: map[string]bool{}}
+	t := &Table{
+		epoch:     p.Before.epoch,
+		migration: &p,
+		progress:  progress,
+		latest:    progress.Move(),
+		regions:   map[string]bool{},
+	}
 	maps.Copy(t.regions, p.Before.regions)
 	maps.Copy(t.regions, p.After.regions)
 	if p.Before.primary == p.After.primary {
@@ -230,7 +238,8 @@ func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, 
 	if m == nil || !together(m.Before) || !together(m.After) {
 		return false
 	}
-	d.redirect, d.split = true, true
+	d.redirect = true
+	d.split = true
 	return true
 }
 
@@ -250,7 +259,9 @@ func (p *pipeline) awaitMigration() {
 		d.pause = min(max(2*d.pause, minRedirectDelay), maxRedirectDelay)
 		tasks.Sleep(p.ctx, d.pause)
 	}
-	d.redirect, d.learned, d.split = false, false, false
+	d.redirect = false
+	d.learned = false
+	d.split = false
 	if p.ctx.Err() == nil && (d.since.IsZero() || time.Since(d.since) < splitTimeout) {
 		return
 	}

@@ -171,12 +171,16 @@ func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	}{{errPartitioned, 2}, {errNoLeader, 1}} {
 		dials := 0
 		errReply := (&Error{Group: "east", Request: 1, Cause: tc.err}).Reply().Str
-		client := redis.NewClient(&redis.Options{Protocol: 2, MaxRetries: 1, Dialer: func(context.Context, string, string) (net.Conn, error) {
-			dials++
-			here, there := net.Pipe()
-			go serveErrors(there, "-"+errReply)
-			return here, nil
-		}})
+		client := redis.NewClient(&redis.Options{
+			Protocol:   2,
+			MaxRetries: 1,
+			Dialer: func(context.Context, string, string) (net.Conn, error) {
+				dials++
+				here, there := net.Pipe()
+				go serveErrors(there, "-"+errReply)
+				return here, nil
+			},
+		})
 		if err := client.Set(context.Background(), "key", "value", 0).Err(); err == nil || err.Error() != errReply {
 			t.Errorf("SET returned %v, want the server's error", err)
 		}

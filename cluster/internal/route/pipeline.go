@@ -27,7 +27,8 @@ const (
 // Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
 // while the scripts run: see [fsm.ReadSet].
 func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
-	deadline, original := time.Now().Add(r.cfg.Timeout), calls
+	deadline := time.Now().Add(r.cfg.Timeout)
+	original := calls
 	r.learnLockScripts(calls)
 	if known := r.withBuiltins(calls); known != nil { // before the split, because built-in scripts need none
 		calls = known
@@ -40,7 +41,8 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 		} else {
 			replies = append(replies, part...)
 		}
-		if calls, original = calls[n:], original[n:]; len(calls) == 0 {
+		calls, original = calls[n:], original[n:]
+		if len(calls) == 0 {
 			return replies
 		}
 		if !failed { // each part takes a round trip, so only a lack of progress counts against the timeout
@@ -115,7 +117,9 @@ func (p *pipeline) run() []resp.Value {
 				p.handleResult(q)
 			}
 		}
-		p.requests, p.size, p.bytes = p.requests[:0], 0, 0
+		p.requests = p.requests[:0]
+		p.size = 0
+		p.bytes = 0
 		if len(p.retry) > 0 {
 			slices.Sort(p.retry)
 			p.awaitMigration()
@@ -126,7 +130,8 @@ func (p *pipeline) run() []resp.Value {
 
 // fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
 func (p *pipeline) fillRound() {
-	table, again := p.router.cfg.Table().frozen(), p.retry
+	table := p.router.cfg.Table().frozen()
+	again := p.retry
 	p.retry = nil
 	for p.size < maxCalls && p.bytes < maxBytes {
 		i := p.next
@@ -189,7 +194,8 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 		return false
 	}
 	reply, err := p.router.scatter(p.ctx, table, *c)
-	if p.replies[i] = reply; err != nil {
+	p.replies[i] = reply
+	if err != nil {
 		p.fail(i, err)
 	}
 	return true
@@ -202,14 +208,16 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 	if c.Spec.ReadOnlyVariant != "" {
 		c = p.router.asRead(c)
 	}
-	writes, alone := c.Spec.Has(command.Write), p.separate && mayGrow(&c)
+	writes := c.Spec.Has(command.Write)
+	alone := p.separate && mayGrow(&c)
 	at := slices.IndexFunc(p.requests, func(q *request) bool { return q.group == name })
 	if at < 0 {
 		at = len(p.requests)
 		p.requests = append(p.requests, &request{group: name, readOnly: !writes})
 		if i == 0 { // usually this request takes all calls
 			n := min(len(p.calls), maxCalls)
-			p.requests[0].calls, p.requests[0].at = make([]command.Call, 0, n), make([]int, 0, n)
+			p.requests[0].calls = make([]command.Call, 0, n)
+			p.requests[0].at = make([]int, 0, n)
 		}
 	}
 	q := p.requests[at]
@@ -218,7 +226,9 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 		p.retry = append(p.retry, i)
 		return
 	}
-	q.calls, q.at, q.full = append(q.calls, c), append(q.at, i), alone
+	q.calls = append(q.calls, c)
+	q.at = append(q.at, i)
+	q.full = alone
 	p.size++
 	for _, a := range c.Args {
 		p.bytes += len(a)
@@ -232,7 +242,8 @@ func (r *Router) asRead(c command.Call) command.Call {
 		return c
 	}
 	name := [][]byte{[]byte(c.Spec.ReadOnlyVariant)}
-	c.Spec, c.Args = r.cfg.Commands.Lookup(name), append(name, c.Args[1:]...)
+	c.Spec = r.cfg.Commands.Lookup(name)
+	c.Args = append(name, c.Args[1:]...)
 	return c
 }
 
@@ -296,7 +307,9 @@ func (p *pipeline) handleResult(q *request) {
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
 		p.maxReads = len(rest) / 2
 		p.retry = append(p.retry, rest...)
-	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }):
+	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool {
+		return p.replaced(i) || mayGrow(&p.calls[i])
+	}):
 		p.handleNoSpace(rest, e)
 	default:
 		for _, i := range rest {

@@ -102,7 +102,8 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		return
 	}
 	if !q.readOnly && q.ids == nil { // a blocking call already has its id
-		if q.err = r.assignID(ctx, q); q.err != nil {
+		q.err = r.assignID(ctx, q)
+		if q.err != nil {
 			return
 		}
 		defer q.ids.finish(q.decoded.Seq)
@@ -121,11 +122,13 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		}
 		if is == completed && err != nil && q.mayRepeatEffect() && a.generation != generation {
 			// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
-			q.replies, q.err = nil, &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: groupapi.ErrUncertain}
+			q.replies = nil
+			q.err = &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: groupapi.ErrUncertain}
 			return
 		}
 		if is == completed {
-			if q.err = err; q.wait != nil {
+			q.err = err
+			if q.wait != nil {
 				r.waitIDs.finish(q.group, q.wait, err == nil && !q.replies[0].IsError())
 			}
 			return
@@ -179,7 +182,14 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 		return &Error{Group: q.group, Cause: r.busyCause(q.group)}
 	}
 	q.ids = ids
-	q.decoded = oplog.Request{Kind: cmp.Or(q.kind, oplog.Run), ProposerID: proposer, Seq: seq, Acked: ids.ack(), Reads: q.watched, Calls: q.calls}
+	q.decoded = oplog.Request{
+		Kind:       cmp.Or(q.kind, oplog.Run),
+		ProposerID: proposer,
+		Seq:        seq,
+		Acked:      ids.ack(),
+		Reads:      q.watched,
+		Calls:      q.calls,
+	}
 	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
 	return nil
 }
@@ -249,7 +259,8 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 		r.noteLeader(q, a, got)
 		r.noteTerm(q.group, got.Term)
 	}
-	switch got.Resolve(q.calls); {
+	got.Resolve(q.calls)
+	switch {
 	case got.Err != nil:
 		return nil, got.Err
 	case len(got.Replies) != len(q.calls):

@@ -208,7 +208,8 @@ func TestRenameOfMigratingKeysGetsFullTimeoutAfterSlowScript(t *testing.T) {
 		var places Places
 		for region, table := range map[string]**Table{"east": &places.Before, "west": &places.After} {
 			var err error
-			if *table, err = NewTable(1, ranges(region), nil, nil); err != nil {
+			*table, err = NewTable(1, ranges(region), nil, nil)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -252,7 +253,9 @@ func TestForwardedLargeRepliesMatchLocalOnes(t *testing.T) {
 }
 
 func TestPipelineIsSplitBetweenScriptsAndExclusiveCommands(t *testing.T) {
-	script, lock, set := []string{"EVAL", "return 1", "0"}, []string{"LOCK.ACQUIRE", "k", "o", "1000"}, []string{"SET", "k", "v"}
+	script := []string{"EVAL", "return 1", "0"}
+	lock := []string{"LOCK.ACQUIRE", "k", "o", "1000"}
+	set := []string{"SET", "k", "v"}
 	for _, tc := range []struct {
 		calls [][]string
 		want  int

@@ -35,8 +35,12 @@ type period struct{ from, until time.Time }
 // newRequestIDs returns the ids of a proposer. idle is [Config.ProposerIdle].
 func newRequestIDs(proposer uint64, idle time.Duration) *requestIDs {
 	return &requestIDs{
-		proposer: proposer, keptFor: idle - idle/5,
-		acked: 1, done: map[uint64]struct{}{}, freed: make(chan struct{}), registering: make(chan struct{}, 1),
+		proposer:    proposer,
+		keptFor:     idle - idle/5,
+		acked:       1,
+		done:        map[uint64]struct{}{},
+		freed:       make(chan struct{}),
+		registering: make(chan struct{}, 1),
 	}
 }
 

@@ -17,7 +17,8 @@ func TestRequestsAreAcknowledgedUpToFirstUnfinishedOne(t *testing.T) {
 		}
 	}
 	for i, step := range []struct{ finish, acked uint64 }{{3, 1}, {1, 2}, {4, 2}, {2, 5}} {
-		if o.finish(step.finish); o.ack() != step.acked {
+		o.finish(step.finish)
+		if o.ack() != step.acked {
 			t.Errorf("step %d: after finish(%d), ack() = %d, want %d", i, step.finish, o.ack(), step.acked)
 		}
 	}

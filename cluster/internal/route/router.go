@@ -91,11 +91,19 @@ type Router struct {
 func New(cfg Config) *Router {
 	cfg.ProposerIdle = cmp.Or(cfg.ProposerIdle, fsm.ProposerIdleTimeout*time.Millisecond)
 	r := &Router{
-		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(),
-		waitIDs:    waitIDs{proposer: rand.Uint64(), idle: cfg.ProposerIdle, byGroup: map[string]*groupWaitIDs{}},
-		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{}, terms: map[string]uint64{},
+		cfg:          cfg,
+		peers:        cfg.Peers,
+		proposer:     rand.Uint64(),
+		slowProposer: rand.Uint64(),
+		waitIDs:      waitIDs{proposer: rand.Uint64(), idle: cfg.ProposerIdle, byGroup: map[string]*groupWaitIDs{}},
+		idsByGroup:   map[idSpace]*requestIDs{},
+		leaders:      map[string]string{},
+		terms:        map[string]uint64{},
 	}
-	r.runAs = map[command.Scripting]command.Call{command.RunText: cfg.Commands.Call(fsm.EvalAs), command.RunSHA: cfg.Commands.Call(fsm.EvalSHAAs)}
+	r.runAs = map[command.Scripting]command.Call{
+		command.RunText: cfg.Commands.Call(fsm.EvalAs),
+		command.RunSHA:  cfg.Commands.Call(fsm.EvalSHAAs),
+	}
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())
 	return r
@@ -113,10 +121,10 @@ type idSpace struct {
 func (r *Router) requestIDs(group string, proposer uint64) *requestIDs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o := r.idsByGroup[idSpace{group, proposer}]
+	o := r.idsByGroup[idSpace{group: group, proposer: proposer}]
 	if o == nil {
 		o = newRequestIDs(proposer, r.cfg.ProposerIdle)
-		r.idsByGroup[idSpace{group, proposer}] = o
+		r.idsByGroup[idSpace{group: group, proposer: proposer}] = o
 	}
 	return o
 }

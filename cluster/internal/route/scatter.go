@@ -47,7 +47,8 @@ func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (r
 		if !ok || redirect.Move <= table.latest || swaps && applied { // only SWAPDB is not idempotent
 			return resp.Value{}, err
 		}
-		if table = r.awaitTable(ctx, redirect.Move); table == nil {
+		table = r.awaitTable(ctx, redirect.Move)
+		if table == nil {
 			return resp.Value{}, err
 		}
 	}
@@ -56,7 +57,8 @@ func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (r
 // sendPasses sends c to all groups that can own keys. During a migration, a flush and KEYS take a second pass, because
 // a key may have migrated to a group that had already run the command.
 func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
-	flushes, lists := c.Spec.Has(command.Write|command.EveryKey), c.Spec.Name == "keys"
+	flushes := c.Spec.Has(command.Write | command.EveryKey)
+	lists := c.Spec.Name == "keys"
 	if flushes && table.Migrating() { // a group rejects the command while any of its keys are in transit
 		defer table.progress.Hold()()
 	}
@@ -89,7 +91,12 @@ func withoutDuplicates(reply resp.Value) resp.Value {
 // sendToAll sends c concurrently to all groups that can own keys.
 func (r *Router) sendToAll(ctx context.Context, table *Table, c command.Call) ([]resp.Value, *Error) {
 	groups := table.Owners(r.cfg.Regions())
-	p := pipeline{router: r, ctx: ctx, calls: slices.Repeat([]command.Call{table.Stamp(c)}, len(groups)), fixedGroups: groups}
+	p := pipeline{
+		router:      r,
+		ctx:         ctx,
+		calls:       slices.Repeat([]command.Call{table.Stamp(c)}, len(groups)),
+		fixedGroups: groups,
+	}
 	return p.run(), p.combinedError(c)
 }
 
@@ -218,7 +225,11 @@ const (
 
 func parsePosition(cursor uint64) scanPosition {
 	upper := cursor >> fsm.CursorBits
-	return scanPosition{int(upper & (1<<groupBits - 1)), upper>>groupBits&1 == 1, upper >> (groupBits + 1)}
+	return scanPosition{
+		group: int(upper & (1<<groupBits - 1)),
+		again: upper>>groupBits&1 == 1,
+		move:  upper >> (groupBits + 1),
+	}
 }
 
 func (p scanPosition) cursor(lower uint64) uint64 {
@@ -266,7 +277,8 @@ func scanCount(args [][]byte) int {
 
 // scanGroup fetches one page from the group that cursor points to.
 func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
-	regions, at := r.cfg.Regions(), parsePosition(cursor)
+	regions := r.cfg.Regions()
+	at := parsePosition(cursor)
 	if at.group >= len(regions) {
 		return resp.List(resp.Str("0"), resp.EmptyArray)
 	}
@@ -314,7 +326,7 @@ func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition
 		return at, false
 	}
 	first := slices.Index(regions, table.Owners(regions)[0])
-	return scanPosition{first, latest != at.move && table.Migrating(), latest}, true
+	return scanPosition{group: first, again: latest != at.move && table.Migrating(), move: latest}, true
 }
 
 // anyOne returns a random non-nil reply, or nil.

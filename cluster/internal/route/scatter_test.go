@@ -95,7 +95,8 @@ func TestScanVisitsAllGroups(t *testing.T) {
 				found = append(found, e.Str)
 			}
 			pages++
-			if cursor = v.Elems[0].Str; cursor == "0" {
+			cursor = v.Elems[0].Str
+			if cursor == "0" {
 				break
 			}
 		}

@@ -54,7 +54,7 @@ func (l *lockScripts) find(c *command.Call) *lockScript {
 func (l *lockScripts) add(s *lockScript) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next := lockScriptIndex{map[string]*lockScript{s.sha: s}, map[string]*lockScript{s.text: s}}
+	next := lockScriptIndex{bySHA: map[string]*lockScript{s.sha: s}, byText: map[string]*lockScript{s.text: s}}
 	if known := l.known.Load(); known != nil {
 		if len(known.bySHA) >= maxLockScripts {
 			return
@@ -77,7 +77,7 @@ func (r *Router) learnLockScripts(calls []command.Call) {
 			continue
 		}
 		if builtin := r.cfg.LockScript(sha, text); builtin != "" && builtin != text {
-			r.lockScripts.add(&lockScript{sha, text, []byte(fsm.ScriptSHA([]byte(builtin)))})
+			r.lockScripts.add(&lockScript{sha: sha, text: text, builtin: []byte(fsm.ScriptSHA([]byte(builtin)))})
 		}
 	}
 }
@@ -113,7 +113,8 @@ func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" { // only the client's own script enforces read-only mode and ACLs
 		return like, false
 	}
-	s, as := r.lockScripts.find(c), r.runAs[c.Spec.Scripting]
+	s := r.lockScripts.find(c)
+	as := r.runAs[c.Spec.Scripting]
 	if s == nil || !r.cfg.Supports(as.Spec.Level(as.Args)) {
 		return like, false
 	}
@@ -127,7 +128,10 @@ func (p *pipeline) replaced(i int) bool {
 }
 
 // retryOriginal schedules call i again with the client's own script instead of the built-in one.
-func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], append(p.retry, i) }
+func (p *pipeline) retryOriginal(i int) {
+	p.calls[i] = p.original[i]
+	p.retry = append(p.retry, i)
+}
 
 // ownError returns the error that the client's own script gives where the built-in one has given errReply, so that it
 // names the right script and line. Every lock script that can meet a key of the wrong type does so in its first command.

@@ -165,11 +165,13 @@ func (rs slotRanges) only() string {
 // be unique and non-empty. Errors wrap [ErrTable].
 func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.Rule) (_ *Table, err error) {
 	t := &Table{epoch: epoch, rules: slices.Clone(rules), regions: map[string]bool{}}
-	if t.ranges, err = newSlotRanges(ranges); err != nil {
+	t.ranges, err = newSlotRanges(ranges)
+	if err != nil {
 		return nil, err
 	}
 	if spread != nil {
-		if t.spread, err = newSlotRanges(spread); err != nil {
+		t.spread, err = newSlotRanges(spread)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -39,11 +39,13 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 // dispatchUnit builds the request for a transaction or other [unit], as fillRound does for plain calls.
 func (p *pipeline) dispatchUnit(table *Table) {
 	u := p.unit
-	p.next, p.retry = 1, nil
+	p.next = 1
+	p.retry = nil
 	name, whole := p.router.commonGroup(table, u.watched, u.calls)
 	switch {
 	case whole:
-		if u.sent, p.replies[0] = u.request(name); p.replies[0].Kind == resp.None {
+		u.sent, p.replies[0] = u.request(name)
+		if p.replies[0].Kind == resp.None {
 			u.sent.calls = table.stampAll(u.sent.calls)
 			p.requests = append(p.requests, u.sent)
 		}
@@ -76,7 +78,8 @@ func (p *pipeline) handleUnitResult(q *request) {
 	} else if len(q.replies) < len(q.calls) { // nothing was executed: an earlier attempt was redirected
 		p.retry = append(p.retry, 0)
 	} else if len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]) {
-		p.reopened, p.retry = append(p.reopened, 0), append(p.retry, 0)
+		p.reopened = append(p.reopened, 0)
+		p.retry = append(p.retry, 0)
 	}
 }
 
@@ -91,20 +94,30 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	q, reply, err := r.doUnit(ctx, unit{calls: calls, watched: watched, request: func(name string) (*request, resp.Value) {
-		address := r.address(name)
-		if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return !r.canValidate(address, w) }) {
-			return nil, resp.NullArray
-		}
-		if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
-			return nil, errReply
-		}
-		q := &request{group: name, calls: calls, kind: oplog.Exec, watched: watched, readOnly: readOnly(calls) && len(watched) == 0}
-		if len(watched) > 0 {
-			q.pinnedAddress = address // versions are not comparable across recoveries
-		}
-		return q, resp.Value{}
-	}})
+	q, reply, err := r.doUnit(ctx, unit{
+		calls:   calls,
+		watched: watched,
+		request: func(name string) (*request, resp.Value) {
+			address := r.address(name)
+			if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return !r.canValidate(address, w) }) {
+				return nil, resp.NullArray
+			}
+			if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
+				return nil, errReply
+			}
+			q := &request{
+				group:    name,
+				calls:    calls,
+				kind:     oplog.Exec,
+				watched:  watched,
+				readOnly: readOnly(calls) && len(watched) == 0,
+			}
+			if len(watched) > 0 {
+				q.pinnedAddress = address // versions are not comparable across recoveries
+			}
+			return q, resp.Value{}
+		},
+	})
 	switch {
 	case errors.Is(err, groupapi.ErrConflict) && len(watched) > 0:
 		return resp.NullArray
@@ -145,9 +158,12 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	calls := []command.Call{c}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	q, reply, err := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		return &request{group: name, calls: calls, pinnedAddress: r.address(name)}, resp.Value{}
-	}})
+	q, reply, err := r.doUnit(ctx, unit{
+		calls: calls,
+		request: func(name string) (*request, resp.Value) {
+			return &request{group: name, calls: calls, pinnedAddress: r.address(name)}, resp.Value{}
+		},
+	})
 	switch {
 	case errors.Is(err, groupapi.ErrConflict):
 		return resp.Null

@@ -274,8 +274,14 @@ func TestSortAndGeoradiusWithoutStoreRunAsReads(t *testing.T) {
 		r.start("e", "w")
 		key := r.keyIn("west", 0)
 		for line, want := range map[string]string{
-			"SORT k ALPHA": "sort_ro", "sort k get store": "sort_ro", "SORT k STORE k": "sort", "SORT": "sort", "GEORADIUS k 1 2 3 km": "georadius_ro",
-			"GEORADIUS k 1 2 3 km STOREDIST k": "georadius", "GEORADIUSBYMEMBER k m 3 km": "georadiusbymember_ro", "DEL k": "del",
+			"SORT k ALPHA":                     "sort_ro",
+			"sort k get store":                 "sort_ro",
+			"SORT k STORE k":                   "sort",
+			"SORT":                             "sort",
+			"GEORADIUS k 1 2 3 km":             "georadius_ro",
+			"GEORADIUS k 1 2 3 km STOREDIST k": "georadius",
+			"GEORADIUSBYMEMBER k m 3 km":       "georadiusbymember_ro",
+			"DEL k":                            "del",
 		} {
 			list := calls(strings.Fields(line))
 			c := list[0]

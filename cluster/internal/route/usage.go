@@ -61,7 +61,8 @@ func (u *usage) sample(c *command.Call) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.prefixes == nil {
-		u.prefixes, u.written = map[string]int64{}, map[string]int64{}
+		u.prefixes = map[string]int64{}
+		u.written = map[string]int64{}
 	}
 	if _, known := u.prefixes[string(tag[:end])]; known || len(u.prefixes) < maxPrefixes {
 		u.prefixes[string(tag[:end])]++
@@ -80,5 +81,5 @@ func (r *Router) Usage() Usage {
 	})
 	r.usage.mu.Lock()
 	defer r.usage.mu.Unlock()
-	return Usage{groups, maps.Clone(r.usage.prefixes), maps.Clone(r.usage.written)}
+	return Usage{Groups: groups, Prefixes: maps.Clone(r.usage.prefixes), Written: maps.Clone(r.usage.written)}
 }

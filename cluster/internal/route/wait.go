@@ -149,16 +149,21 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 		c = fsm.WithLatestIDs(c, ids)
 	}
 	calls, repeated := []command.Call{c}, false
-	q, reply, err := r.doUnit(withGrace, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
-			return nil, errReply
-		}
-		// Send the first attempt even if ctx is done, so that a call with a very short timeout still gets an
-		// available element or lock.
-		q := r.waitIDs.begin(ctx, name, c, repeated)
-		q.wait.Since, q.wait.stalled, repeated = since, stalled, true
-		return q, resp.Value{}
-	}})
+	q, reply, err := r.doUnit(withGrace, unit{
+		calls: calls,
+		request: func(name string) (*request, resp.Value) {
+			if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
+				return nil, errReply
+			}
+			// Send the first attempt even if ctx is done, so that a call with a very short timeout still gets an
+			// available element or lock.
+			q := r.waitIDs.begin(ctx, name, c, repeated)
+			q.wait.Since = since
+			q.wait.stalled = stalled
+			repeated = true
+			return q, resp.Value{}
+		},
+	})
 	switch {
 	case errors.Is(err, groupapi.ErrCancelled):
 		return resp.Value{}, false
@@ -176,7 +181,10 @@ func (r *Router) withGrace(ctx context.Context) (context.Context, context.Cancel
 		t := time.AfterFunc(r.cfg.Timeout, end)
 		context.AfterFunc(withGrace, func() { t.Stop() })
 	})
-	return withGrace, func() { stop(); end() }
+	return withGrace, func() {
+		stop()
+		end()
+	}
 }
 
 // endWait notifies the leader that the client of a blocking call has stopped waiting. The leader then replies

@@ -22,10 +22,13 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	address, recovery := "", r.lastRecovery()
-	q, errReply, err := r.doUnit(ctx, unit{calls: calls, request: func(name string) (*request, resp.Value) {
-		address = r.address(name)
-		return &request{group: name, calls: calls, readOnly: readOnly(calls)}, resp.Value{}
-	}})
+	q, errReply, err := r.doUnit(ctx, unit{
+		calls: calls,
+		request: func(name string) (*request, resp.Value) {
+			address = r.address(name)
+			return &request{group: name, calls: calls, readOnly: readOnly(calls)}, resp.Value{}
+		},
+	})
 	if failure, ok := errors.AsType[*Error](err); ok && failure.Maybe { // a registration has no effect that clients see
 		return nil, (&Error{Group: failure.Group, Cause: failure.Cause}).Reply()
 	}
@@ -39,7 +42,13 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	}
 	versions := make([]command.KeyVersion, len(keys))
 	for i, v := range q.replies[0].Elems {
-		versions[i] = command.KeyVersion{DB: db, Key: keys[i], Version: uint64(v.Int), Group: address, Recovery: recovery}
+		versions[i] = command.KeyVersion{
+			DB:       db,
+			Key:      keys[i],
+			Version:  uint64(v.Int),
+			Group:    address,
+			Recovery: recovery,
+		}
 	}
 	return versions, resp.Value{}
 }

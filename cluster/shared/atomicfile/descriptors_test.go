@@ -21,7 +21,8 @@ func TestRetryOpenReleasesSpareDescriptors(t *testing.T) {
 			if free := full - len(spare); free != tries {
 				t.Errorf("attempt %d: %d spare descriptors were released, want one per failed attempt", tries, free)
 			}
-			if tries++; tries <= 3 {
+			tries++
+			if tries <= 3 {
 				return &fs.PathError{Op: "open", Path: "x", Err: syscall.EMFILE}
 			}
 			return test.last

@@ -99,7 +99,7 @@ func Flag(name, argument, usage, byDefault string) Item {
 	default:
 		usage += " (default: " + byDefault + ")"
 	}
-	return Item{strings.TrimSpace(name + " " + argument), usage}
+	return Item{Term: strings.TrimSpace(name + " " + argument), Text: usage}
 }
 
 // Parse parses flags, which may be mixed with positional arguments, and returns the latter. If args ask for help,

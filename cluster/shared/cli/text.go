@@ -72,7 +72,8 @@ func Shorten(s string, most int) string {
 // prefix returns the longest prefix of s that fits into the given columns.
 func prefix(s string, columns int) string {
 	for i, r := range s {
-		if columns -= runeWidth(r); columns < 0 {
+		columns -= runeWidth(r)
+		if columns < 0 {
 			return s[:i]
 		}
 	}
@@ -103,7 +104,8 @@ func Wrap(text string, columns int) []string {
 		}
 		line += s
 		for head := prefix(line, room); head != line; head = prefix(line, room) {
-			lines, line = append(lines, head+strings.TrimSpace(continued)), line[len(head):]
+			lines = append(lines, head+strings.TrimSpace(continued))
+			line = line[len(head):]
 		}
 	}
 	for _, m := range phrase.FindAllStringSubmatch(text, -1) {

@@ -53,8 +53,15 @@ func Bool(s string) (value, ok bool) {
 }
 
 var levels = map[string]slog.Level{
-	"debug": slog.LevelDebug, "verbose": slog.LevelDebug, "info": slog.LevelInfo, "notice": slog.LevelInfo,
-	"warn": slog.LevelWarn, "warning": slog.LevelWarn, "error": slog.LevelError, "err": slog.LevelError, "nothing": slog.LevelError,
+	"debug":   slog.LevelDebug,
+	"verbose": slog.LevelDebug,
+	"info":    slog.LevelInfo,
+	"notice":  slog.LevelInfo,
+	"warn":    slog.LevelWarn,
+	"warning": slog.LevelWarn,
+	"error":   slog.LevelError,
+	"err":     slog.LevelError,
+	"nothing": slog.LevelError,
 }
 
 // Level parses a log level by its Go, Python, syslog or Redis name, ignoring case.
@@ -91,7 +98,8 @@ func Size(s string) (n int64, ok bool) {
 
 // Rate parses bytes per second: a [Size], perhaps followed by "/s". No limit is 0, "unlimited", "none" or "off".
 func Rate(s string) (n int64, ok bool) {
-	switch s = Compact(s); s {
+	s = Compact(s)
+	switch s {
 	case "unlimited", "none", "off":
 		return 0, true
 	}

@@ -35,7 +35,7 @@ const clockSkew = time.Hour
 // For returns the validity period of a certificate issued now with the given lifetime.
 func For(lifetime time.Duration) Validity {
 	now := time.Now()
-	return Validity{now.Add(-clockSkew), now.Add(lifetime)}
+	return Validity{From: now.Add(-clockSkew), To: now.Add(lifetime)}
 }
 
 // Issued returns when a certificate with a validity from [For] was issued.
@@ -83,7 +83,7 @@ func load(path string) (*Authority, error) {
 	if !ok || err != nil || !cert.IsCA {
 		return nil, fmt.Errorf("%s.crt is not a CA certificate created by this command", path)
 	}
-	return &Authority{cert, key}, nil
+	return &Authority{cert: cert, key: key}, nil
 }
 
 // End returns when the CA expires.
@@ -117,15 +117,23 @@ func create(path, name string, v Validity) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Authority{key: key, cert: &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: v.From, NotAfter: v.To,
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-	}}
+	a := &Authority{
+		key: key,
+		cert: &x509.Certificate{
+			Subject:               pkix.Name{CommonName: name},
+			NotBefore:             v.From,
+			NotAfter:              v.To,
+			IsCA:                  true,
+			BasicConstraintsValid: true,
+			KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		},
+	}
 	der, err := a.sign(a.cert, key)
 	if err != nil {
 		return nil, err
 	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		return nil, err
 	}
 	return a, write(path, der, key)
@@ -134,14 +142,18 @@ func create(path, name string, v Validity) (*Authority, error) {
 // Node writes the certificate of a node to PATH.crt and PATH.key, for connections with other nodes.
 func (a *Authority) Node(path string, id identity.Node, v Validity) error {
 	return a.issue(path, v, &x509.Certificate{
-		Subject: pkix.Name{CommonName: id.Node}, URIs: []*url.URL{id.URI()},
+		Subject:     pkix.Name{CommonName: id.Node},
+		URIs:        []*url.URL{id.URI()},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 }
 
 // Server writes a server certificate for the client port, valid for the given host names and IP addresses.
 func (a *Authority) Server(path string, hosts []string, v Validity) error {
-	c := &x509.Certificate{Subject: pkix.Name{CommonName: hosts[0]}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	c := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: hosts[0]},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			c.IPAddresses = append(c.IPAddresses, ip)
@@ -154,7 +166,10 @@ func (a *Authority) Server(path string, hosts []string, v Validity) error {
 
 // Client writes a client certificate.
 func (a *Authority) Client(path, name string, v Validity) error {
-	return a.issue(path, v, &x509.Certificate{Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	return a.issue(path, v, &x509.Certificate{
+		Subject:     pkix.Name{CommonName: name},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 }
 
 func (a *Authority) issue(path string, v Validity, c *x509.Certificate) error {
@@ -162,7 +177,10 @@ func (a *Authority) issue(path string, v Validity, c *x509.Certificate) error {
 	if err != nil {
 		return err
 	}
-	c.NotBefore, c.NotAfter, c.KeyUsage, c.BasicConstraintsValid = v.From, v.To, x509.KeyUsageDigitalSignature, true
+	c.NotBefore = v.From
+	c.NotAfter = v.To
+	c.KeyUsage = x509.KeyUsageDigitalSignature
+	c.BasicConstraintsValid = true
 	if c.NotAfter.After(a.cert.NotAfter) {
 		c.NotAfter = a.cert.NotAfter // a certificate cannot outlive its CA
 	}
@@ -178,7 +196,8 @@ func (a *Authority) issue(path string, v Validity, c *x509.Certificate) error {
 
 // sign signs certificate c for key, and returns it in DER form.
 func (a *Authority) sign(c *x509.Certificate, key *ecdsa.PrivateKey) (der []byte, err error) {
-	if c.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
+	c.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
+	if err != nil {
 		return nil, err
 	}
 	return x509.CreateCertificate(rand.Reader, c, a.cert, &key.PublicKey, a.key)

@@ -60,7 +60,9 @@ func (c *Cluster) DialPort(ctx context.Context, name string, port int) (*Client,
 }
 
 // NewClient returns a client on conn, without authenticating.
-func NewClient(t testing.TB, conn net.Conn) *Client { return &Client{t, conn, bufio.NewReader(conn)} }
+func NewClient(t testing.TB, conn net.Conn) *Client {
+	return &Client{t: t, conn: conn, r: bufio.NewReader(conn)}
+}
 
 // LocalAddr returns the client's address.
 func (c *Client) LocalAddr() net.Addr { return c.conn.LocalAddr() }

@@ -109,7 +109,13 @@ type member struct {
 func New(t testing.TB, regions ...Region) *Cluster {
 	logging.Disable() // go-redis logs every failed attempt during an outage, which would bury test failures
 	c := &Cluster{
-		t: t, created: time.Now(), Net: simnet.New(), nodes: map[string]*member{}, dir: t.TempDir(), LeaderReturnDelay: 30 * time.Second, Goal: placement.GoalNode,
+		t:                 t,
+		created:           time.Now(),
+		Net:               simnet.New(),
+		nodes:             map[string]*member{},
+		dir:               t.TempDir(),
+		LeaderReturnDelay: 30 * time.Second,
+		Goal:              placement.GoalNode,
 	}
 	c.log = slog.New(slog.NewTextHandler(&c.lines, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	t.Cleanup(func() {
@@ -229,11 +235,19 @@ func (c *Cluster) TryStart(name string) error {
 	}
 	made := c.created
 	running, err := node.Start(node.Config{
-		Config: conf, Version: "test", Log: c.log, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
+		Config:  conf,
+		Version: "test",
+		Log:     c.log,
+		Gossip:  gossip,
+		Lookup:  host.Lookup,
+		Settle:  c.LeaderReturnDelay,
+		Level:   c.Level,
 		Network: ports,
 		Hooks: node.Hooks{
-			Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
-			Group:   c.adjustGroup, Migration: c.Migration, ProposerIdle: c.ProposerIdle,
+			Storage:      func(group string) (*storage.Storage, error) { return c.storage(n, group) },
+			Group:        c.adjustGroup,
+			Migration:    c.Migration,
+			ProposerIdle: c.ProposerIdle,
 		},
 		Space:  c.space(n),
 		Memory: n.memory.Load,
@@ -326,7 +340,8 @@ func (c *Cluster) Wipe(name string) Disk {
 	n := c.nodes[name]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	old.groups, n.disks = n.disks, map[string]*storage.Storage{}
+	old.groups = n.disks
+	n.disks = map[string]*storage.Storage{}
 	return old
 }
 

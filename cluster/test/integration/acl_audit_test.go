@@ -89,7 +89,11 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 		if node == c.Leader("us") {
 			node = c.Names()[1] // use a follower, so that scripts are forwarded to the leader
 		}
-		users := map[string]*Client{"root": c.login(node, "root", "~* &* +@all"), "app": c.login(node, "app", "~* +@all -@dangerous"), "default": c.Client(node)}
+		users := map[string]*Client{
+			"root":    c.login(node, "root", "~* &* +@all"),
+			"app":     c.login(node, "app", "~* +@all -@dangerous"),
+			"default": c.Client(node),
+		}
 		for _, client := range users {
 			defer client.Close()
 		}

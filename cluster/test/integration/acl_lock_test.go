@@ -44,7 +44,8 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 			for _, l := range client.Do("LOCK.LIST", "0", "MATCH", "*", "COUNT", "1000").Elems[1].Elems {
 				got = append(got, l.Field("key").Str+" "+l.Field("holders").Elems[0].Field("owner").Str)
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				t.Errorf("LOCK.LIST has %q, want %q", got, want)
 			}
 		}
@@ -155,9 +156,19 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 		admin.Do("LOCK.ACQUIRE", "job", "worker", "0", "SESSION", session)
 		admin.Do("REF.ACQUIRE", "totals", "counter", "SESSION", session)
 		for path, want := range map[string]string{
-			"/": "us-1", "/node?name=us-1": "us-1", "/group?name=us": "us-1", "/hour": "ACL SETUSER viewer", "/hour.json": "us-1", "/moves": "<h1>",
-			"/locks": "worker", "/locks?match=jo": "worker", "/lock?key=job": "worker", "/holder?name=worker": "job", "/sessions": "importer",
-			"/references": "totals", "/resource?name=totals": "counter",
+			"/":                     "us-1",
+			"/node?name=us-1":       "us-1",
+			"/group?name=us":        "us-1",
+			"/hour":                 "ACL SETUSER viewer",
+			"/hour.json":            "us-1",
+			"/moves":                "<h1>",
+			"/locks":                "worker",
+			"/locks?match=jo":       "worker",
+			"/lock?key=job":         "worker",
+			"/holder?name=worker":   "job",
+			"/sessions":             "importer",
+			"/references":           "totals",
+			"/resource?name=totals": "counter",
 		} {
 			if page, _ := c.browse("us-1", "viewer", path, nil); !strings.Contains(page, want) || strings.Contains(page, "NOPERM") {
 				t.Errorf("%s lacks %q, or shows NOPERM:\n%s", path, want, page)
@@ -175,10 +186,20 @@ func TestOverlongNamesAreRejected(t *testing.T) {
 		defer client.Close()
 		session := client.Do("SESSION.OPEN", "600000").Str
 		for command, limit := range map[string]int{
-			"LOCK.ACQUIRE a ? 1000": 4096, "lock.multi 2 {b}1 {b}2 ? 1000": 4096, "SEM.ACQUIRE c ? 1000 LIMIT 1": 4096, "LOCK.ACQUIRE d me 1000 META ?": 4096,
-			"REF.ACQUIRE e ?": 4096, "REF.WAITLAST f ? SESSION " + session: 4096, "LOCK.FORCE g 1 REASON ?": 4096, "SESSION.OPEN 60000 NAME ?": 256,
-			"SESSION.OPEN 60000 META ?": 4096, "SESSION.OPEN 60000 ID ?": 64, "ACL SETUSER ?": 128, "CLIENT SETNAME ?": 4096, "HELLO 2 SETNAME ?": 4096,
-			"CLIENT SETINFO LIB-NAME ?": 4096,
+			"LOCK.ACQUIRE a ? 1000":               4096,
+			"lock.multi 2 {b}1 {b}2 ? 1000":       4096,
+			"SEM.ACQUIRE c ? 1000 LIMIT 1":        4096,
+			"LOCK.ACQUIRE d me 1000 META ?":       4096,
+			"REF.ACQUIRE e ?":                     4096,
+			"REF.WAITLAST f ? SESSION " + session: 4096,
+			"LOCK.FORCE g 1 REASON ?":             4096,
+			"SESSION.OPEN 60000 NAME ?":           256,
+			"SESSION.OPEN 60000 META ?":           4096,
+			"SESSION.OPEN 60000 ID ?":             64,
+			"ACL SETUSER ?":                       128,
+			"CLIENT SETNAME ?":                    4096,
+			"HELLO 2 SETNAME ?":                   4096,
+			"CLIENT SETINFO LIB-NAME ?":           4096,
 		} {
 			for _, n := range []int{limit, limit + 1, 1 << 20} {
 				v := client.Do(strings.Fields(strings.Replace(command, "?", strings.Repeat("x", n), 1))...)

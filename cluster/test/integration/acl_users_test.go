@@ -204,7 +204,8 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 			}
 		}
 		visit(admin.Do("COMMAND").Elems)
-		if slices.Sort(open); !slices.Equal(open, harmless) {
+		slices.Sort(open)
+		if !slices.Equal(open, harmless) {
 			t.Errorf("commands allowed to a tenant differ from harmless:\n%s", strings.Join(open, " "))
 		}
 	}, Region{Name: "eu", Nodes: 1})

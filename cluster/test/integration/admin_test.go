@@ -117,7 +117,9 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 		}
 		c.Wait("west-2 to lead group west", func() bool { return c.Leader("west") == "west-2" })
 		for args, want := range map[[2]string]string{
-			{"nosuch", ""}: "no group", {"west", "nobody"}: "not a voter of group west; its voters are", {"west", "east-9"}: "not a voter of group west; its voters are",
+			{"nosuch", ""}:     "no group",
+			{"west", "nobody"}: "not a voter of group west; its voters are",
+			{"west", "east-9"}: "not a voter of group west; its voters are",
 		} {
 			if err := admin.TransferLeader(ctx, args[0], args[1]); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("transfer of %s to %q: %v", args[0], args[1], err)
@@ -189,14 +191,18 @@ func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 		}
 		full := parse("everything")
 		for section, fields := range map[string][]string{
-			"server":      {"redis_version", "redis_mode", "tcp_port", "uptime_in_seconds", "run_id", "process_id"},
-			"clients":     {"connected_clients", "blocked_clients", "maxclients"},
-			"memory":      {"used_memory", "used_memory_human", "used_memory_rss", "used_memory_peak", "maxmemory", "maxmemory_human", "maxmemory_policy", "mem_clients_normal", "mem_fragmentation_ratio"},
-			"persistence": {"loading", "rdb_bgsave_in_progress", "rdb_last_save_time", "aof_enabled"},
-			"stats":       {"total_commands_processed", "instantaneous_ops_per_sec", "keyspace_hits", "keyspace_misses", "expired_keys", "evicted_keys", "pubsub_channels", "pubsub_patterns", "latest_fork_usec", "sync_full"},
-			"replication": {"role", "connected_slaves", "master_repl_offset"}, "cpu": {"used_cpu_sys", "used_cpu_user"},
-			"commandstats": {"cmdstat_mset", "cmdstat_select"}, "latencystats": {"latency_percentiles_usec_mset"}, "cluster": {"cluster_enabled"},
-			"phonond": {"node", "region", "cluster_id", "group_system"}, "keyspace": {"db0", "db3"},
+			"server":       {"redis_version", "redis_mode", "tcp_port", "uptime_in_seconds", "run_id", "process_id"},
+			"clients":      {"connected_clients", "blocked_clients", "maxclients"},
+			"memory":       {"used_memory", "used_memory_human", "used_memory_rss", "used_memory_peak", "maxmemory", "maxmemory_human", "maxmemory_policy", "mem_clients_normal", "mem_fragmentation_ratio"},
+			"persistence":  {"loading", "rdb_bgsave_in_progress", "rdb_last_save_time", "aof_enabled"},
+			"stats":        {"total_commands_processed", "instantaneous_ops_per_sec", "keyspace_hits", "keyspace_misses", "expired_keys", "evicted_keys", "pubsub_channels", "pubsub_patterns", "latest_fork_usec", "sync_full"},
+			"replication":  {"role", "connected_slaves", "master_repl_offset"},
+			"cpu":          {"used_cpu_sys", "used_cpu_user"},
+			"commandstats": {"cmdstat_mset", "cmdstat_select"},
+			"latencystats": {"latency_percentiles_usec_mset"},
+			"cluster":      {"cluster_enabled"},
+			"phonond":      {"node", "region", "cluster_id", "group_system"},
+			"keyspace":     {"db0", "db3"},
 		} {
 			for _, f := range fields {
 				if full[section][f] == "" {

@@ -141,10 +141,14 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 	for _, node := range nodes {
 		addrs = append(addrs, addr(node, respPort))
 	}
-	cl, err := client.New(client.Config{Addrs: addrs, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
-		return countdownConn{conn, left, fault}, err
-	}})
+	cl, err := client.New(client.Config{
+		Addrs:    addrs,
+		Password: password,
+		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
+			return countdownConn{conn, left, fault}, err
+		},
+	})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -175,10 +179,14 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 					"the leader dies": func() { c.Crash("solo-2") },
 				}[fault], "solo-2", "solo-3")
 				cancel()
-				c.Wait("the restore to finish", func() bool { v := admin.Do("PHONON.RESTORE", "STATE"); return !v.IsError() && v.Field("id").Str == "" })
+				c.Wait("the restore to finish", func() bool {
+					v := admin.Do("PHONON.RESTORE", "STATE")
+					return !v.IsError() && v.Field("id").Str == ""
+				})
 				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "a").IsError() })
 				keys := admin.Do("DBSIZE").Int
-				if outcomes[keys]++; keys != 3 && keys != 60 || !pending && (keys == 60) != (err == nil) {
+				outcomes[keys]++
+				if keys != 3 && keys != 60 || !pending && (keys == 60) != (err == nil) {
 					t.Fatalf("%s at request %d: %d keys, pending = %v, error %v; want all old or all new keys, as reported", fault, at, keys, pending, err)
 				}
 				c.Net.HealAll()
@@ -210,9 +218,19 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 			time.Sleep(2 * restore.Lease)
 			const script = "redis.call('INCR','n') return redis.call('GET',ARGV[1])"
 			for command, blocked := range map[string]bool{
-				"GET|key-1": true, "SET|key-new|1": true, "EVAL|" + script + "|0|key-1": true, "MULTI;INCR|n;GET|key-1;EXEC": true, "MULTI;GET|n;GET|key-1;EXEC": true,
-				"MULTI;INCR|n;EVAL|return 1|1|key-1;EXEC": true, "XREADGROUP|GROUP|g|c|BLOCK|0|STREAMS|key-s|>": true, "LOCK.ACQUIRE|key-free|me|0|WAIT|0": true,
-				"INCR|n": false, "EVAL|" + script + "|0|other": false, "RPUSH|queue|x": false, "EXPIRE|key-lock|2000": false, "SESSION.OPEN|5000": false,
+				"GET|key-1":                                    true,
+				"SET|key-new|1":                                true,
+				"EVAL|" + script + "|0|key-1":                  true,
+				"MULTI;INCR|n;GET|key-1;EXEC":                  true,
+				"MULTI;GET|n;GET|key-1;EXEC":                   true,
+				"MULTI;INCR|n;EVAL|return 1|1|key-1;EXEC":      true,
+				"XREADGROUP|GROUP|g|c|BLOCK|0|STREAMS|key-s|>": true,
+				"LOCK.ACQUIRE|key-free|me|0|WAIT|0":            true,
+				"INCR|n":                                       false,
+				"EVAL|" + script + "|0|other":                  false,
+				"RPUSH|queue|x":                                false,
+				"EXPIRE|key-lock|2000":                         false,
+				"SESSION.OPEN|5000":                            false,
 			} {
 				var v resp.Value
 				for _, call := range strings.Split(command, ";") {
@@ -288,7 +306,10 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 			for at, reached := int64(1), true; reached; at++ {
 				damage()
 				var err error
-				reached, _, err = r.interrupted(context.Background(), at, func() { use(limit + 1<<20); time.Sleep(2 * time.Second) }, "solo-2")
+				reached, _, err = r.interrupted(context.Background(), at, func() {
+					use(limit + 1<<20)
+					time.Sleep(2 * time.Second)
+				}, "solo-2")
 				got := admin.Do("GET", "key-1")
 				if admin.Do("DBSIZE").Int != 60 || got.IsError() || (got.Str == "damaged") != (err != nil) {
 					t.Fatalf("%s runs out at request %d: key-1 = %.20q, which contradicts the result %v", short, at, got.Str, err)
@@ -346,20 +367,24 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
 				time.Sleep(time.Second) // wait for the remote replica to catch up
 				var lags, lost atomic.Bool
-				cl, err := client.New(client.Config{Addrs: []string{addr(near, respPort)}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-					conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
-					return watchedConn{conn, func(request string) {
-						if strings.Contains(request, "RESTORE") && strings.Contains(request, "\n"+lagsFrom+"\r") && !lags.Swap(true) {
-							c.Crash(far)
-						}
-						if lags.Load() && strings.Contains(request, "\n"+lostAt+"\r") && !lost.Swap(true) {
-							c.Crash("west-1")
-							c.Crash("west-2")
-							c.Start(far)
-							c.recover(admin, "west")
-						}
-					}}, err
-				}})
+				cl, err := client.New(client.Config{
+					Addrs:    []string{addr(near, respPort)},
+					Password: password,
+					Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+						conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
+						return watchedConn{conn, func(request string) {
+							if strings.Contains(request, "RESTORE") && strings.Contains(request, "\n"+lagsFrom+"\r") && !lags.Swap(true) {
+								c.Crash(far)
+							}
+							if lags.Load() && strings.Contains(request, "\n"+lostAt+"\r") && !lost.Swap(true) {
+								c.Crash("west-1")
+								c.Crash("west-2")
+								c.Start(far)
+								c.recover(admin, "west")
+							}
+						}}, err
+					},
+				})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -367,7 +392,8 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				_, _, err = (&backup.Job{Client: cl}).Replace(context.Background(), bytes.NewReader(file), "w:", false, backup.Unsaved)
 				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "w:1").IsError() })
 				got := admin.Do("GET", "w:1").Str + " " + admin.Do("GET", "w:2").Str
-				if outcomes[fmt.Sprint(err)]++; !lost.Load() || got != "damaged damaged" || err == nil {
+				outcomes[fmt.Sprint(err)]++
+				if !lost.Load() || got != "damaged damaged" || err == nil {
 					t.Errorf("replica lags from %s, region lost at %s: values %s, error %v; want the old values and an error", lagsFrom, lostAt, got, err)
 				}
 			}, Region{"east", 3}, Region{"west", 2})

@@ -46,7 +46,8 @@ func TestRestoreBringsBackUsersSettingsAndRules(t *testing.T) {
 		if hash := acl.HashPassword("old")[:16]; strings.Contains(from.Logs()+to.Logs(), hash) || replyContains(fresh.Do("PHONON.HISTORY"), hash) {
 			t.Error("a password hash was logged")
 		}
-		if fresh.mustRun("AUTH app old"); fresh.Do("GET", "eu:1").Str != "x" {
+		fresh.mustRun("AUTH app old")
+		if fresh.Do("GET", "eu:1").Str != "x" {
 			t.Error("the application does not find its key")
 		}
 	}, twoByTwo...)
@@ -152,20 +153,26 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 			r.place(r.admin, "PREFIX", "eu:", "default")
 			ctx, stop := context.WithCancel(t.Context())
 			interrupt := func(send func()) {
-				if stop(); tt.word == "RULES" {
+				stop()
+				if tt.word == "RULES" {
 					send()
 					r.Wait("the migration to start", func() bool { return r.list().Field("moved_percent").Int < 100 })
 				}
 			}
-			cl, err := client.New(client.Config{Addrs: []string{r.Addr("east-2")}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				conn, err := r.Net.Host("client", "").Dial(ctx, addr)
-				return interruptedConn{conn, tt.word, interrupt}, err
-			}})
+			cl, err := client.New(client.Config{
+				Addrs:    []string{r.Addr("east-2")},
+				Password: password,
+				Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+					conn, err := r.Net.Host("client", "").Dial(ctx, addr)
+					return interruptedConn{conn, tt.word, interrupt}, err
+				},
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			_, begun, err := (&backup.Job{Client: cl, WithUsers: true}).Restore(ctx, bytes.NewReader(file))
-			if cl.Close(); !begun || err == nil {
+			cl.Close()
+			if !begun || err == nil {
 				t.Fatalf("%+v: Restore = %v, want an interruption", tt, err)
 			}
 			if tt.cancel {
@@ -174,7 +181,8 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 			j, done := r.backupJob("west-1")
 			j.WithUsers = true
 			_, _, err = j.Restore(t.Context(), bytes.NewReader(file))
-			if done(); err != nil {
+			done()
+			if err != nil {
 				t.Fatalf("%+v: %v", tt, err)
 			}
 			if r.must("GET", "eu:1").Str != "x" || r.keysIn(r.admin, "west") != 1 || len(r.must("ACL", "USERS").Elems) != 2 {

@@ -65,7 +65,9 @@ func TestBackupAndRestoreVisitEachGroupOnce(t *testing.T) {
 			j, done := c.backupJob("east-1")
 			defer done()
 			r, _, err := j.Replace(t.Context(), bytes.NewReader(whole), "", false, backup.Unsaved)
-			if err != nil || len(r.Places) != len(groups) || slices.ContainsFunc(r.Places, func(p backup.Place) bool { return p.Deleted != 1 || p.Stored != 1 }) {
+			if err != nil || len(r.Places) != len(groups) || slices.ContainsFunc(r.Places, func(p backup.Place) bool {
+				return p.Deleted != 1 || p.Stored != 1
+			}) {
 				t.Errorf("%s: the restore in place reports %+v (%v), want one key replaced in each of %q", when, r.Places, err, groups)
 			}
 		}

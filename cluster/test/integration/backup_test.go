@@ -113,7 +113,9 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		if v := fresh.Do("LOCK.ACQUIRE", "new", "me", "1000").Elems[0].Int; v <= lost {
 			t.Errorf("token %d is not above the earlier token %d", v, lost)
 		}
-		to.Wait("the restored session's lock to expire", func() bool { return fresh.Do("LOCK.ACQUIRE", "leased", "other", "1000").Kind == resp.Array })
+		to.Wait("the restored session's lock to expire", func() bool {
+			return fresh.Do("LOCK.ACQUIRE", "leased", "other", "1000").Kind == resp.Array
+		})
 		if _, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); begun || err == nil || !strings.Contains(err.Error(), "the cluster is not empty") {
 			t.Errorf("second Restore = %v, want an error that the cluster is not empty", err)
 		}
@@ -131,7 +133,8 @@ var errBroken = errors.New("the disk is broken")
 
 func (b *failingReader) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
-	if b.left -= n; b.left < 0 {
+	b.left -= n
+	if b.left < 0 {
 		return 0, errBroken
 	}
 	return n, err
@@ -206,7 +209,8 @@ type hookedReader struct {
 
 func (h *hookedReader) Read(p []byte) (int, error) {
 	n, err := h.Reader.Read(p)
-	if h.left -= n; h.left < 0 && h.f != nil {
+	h.left -= n
+	if h.left < 0 && h.f != nil {
 		h.f()
 		h.f = nil
 	}

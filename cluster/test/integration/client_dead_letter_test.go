@@ -56,7 +56,8 @@ func TestRecordIsNoDeadLetterWhileItsCallRuns(t *testing.T) {
 			t.Fatalf("dead letters: %+v", dead)
 		}
 		d.repair()
-		if w.waitEmpty(c); d.events(t) != 1 {
+		w.waitEmpty(c)
+		if d.events(t) != 1 {
 			t.Errorf("%d events are stored, want 1", d.events(t))
 		}
 	}, oneNode)

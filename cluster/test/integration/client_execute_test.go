@@ -181,7 +181,8 @@ func TestBadRecordBecomesDeadLetterAndStopsNoOthers(t *testing.T) {
 				w.set("k7", "later")
 				w.flush()
 				w.do("REF.RETRY", dead[0].Resource, dead[0].Generation)
-				if w.waitEmpty(c); d.events(t) != 21 {
+				w.waitEmpty(c)
+				if d.events(t) != 21 {
 					t.Errorf("%s: %d of 21 events are stored after the retry", tt.text, d.events(t))
 				}
 				w.cl.Close()
@@ -237,7 +238,8 @@ func TestOutageBacksOffAndLosesNothing(t *testing.T) {
 				t.Errorf("level %d: a record was tried %d times, and %d updates are unmerged", level, d.mostTries(), w.Len())
 			}
 			d.repair()
-			if w.flush(); d.events(t) != n {
+			w.flush()
+			if d.events(t) != n {
 				t.Errorf("level %d: %d of %d events are stored", level, d.events(t), n)
 			}
 		})
@@ -257,15 +259,22 @@ func TestHungExecuteStopsNeitherMergesNorOtherKeys(t *testing.T) {
 			}
 			return nil
 		})
-		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{Soft: time.Second, Hard: time.Second, ExecuteTimeout: 5 * time.Second, OnError: func(string, error) {}})
+		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{
+			Soft:           time.Second,
+			Hard:           time.Second,
+			ExecuteTimeout: 5 * time.Second,
+			OnError:        func(string, error) {},
+		})
 		defer w.cl.Close()
 		w.fill("hung", 8) // one for each worker
 		c.Wait("the calls to hang", func() bool { return hung.Load() == 8 })
 		w.fill("k", 100)
-		if time.Sleep(2 * time.Second); w.Len() != 0 {
+		time.Sleep(2 * time.Second)
+		if w.Len() != 0 {
 			t.Errorf("%d updates are unmerged after two hard timeouts", w.Len())
 		}
-		if time.Sleep(time.Minute); d.events(t) != 100 || hung.Load() != 8 {
+		time.Sleep(time.Minute)
+		if d.events(t) != 100 || hung.Load() != 8 {
 			t.Errorf("%d of 100 events are stored, and %d calls hang, want 8", d.events(t), hung.Load())
 		}
 	}, oneNode)
@@ -281,7 +290,10 @@ func TestStalledWorkerLeavesRecordsInCluster(t *testing.T) {
 		defer w.cl.Close()
 		w.fill("k", n)
 		w.mergeAll()
-		c.Wait("the worker to give up its queue", func() bool { time.Sleep(5 * time.Second); return len(w.records(client.RecordExecuting)) == 8 })
+		c.Wait("the worker to give up its queue", func() bool {
+			time.Sleep(5 * time.Second)
+			return len(w.records(client.RecordExecuting)) == 8
+		})
 		w.p.Close(context.Background())
 		if failed := slices.DeleteFunc(w.records(""), func(r client.RecordInfo) bool { return r.Attempts == 0 }); len(failed) != 8 {
 			t.Errorf("a shutdown has counted against %d records, want the 8 with a call", len(failed))
@@ -304,7 +316,8 @@ func TestFlushWaitsForSlowDatabase(t *testing.T) {
 		defer w.cl.Close()
 		w.fill("k", 20)
 		began := time.Now()
-		if w.mergeAll(); time.Since(began) > time.Second {
+		w.mergeAll()
+		if time.Since(began) > time.Second {
 			t.Errorf("MergeAll took %v", time.Since(began))
 		}
 		time.Sleep(10 * time.Second)
@@ -329,7 +342,8 @@ func TestHotRecordIsStoredWithinHardTimeout(t *testing.T) {
 			w := workers[i%3]
 			w.mergeAll()
 			w.set("hot", fmt.Sprint(i))
-			if time.Sleep(100 * time.Millisecond); d.events(t) < i-25 {
+			time.Sleep(100 * time.Millisecond)
+			if d.events(t) < i-25 {
 				t.Fatalf("%d of %d events are stored", d.events(t), i)
 			}
 		}
@@ -365,7 +379,8 @@ func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 		}
 		d.repair()
 		before := w.net.writes.Load()
-		if w.flush(); d.events(t) != events+5 {
+		w.flush()
+		if d.events(t) != events+5 {
 			t.Errorf("%d of %d events are stored", d.events(t), events+5)
 		}
 		if writes := int(w.net.writes.Load() - before); writes > events*5/4 {
@@ -382,7 +397,8 @@ func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
 		defer w.cl.Close()
 		w.net.down.Store(true)
 		began := time.Now()
-		if w.fill("k", 4); time.Since(began) != 0 {
+		w.fill("k", 4)
+		if time.Since(began) != 0 {
 			t.Errorf("Set has waited for %v", time.Since(began))
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
@@ -392,7 +408,8 @@ func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
 		}
 		w.net.down.Store(false)
 		w.fill("more", 20)
-		if w.flush(); d.events(t) != 24 {
+		w.flush()
+		if d.events(t) != 24 {
 			t.Errorf("%d of 24 events are stored", d.events(t))
 		}
 	}, oneNode)
@@ -435,7 +452,8 @@ func TestBackgroundReferencesHideLatency(t *testing.T) {
 		w.fill("k", n)
 		w.flush()
 		rate := n / time.Since(began).Seconds()
-		if t.Logf("%.0f events per second in %d calls", rate, d.calls); rate < 5000 || d.events(t) != n || d.calls > n/100 {
+		t.Logf("%.0f events per second in %d calls", rate, d.calls)
+		if rate < 5000 || d.events(t) != n || d.calls > n/100 {
 			t.Errorf("%d events are stored", d.events(t))
 		}
 	}, oneNode)
@@ -451,12 +469,16 @@ func TestExecuteMayCallItsOwnCache(t *testing.T) {
 			}
 			return errors.Join(w.Set(ctx, "derived."+name, record{"derived." + name}), w.Expire(ctx, "derived."+name), w.ExpireAll(ctx))
 		})
-		w = c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{Size: 4, OnError: func(name string, err error) { t.Errorf("%s: %v", name, err) }})
+		w = c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{
+			Size:    4,
+			OnError: func(name string, err error) { t.Errorf("%s: %v", name, err) },
+		})
 		defer w.cl.Close()
 		began := time.Now()
 		w.fill("k", 30)
 		w.flush()
-		if w.flush(); d.events(t) != 60 || time.Since(began) > 5*time.Second {
+		w.flush()
+		if d.events(t) != 60 || time.Since(began) > 5*time.Second {
 			t.Errorf("%d of 60 events are stored after %v", d.events(t), time.Since(began))
 		}
 
@@ -471,7 +493,8 @@ func TestExecuteMayCallItsOwnCache(t *testing.T) {
 		}
 		w.set("own", "first")
 		w.flush()
-		if w.flush(); d.events(t) != 62 || time.Since(began) > 5*time.Second {
+		w.flush()
+		if d.events(t) != 62 || time.Since(began) > 5*time.Second {
 			t.Errorf("%d of 62 events are stored after %v", d.events(t), time.Since(began))
 		}
 	}, oneNode)
@@ -492,7 +515,8 @@ func TestRecordThatCrashesWorkersTakesNoOthersWithIt(t *testing.T) {
 				if slices.ContainsFunc(records, func(r client.Record[record]) bool { return r.Name == "k3" }) {
 					net.down.Store(true)
 				}
-				if time.Sleep(50 * time.Millisecond); net.down.Load() {
+				time.Sleep(50 * time.Millisecond)
+				if net.down.Load() {
 					<-ctx.Done()
 					return ctx.Err()
 				}
@@ -559,7 +583,9 @@ func TestCallbacksOfRestrictedUserFailBackOffAndTakeOver(t *testing.T) {
 		if r, err = w.p.Reference(ctx, "app.doc"); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := r.Release(ctx, func(context.Context, client.Completion) error { return client.Permanent(errDatabase) }); !errors.Is(err, client.ErrDeadLetter) || !errors.Is(err, errDatabase) {
+		if _, err := r.Release(ctx, func(context.Context, client.Completion) error {
+			return client.Permanent(errDatabase)
+		}); !errors.Is(err, client.ErrDeadLetter) || !errors.Is(err, errDatabase) {
 			t.Errorf("Release with a permanent error = %v, want ErrDeadLetter", err)
 		}
 	}, oneNode)
@@ -652,7 +678,8 @@ func TestClosedCacheLeavesRecordsToItsSuccessor(t *testing.T) {
 			w.do("SET", resource, fmt.Sprintf(`["%d"]`, i))
 			w.do("SESSION.CLOSE", session)
 		}
-		if c.Wait("the takeover", func() bool { return d.events(t) == 20 }); stale.Load() > 0 {
+		c.Wait("the takeover", func() bool { return d.events(t) == 20 })
+		if stale.Load() > 0 {
 			t.Errorf("the closed cache has made %d calls", stale.Load())
 		}
 	}, oneNode)

@@ -263,14 +263,18 @@ func TestClientWarnsOfSessionExpiryDuringOutage(t *testing.T) {
 			events = append(events, fmt.Sprintf("%s after %.0f s", what, time.Since(began).Seconds()))
 		}
 		closed := make(chan struct{})
-		cl, p, err := c.killableProcess(&killableNet{}, client.ProcessOptions{TTL: ttl, OnJeopardy: func(in bool) { record(fmt.Sprint("jeopardy ", in)) }, OnLost: func(err error) {
-			record("lost")
-			if !errors.Is(err, client.ErrSessionLost) {
-				t.Error(err)
-			}
-			p.Close(ctx) // close from the callback, as an application does when it exits
-			close(closed)
-		}})
+		cl, p, err := c.killableProcess(&killableNet{}, client.ProcessOptions{
+			TTL:        ttl,
+			OnJeopardy: func(in bool) { record(fmt.Sprint("jeopardy ", in)) },
+			OnLost: func(err error) {
+				record("lost")
+				if !errors.Is(err, client.ErrSessionLost) {
+					t.Error(err)
+				}
+				p.Close(ctx) // close from the callback, as an application does when it exits
+				close(closed)
+			},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

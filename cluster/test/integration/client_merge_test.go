@@ -145,7 +145,8 @@ func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 					name := fmt.Sprintf("%s/%s/released=%t/shared=%t", how, what, released, shared)
 					w := c.worker(t, &commitTap{released: released}, u, client.CacheOptions{})
 					w.set(name, name)
-					if want[name] = 1; shared {
+					want[name] = 1
+					if shared {
 						other.set(name, name+"/other")
 						want[name+"/other"] = 1
 					}
@@ -180,7 +181,8 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			for i := range 100 {
 				w.set(fmt.Sprint(i), "event")
 			}
-			if w.do("SESSION.CLOSE", w.p.ID()); noticed {
+			w.do("SESSION.CLOSE", w.p.ID())
+			if noticed {
 				c.Wait("OnError to report the unmerged updates", func() bool {
 					stored.mu.Lock()
 					defer stored.mu.Unlock()
@@ -297,7 +299,8 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 		}
 		for _, w := range workers {
 			before := w.net.writes.Load()
-			if w.flush(); w.net.writes.Load()-before > entries/50 {
+			w.flush()
+			if w.net.writes.Load()-before > entries/50 {
 				t.Errorf("the flush took %d network writes for %d entries, want them pipelined", w.net.writes.Load()-before, entries)
 			}
 		}
@@ -341,7 +344,8 @@ func TestCacheFlushDoesNotHangBehindAnotherProcess(t *testing.T) {
 			t.Errorf("ExpireAll behind a hung executor = %v, want ErrPending", err)
 		}
 		w.do("REF.DONE", "phonon_a", token)
-		if w.flush(); stored.got() != "a:2" {
+		w.flush()
+		if stored.got() != "a:2" {
 			t.Error("the next flush has not stored the record")
 		}
 	}, twoByTwo...)
@@ -433,7 +437,8 @@ func TestCacheExpireAllWaitsForRunningStoreCallbacks(t *testing.T) {
 				other.Go(w.flush)
 			}
 			<-began
-			if w.flush(); !stored.Load() {
+			w.flush()
+			if !stored.Load() {
 				t.Errorf("background %t: ExpireAll has returned during the execution", background)
 			}
 			other.Wait()
@@ -540,7 +545,8 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 		if err := w.ExpireAll(context.Background()); !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), "panic: in the program's merge") {
 			t.Errorf("flush = %v, want the panic as an error", err)
 		}
-		if w.flush(); len(s.ids) != 11 {
+		w.flush()
+		if len(s.ids) != 11 {
 			t.Errorf("stored updates = %v, want 11", s.ids)
 		}
 	}, twoByTwo...)
@@ -570,7 +576,8 @@ func TestCacheFlushSucceedsAfterUnencodableUpdateIsPopped(t *testing.T) {
 			t.Fatal(ok, err)
 		}
 		w.set("a", update...)
-		if w.flush(); stored.got() != "a:1 a:2" {
+		w.flush()
+		if stored.got() != "a:1 a:2" {
 			t.Error("the record and the update are not stored one after the other")
 		}
 	}, twoByTwo...)
@@ -592,7 +599,8 @@ func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
 		w.waitEmpty(c)
 		w.do("ACL", "SETUSER", "default", "resetkeys", "~views.*", "~phonon_views.*")
 		w.set("own", "2")
-		if w.flush(); stored.got() != "left:1 own:2" {
+		w.flush()
+		if stored.got() != "left:1 own:2" {
 			t.Error("want both records stored, left before own")
 		}
 	}, twoByTwo...)

@@ -125,8 +125,11 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 		m := &killableNet{}
 		var jeopardy, lost atomic.Int64
 		began := time.Now()
-		ca, a, err := c.killableProcess(m, client.ProcessOptions{TTL: 5 * time.Second,
-			OnJeopardy: func(bool) { jeopardy.Store(int64(time.Since(began))) }, OnLost: func(error) { lost.Store(int64(time.Since(began))) }})
+		ca, a, err := c.killableProcess(m, client.ProcessOptions{
+			TTL:        5 * time.Second,
+			OnJeopardy: func(bool) { jeopardy.Store(int64(time.Since(began))) },
+			OnLost:     func(error) { lost.Store(int64(time.Since(began))) },
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -95,7 +95,8 @@ func TestUpdatesThatFitOnlyOneByOneAreStoredSeparately(t *testing.T) {
 			workers = append(workers, w)
 		}
 		workers[0].flush()
-		if workers[1].flush(); d.events(t) != 2 {
+		workers[1].flush()
+		if d.events(t) != 2 {
 			t.Errorf("%d of 2 events are stored", d.events(t))
 		}
 	}, oneNode)
@@ -117,7 +118,8 @@ func TestFlushesDuringAnOutageCoalesce(t *testing.T) {
 		}
 		c.Wait("the first attempt to fail", func() bool { return len(w.records(client.RecordBackoff)) == 1 })
 		d.repair()
-		if w.flush(); d.events(t) != events {
+		w.flush()
+		if d.events(t) != events {
 			t.Errorf("%d of %d events are stored", d.events(t), events)
 		}
 	}, oneNode)

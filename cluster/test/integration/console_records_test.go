@@ -55,7 +55,10 @@ func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
 
 func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, system.FeatureMerge }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = withConsole
+		c.Level = system.FeatureMerge
+	}, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		admin.must(t, "PHONON.UPGRADE HOLD", "SET views 1", "REF.ACQUIRE views worker SESSION "+admin.must(t, "SESSION.OPEN 3600000").Str, "REF.RELEASE views worker DEFER")

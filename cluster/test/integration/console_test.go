@@ -62,7 +62,8 @@ func withBrowser(t *testing.T, test func(t *testing.T, c *Cluster, root *Client)
 func (c *Client) must(t *testing.T, commands ...string) (v resp.Value) {
 	t.Helper()
 	for _, command := range commands {
-		if v = c.Do(strings.Fields(command)...); v.IsError() {
+		v = c.Do(strings.Fields(command)...)
+		if v.IsError() {
 			t.Fatalf("%s: %v", command, v)
 		}
 	}
@@ -137,7 +138,8 @@ func TestConsoleShowsAllDatabases(t *testing.T) {
 		expectText(t, "the locks without LOCK.STATS", c.readAs("us-1", "older", "/locks"), "first zero", "User.7.lock db 1 phonon")
 
 		said, _ := c.browse("us-1", "root", "/lock?key=User.7.lock&db=1", url.Values{"token": {fmt.Sprint(token)}, "reason": {"stuck"}})
-		if expectText(t, "the forced release", said, "released by force"); root.must(t, "EXISTS User.7.lock").Int != 0 {
+		expectText(t, "the forced release", said, "released by force")
+		if root.must(t, "EXISTS User.7.lock").Int != 0 {
 			t.Error("the lock in database 1 was not released")
 		}
 	}, Region{"us", 1})

@@ -245,7 +245,9 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 
 		slowDown(disks[bad])
 		time.Sleep(5 * time.Second)
-		c.waitStatus(leader, "no disk is slow after a short stall", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
+		c.waitStatus(leader, "no disk is slow after a short stall", func(s client.Status) bool {
+			return neededNodes(s, all...) == "" && spare(s) == 1
+		})
 		time.Sleep(15 * time.Second)
 		for _, node := range all {
 			c.waitStatus(node, "only the slow node may be restarted", func(s client.Status) bool {
@@ -261,14 +263,18 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		c.waitStatus(leader, "the recently slow voter is not yet a spare", func(s client.Status) bool { return spare(s) == 0 })
 		time.Sleep(40 * time.Second)
-		c.waitStatus(leader, "any node may be restarted", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
+		c.waitStatus(leader, "any node may be restarted", func(s client.Status) bool {
+			return neededNodes(s, all...) == "" && spare(s) == 1
+		})
 		c.waitReadySet(strings.Join(all, " "))
 
 		for _, d := range disks {
 			d.Slow(260*time.Millisecond, 300*time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
-		c.waitStatus(leader, "any node may be restarted if all disks are slow", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 0 })
+		c.waitStatus(leader, "any node may be restarted if all disks are slow", func(s client.Status) bool {
+			return neededNodes(s, all...) == "" && spare(s) == 0
+		})
 		c.waitReadySet(strings.Join(all, " "))
 		for _, d := range disks {
 			restoreSpeed(d)

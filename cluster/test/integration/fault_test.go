@@ -231,7 +231,8 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 			for _, k := range page.Elems[1].Elems {
 				seen[k.Str] = true
 			}
-			if cursor = page.Elems[0].Str; cursor == "0" {
+			cursor = page.Elems[0].Str
+			if cursor == "0" {
 				break
 			}
 		}

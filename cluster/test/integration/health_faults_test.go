@@ -77,7 +77,9 @@ func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
 		t.Fatal("the manual has no table of errors")
 	}
 	for _, row := range rows {
-		if code := row[1]; !slices.Contains(requestErrors, code) && !slices.ContainsFunc(faultCases, func(c faultCase) bool { return strings.HasPrefix(c.reply, code) }) {
+		if code := row[1]; !slices.Contains(requestErrors, code) && !slices.ContainsFunc(faultCases, func(c faultCase) bool {
+			return strings.HasPrefix(c.reply, code)
+		}) {
 			t.Errorf("no fault case provokes the error %s", code)
 		}
 	}
@@ -182,7 +184,9 @@ func (r faultCluster) checkReports(test faultCase) {
 		ok, text := r.get(test.via, "/readyz")
 		expect("/readyz", ok, true, text)
 		expect("the success of DEL", !strings.HasPrefix(r.reply(test.via, "DEL", "k"), "OOM"), true, "")
-		r.waitStatus(test.via, "the group system is writable", func(s client.Status) bool { return s.Health[0].Group == "system" && s.Health[0].Writable })
+		r.waitStatus(test.via, "the group system is writable", func(s client.Status) bool {
+			return s.Health[0].Group == "system" && s.Health[0].Writable
+		})
 	}
 
 	// The conditions of the alerts PhonondNodeNotServing, PhonondGroupNotWritable and PhonondRestoreUnfinished.

@@ -275,7 +275,9 @@ func TestPinnedLeaderIsShown(t *testing.T) {
 		r.waitStatus("b-1", "group a is pinned", func(s client.Status) bool {
 			return healthOf(s, "a").Pinned == "c-1" && warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) && !warns(s, "instead of its home")
 		})
-		if groups, err := admin.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g client.Group) bool { return g.Group == "a" && g.Pinned == "c-1" }) {
+		if groups, err := admin.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g client.Group) bool {
+			return g.Group == "a" && g.Pinned == "c-1"
+		}) {
 			r.t.Errorf("groups = %+v, %v; want group a pinned to c-1", groups, err)
 		}
 		r.expectPage("b-1", "/group?name=a&", ">pinned<")

@@ -51,7 +51,8 @@ func (c *Cluster) waitReadySet(want string) {
 				got += name + " "
 			}
 		}
-		if got = strings.TrimSpace(got); got == want {
+		got = strings.TrimSpace(got)
+		if got == want {
 			return
 		}
 	}
@@ -77,7 +78,9 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		c.waitStatus("east-1", "any node may be restarted", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		full.Store(true)
-		c.waitStatus("east-1", "only the full node may be restarted", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "east-1 east-3" })
+		c.waitStatus("east-1", "only the full node may be restarted", func(s client.Status) bool {
+			return s.Healthy && neededNodes(s, all...) == "east-1 east-3"
+		})
 		c.waitReadySet("east-1 east-3")
 
 		c.Crash("east-3")
@@ -185,7 +188,9 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 			c.Start(name)
 			c.Wait(name+" to be ready", func() bool { return c.Node(name).ReadyNow(context.Background(), "") == nil })
 		}
-		c.waitStatus("east-1", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
+		c.waitStatus("east-1", "the cluster is healthy", func(s client.Status) bool {
+			return s.Healthy && neededNodes(s, c.Names()...) == ""
+		})
 	}, Region{"east", 3})
 }
 
@@ -277,6 +282,8 @@ func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
 			return !s.Healthy && len(s.Health) == 2 && neededNodes(s, c.Names()...) == "east-1 east-2 east-3"
 		})
 		operator.Do("PHONON.RESTORE", "CANCEL")
-		c.waitStatus("east-2", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
+		c.waitStatus("east-2", "the cluster is healthy", func(s client.Status) bool {
+			return s.Healthy && neededNodes(s, c.Names()...) == ""
+		})
 	}, Region{"east", 3})
 }

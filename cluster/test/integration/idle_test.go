@@ -46,7 +46,8 @@ func TestIdleClusterSendsFewRequests(t *testing.T) {
 		writes.Store(0)
 		time.Sleep(seconds * time.Second)
 		rate := writes.Load() / seconds
-		if t.Logf("%d requests a second", rate); rate > limit {
+		t.Logf("%d requests a second", rate)
+		if rate > limit {
 			t.Errorf("want at most %d", limit)
 		}
 	}, Region{"a", 3}, Region{"b", 3}, Region{"c", 3})
@@ -69,7 +70,8 @@ func TestIdleSentinelsNameANewLeaderImmediately(t *testing.T) {
 			fault.begin(old)
 			c.Wait("a new leader", func() bool { return !slices.Contains([]string{"", old}, c.Leader("solo")) })
 			elected := time.Now()
-			if c.awaitMaster("mymaster", "solo", c.namesExcept(old)...); time.Since(elected) > 20*time.Millisecond {
+			c.awaitMaster("mymaster", "solo", c.namesExcept(old)...)
+			if time.Since(elected) > 20*time.Millisecond {
 				t.Errorf("after a %s, the sentinels named the leader %v late", fault.name, time.Since(elected))
 			}
 			fault.undo(old)

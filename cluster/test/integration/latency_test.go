@@ -84,7 +84,8 @@ func TestRequestsTakeOneRoundTripUnderLoad(t *testing.T) {
 		}
 		all.Wait()
 		for name, list := range latencies {
-			if slices.Sort(list); list[len(list)/2] > trip*103/100 || list[len(list)-1] > trip*110/100 {
+			slices.Sort(list)
+			if list[len(list)/2] > trip*103/100 || list[len(list)-1] > trip*110/100 {
 				t.Errorf("%s: median %v, maximum %v; want at most 1.03 and 1.10 round trips of %v", name, list[len(list)/2], list[len(list)-1], trip)
 			}
 		}

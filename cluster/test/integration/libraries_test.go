@@ -21,14 +21,16 @@ func TestWatchFollowsAKeyThatMigratesAndReturns(t *testing.T) {
 		for _, regions := range [][]string{{"west"}, {"east", "west"}} {
 			watchers := map[string]*Client{}
 			for _, key := range strings.Fields("eu:kept eu:written eu:missing eu:missing-written") {
-				if admin.mustDo("SET", key, "v"); strings.HasPrefix(key, "eu:missing") {
+				admin.mustDo("SET", key, "v")
+				if strings.HasPrefix(key, "eu:missing") {
 					admin.mustDo("DEL", key)
 				}
 				watchers[key] = c.Client("west-1")
 				watchers[key].mustDo("WATCH", key)
 			}
 			for i, region := range regions {
-				if c.place(admin, "PREFIX", "eu:", region); i == 0 {
+				c.place(admin, "PREFIX", "eu:", region)
+				if i == 0 {
 					admin.run("SET eu:written v", "SET eu:missing-written v", "DEL eu:missing-written")
 				}
 			}

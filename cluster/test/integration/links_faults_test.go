@@ -100,7 +100,10 @@ func TestLeadersLeaveARegionThatDropsLargePackets(t *testing.T) {
 			c.Net.DropLarge(region, "east")
 		}
 		leadersLeft := func() bool {
-			return !slices.ContainsFunc([]string{placement.System, "east"}, func(g string) bool { l := c.Leader(g); return l == "" || strings.HasPrefix(l, "east-") })
+			return !slices.ContainsFunc([]string{placement.System, "east"}, func(g string) bool {
+				l := c.Leader(g)
+				return l == "" || strings.HasPrefix(l, "east-")
+			})
 		}
 		began := time.Now()
 		c.Wait("the leaders to leave an idle region", leadersLeft)
@@ -111,7 +114,8 @@ func TestLeadersLeaveARegionThatDropsLargePackets(t *testing.T) {
 		defer client.Close()
 		for range 40 {
 			client.mustDo("SET", "east:key", strings.Repeat("x", 4000))
-			if time.Sleep(time.Second); !leadersLeft() {
+			time.Sleep(time.Second)
+			if !leadersLeft() {
 				t.Fatal("a leader has returned")
 			}
 		}

@@ -89,7 +89,8 @@ func (c *Cluster) writeAllGroups(node string, deadline time.Time) {
 			client := c.Client(node)
 			v, err := client.Try("SET", group+":"+node, "v")
 			client.Close()
-			if done = err == nil && !v.IsError(); !done {
+			done = err == nil && !v.IsError()
+			if !done {
 				time.Sleep(100 * time.Millisecond)
 			}
 		}

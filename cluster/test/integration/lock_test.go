@@ -73,7 +73,8 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 			if g.client != i || g.reply.Kind != resp.Array {
 				t.Fatalf("client %d was granted the lock before client %d: %+v", g.client, i, g.reply)
 			}
-			if token = g.reply.Elems[0].Int; token <= last {
+			token = g.reply.Elems[0].Int
+			if token <= last {
 				t.Errorf("token %d is not above the earlier token %d", token, last)
 			}
 			last, held = token, lines[i]
@@ -153,7 +154,8 @@ func listedWaiters(c *Client, key string) (waiting int) {
 		for _, l := range page.Elems[1].Elems {
 			waiting += len(l.Field("queue").Elems)
 		}
-		if cursor = page.Elems[0].Str; cursor == "0" {
+		cursor = page.Elems[0].Str
+		if cursor == "0" {
 			return waiting
 		}
 	}

@@ -45,7 +45,8 @@ func TestNodeRemovalCanBeCancelled(t *testing.T) {
 			ended := c.expectExit("solo-1")
 			time.Sleep(after)
 			v := client.Do("PHONON.NODE", "STAY", "solo-1")
-			if left = strings.Contains(v.Str, "there is no node"); left && after > time.Second {
+			left = strings.Contains(v.Str, "there is no node")
+			if left && after > time.Second {
 				c.Wait("solo-1 to exit", ended)
 				return
 			}
@@ -170,7 +171,9 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 		}
 		disk := c.Wipe("east-3")
 		c.Start("east-3")
-		c.Wait("the wiped node to log that it is waiting", func() bool { return strings.Contains(c.Logs(), "group east has no leader, and may need") })
+		c.Wait("the wiped node to log that it is waiting", func() bool {
+			return strings.Contains(c.Logs(), "group east has no leader, and may need")
+		})
 		c.Crash("east-3")
 		c.Restore("east-3", disk)
 		c.Start("east-3")

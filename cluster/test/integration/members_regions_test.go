@@ -39,7 +39,9 @@ func (c *Cluster) waitBalanced(client *Client) {
 		for _, w := range client.Do("PHONON.STATUS").Field("warnings").Elems {
 			warnings = append(warnings, w.Str)
 		}
-		return !slices.ContainsFunc(warnings, func(w string) bool { return strings.HasPrefix(w, "group ") || strings.Contains(w, "is leaving") })
+		return !slices.ContainsFunc(warnings, func(w string) bool {
+			return strings.HasPrefix(w, "group ") || strings.Contains(w, "is leaving")
+		})
 	})
 }
 
@@ -59,7 +61,8 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		count := func() {
 			t.Helper()
 			if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
-				if counted++; int(v.Int) != counted {
+				counted++
+				if int(v.Int) != counted {
 					t.Fatalf("the counter is %d after %d increments", v.Int, counted)
 				}
 			}
@@ -148,7 +151,9 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		c.Start("south-1")
 		c.WaitReady("south-1")
 		lines := c.region(client, "SURVIVE", "Region")
-		if !slices.ContainsFunc(lines, func(s string) bool { return s == "group east: a write will wait 30ms for other regions, instead of 0s" }) {
+		if !slices.ContainsFunc(lines, func(s string) bool {
+			return s == "group east: a write will wait 30ms for other regions, instead of 0s"
+		}) {
 			t.Errorf("the reply lacks the latency estimate: %q", lines)
 		}
 		c.waitBalanced(client)

@@ -43,7 +43,9 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 					other = names[2]
 				}
 				c.Crash(other)
-				c.Wait("writes to succeed with the replaced replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
+				c.Wait("writes to succeed with the replaced replica", func() bool {
+					return client.Do("INCR", "after").Kind == resp.Integer
+				})
 				c.Start(other)
 				c.WaitReady(other)
 			}
@@ -161,7 +163,8 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			ended := c.expectExit(old)
 			c.Wait("node "+old+" to leave", func() bool {
 				if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
-					if counted++; int(v.Int) != counted {
+					counted++
+					if int(v.Int) != counted {
 						t.Errorf("the counter is %d after %d increments", v.Int, counted)
 						counted = int(v.Int)
 					}

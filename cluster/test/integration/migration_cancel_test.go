@@ -97,7 +97,9 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 						time.Sleep(delay)
 						number := r.list().Field("move").Int
 						r.must("PHONON.PLACE", "CANCEL")
-						r.Wait("the rollback step to start", func() bool { return step == 0 || r.list().Field("move").Int > number+int64(step) })
+						r.Wait("the rollback step to start", func() bool {
+							return step == 0 || r.list().Field("move").Int > number+int64(step)
+						})
 						time.Sleep(delay)
 						undo := tt.inject(r)
 						r.must("SESSION.CLOSE", h.closing)

@@ -56,7 +56,8 @@ func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *m
 func (r *migrationCluster) must(args ...string) (v resp.Value) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		if v = r.admin.Do(args...); !v.IsError() {
+		v = r.admin.Do(args...)
+		if !v.IsError() {
 			return v
 		} else if time.Now().After(deadline) {
 			r.t.Fatalf("%.60q: %s", args, v.Str)

@@ -37,7 +37,8 @@ func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*Cluster)
 		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
 		c.Goal = placement.GoalRegion
 		c.Migration = func(l *migration.Limits) {
-			if l.Chunk, l.Window = smallChunk, smallWindow; !yield {
+			l.Chunk, l.Window = smallChunk, smallWindow
+			if !yield {
 				l.Share = 1
 			}
 		}
@@ -262,7 +263,8 @@ func TestMigrationKeepsItsRateLimit(t *testing.T) {
 		expect(4000)
 		r.must("PHONON.PLACE", "RATE", "Unlimited")
 		began := time.Now()
-		if r.waitMigrated(r.admin); time.Since(began) > 10*time.Second {
+		r.waitMigrated(r.admin)
+		if time.Since(began) > 10*time.Second {
 			t.Errorf("without a limit, the rest took %v", time.Since(began))
 		}
 		r.checkValues()
@@ -321,7 +323,8 @@ func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 			t.Errorf("PHONON.PLACE RATE = %+v, want a rejection", v)
 		}
 		r.place(r.admin, "PREFIX", "eu:", "west")
-		if r.expectSingleChunks(); r.chunks.stats().parts > 0 {
+		r.expectSingleChunks()
+		if r.chunks.stats().parts > 0 {
 			t.Errorf("%s was logged", fsm.MovePart)
 		}
 		r.checkValues()

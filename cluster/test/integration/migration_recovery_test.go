@@ -40,7 +40,8 @@ func (s *stepTracer) Applying(_ fsm.Position, e *oplog.Entry, state raft.RaftSta
 				if state != raft.Leader || len(s.commands) == 0 || string(c.Args[0]) != s.commands[0] {
 					continue
 				}
-				if s.commands = s.commands[1:]; len(s.commands) == 0 {
+				s.commands = s.commands[1:]
+				if len(s.commands) == 0 {
 					close(s.applied)
 				}
 			}
@@ -180,7 +181,8 @@ func TestRecoveredSourceOverridesWhatItsLostReplicasHaveSent(t *testing.T) {
 		}
 		var table guardedTable
 		r.renewSession()
-		if r.storeWith("B", &table); table.updates != "AB" {
+		r.storeWith("B", &table)
+		if table.updates != "AB" {
 			t.Errorf("the database has the updates %q, want AB", table.updates)
 		}
 	})
@@ -208,7 +210,8 @@ func TestRecoveredTargetIssuesNoStoredGenerationAgain(t *testing.T) {
 				}
 				r.waitMigrated(r.admin)
 				r.renewSession()
-				if r.storeWith("C", &table); table.updates != "ABC" {
+				r.storeWith("C", &table)
+				if table.updates != "ABC" {
 					t.Errorf("the database has the updates %q, want ABC", table.updates)
 				}
 			})

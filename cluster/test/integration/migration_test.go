@@ -75,7 +75,8 @@ func TestMigrationLosesNoWrites(t *testing.T) {
 					for _, key := range v.Elems[1].Elems {
 						found[key.Str] = true
 					}
-					if cursor = v.Elems[0].Str; cursor == "0" {
+					cursor = v.Elems[0].Str
+					if cursor == "0" {
 						break
 					}
 					time.Sleep(10 * time.Millisecond)

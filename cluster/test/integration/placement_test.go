@@ -110,7 +110,8 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 				}
 				cursor = page.Elems[0].Str
 			}
-			if slices.Sort(seen); len(slices.Compact(seen)) != 60 {
+			slices.Sort(seen)
+			if len(slices.Compact(seen)) != 60 {
 				t.Errorf("%s: SCAN returned %d keys, want 60 distinct ones", name, len(seen))
 			}
 			if v := cl.Do("EVAL", "return redis.call('GET', ARGV[1])", "0", "eu:1"); !strings.Contains(v.Str, `"eu:1" lives in west`) {

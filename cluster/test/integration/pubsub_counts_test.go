@@ -30,7 +30,8 @@ func TestPublishCountsWithoutRoundTrip(t *testing.T) {
 				if took := time.Since(began); took > rtt/50 {
 					t.Errorf("%s through %s took %v", command, name, took)
 				}
-				if got = append(got, client.scriptPublish(command, channel)); !slices.Equal(got, []int64{want, want, want}) {
+				got = append(got, client.scriptPublish(command, channel))
+				if !slices.Equal(got, []int64{want, want, want}) {
 					t.Errorf("%s %s through %s counted %v alone, in a transaction and in a script, want %d", command, channel, name, got, want)
 				}
 				client.Close()

@@ -166,14 +166,16 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 			before := client.Do("GET", "n").Str
 			v := client.Do("EVAL", "redis.call('INCR', KEYS[1]) return redis.call('GET', 'eu:x')", "1", "n")
 			if strings.HasPrefix(v.Str, "TRYAGAIN") {
-				if rejected++; client.Do("GET", "n").Str != before {
+				rejected++
+				if client.Do("GET", "n").Str != before {
 					t.Errorf("the script failed with %q, but its INCR was applied", v.Str)
 				}
 			}
 		})
 		c.place(admin, "PREFIX", "eu:", "west")
 		c.place(admin, "PREFIX", "eu:", "default")
-		if stop(); rejected == 0 {
+		stop()
+		if rejected == 0 {
 			t.Error("no script overlapped the migration")
 		}
 	}, Region{"east", 3}, Region{"west", 1})

@@ -196,11 +196,17 @@ func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 		c.Wait("the west to read the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
 
 		away.mustDo("PHONON.PLACE", "PREFIX", "config:", "home")
-		c.Wait("writes to need no cross-region round trip", func() bool { took, _ := timed(home, "SET", "config:k", "home"); return took < trip/2 })
+		c.Wait("writes to need no cross-region round trip", func() bool {
+			took, _ := timed(home, "SET", "config:k", "home")
+			return took < trip/2
+		})
 		if quick("west-1") {
 			t.Error("the west still serves local reads")
 		}
 		away.mustDo("PHONON.PLACE", "PREFIX", "other", "everywhere")
-		c.Wait("local reads of the new everywhere prefix", func() bool { took, v := timed(away, "GET", "other"); return took < trip/10 && v.Str == "x" })
+		c.Wait("local reads of the new everywhere prefix", func() bool {
+			took, v := timed(away, "GET", "other")
+			return took < trip/10 && v.Str == "x"
+		})
 	}, Region{"east", 3}, Region{"west", 3})
 }

@@ -38,7 +38,8 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
 		west.mustDo("CONFIG", "SET", "notify-keyspace-events", "E$")
-		messages, events := c.Subscribe("west-1", "SUBSCRIBE", "written"), c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
+		messages := c.Subscribe("west-1", "SUBSCRIBE", "written")
+		events := c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
 		defer messages.Close()
 		defer events.Close()
 		tracking, east := c.Client("west-1"), c.Client("east-1")

@@ -71,7 +71,9 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			c.Start("east-1")
 			c.WaitReady(c.Names()...)
 			c.CheckDigests()
-			c.Wait("leadership to return to the home region", func() bool { return c.Leader("east") == "east-1" || c.Leader("east") == "east-2" })
+			c.Wait("leadership to return to the home region", func() bool {
+				return c.Leader("east") == "east-1" || c.Leader("east") == "east-2"
+			})
 			if v := client.Do("INCR", "{"+key+"}n"); v.Int != 3 {
 				t.Errorf("INCR = %+v, want 3", v)
 			}
@@ -231,7 +233,9 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 			}
 			client = c.Client("west-2")
 			defer client.Close()
-			c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool { return client.Do("GET", key).Str == "before" })
+			c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool {
+				return client.Do("GET", key).Str == "before"
+			})
 			c.Start("east-1")
 			c.Start("east-2")
 			c.WaitReady(c.Names()...)
@@ -275,7 +279,9 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 			}
 			operators.Wait()
 			for _, key := range keys {
-				c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool { return client.Do("GET", key).Str == "before" })
+				c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool {
+					return client.Do("GET", key).Str == "before"
+				})
 			}
 		}, Region{Name: "east", Nodes: 1}, Region{Name: "west", Nodes: 1})
 	}
@@ -298,7 +304,9 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 		c.recover(west, "system")
 		c.recover(west, "east")
 		c.recover(east, "west")
-		c.Wait("both sides to accept writes", func() bool { return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4 })
+		c.Wait("both sides to accept writes", func() bool {
+			return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4
+		})
 		east.Do("SET", key, "east")
 		c.Net.HealAll()
 		c.Wait("the west's state to win", func() bool { return east.Do("GET", key).Str == "west" })

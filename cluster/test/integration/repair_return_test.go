@@ -56,7 +56,8 @@ func TestNodeThatRepairHasDroppedReplacesItsNeighbourAtOnce(t *testing.T) {
 		voter := c.reduceToThree()
 		began := time.Now()
 		c.Crash(voter)
-		if c.waitNoVote(voter); time.Since(began) >= repairAfter {
+		c.waitNoVote(voter)
+		if time.Since(began) >= repairAfter {
 			t.Errorf("the vote moved after %v", time.Since(began))
 		}
 	}, 2, 2, 1)

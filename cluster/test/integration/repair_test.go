@@ -144,7 +144,8 @@ func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 					before, _ := c.allVoters()
 					demoted, returned, died := c.nextLog(logDemoted), c.nextLog(logReturned), time.Now()
 					c.Crash(dead)
-					if demoted(); time.Since(died) < repairAfter-time.Second/2 { // its last response may have come a heartbeat earlier
+					demoted()
+					if time.Since(died) < repairAfter-time.Second/2 { // its last response may have come a heartbeat earlier
 						t.Fatalf("%s was demoted after %v", dead, time.Since(died))
 					}
 					if shape[dead[0]-'a'] == 1 { // two regions are left, so nothing helps
@@ -165,7 +166,9 @@ func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 									c.Net.Cut(lost, other)
 								}
 							}
-							c.checkServes(slices.DeleteFunc(slices.Clone(live), func(name string) bool { return strings.HasPrefix(name, lost) }))
+							c.checkServes(slices.DeleteFunc(slices.Clone(live), func(name string) bool {
+								return strings.HasPrefix(name, lost)
+							}))
 							c.Net.HealAll()
 							c.WaitReady(live...)
 						}
@@ -247,12 +250,15 @@ func TestNewLeaderDoesNotShortenTheDelay(t *testing.T) {
 			c.Transfer("system", first)
 		}
 		time.Sleep(2 * time.Second) // the first leader sees every node
-		c.Transfer("system", slices.DeleteFunc(slices.Clone(c.voters("system")), func(name string) bool { return name == first || name == dead })[0])
+		c.Transfer("system", slices.DeleteFunc(slices.Clone(c.voters("system")), func(name string) bool {
+			return name == first || name == dead
+		})[0])
 		time.Sleep(repairAfter) // the first leader's own contacts grow old
 		c.Crash(dead)
 		died, demoted := time.Now(), c.nextLog(logDemoted)
 		c.Transfer("system", first)
-		if demoted(); time.Since(died) < repairAfter-time.Second/2 {
+		demoted()
+		if time.Since(died) < repairAfter-time.Second/2 {
 			t.Errorf("the node was demoted after %v", time.Since(died))
 		}
 	}, 6)
@@ -342,7 +348,8 @@ func TestRepairWaitsForDiskSpace(t *testing.T) {
 		low.Store(spare)
 		c.Crash(dead)
 		waiting()
-		if time.Sleep(3 * time.Second); !slices.Contains(c.voters("a"), dead) || !strings.Contains(c.Logs(), spare+" has a low disk") {
+		time.Sleep(3 * time.Second)
+		if !slices.Contains(c.voters("a"), dead) || !strings.Contains(c.Logs(), spare+" has a low disk") {
 			t.Fatalf("the voters are %v; want no vote for %s, and its disk named as the reason", c.voters("a"), spare)
 		}
 		low.Store("")

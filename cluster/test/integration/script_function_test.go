@@ -125,7 +125,9 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 			client := c.Client(other)
 			name := fmt.Sprint("f", round)
 			c.Net.Isolate(leader)
-			c.Wait("FUNCTION LOAD to succeed without the leader", func() bool { return client.Do("FUNCTION", "LOAD", "REPLACE", library(name, "return 7")).Str == name })
+			c.Wait("FUNCTION LOAD to succeed without the leader", func() bool {
+				return client.Do("FUNCTION", "LOAD", "REPLACE", library(name, "return 7")).Str == name
+			})
 			c.Net.HealAll()
 			c.Transfer("solo", leader)
 			if v := client.Do("FCALL", name, "1", "k"); v.Int != 7 {
@@ -225,7 +227,8 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 		loaded := 0
 		var v resp.Value
 		for loaded < 5 {
-			if v = client.Do("FUNCTION", "LOAD", library(fmt.Sprint("f", loaded), "return '"+strings.Repeat("<\xff", 150_000)+"'")); v.IsError() {
+			v = client.Do("FUNCTION", "LOAD", library(fmt.Sprint("f", loaded), "return '"+strings.Repeat("<\xff", 150_000)+"'"))
+			if v.IsError() {
 				break
 			}
 			loaded++

@@ -12,14 +12,20 @@ import (
 
 func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Goal = sentinelOn, placement.GoalRegion }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = sentinelOn
+		c.Goal = placement.GoalRegion
+	}, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		earlier := c.Client("west-1")
 		defer earlier.Close()
 		time.Sleep(2 * time.Second)
 		c.Transfer("east", "west-1")
 		c.awaitMaster("mymaster", "east", "north-1")
-		sent, worker, session, subscriber := c.Client("west-1"), c.Client("west-1"), c.Client("west-1"), c.Client("west-1")
+		sent := c.Client("west-1")
+		worker := c.Client("west-1")
+		session := c.Client("west-1")
+		subscriber := c.Client("west-1")
 		for _, client := range []*Client{sent, worker, session, subscriber} {
 			defer client.Close()
 		}
@@ -71,14 +77,18 @@ func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 
 func TestFormerMasterKeepsClientsIfNobodyAskedSentinel(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Goal = sentinelOn, placement.GoalRegion }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = sentinelOn
+		c.Goal = placement.GoalRegion
+	}, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		time.Sleep(time.Second)
 		client := c.Client("east-1")
 		defer client.Close()
 		c.Transfer("east", "west-1")
 		time.Sleep(10 * time.Second)
-		if client.mustDo("PING"); client.closedWithin(time.Second) {
+		client.mustDo("PING")
+		if client.closedWithin(time.Second) {
 			t.Error("the client was disconnected")
 		}
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
@@ -87,7 +97,10 @@ func TestFormerMasterKeepsClientsIfNobodyAskedSentinel(t *testing.T) {
 // The former master serves its clients through a relay, but they would have no path to the new one.
 func TestFormerMasterKeepsClientsWhileItsLinkToTheMasterFails(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Goal = sentinelOn, placement.GoalRegion }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = sentinelOn
+		c.Goal = placement.GoalRegion
+	}, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		c.awaitMaster("mymaster", "east", "east-1")
 		client := c.Client("east-1")
@@ -96,7 +109,8 @@ func TestFormerMasterKeepsClientsWhileItsLinkToTheMasterFails(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.Transfer("east", "west-1")
 		time.Sleep(15 * time.Second)
-		if client.mustDo("INCR", "n"); client.closedWithin(time.Second) {
+		client.mustDo("INCR", "n")
+		if client.closedWithin(time.Second) {
 			t.Fatal("the client was sent to a master that its region cannot reach")
 		}
 		c.Net.HealAll()

@@ -50,7 +50,9 @@ func (c *Cluster) awaitSubstitute(nodes []string, excluded ...string) (master st
 	c.t.Helper()
 	c.Wait(fmt.Sprint("a master other than ", excluded), func() bool {
 		master, _, _ = strings.Cut(c.masterAt(nodes[0], "mymaster"), " ")
-		return !slices.Contains(excluded, master) && !slices.ContainsFunc(nodes, func(n string) bool { return c.masterAt(n, "mymaster") != master+" 6379" })
+		return !slices.Contains(excluded, master) && !slices.ContainsFunc(nodes, func(n string) bool {
+			return c.masterAt(n, "mymaster") != master+" 6379"
+		})
 	})
 	return master
 }
@@ -106,7 +108,8 @@ func TestLeaderWithBlockedClientPortIsNeverNamed(t *testing.T) {
 		defer events.Close()
 		c.Transfer("solo", blocked)
 		time.Sleep(15 * time.Second)
-		if c.awaitSubstitute([]string{"solo-1", "solo-2"}, blocked); strings.Contains(strings.Join(events.Got(), " "), blocked) {
+		c.awaitSubstitute([]string{"solo-1", "solo-2"}, blocked)
+		if strings.Contains(strings.Join(events.Got(), " "), blocked) {
 			t.Errorf("events = %q", events.Got())
 		}
 	}, Region{"solo", 3})
@@ -144,7 +147,10 @@ func TestSentinelsKeepLeaderDespiteFirewallsBetweenNodes(t *testing.T) {
 // Polls go through a relay, but probes do not.
 func TestFailedLinkChangesNoMaster(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Goal = sentinelOn, placement.GoalRegion }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = sentinelOn
+		c.Goal = placement.GoalRegion
+	}, func(t *testing.T, c *Cluster) {
 		for _, group := range []string{"east", "west", "north"} {
 			c.Transfer(group, group+"-1")
 			c.awaitMaster(group, group, c.Names()...)

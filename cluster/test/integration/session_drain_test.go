@@ -94,7 +94,10 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ node, end string }{
-		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
+		"close":                         {"east-1", "close"},
+		"close with a sub-session":      {"west-1", "close"},
+		"expiry":                        {"east-1", ""},
+		"disconnect with a sub-session": {"west-1", "CONN"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSpreadKeys(t, func(t *testing.T, c *Cluster) {
@@ -102,11 +105,14 @@ func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 				defer admin.Close()
 				c.waitLevel(admin)
 				c.place(admin, "PREFIX", "big:", "east")
-				c.Wait("the node to route by the rule", func() bool { return !admin.Do("SUNION", largeLock(0), largeLock(1), largeLock(2)).IsError() })
+				c.Wait("the node to route by the rule", func() bool {
+					return !admin.Do("SUNION", largeLock(0), largeLock(1), largeLock(2)).IsError()
+				})
 				s := c.openLarge(tt.node, strings.Fields(strings.TrimPrefix(tt.end, "close"))...)
 				waiter := c.async("east-1", "LOCK.ACQUIRE", largeLock(largeLocks-1), "next", "60000", "WAIT", "0")
 				var closed <-chan resp.Value
-				if s.owner.Close(); tt.end == "close" {
+				s.owner.Close()
+				if tt.end == "close" {
 					closed = c.async(tt.node, "SESSION.CLOSE", s.id)
 				}
 				s.awaitDraining()

@@ -269,7 +269,8 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 		}
 		for len(seen) < 8 {
 			before := len(seen)
-			if note(reader.Do("EVENTS", key, "FROM", cursor, "COUNT", "3")); len(seen) == before {
+			note(reader.Do("EVENTS", key, "FROM", cursor, "COUNT", "3"))
+			if len(seen) == before {
 				break
 			}
 		}

@@ -98,7 +98,8 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 				client.Do("SET", "k", "v")
 				client.Close()
 				c.crashAll()
-				if time.Sleep(24 * time.Hour); tt.wrong != "" {
+				time.Sleep(24 * time.Hour)
+				if tt.wrong != "" {
 					c.SetWall(tt.wrong, time.Hour)
 				}
 				c.Start("east-1")
@@ -116,7 +117,9 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 					}
 					c.Start("east-3")
 					c.WaitReady("east-3")
-					c.Wait("the cluster wall time to advance", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
+					c.Wait("the cluster wall time to advance", func() bool {
+						return strings.Contains(c.Logs(), "advanced the cluster wall time")
+					})
 				}
 				time.Sleep(10 * time.Millisecond) // give the new leader time to advance the cluster wall time
 				c.checkTime("after a day of downtime")

@@ -199,7 +199,8 @@ func TestClusterCommandsFlagUnreachableNode(t *testing.T) {
 						alone := topology{"east-1": "master fail", "east-2": "master fail", "east-3": "master fail", victim: "master"}
 						c.checkTopology(t, alone, victim)
 					}
-					if c.Net.HealAll(); fault == "crash" {
+					c.Net.HealAll()
+					if fault == "crash" {
 						c.Start(victim)
 					}
 					c.WaitReady(victim)
@@ -255,10 +256,16 @@ func TestClusterCommandsPutEachNodeInOneShard(t *testing.T) {
 		c.partitionRegions()
 		time.Sleep(9 * time.Second)
 		c.checkTopology(t, topology{
-			"east-1": "master 0-8191", "east-2": "replica of east-1", "west-1": "replica of east-1 fail", "west-2": "replica of east-1 fail",
+			"east-1": "master 0-8191",
+			"east-2": "replica of east-1",
+			"west-1": "replica of east-1 fail",
+			"west-2": "replica of east-1 fail",
 		}, "east-1", "east-2")
 		c.checkTopology(t, topology{
-			"east-1": "replica of west-1 fail", "east-2": "replica of west-1 fail", "west-1": "master 8192-16383", "west-2": "replica of west-1",
+			"east-1": "replica of west-1 fail",
+			"east-2": "replica of west-1 fail",
+			"west-1": "master 8192-16383",
+			"west-2": "replica of west-1",
 		}, "west-1", "west-2")
 		c.Net.HealAll()
 		time.Sleep(redialInterval)

@@ -134,7 +134,10 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 					}
 				}
 				for _, k := range caches {
-					c.Wait(fmt.Sprintf("the invalidation after %q of %s at %s", change, key, k.name), func() bool { _, ok := k.cached(key); return !ok })
+					c.Wait(fmt.Sprintf("the invalidation after %q of %s at %s", change, key, k.name), func() bool {
+						_, ok := k.cached(key)
+						return !ok
+					})
 				}
 			}
 			for _, k := range caches {

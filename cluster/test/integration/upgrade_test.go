@@ -50,7 +50,9 @@ func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 				c.Crash("solo-3")
 				c.Wipe("solo-3")
 				c.Start("solo-3")
-				c.Wait("the wiped node to log that it waits for the upgrade", func() bool { return strings.Contains(c.Logs(), "phononctl upgrade finish") })
+				c.Wait("the wiped node to log that it waits for the upgrade", func() bool {
+					return strings.Contains(c.Logs(), "phononctl upgrade finish")
+				})
 			}
 			client.Do("PHONON.UPGRADE", "FINISH")
 			c.Wait("the upgrade to finish", func() bool { return level() == system.Features })

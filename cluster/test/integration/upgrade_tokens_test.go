@@ -13,7 +13,10 @@ import (
 // because release 0.1.0 would halt on its log entry. After the upgrade it works even with a node down.
 func TestRaisingFencingTokensIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Level = clustertest.Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = clustertest.Spread
+		c.Level = system.FeatureBase
+	}, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		client.Do("PHONON.UPGRADE", "HOLD")

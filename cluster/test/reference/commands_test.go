@@ -285,7 +285,8 @@ func rows(t *testing.T, path string, names []string, n int) (rows [][]string) {
 		row := make([]string, n)
 		for i, a := range args {
 			if lit, ok := a.(*ast.BasicLit); ok && lit.Kind == token.STRING {
-				if row[i], err = strconv.Unquote(lit.Value); err != nil {
+				row[i], err = strconv.Unquote(lit.Value)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

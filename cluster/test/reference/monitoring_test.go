@@ -95,7 +95,8 @@ func parenthesized(text string) string {
 		if c == '(' {
 			depth++
 		} else if c == ')' {
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return text[:i]
 			}
 		}
@@ -128,7 +129,9 @@ func keepsClustersApart(expr string) bool {
 func selectsCluster(query, cluster string) bool {
 	const mark = "\x00"
 	query = strings.ReplaceAll(query, inCluster+cluster+"}", mark)
-	return !slices.ContainsFunc(selector.FindAllStringIndex(query, -1), func(at []int) bool { return !strings.HasPrefix(query[at[1]:], mark) })
+	return !slices.ContainsFunc(selector.FindAllStringIndex(query, -1), func(at []int) bool {
+		return !strings.HasPrefix(query[at[1]:], mark)
+	})
 }
 
 func TestAlertsKeepClustersApart(t *testing.T) {

@@ -50,13 +50,19 @@ func (r *run) newSuite() *suite.Suite {
 		interval = appendIntervalAlone
 	}
 	return suite.New(suite.Options{
-		Seed: r.seed, Now: r.monitor.now, Nodes: r.cluster.Names(), Stop: r.clientsCtx.Done(),
+		Seed:  r.seed,
+		Now:   r.monitor.now,
+		Nodes: r.cluster.Names(),
+		Stop:  r.clientsCtx.Done(),
 		Dial: func(node string) (suite.Conn, error) {
 			conn, err := r.dial(node)
-			return timedConn{conn, r, true}, err
+			return timedConn{Client: conn, run: r, limited: true}, err
 		},
-		KV: history.Options{Endless: true}, KVClients: r.plan.clients,
-		Producers: 1, CacheReaders: 2, AppendInterval: interval,
+		KV:             history.Options{Endless: true},
+		KVClients:      r.plan.clients,
+		Producers:      1,
+		CacheReaders:   2,
+		AppendInterval: interval,
 	})
 }
 
@@ -107,7 +113,9 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 	for i, c := range r.suite.KVClients {
 		if r.runs("values") {
-			r.startClient(clients, i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error { return c.Step(r.suite.Recorder, node, conn.Pipe) })
+			r.startClient(clients, i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+				return c.Step(r.suite.Recorder, node, conn.Pipe)
+			})
 		}
 	}
 	for i, a := range r.suite.Actors {
@@ -130,7 +138,8 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 // startClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
 // number of steps in [least, most], unless the connection breaks. It never retries a command.
 func (r *run) startClient(clients *sync.WaitGroup, id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
-	rng, included := suite.Rand(r.seed, fmt.Sprint("client ", id)), r.includes("c", id)
+	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
+	included := r.includes("c", id)
 	clients.Go(func() {
 		for included && !r.over() {
 			node := r.anyNode(rng)
@@ -140,7 +149,7 @@ func (r *run) startClient(clients *sync.WaitGroup, id, least, most int, pause ti
 				continue
 			}
 			for n := least + rng.IntN(most-least+1); n > 0 && !r.over() && err == nil; n-- {
-				err = step(node, timedConn{conn, r, limited})
+				err = step(node, timedConn{Client: conn, run: r, limited: limited})
 				r.think(rng, pause)
 			}
 			conn.Close()
@@ -216,7 +225,7 @@ func (r *run) replies(node string, commands [][]string) ([]resp.Value, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	return timedConn{conn, r, true}.Pipe(commands)
+	return timedConn{Client: conn, run: r, limited: true}.Pipe(commands)
 }
 
 // reply sends one command to node. An error reply is not returned as an error.

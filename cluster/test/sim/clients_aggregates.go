@@ -82,7 +82,9 @@ func (m *restoreScenario) restoreAggregator() bool {
 func (m *restoreScenario) hasAggregator() (found bool) {
 	err := backup.Read(bytes.NewReader(m.file.Bytes()), func(backup.Group) {}, func(b fsm.Block) error {
 		items, err := b.Items()
-		found = found || slices.ContainsFunc(items, func(i fsm.BackupItem) bool { return bytes.HasPrefix(i.Key, []byte(m.prefix)) })
+		found = found || slices.ContainsFunc(items, func(i fsm.BackupItem) bool {
+			return bytes.HasPrefix(i.Key, []byte(m.prefix))
+		})
 		return err
 	})
 	return found && err == nil

@@ -18,10 +18,17 @@ const commandsWorkload = "commands"
 
 func (r *run) newWitness() *witness.Witness {
 	return witness.New(witness.Config{
-		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{},
-		Migrates: r.has("place") || r.has("region") || r.has("restore") || r.has("recover"), HoldsUpgrade: r.has("upgrade-hold"),
-		LacksMemory: r.has("memory"), LacksDisk: r.has("disk-full") || r.has("disk-low"),
-		Scripts: generator.Scripts, Steps: maxSteps, Staleness: suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
+		Now:          r.monitor.now,
+		Report:       r.monitor.violation,
+		Lost:         r.monitor.isLost,
+		Owners:       map[string]string{},
+		Migrates:     r.has("place") || r.has("region") || r.has("restore") || r.has("recover"),
+		HoldsUpgrade: r.has("upgrade-hold"),
+		LacksMemory:  r.has("memory"),
+		LacksDisk:    r.has("disk-full") || r.has("disk-low"),
+		Scripts:      generator.Scripts,
+		Steps:        maxSteps,
+		Staleness:    suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
 		Route: func(node string, key []byte) string {
 			if n := r.cluster.Node(node); n != nil {
 				return n.Owner(key)
@@ -38,7 +45,13 @@ func (r *run) sendChecked(rng *rand.Rand, node string, command []string) (discon
 	if err != nil {
 		return func() {}
 	}
-	c := &witness.Client{Witness: r.witness, Node: node, DB: 1, Rand: rand.New(rand.NewPCG(rng.Uint64(), 0)), Pipe: timedConn{conn, r, false}.Pipe}
+	c := &witness.Client{
+		Witness: r.witness,
+		Node:    node,
+		DB:      1,
+		Rand:    rand.New(rand.NewPCG(rng.Uint64(), 0)),
+		Pipe:    timedConn{Client: conn, run: r, limited: false}.Pipe,
+	}
 	r.nemesis.all.Go(func() {
 		if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err == nil && !replies[0].IsError() {
 			_, _, _ = c.Pipeline([][]string{command})
@@ -66,7 +79,8 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		c := g.Client(suite.Rand(r.seed, fmt.Sprint("commands ", id)))
 		r.startClient(clients, id, 1, steps, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
 			if conn != last {
-				last, checked = conn, &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
+				last = conn
+				checked = &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
 				if err := c.Connect(checked); err != nil {
 					return err
 				}

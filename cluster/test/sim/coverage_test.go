@@ -45,14 +45,16 @@ func (c *coverage) report() (text string) {
 	all, missed, lines := map[string]int{}, map[string]int{}, map[string][]int{}
 	for b, reached := range c.reached {
 		for _, name := range []string{b.file, path.Dir(b.file), "total"} {
-			if all[name] += b.statements; !reached {
+			all[name] += b.statements
+			if !reached {
 				missed[name], lines[name] = missed[name]+b.statements, append(lines[name], b.line)
 			}
 		}
 	}
 	totals := ""
 	for _, name := range slices.SortedFunc(maps.Keys(missed), func(a, b string) int { return missed[a] - missed[b] }) {
-		if slices.Sort(lines[name]); path.Ext(name) != "" {
+		slices.Sort(lines[name])
+		if path.Ext(name) != "" {
 			text += fmt.Sprintf("%s: %d of %d statements not reached, at lines %v\n", name, missed[name], all[name], lines[name])
 		} else {
 			totals += fmt.Sprintf("%s: %.1f%% of %d statements reached\n", name, 100-100*float64(missed[name])/float64(all[name]), all[name])

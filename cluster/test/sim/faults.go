@@ -340,7 +340,10 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 // degradeNetwork delays, loses and duplicates packets on every link.
 func degradeNetwork(r *run, rng *rand.Rand) bool {
 	r.cluster.Net.SetNoise(simnet.Noise{
-		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
+		Rand:      suite.Rand(rng.Uint64(), "storm"),
+		Jitter:    between(rng, 10*time.Millisecond, time.Second),
+		Loss:      0.3 * rng.Float64(),
+		Duplicate: 0.3 * rng.Float64(),
 	})
 	r.nemesis.pause(outage(rng))
 	r.cluster.Net.SetNoise(r.noise())
@@ -376,7 +379,8 @@ func stallDisk(r *run, rng *rand.Rand) bool {
 // everywhere key that was written meanwhile. The workloads rewrite their keys too often to show that.
 func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
 	victim := []string{r.anyNode(rng)}
-	others, key := r.others(victim...), fmt.Sprint(appendworkload.Everywhere, "missed:", rng.Uint64())
+	others := r.others(victim...)
+	key := fmt.Sprint(appendworkload.Everywhere, "missed:", rng.Uint64())
 	var written atomic.Bool
 	r.nemesis.all.Go(func() { written.Store(r.expect(others[0], [][]string{{"SET", key, "v"}}, "OK") == nil) })
 	r.onDisks(victim, diskHangs, 0, func(d *simdisk.Disk) {
@@ -386,7 +390,8 @@ func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
 			r.cluster.Net.Reset(victim[0], o)
 		}
 		for n := 0; n < 30 && r.nemesis.active(); n++ {
-			if r.nemesis.pause(100 * time.Millisecond); written.Load() && r.expect(victim[0], [][]string{{"GET", key}}, "") == nil {
+			r.nemesis.pause(100 * time.Millisecond)
+			if written.Load() && r.expect(victim[0], [][]string{{"GET", key}}, "") == nil {
 				r.monitor.violation("stale read: node %s does not have %s after its write was acknowledged", victim, key)
 			}
 		}
@@ -457,7 +462,9 @@ func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool 
 	return func(r *run, rng *rand.Rand) bool {
 		var straggler sync.WaitGroup
 		defer straggler.Wait()
-		victim, d, changed := []string{r.anyNode(rng)}, between(rng, 2*time.Second, 6*time.Second), r.monitor.reconfigured.Wait()
+		victim := []string{r.anyNode(rng)}
+		d := between(rng, 2*time.Second, 6*time.Second)
+		changed := r.monitor.reconfigured.Wait()
 		if rng.IntN(4) > 0 && r.straggling.TryLock() {
 			straggler.Go(func() {
 				defer r.straggling.Unlock()
@@ -469,7 +476,10 @@ func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool 
 							break
 						}
 					}
-					r.onDisks(victim, diskHangs, d, (*simdisk.Disk).Stall, func(d *simdisk.Disk) { r.crash(victim[0]); d.Resume() })
+					r.onDisks(victim, diskHangs, d, (*simdisk.Disk).Stall, func(d *simdisk.Disk) {
+						r.crash(victim[0])
+						d.Resume()
+					})
 					r.nemesis.cutShort()
 					r.keepDown(victim, r.crash, maxFaultPhase)
 				case <-time.After(min(12*time.Second, time.Until(r.nemesis.end))):
@@ -506,7 +516,8 @@ func removeNode(dead bool) func(*run, *rand.Rand) bool {
 		if dead && !r.nemesis.await(r.redundant) {
 			return false
 		}
-		name, d := r.target(rng), between(rng, 0, 25*time.Second)
+		name := r.target(rng)
+		d := between(rng, 0, 25*time.Second)
 		r.nodes[name].trackFault(hasLeft, 1)
 		defer r.nodes[name].trackFault(hasLeft, -1)
 		if dead { // either command may take effect despite an error
@@ -542,7 +553,10 @@ func (r *run) changeMetadata(operator suite.Operator) error {
 // rejoin waits until a node has all its replicas. If wipe is set, it first restarts the node with an empty disk.
 func (r *run) rejoin(rng *rand.Rand, name string, wipe bool) {
 	if wipe {
-		r.keepDown([]string{name}, func(name string) { r.crash(name); r.wipe(name) }, between(rng, 0, 5*time.Second))
+		r.keepDown([]string{name}, func(name string) {
+			r.crash(name)
+			r.wipe(name)
+		}, between(rng, 0, 5*time.Second))
 	}
 	r.nemesis.await(func() bool { return r.ready(name) == nil && r.redundant() })
 }

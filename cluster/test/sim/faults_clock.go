@@ -51,7 +51,8 @@ func setTime(r *run, rng *rand.Rand) bool {
 	r.setWalls(0)
 	corrected, unsure := time.Now(), false
 	err := r.retry(rng, func() error {
-		if unsure = r.has("wall") && !r.nemesis.active(); unsure { // while nodes have individual clock offsets, the correct time may be unknowable
+		unsure = r.has("wall") && !r.nemesis.active()
+		if unsure { // while nodes have individual clock offsets, the correct time may be unknowable
 			return nil
 		}
 		_, err := r.operator(r.anyNode(rng))("PHONON.CLOCK", "SET")

@@ -69,7 +69,8 @@ func firewall(rule firewallRule) func(*run, *rand.Rand) bool {
 		}
 		victim := r.target(rng)
 		defer r.blockDials(victim, rule)()
-		if r.nemesis.pause(outage(rng)); alone && r.nemesis.active() {
+		r.nemesis.pause(outage(rng))
+		if alone && r.nemesis.active() {
 			r.awaitProgress([]string{victim}, nil)
 		}
 		return true
@@ -123,7 +124,8 @@ const maxSnapshotCut = 12 * time.Second
 // through, so that the snapshot may overtake the leader's heartbeats. As soon as it is stored, the leader loses power.
 // The others must elect a new one.
 func loseLeaderAfterSnapshot(r *run, rng *rand.Rand) bool {
-	d, net := r.plan.limits.SnapshotInterval+2*time.Second, r.cluster.Net
+	d := r.plan.limits.SnapshotInterval + 2*time.Second
+	net := r.cluster.Net
 	if d > maxSnapshotCut || len(r.nodes) < 3 {
 		return false
 	}
@@ -149,7 +151,9 @@ func loseLeaderAfterSnapshot(r *run, rng *rand.Rand) bool {
 		net.Reset(victim, other)
 		net.HangStreams(victim, other, rng)
 	}
-	if r.monitor.triggers.await(maxSnapshotCut, nil, func(event string) bool { return event == snapshotInstalled }) != victim {
+	if r.monitor.triggers.await(maxSnapshotCut, nil, func(event string) bool {
+		return event == snapshotInstalled
+	}) != victim {
 		return false
 	}
 	lost := []string{leader}

@@ -76,7 +76,8 @@ func (m *maintenance) takeDown(rng *rand.Rand, name string) {
 			}
 		}
 	}
-	m.down, m.undo = append(m.down, name), append(m.undo, undo)
+	m.down = append(m.down, name)
+	m.undo = append(m.undo, undo)
 }
 
 func (m *maintenance) bringBack(i int) {
@@ -95,7 +96,9 @@ func (m *maintenance) bringBack(i int) {
 // survives reports whether all groups would keep their quorums without repair, if one more node went down.
 func (m *maintenance) survives(name string) bool {
 	down := append(slices.Clone(m.down), name)
-	return !slices.ContainsFunc(m.unrepaired.Groups, func(g system.Group) bool { return withoutRepair(g.Voters, down).Nodes < 0 })
+	return !slices.ContainsFunc(m.unrepaired.Groups, func(g system.Group) bool {
+		return withoutRepair(g.Voters, down).Nodes < 0
+	})
 }
 
 // withoutRepair returns the tolerance of the planned voters. A vote may stay with another node of its region after a
@@ -103,7 +106,9 @@ func (m *maintenance) survives(name string) bool {
 func withoutRepair(voters, down []string) placement.Tolerance {
 	var lost []string
 	for _, name := range down {
-		if i := slices.IndexFunc(voters, func(v string) bool { return regionOf(v) == regionOf(name) && !slices.Contains(lost, v) }); i >= 0 {
+		if i := slices.IndexFunc(voters, func(v string) bool {
+			return regionOf(v) == regionOf(name) && !slices.Contains(lost, v)
+		}); i >= 0 {
 			lost = append(lost, voters[i])
 		}
 	}
@@ -144,7 +149,8 @@ func (m *maintenance) missingVotes() error {
 func oneRegionHasQuorum(voters []string) bool {
 	votes := map[string]int{}
 	for _, name := range voters {
-		if votes[regionOf(name)]++; 2*votes[regionOf(name)] > len(voters) {
+		votes[regionOf(name)]++
+		if 2*votes[regionOf(name)] > len(voters) {
 			return true
 		}
 	}

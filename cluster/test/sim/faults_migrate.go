@@ -82,14 +82,22 @@ func (r *run) migrateWithoutNode(rng *rand.Rand) {
 
 // workloadPrefixes holds the prefixes of the workloads' keys.
 var workloadPrefixes = map[string][]string{
-	commandsWorkload: generator.Tags, "values": {"h:"}, "queues": {"queue:"}, "locks": {"claims:"}, "merges": {"merges:"},
-	"streams": {"stream:"}, "caches": {"cached:"}, "order": {appendworkload.Prefix}, aggregatesWorkload: {aggregation.Name},
+	commandsWorkload:   generator.Tags,
+	"values":           {"h:"},
+	"queues":           {"queue:"},
+	"locks":            {"claims:"},
+	"merges":           {"merges:"},
+	"streams":          {"stream:"},
+	"caches":           {"cached:"},
+	"order":            {appendworkload.Prefix},
+	aggregatesWorkload: {aggregation.Name},
 }
 
 // migrateUntilStep starts to migrate the keys of a running workload, and returns at one of the migration's steps. In
 // some cases it cancels the migration first.
 func (r *run) migrateUntilStep(rng *rand.Rand, through string, limit time.Duration) {
-	end, operator := time.Now().Add(limit), r.operator(through)
+	end := time.Now().Add(limit)
+	operator := r.operator(through)
 	prefix := pick(rng, workloadPrefixes[pick(rng, r.plan.workloads)])
 	owner, _ := operator("PHONON.RESTORE", "REGIONS", prefix+"0")
 	to := pick(rng, r.groups()[1:])

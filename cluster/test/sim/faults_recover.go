@@ -39,7 +39,8 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	region := r.plan.regions[rng.IntN(len(r.plan.regions))].Name
 	in := r.inRegion(region)
 	out := r.others(in...)
-	before, complete := r.monitor.repairs.state(), r.monitor.now()
+	before := r.monitor.repairs.state()
+	complete := r.monitor.now()
 	laggards := r.beforeLoss(rng, out)
 	r.monitor.regionLost(in)
 	back := r.loseRegion(region, in, rng)
@@ -151,7 +152,8 @@ const maxLag = 50
 
 // caughtUp reports whether every region has an up-to-date replica of every group.
 func (r *run) caughtUp() bool {
-	last, copies := map[string]uint64{}, map[[2]string]uint64{}
+	last := map[string]uint64{}
+	copies := map[[2]string]uint64{}
 	for _, region := range r.plan.regions {
 		for _, name := range r.inRegion(region.Name) {
 			if n := r.cluster.Node(name); n != nil {
@@ -291,7 +293,8 @@ func markers(value time.Duration) (writes, reads [][]string) {
 	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", appendworkload.Everywhere, appendworkload.Ordinary, ""} { // the prefixes that may have their own placement rule
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
-			writes, reads = append(writes, []string{"SET", key, value.String()}), append(reads, []string{"GET", key})
+			writes = append(writes, []string{"SET", key, value.String()})
+			reads = append(reads, []string{"GET", key})
 		}
 	}
 	return writes, reads

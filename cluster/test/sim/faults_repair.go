@@ -48,7 +48,8 @@ func checkRepair(r *run, rng *rand.Rand) bool {
 	}
 	watch.expect(victim)
 	back := func() { r.release([]string{victim}) }
-	if r.event("dead", victim); rng.IntN(2) == 0 {
+	r.event("dead", victim)
+	if rng.IntN(2) == 0 {
 		r.hold([]string{victim})
 		r.crash(victim)
 	} else {
@@ -87,7 +88,8 @@ func (r *run) asPlanned(dead []string) bool {
 
 // checkGoal checks that the groups meet the survival goal without a dead node, as far as the other nodes allow.
 func (r *run) checkGoal(dead string) {
-	s, regions := r.monitor.repairs.state(), map[string]bool{}
+	s := r.monitor.repairs.state()
+	regions := map[string]bool{}
 	for _, name := range r.others(dead) {
 		regions[regionOf(name)] = true
 	}

@@ -37,16 +37,23 @@ func rollingRestart(r *run, rng *rand.Rand) bool {
 	}
 	var starting sync.WaitGroup
 	defer starting.Wait()
-	names, wipe, restarted := r.cluster.Names(), rng.IntN(2) == 0, false
+	names := r.cluster.Names()
+	wipe := rng.IntN(2) == 0
+	restarted := false
 	for _, i := range rng.Perm(len(names)) {
 		name := names[i]
 		if !r.nemesis.await(func() bool { return r.nemesis.active() && r.mayRestart(r.anyNode(rng), name) }) {
 			break
 		}
 		restarted = true
-		end, down, ended := r.stopper(rng, wipe), between(rng, 0, 8*time.Second), make(chan struct{})
+		end := r.stopper(rng, wipe)
+		down := between(rng, 0, 8*time.Second)
+		ended := make(chan struct{})
 		starting.Go(func() {
-			r.keepDown([]string{name}, func(name string) { defer close(ended); end(name) }, down)
+			r.keepDown([]string{name}, func(name string) {
+				defer close(ended)
+				end(name)
+			}, down)
 		})
 		<-ended
 		r.checkAvailable(name, rng)
@@ -61,7 +68,8 @@ func (r *run) stopper(rng *rand.Rand, wipe bool) func(name string) {
 		end = r.stop
 	}
 	return func(name string) {
-		if end(name); wipe {
+		end(name)
+		if wipe {
 			r.wipe(name)
 		}
 	}

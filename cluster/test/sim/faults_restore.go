@@ -177,7 +177,8 @@ func (m *restoreScenario) checkFile() {
 			if seen[k] && !i.More {
 				return fmt.Errorf("the key %q occurs twice", k.Key)
 			}
-			if seen[k] = true; strings.HasPrefix(k.Key, m.prefix+"key:") {
+			seen[k] = true
+			if strings.HasPrefix(k.Key, m.prefix+"key:") {
 				saved++
 			}
 		}

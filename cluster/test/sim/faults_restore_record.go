@@ -42,7 +42,8 @@ func (m *restoreScenario) storeRecord() {
 	if err != nil || replies[0].Elems[0].Str != "merged" {
 		return
 	}
-	generation, token := replies[0].Elems[4].Int, replies[0].Elems[5].Int
+	generation := replies[0].Elems[4].Int
+	token := replies[0].Elems[5].Int
 	if _, err := m.send([][]string{{"REF.DONE", m.resource(), fmt.Sprint(token)}}); err == nil {
 		m.record.stored = generation
 	}

@@ -35,10 +35,10 @@ func (l *generations) of(group, replica string) generation {
 	key := [2]string{group, replica}
 	at, ok := l.replicas[key]
 	if !ok {
-		at = generation{group, l.current[group]}
+		at = generation{group: group, number: l.current[group]}
 		if slices.Contains(l.lost, placement.ReplicaNode(replica)) {
 			if l.returning {
-				return generation{group + " " + replica, 0}
+				return generation{group: group + " " + replica, number: 0}
 			}
 			at.number = l.before[group]
 		}
@@ -72,7 +72,8 @@ func (w *monitor) regionReturning() (led time.Duration) {
 func (w *monitor) regionRejoined() (recovered []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.generations.lost, w.generations.returning = nil, false
+	w.generations.lost = nil
+	w.generations.returning = false
 	for group, number := range w.generations.current {
 		if number > w.generations.before[group] {
 			recovered = append(recovered, group)

@@ -21,7 +21,9 @@ import (
 // instrument gives a replica the plan's thresholds, and connects it to the checkers.
 func (r *run) instrument(c *group.Config) {
 	t := tracer{run: r, group: c.Name, replica: c.Replica}
-	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
+	c.Limits = r.plan.limits
+	c.Machine.Expiries = r.plan.expiries
+	c.Machine.ReadReplyBytes = r.plan.readReplyBytes
 	c.Machine.PackedElements = r.plan.packedElements // the witness keeps the default, so it checks each form against the other
 	c.Machine.ReceiptTTL, c.Machine.MinBackoff = r.plan.receiptTTL.Milliseconds(), r.plan.minBackoff.Milliseconds()
 	c.Machine.OnPanic = func(command string, p any) {
@@ -30,10 +32,13 @@ func (r *run) instrument(c *group.Config) {
 		}
 	}
 	if r.runs(commandsWorkload) && c.Name != placement.System {
-		t.witness = r.witness.Replica(c, func(agrees func(voter string) bool) bool { return r.monitor.mayBeQuorum(t.group, t.replica, agrees) })
+		t.witness = r.witness.Replica(c, func(agrees func(voter string) bool) bool {
+			return r.monitor.mayBeQuorum(t.group, t.replica, agrees)
+		})
 		c.Peers = t.witness.Observe(c.Peers)
 	}
-	c.Tracer, c.Scripts.Engine = t, slowScripts{c.Scripts.Engine, r.plan.scriptTime}
+	c.Tracer = t
+	c.Scripts.Engine = slowScripts{Engine: c.Scripts.Engine, most: r.plan.scriptTime}
 }
 
 // tracer passes the events of a replica to the monitor and, if there is one, to the witness.
@@ -57,11 +62,13 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 }
 
 func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func()) {
-	before, version := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}, m.StateVersion()
+	before := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}
+	version := m.StateVersion()
 	return func() {
 		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
 		leads := state == raft.Leader && term == m.Term()
-		if t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest()); state != raft.Shutdown {
+		t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest())
+		if state != raft.Shutdown {
 			t.run.monitor.applied(t.group, t.replica, m, term, leads)
 		}
 		if t.group == placement.System && m.StateVersion() != version {

@@ -22,7 +22,8 @@ const relayed = "persistent-links"
 func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 	all := r.cluster.Names()
 	current := slices.DeleteFunc(r.cluster.Names(), func(name string) bool { return r.cluster.Node(name) == nil })
-	if r.hold(all); rng.IntN(3) > 0 {
+	r.hold(all)
+	if rng.IntN(3) > 0 {
 		r.endAll(all, r.crash)
 	}
 	endFaults()
@@ -66,7 +67,8 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 		defer r.failLinksAround(rng, relays[rng.IntN(len(relays))], healthy)()
 		r.nemesis.note(relayed)
 	}
-	if r.event("faults persist", faulty); faulty != nil {
+	r.event("faults persist", faulty)
+	if faulty != nil {
 		r.nemesis.note(persistent)
 	}
 	r.awaitProgress(faulty, abandoned)
@@ -75,7 +77,8 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 // awaitProgress checks that the healthy nodes serve their clients, for as long as the groups that are not abandoned have
 // quorums without the faulty nodes.
 func (r *run) awaitProgress(faulty, abandoned []string) {
-	healthy, end := r.others(faulty...), time.Now().Add(availableWithin)
+	healthy := r.others(faulty...)
+	end := time.Now().Add(availableWithin)
 	for _, name := range healthy {
 		for r.monitor.hasQuorums(faulty, abandoned) {
 			writes, _ := markers(r.monitor.now())

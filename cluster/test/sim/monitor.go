@@ -77,7 +77,12 @@ type ballot struct {
 
 func newMonitor(repairAfter time.Duration) *monitor {
 	w := &monitor{groups: map[generation]*groupState{}, generations: newGenerations()}
-	w.repairs = repairMonitor{after: repairAfter, violation: w.violation, heard: map[string]time.Time{}, overdue: map[string]time.Time{}}
+	w.repairs = repairMonitor{
+		after:     repairAfter,
+		violation: w.violation,
+		heard:     map[string]time.Time{},
+		overdue:   map[string]time.Time{},
+	}
 	return w
 }
 
@@ -87,8 +92,17 @@ func (w *monitor) group(name, replica string) *groupState {
 	g := w.groups[at]
 	if g == nil {
 		g = &groupState{
-			safety: suite.NewRaftSafety(w.violation), logs: map[position]uint64{}, previous: map[position]uint64{}, configs: map[position]raft.Configuration{}, lost: map[string]bool{},
-			committed: map[uint64]position{}, since: map[uint64]uint64{}, stored: map[string]map[uint64]position{}, votes: map[string]ballot{}, terms: map[string]uint64{}, snapshotted: map[string]uint64{},
+			safety:      suite.NewRaftSafety(w.violation),
+			logs:        map[position]uint64{},
+			previous:    map[position]uint64{},
+			configs:     map[position]raft.Configuration{},
+			lost:        map[string]bool{},
+			committed:   map[uint64]position{},
+			since:       map[uint64]uint64{},
+			stored:      map[string]map[uint64]position{},
+			votes:       map[string]ballot{},
+			terms:       map[string]uint64{},
+			snapshotted: map[string]uint64{},
 		}
 		w.groups[at] = g
 	}
@@ -226,7 +240,7 @@ func isQuorum(c raft.Configuration, ok func(replica string) bool) bool {
 }
 
 // disk returns the observer for a node's disk.
-func (w *monitor) disk(node string) diskMonitor { return diskMonitor{w, node} }
+func (w *monitor) disk(node string) diskMonitor { return diskMonitor{monitor: w, node: node} }
 
 // diskMonitor is a [simdisk.Observer] that checks the durable writes of one node.
 type diskMonitor struct {
@@ -254,7 +268,7 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		g.stored[replica] = map[uint64]position{}
 	}
 	for _, l := range logs {
-		at := position{l.Index, l.Term}
+		at := position{index: l.Index, term: l.Term}
 		h := fnv.New64a()
 		h.Write([]byte{byte(l.Type)})
 		h.Write(l.Data)
@@ -292,7 +306,7 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		if isQuorum(g.configs[at], holds) { // the configuration is committed
 			for old, config := range g.configs {
 				if old.index < at.index {
-					g.replaced = append(g.replaced, replacedConfig{config, d.now()})
+					g.replaced = append(g.replaced, replacedConfig{Configuration: config, at: d.now()})
 					delete(g.configs, old)
 				}
 			}
@@ -305,7 +319,7 @@ func (d diskMonitor) VoteStored(name string, term uint64, candidate []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	g, replica := d.replica(name)
-	now := ballot{term, string(candidate)}
+	now := ballot{term: term, candidate: string(candidate)}
 	if last := g.votes[replica]; term < last.term || term == last.term && now != last {
 		d.violation("group %s: replica %s voted for %s in term %d after voting for %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
 	}

@@ -49,7 +49,8 @@ func (w *repairMonitor) expect(victim string) {
 func (w *repairMonitor) observe(s status.Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	at, now := system.Version{RecoveryGen: s.Epoch, Epoch: s.Term}, time.Now()
+	at := system.Version{RecoveryGen: s.Epoch, Epoch: s.Term}
+	now := time.Now()
 	if s.Group != placement.System || !s.Serving || w.leader.After(at) {
 		return
 	}
@@ -80,11 +81,14 @@ func (w *repairMonitor) applied(m fsm.State) {
 	if old != nil && !s.Version().After(old.Version()) {
 		return
 	}
-	if w.latest = s; old == nil || s.RecoveryGen() != old.RecoveryGen() {
+	w.latest = s
+	if old == nil || s.RecoveryGen() != old.RecoveryGen() {
 		return
 	}
 	dead := metadata.DeadNodes(s)
-	marked := slices.DeleteFunc(slices.Clone(dead), func(id string) bool { return slices.Contains(metadata.DeadNodes(old), id) })
+	marked := slices.DeleteFunc(slices.Clone(dead), func(id string) bool {
+		return slices.Contains(metadata.DeadNodes(old), id)
+	})
 	if len(marked) == 0 {
 		return
 	}

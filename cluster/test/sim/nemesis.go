@@ -35,7 +35,12 @@ type nemesis struct {
 }
 
 func newNemesis(r *run) *nemesis {
-	return &nemesis{r: r, slots: make(chan struct{}, r.plan.concurrent), over: make(chan struct{}), count: map[string]int{}}
+	return &nemesis{
+		r:     r,
+		slots: make(chan struct{}, r.plan.concurrent),
+		over:  make(chan struct{}),
+		count: map[string]int{},
+	}
 }
 
 // run injects faults in episodes, for the planned duration. Each episode ends with a check of liveness.
@@ -75,10 +80,12 @@ func (s *nemesis) start(episode context.Context, number int, f fault, rng *rand.
 	s.all.Go(func() {
 		defer func() { <-s.slots }()
 		s.r.burst(rng)
-		if s.awaitTrigger(rng); !s.active() || !s.r.includes("f", number) {
+		s.awaitTrigger(rng)
+		if !s.active() || !s.r.includes("f", number) {
 			return
 		}
-		if s.r.event("fault", f.name); f.inject(s.r, rng) {
+		s.r.event("fault", f.name)
+		if f.inject(s.r, rng) {
 			s.note(f.name)
 			s.pause(between(rng, 0, s.r.plan.gap))
 		}

@@ -94,15 +94,18 @@ func makePlan(o Options) (plan, error) {
 	spread := 0 // how many voters fit with two per region
 	for i, n := range strings.Split(shape, "+") {
 		r := clustertest.Region{Name: []string{"east", "west", "north"}[i%3]}
-		if r.Nodes, _ = strconv.Atoi(n); r.Nodes < 1 || r.Nodes > 9 || i > 2 || shape == "1" {
+		r.Nodes, _ = strconv.Atoi(n)
+		if r.Nodes < 1 || r.Nodes > 9 || i > 2 || shape == "1" {
 			return p, fmt.Errorf("shape %q: want up to three regions of 1 to 9 nodes, and at least two nodes, such as 2+2+1", shape)
 		}
-		p.regions, spread = append(p.regions, r), spread+min(r.Nodes, 2)
+		p.regions = append(p.regions, r)
+		spread = spread + min(r.Nodes, 2)
 	}
 	if spread >= placement.MaxVoters && rng.IntN(2) == 0 {
 		p.goal = placement.GoalRegion
 	}
-	if p.store = cmp.Or(simdisk.Kind(o.Store), p.store); p.store != simdisk.Bolt && p.store != simdisk.WAL {
+	p.store = cmp.Or(simdisk.Kind(o.Store), p.store)
+	if p.store != simdisk.Bolt && p.store != simdisk.WAL {
 		return p, fmt.Errorf("unknown store %q: want bolt or wal", o.Store)
 	}
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
@@ -122,7 +125,9 @@ func makePlan(o Options) (plan, error) {
 	p.minBackoff = perhaps(times, 20*time.Millisecond, time.Second)
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
-	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool { return f.name == "dead-node" || f.name == "maintenance" }) {
+	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool {
+		return f.name == "dead-node" || f.name == "maintenance"
+	}) {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
 	}
 	return p, err
@@ -130,13 +135,15 @@ func makePlan(o Options) (plan, error) {
 
 // pickWorkloads selects the named workloads. If there are none, three seeds in four run the generated one.
 func (p *plan) pickWorkloads(rng *rand.Rand, only []string) error {
-	if p.workloads = only; rng.IntN(4) > 0 && len(only) == 0 {
+	p.workloads = only
+	if rng.IntN(4) > 0 && len(only) == 0 {
 		p.workloads = []string{commandsWorkload}
 	}
 	for len(p.workloads) == 0 {
 		p.workloads = slices.DeleteFunc(slices.Clone(modelWorkloads), func(string) bool { return rng.IntN(2) == 0 })
 	}
-	if p.minEpisode = p.faultPhase; slices.Equal(p.workloads, []string{commandsWorkload}) {
+	p.minEpisode = p.faultPhase
+	if slices.Equal(p.workloads, []string{commandsWorkload}) {
 		p.clients, p.burst = logUniform(rng, 6, 40), logUniform(rng, 50*time.Millisecond, 400*time.Millisecond)
 		p.minEpisode, p.scriptTime = 2*time.Second, logUniform(rng, 4*time.Millisecond, 500*time.Millisecond)
 		p.thinkTime = time.Duration(p.clients) * logUniform(rng, 5*time.Millisecond, 50*time.Millisecond)

@@ -118,23 +118,33 @@ type run struct {
 
 func newRun(t *testing.T, o Options, p plan) *run {
 	r := &run{
-		t: t, plan: p, seed: o.Seed, keep: o.Keep, nodes: map[string]*node{}, monitor: newMonitor(p.repairAfter),
+		t:           t,
+		plan:        p,
+		seed:        o.Seed,
+		keep:        o.Keep,
+		nodes:       map[string]*node{},
+		monitor:     newMonitor(p.repairAfter),
 		wallOffsets: wallOffsets{own: map[string]time.Duration{}},
 	}
 	r.clientsCtx, r.stopClients = context.WithCancel(context.Background())
 	start := time.Now()
 	r.monitor.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
-	r.cluster.Goal, r.cluster.LeaderReturnDelay = p.goal, p.leaderReturnDelay
+	r.cluster.Goal = p.goal
+	r.cluster.LeaderReturnDelay = p.leaderReturnDelay
 	r.cluster.ProposerIdle = p.proposerIdle
 	r.cluster.Configure = func(c *config.Config) {
-		c.DefaultPlacement, c.Reads, c.RepairAfter = p.keys, p.reads, p.repairAfter
+		c.DefaultPlacement = p.keys
+		c.Reads = p.reads
+		c.RepairAfter = p.repairAfter
 		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
 		}
-		c.Scripts.Steps, c.MaxStaleness, c.MaxMemory = maxSteps, suite.MaxStaleness, 1<<30
+		c.Scripts.Steps = maxSteps
+		c.MaxStaleness = suite.MaxStaleness
+		c.MaxMemory = 1 << 30
 	}
 	r.cluster.Instrument, r.cluster.Migration = r.instrument, func(l *migration.Limits) { *l = p.migration }
 	r.cluster.Storage = func(name, group string) (*storage.Storage, error) {
@@ -156,7 +166,15 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		r.cluster.SetMemory(name, 1) // the real heap differs from run to run
 		d.Observe(r.monitor.disk(name))
 		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks drift by up to 1 %
-		r.nodes[name] = &node{name: name, process: uint8(i + 1), syncTime: p.syncTime, disk: d, mu: make(lock, 1), activeFaults: map[fatalReason]int{}, allowed: map[fatalReason]bool{}}
+		r.nodes[name] = &node{
+			name:         name,
+			process:      uint8(i + 1),
+			syncTime:     p.syncTime,
+			disk:         d,
+			mu:           make(lock, 1),
+			activeFaults: map[fatalReason]int{},
+			allowed:      map[fatalReason]bool{},
+		}
 	}
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
@@ -206,7 +224,8 @@ func (r *run) simulate() {
 	r.startClients(&clients)
 	r.nemesis.run()
 	r.heal()
-	if r.healed = r.monitor.now(); !r.runs(commandsWorkload) {
+	r.healed = r.monitor.now()
+	if !r.runs(commandsWorkload) {
 		time.Sleep(coolDown)
 	}
 	r.stopClients()
@@ -260,7 +279,12 @@ func (r *run) resetNetwork() {
 
 // noise returns the baseline jitter, loss and duplication.
 func (r *run) noise() simnet.Noise {
-	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.intraRegionRTT + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
+	return simnet.Noise{
+		Rand:      suite.Rand(r.seed, "weather"),
+		Jitter:    r.plan.intraRegionRTT + time.Millisecond,
+		Loss:      0.01,
+		Duplicate: 0.01,
+	}
 }
 
 // heal ends all faults and waits until every node serves every group. That may take availableWithin.
@@ -287,7 +311,9 @@ func (r *run) heal() {
 func (r *run) waitLevel() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
-	r.cluster.Wait("all nodes support the newest features", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
+	r.cluster.Wait("all nodes support the newest features", func() bool {
+		return client.Do("PHONON.STATUS").Field("features").Int == system.Features
+	})
 }
 
 // allReady returns nil if every node is running and serves every group.

@@ -71,8 +71,12 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 		t.Fatalf("of %v, only %v have run: the command is mistyped, or from another binary", o.Keep, r.parts)
 	}
 	report := r.suite.Check(history.CheckOptions{
-		MaxDuration: answerWithin + r.paused, Healed: r.healed, Grace: lockGrace, Stable: r.healed + stableAfter,
-		WakeWithin: wakeWithin + leaderReturnTrips*r.plan.interRegionRTT, SubSessionDelay: subSessionTrips * r.plan.interRegionRTT,
+		MaxDuration:     answerWithin + r.paused,
+		Healed:          r.healed,
+		Grace:           lockGrace,
+		Stable:          r.healed + stableAfter,
+		WakeWithin:      wakeWithin + leaderReturnTrips*r.plan.interRegionRTT,
+		SubSessionDelay: subSessionTrips * r.plan.interRegionRTT,
 	}, r.recoveries)
 	if len(report.Violations) > 0 {
 		abort(r.result(report.Violations[0]))
@@ -89,11 +93,20 @@ func (r *run) result(violation string) Result {
 	defer r.mu.Unlock()
 	all := strings.ReplaceAll(r.history.String(), os.TempDir(), "") + log
 	res := Result{
-		Seed: r.seed, Plan: r.plan.String(), Parts: r.parts, Trace: fmt.Sprintf("%.12x", sha256.Sum256([]byte(all))), Log: all + r.stacks,
-		Virtual: r.duration, LocalReads: r.localReads, Recovery: r.recovery, Violation: violation,
+		Seed:       r.seed,
+		Plan:       r.plan.String(),
+		Parts:      r.parts,
+		Trace:      fmt.Sprintf("%.12x", sha256.Sum256([]byte(all))),
+		Log:        all + r.stacks,
+		Virtual:    r.duration,
+		LocalReads: r.localReads,
+		Recovery:   r.recovery,
+		Violation:  violation,
 	}
 	if violation != "" {
-		involved := slices.DeleteFunc(r.cluster.Names(), func(name string) bool { return !strings.Contains(violation, name) })
+		involved := slices.DeleteFunc(r.cluster.Names(), func(name string) bool {
+			return !strings.Contains(violation, name)
+		})
 		if len(involved) == 0 {
 			involved = r.cluster.Names()
 		}
@@ -109,7 +122,8 @@ func lastEvents(log string, nodes []string) (events string) {
 	for _, line := range slices.Backward(strings.Split(log, "\n")) {
 		_, node, _ := strings.Cut(line, " node=")
 		node, _, _ = strings.Cut(node, " ")
-		if found[node]++; found[node] <= perNode && slices.Contains(nodes, node) {
+		found[node]++
+		if found[node] <= perNode && slices.Contains(nodes, node) {
 			events = fmt.Sprintf("  %.200s\n%s", strings.TrimPrefix(line, "time=2000-01-01T"), events)
 		}
 	}

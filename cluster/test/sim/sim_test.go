@@ -112,7 +112,9 @@ func TestSeeds(t *testing.T) {
 	}
 	if total.failed() {
 		if failure := total.failures[0]; replay.Exact && *shrinks > 0 && *keep == "" && failure.Parts != nil {
-			small, parts := shrink(failure, *shrinks, func(parts string) Result { return runSeed(t.Context(), failure.Seed, parts, gcPercent) })
+			small, parts := shrink(failure, *shrinks, func(parts string) Result {
+				return runSeed(t.Context(), failure.Seed, parts, gcPercent)
+			})
 			fmt.Printf("shrunk from %d faults and clients to %d:\n%s", len(failure.Parts), len(small.Parts), explain(small, parts))
 		}
 		t.Fatalf("seed %d: %.1500s", total.failures[0].Seed, total.failures[0].Violation) // again, for logs of which only the end is kept
@@ -155,7 +157,8 @@ func runRepeatedly(ctx context.Context, seed uint64) Result {
 	res := runSeed(ctx, seed, *keep, gcPercent)
 	for n := 1; n < *again && res.Violation == ""; n++ {
 		before := res
-		if res = runSeed(ctx, seed, *keep, 100/n); replay.Exact && res.Trace != before.Trace {
+		res = runSeed(ctx, seed, *keep, 100/n)
+		if replay.Exact && res.Trace != before.Trace {
 			same := 0
 			for same < min(len(res.Log), len(before.Log)) && res.Log[same] == before.Log[same] {
 				same++
@@ -299,7 +302,9 @@ func (y *tally) add(r Result) {
 	defer y.mu.Unlock()
 	y.runs++
 	y.sum.Totals.Add(r.Totals)
-	y.sum.Virtual, y.sum.LocalReads, y.sum.Recovery = y.sum.Virtual+r.Virtual, y.sum.LocalReads+r.LocalReads, max(y.sum.Recovery, r.Recovery)
+	y.sum.Virtual += r.Virtual
+	y.sum.LocalReads += r.LocalReads
+	y.sum.Recovery = max(y.sum.Recovery, r.Recovery)
 	for name, n := range r.Faults {
 		y.sum.Faults[name] += n
 	}

@@ -61,7 +61,7 @@ func (t *triggers) applied(e *oplog.Entry, node string) {
 // await waits for an event that accepts returns true for, and returns its node. It returns "" after limit, or if stop is
 // closed first.
 func (t *triggers) await(limit time.Duration, stop <-chan struct{}, accepts func(event string) bool) (node string) {
-	w := &trigger{accepts, make(chan string, 1)}
+	w := &trigger{accepts: accepts, node: make(chan string, 1)}
 	t.mu.Lock()
 	t.waiting = append(t.waiting, w)
 	t.mu.Unlock()

@@ -160,7 +160,9 @@ const secondCrashOdds = 4
 func (d *Disk) Arm(n int, when Tear, then func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.armed, d.when, d.then = max(n, 1), when, then
+	d.armed = max(n, 1)
+	d.when = when
+	d.then = then
 }
 
 // Disarm cancels the power failure scheduled by Arm, if it has not happened yet.
@@ -193,7 +195,8 @@ func (d *Disk) Resume() {
 func (d *Disk) Slow(min, max time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.min, d.max = min, max
+	d.min = min
+	d.max = max
 }
 
 // Fail makes every write return err, until it is called with nil. As after a failed fsync, some of these writes
@@ -229,7 +232,8 @@ func (d *Disk) Free() (free, all uint64) {
 // afterwards.
 func (d *Disk) Close() error {
 	d.mu.Lock()
-	d.closed, d.armed = true, 0
+	d.closed = true
+	d.armed = 0
 	for _, v := range d.volumes {
 		v.close()
 	}

@@ -90,7 +90,8 @@ func readContent(t testing.TB, s *storage.Storage) content {
 			t.Fatalf("GetLog(%d) outside range %d-%d = %v, want ErrLogNotFound", beyond, c.first, c.last, err)
 		}
 	}
-	if c.term, err = s.Stable.GetUint64([]byte("CurrentTerm")); err != nil && err.Error() != "not found" {
+	c.term, err = s.Stable.GetUint64([]byte("CurrentTerm"))
+	if err != nil && err.Error() != "not found" {
 		t.Fatal(err)
 	}
 	vote, err := s.Stable.Get([]byte("PhononVote"))

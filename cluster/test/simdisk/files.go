@@ -95,7 +95,13 @@ func (fs *files) clone() *files {
 	for _, dir := range []struct{ from, to map[string]*file }{{fs.names, c.names}, {fs.durable, c.durable}} {
 		for name, f := range dir.from {
 			if copies[f] == nil {
-				copies[f] = &file{bytes.Clone(f.data), f.size, f.disk, maps.Clone(f.dirty), maps.Clone(f.unsynced)}
+				copies[f] = &file{
+					data:     bytes.Clone(f.data),
+					size:     f.size,
+					disk:     f.disk,
+					dirty:    maps.Clone(f.dirty),
+					unsynced: maps.Clone(f.unsynced),
+				}
 			}
 			dir.to[name] = copies[f]
 		}
@@ -205,7 +211,7 @@ func (fs *files) Create(_, name string, size uint64) (types.WritableFile, error)
 	if err != nil {
 		return nil, err
 	}
-	return &opened{fs, f, name}, nil
+	return &opened{fs: fs, file: f, name: name}, nil
 }
 
 func (fs *files) Delete(_, name string) error {
@@ -228,7 +234,8 @@ func (fs *files) OpenReader(dir, name string) (types.ReadableFile, error) {
 func (fs *files) OpenWriter(_, name string) (types.WritableFile, error) {
 	var f *file
 	err := fs.do(func() error {
-		if f = fs.names[name]; f == nil {
+		f = fs.names[name]
+		if f == nil {
 			return &os.PathError{Op: "open", Path: name, Err: os.ErrNotExist}
 		}
 		return nil
@@ -236,7 +243,7 @@ func (fs *files) OpenWriter(_, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &opened{fs, f, name}, nil
+	return &opened{fs: fs, file: f, name: name}, nil
 }
 
 // opened is an open file.

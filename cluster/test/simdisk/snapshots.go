@@ -35,15 +35,17 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return meta, source{r, s.h}, nil
+	return meta, source{ReadCloser: r, h: s.h}, nil
 }
 
 func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	created := &sink{h: s.h, index: index, term: term}
 	err := s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, growProb: 1,
+		on:       s.h.volume.snapshots,
+		growProb: 1,
 		do: func() (err error) {
-			if created.SnapshotSink, err = s.h.Snapshots.Create(version, index, term, c, ci, t); err == nil {
+			created.SnapshotSink, err = s.h.Snapshots.Create(version, index, term, c, ci, t)
+			if err == nil {
 				s.h.sinks[created] = true
 			}
 			return err
@@ -76,8 +78,12 @@ type sink struct {
 
 func (s *sink) Write(b []byte) (n int, err error) {
 	err = s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, growProb: 1,
-		do:     func() (err error) { n, err = s.SnapshotSink.Write(b); return err },
+		on:       s.h.volume.snapshots,
+		growProb: 1,
+		do: func() (err error) {
+			n, err = s.SnapshotSink.Write(b)
+			return err
+		},
 		half:   func() { n, _ = s.SnapshotSink.Write(b[:len(b)/2]) },
 		done:   func(*storage.Storage) bool { return false },
 		notify: func(Observer) {},
@@ -87,7 +93,8 @@ func (s *sink) Write(b []byte) (n int, err error) {
 
 func (s *sink) Close() error {
 	err := s.h.volume.disk.write(s.h, change{
-		on: s.h.volume.snapshots, growProb: 1,
+		on:       s.h.volume.snapshots,
+		growProb: 1,
 		do: func() error {
 			delete(s.h.sinks, s)
 			return s.SnapshotSink.Close()

@@ -56,7 +56,8 @@ func newVolume(d *Disk, name string) (*volume, error) {
 	v := &volume{disk: d, group: name, snapshots: &snapshotFiles{dir: filepath.Join(dir, snapshotDir)}}
 	switch d.kind {
 	case Bolt:
-		v.log, v.growProb = &boltFile{dir: dir}, 1
+		v.log = &boltFile{dir: dir}
+		v.growProb = 1
 	case WAL:
 		v.log = newSegments(dir) // growProb stays 0: raft-wal preallocates its segments, and reports ENOSPC itself
 	default:
@@ -191,8 +192,9 @@ func (h *handle) StoreLogs(logs []*raft.Log) error {
 	}
 	last := logs[len(logs)-1]
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, growProb: h.volume.growProb,
-		do: func() error { return h.Logs.StoreLogs(logs) },
+		on:       h.volume.log,
+		growProb: h.volume.growProb,
+		do:       func() error { return h.Logs.StoreLogs(logs) },
 		done: func(s *storage.Storage) bool {
 			var l raft.Log
 			return s.Logs.GetLog(last.Index, &l) == nil && l.Term == last.Term
@@ -203,8 +205,9 @@ func (h *handle) StoreLogs(logs []*raft.Log) error {
 
 func (h *handle) DeleteRange(from, to uint64) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, growProb: smallGrowProb,
-		do: func() error { return h.Logs.DeleteRange(from, to) },
+		on:       h.volume.log,
+		growProb: smallGrowProb,
+		do:       func() error { return h.Logs.DeleteRange(from, to) },
 		done: func(s *storage.Storage) bool {
 			first, err1 := s.Logs.FirstIndex()
 			last, err2 := s.Logs.LastIndex()
@@ -216,8 +219,9 @@ func (h *handle) DeleteRange(from, to uint64) error {
 
 func (h *handle) Set(key, value []byte) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, growProb: smallGrowProb,
-		do: func() error { return h.Stable.Set(key, value) },
+		on:       h.volume.log,
+		growProb: smallGrowProb,
+		do:       func() error { return h.Stable.Set(key, value) },
 		done: func(s *storage.Storage) bool {
 			got, err := s.Stable.Get(key)
 			return err == nil && bytes.Equal(got, value)
@@ -228,8 +232,9 @@ func (h *handle) Set(key, value []byte) error {
 
 func (h *handle) SetUint64(key []byte, n uint64) error {
 	return h.volume.disk.write(h, change{
-		on: h.volume.log, growProb: smallGrowProb,
-		do: func() error { return h.Stable.SetUint64(key, n) },
+		on:       h.volume.log,
+		growProb: smallGrowProb,
+		do:       func() error { return h.Stable.SetUint64(key, n) },
 		done: func(s *storage.Storage) bool {
 			got, err := s.Stable.GetUint64(key)
 			return err == nil && got == n

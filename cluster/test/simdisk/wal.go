@@ -24,7 +24,7 @@ type segments struct {
 	fs  *files
 }
 
-func newSegments(dir string) *segments { return &segments{dir, newFiles()} }
+func newSegments(dir string) *segments { return &segments{dir: dir, fs: newFiles()} }
 
 func (s *segments) path() string { return s.dir }
 
@@ -42,7 +42,11 @@ func (s *segments) open() (*storage.Storage, error) {
 		return nil, err
 	}
 	w, err := storage.NewWAL(storage.WALConfig{
-		Dir: s.dir, Log: log, Files: s.fs, Meta: metaStore{s.fs}, SegmentBytes: segmentSize,
+		Dir:          s.dir,
+		Log:          log,
+		Files:        s.fs,
+		Meta:         metaStore{s.fs},
+		SegmentBytes: segmentSize,
 	})
 	if err != nil {
 		return nil, err

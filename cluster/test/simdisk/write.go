@@ -29,14 +29,16 @@ func (d *Disk) write(h *handle, c change) error {
 		return ErrGone
 	}
 	if d.armed > 0 {
-		if d.armed--; d.armed == 0 {
+		d.armed--
+		if d.armed == 0 {
 			d.writeAndCrash(h.volume, c)
 			return ErrGone
 		}
 	}
 	err, tried := d.fault, d.fault == nil || d.rng.IntN(2) == 0
 	if d.full && d.rng.Float64() < c.growProb {
-		err, tried = &os.PathError{Op: "write", Path: h.volume.log.path(), Err: syscall.ENOSPC}, false
+		err = &os.PathError{Op: "write", Path: h.volume.log.path(), Err: syscall.ENOSPC}
+		tried = false
 	}
 	if !tried {
 		if c.half != nil {

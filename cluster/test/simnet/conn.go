@@ -37,7 +37,7 @@ func newConn(from, to *Host, local, remote address) (here, there *conn) {
 }
 
 // link returns the direction to the peer.
-func (c *conn) link() link { return link{c.host.name, c.peer.host.name} }
+func (c *conn) link() link { return link{from: c.host.name, to: c.peer.host.name} }
 
 // delay returns the one-way delay to the peer.
 func (c *conn) delay() time.Duration { return c.host.net.delay(c.host, c.peer.host) }

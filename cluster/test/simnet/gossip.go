@@ -130,7 +130,7 @@ func (t *gossip) DialAddressTimeout(addr memberlist.Address, timeout time.Durati
 		return nil, net.ErrClosed
 	}
 	t.dialled[c] = struct{}{}
-	return dialled{c, t}, nil
+	return dialled{Conn: c, t: t}, nil
 }
 
 // dialled is a connection that is closed with its transport.

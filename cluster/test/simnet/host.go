@@ -167,7 +167,8 @@ func (h *Host) try(ctx context.Context, name string, port int) (net.Conn, <-chan
 	select {
 	case l.queue <- there:
 		n.conns[here] = struct{}{}
-		if n.choosePath(here); here.badPath {
+		n.choosePath(here)
+		if here.badPath {
 			here.hold()
 			there.hold()
 		}

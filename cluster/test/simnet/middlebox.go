@@ -18,7 +18,7 @@ func (n *Network) DropLarge(from, to string) {
 func (n *Network) HangStreams(a, b string, rng *rand.Rand) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.forLinks(a, b, func(l link) { n.multipath[l], n.multipath[link{l.to, l.from}] = rng, rng })
+	n.forLinks(a, b, func(l link) { n.multipath[l], n.multipath[link{from: l.to, to: l.from}] = rng, rng })
 	for _, c := range n.between(a, b) {
 		n.choosePath(c)
 	}
@@ -37,7 +37,7 @@ func (n *Network) choosePath(c *conn) {
 func (n *Network) Refuse(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.forLinks(a, b, func(l link) { n.refused[l], n.refused[link{l.to, l.from}] = true, true })
+	n.forLinks(a, b, func(l link) { n.refused[l], n.refused[link{from: l.to, to: l.from}] = true, true })
 	for _, c := range n.between(a, b) {
 		c.resetLocked()
 	}
@@ -55,7 +55,7 @@ func (n *Network) BlockDials(from, to string) {
 
 // dropsDial reports whether a dial from a to b gets no answer.
 func (n *Network) dropsDial(a, b *Host) bool {
-	return n.isCut(a, b) || n.isCut(b, a) || n.blocked[link{a.name, b.name}]
+	return n.isCut(a, b) || n.isCut(b, a) || n.blocked[link{from: a.name, to: b.name}]
 }
 
 // forLinks calls f for each link from one host or region to another.
@@ -63,16 +63,16 @@ func (n *Network) forLinks(from, to string, f func(link)) {
 	for _, a := range n.members(from) {
 		for _, b := range n.members(to) {
 			if a != b {
-				f(link{a.name, b.name})
+				f(link{from: a.name, to: b.name})
 			}
 		}
 	}
 }
 
 // rejects reports whether a firewall refuses what a sends to b.
-func (n *Network) rejects(a, b *Host) bool { return n.refused[link{a.name, b.name}] }
+func (n *Network) rejects(a, b *Host) bool { return n.refused[link{from: a.name, to: b.name}] }
 
 // tooLarge reports whether the direction from a to b drops a write or packet of the given size.
 func (n *Network) tooLarge(a, b *Host, size int) bool {
-	return size > mtu && n.narrow[link{a.name, b.name}]
+	return size > mtu && n.narrow[link{from: a.name, to: b.name}]
 }

@@ -129,8 +129,8 @@ func (n *Network) Isolate(name string) {
 	for _, in := range inside {
 		for _, out := range n.hosts {
 			if !slices.Contains(inside, out) {
-				n.cut[link{in.name, out.name}] = true
-				n.cut[link{out.name, in.name}] = true
+				n.cut[link{from: in.name, to: out.name}] = true
+				n.cut[link{from: out.name, to: in.name}] = true
 			}
 		}
 	}
@@ -186,14 +186,14 @@ func (n *Network) Latency(a, b string, rtt time.Duration) {
 func (n *Network) Delay(from, to string, oneWay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.delays[link{from, to}] = oneWay
+	n.delays[link{from: from, to: to}] = oneWay
 }
 
 // NoDelay removes a Delay.
 func (n *Network) NoDelay(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.delays, link{from, to})
+	delete(n.delays, link{from: from, to: to})
 }
 
 // Noise describes the jitter, loss and duplication on all links. Streams stay ordered and reliable, as with
@@ -276,7 +276,7 @@ func (n *Network) change() {
 }
 
 // isCut reports whether the direction from a to b is cut.
-func (n *Network) isCut(a, b *Host) bool { return n.cut[link{a.name, b.name}] }
+func (n *Network) isCut(a, b *Host) bool { return n.cut[link{from: a.name, to: b.name}] }
 
 // delay returns the delay from a to b for one packet or write.
 func (n *Network) delay(a, b *Host) time.Duration {

@@ -31,13 +31,16 @@ func newPair(t *testing.T) *pair {
 	p.us, p.eu = p.net.Host("us-1", "us"), p.net.Host("eu-1", "eu")
 	p.net.Latency("us", "eu", 100*ms)
 	var err error
-	if p.ln, err = p.eu.Listen(":7379"); err != nil {
+	p.ln, err = p.eu.Listen(":7379")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if p.dialer, err = p.us.Dial(t.Context(), "eu-1:7379"); err != nil {
+	p.dialer, err = p.us.Dial(t.Context(), "eu-1:7379")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if p.server, err = p.ln.Accept(); err != nil {
+	p.server, err = p.ln.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

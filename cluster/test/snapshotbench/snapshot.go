@@ -143,13 +143,20 @@ func open(dir string) (*group.Group, error) {
 		return nil, err
 	}
 	limits := group.DefaultLimits() // the next line disables automatic snapshots
-	limits.SnapshotInterval, limits.SnapshotEntries, limits.SnapshotBytes = 24*time.Hour, 1<<40, 1<<50
+	limits.SnapshotInterval = 24 * time.Hour
+	limits.SnapshotEntries = 1 << 40
+	limits.SnapshotBytes = 1 << 50
 	return group.Open(group.Config{
-		Name: "bench", Node: "n1", Storage: storage, Stream: noPeers{ln},
+		Name:    "bench",
+		Node:    "n1",
+		Storage: storage,
+		Stream:  noPeers{ln},
 		Servers: []raft.Server{{ID: "n1", Address: "n1"}},
 		Machine: fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true), Limits: limits, Log: log,
-		Clocks: leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true),
+		Limits:  limits,
+		Log:     log,
+		Clocks:  leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
 		Fatal: func(err error) {
 			fmt.Fprintln(os.Stderr, "snapshotbench:", err)
 			os.Exit(1)

@@ -44,7 +44,7 @@ func newWriter(g *group.Group) (*writer, error) {
 
 func (w *writer) send(req oplog.Request, since time.Time, out chan<- result) {
 	w.g.Submit(groupapi.Request{Encoded: req.Append(nil)}, func(r groupapi.Result) {
-		out <- result{r.Replies, r.Err, time.Since(since)}
+		out <- result{replies: r.Replies, err: r.Err, took: time.Since(since)}
 	})
 }
 

@@ -42,14 +42,16 @@ func Read(path string) (Settings, error) {
 	}
 	seen := map[string]bool{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(input.Text(data))), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, value, _ := strings.Cut(line, "=")
 		if name, err = s.Set(name, value); err == nil && seen[name] {
 			err = fmt.Errorf("%s is set twice", name)
 		}
-		if seen[name] = true; err != nil {
+		seen[name] = true
+		if err != nil {
 			return s, fmt.Errorf("%s:%d: %w", path, i+1, err)
 		}
 	}

@@ -46,7 +46,7 @@ type upload struct {
 }
 
 func newUpload(file *syntax.File) upload {
-	u := upload{file, []string{"1", "@"}}
+	u := upload{file: file, names: []string{"1", "@"}}
 	for _, n := range nodes(file) {
 		if a, ok := n.(*syntax.Assign); ok && a.Name != nil && a.Value != nil && u.isFile(a.Value) && !anyCall(a.Value, isAny) {
 			u.names = append(u.names, a.Name.Value)
@@ -104,7 +104,9 @@ func (u upload) hidesFailure(n syntax.Node) error {
 			return errIgnored
 		}
 	case *syntax.CallExpr:
-		if name(n) == "set" && slices.ContainsFunc(n.Args, func(w *syntax.Word) bool { return w.Lit() == "+e" || w.Lit() == "+o" }) {
+		if name(n) == "set" && slices.ContainsFunc(n.Args, func(w *syntax.Word) bool {
+			return w.Lit() == "+e" || w.Lit() == "+o"
+		}) {
 			return errors.New(`upload must not turn off "-e" or "pipefail"`)
 		}
 	}

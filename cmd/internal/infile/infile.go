@@ -55,7 +55,8 @@ func (f *File) openStdin(ctx context.Context, stdin io.Reader) (err error) {
 		if term.IsTerminal(int(file.Fd())) {
 			return errors.New("standard input is a terminal: pipe the data into phononctl, or name a file")
 		}
-		if f.info, err = file.Stat(); err != nil {
+		f.info, err = file.Stat()
+		if err != nil {
 			return err
 		}
 	}
@@ -65,7 +66,8 @@ func (f *File) openStdin(ctx context.Context, stdin io.Reader) (err error) {
 }
 
 func (f *File) openPath(ctx context.Context) (err error) {
-	switch f.info, err = os.Stat(f.name); {
+	f.info, err = os.Stat(f.name)
+	switch {
 	case err != nil:
 		return err
 	case f.info.IsDir():
@@ -76,10 +78,12 @@ func (f *File) openPath(ctx context.Context) (err error) {
 	case !f.info.Mode().IsRegular():
 		return fmt.Errorf("%s is not a regular file or a pipe", f.name)
 	}
-	if f.file, err = os.Open(f.name); err != nil {
+	f.file, err = os.Open(f.name)
+	if err != nil {
 		return err
 	}
-	if f.info, err = f.file.Stat(); err != nil { // the file may have been replaced since os.Stat
+	f.info, err = f.file.Stat()
+	if err != nil { // the file may have been replaced since os.Stat
 		return err
 	}
 	start := make([]byte, len(gzipMagic))

@@ -63,7 +63,7 @@ func (s *spool) block(number int64) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the temporary copy of the input: %v", err)
 		}
-		*cached = block{number, data}
+		*cached = block{number: number, data: data}
 	}
 	return cached.data, nil
 }
@@ -84,7 +84,8 @@ func (s *spool) extend() error {
 	if err := s.store(data); err != nil {
 		return fmt.Errorf("cannot keep a temporary copy of the input (set TMPDIR to a directory with room for it): %w", err)
 	}
-	if s.cache[number%cachedBlocks] = (block{number, data}); len(data) < blockSize {
+	s.cache[number%cachedBlocks] = (block{number: number, data: data})
+	if len(data) < blockSize {
 		return io.EOF
 	}
 	return nil
@@ -92,7 +93,8 @@ func (s *spool) extend() error {
 
 func (s *spool) store(data []byte) (err error) {
 	if s.file == nil {
-		if s.file, err = os.CreateTemp("", "phononctl-*"); err != nil {
+		s.file, err = os.CreateTemp("", "phononctl-*")
+		if err != nil {
 			return err
 		}
 		// Unlink the file while it is empty, so that no data outlives the process, even if that is killed.
@@ -107,7 +109,8 @@ func (s *spool) store(data []byte) (err error) {
 	s.packer.Close()
 	n, err := packed.WriteTo(s.file)
 	if err == nil {
-		s.starts, s.size = append(s.starts, s.size), s.size+n
+		s.starts = append(s.starts, s.size)
+		s.size += n
 	}
 	return err
 }

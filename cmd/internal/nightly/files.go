@@ -33,7 +33,8 @@ func (j *Job) write(ctx context.Context, partial bool) (r Result, err error) {
 	defer os.Remove(f.Name())
 	defer f.Close()
 	b := &backup.Job{Client: j.Client, Partial: partial}
-	if r.Summary, err = b.Create(ctx, reservingWriter{f, diskSpace}); err != nil {
+	r.Summary, err = b.Create(ctx, reservingWriter{file: f, space: diskSpace})
+	if err != nil {
 		return r, err
 	}
 	if err := f.Sync(); err != nil {
@@ -66,7 +67,10 @@ func seriesOf(s backup.Summary) series {
 	if len(s.Missing) > 0 {
 		extension = ".partial" + extension
 	}
-	return series{url.PathEscape(s.Cluster) + "-", fmt.Sprintf("-%.8s%s", url.PathEscape(s.ClusterID), extension)}
+	return series{
+		prefix: url.PathEscape(s.Cluster) + "-",
+		suffix: fmt.Sprintf("-%.8s%s", url.PathEscape(s.ClusterID), extension),
+	}
 }
 
 func (s series) contains(name string) bool {

@@ -113,7 +113,10 @@ func (j *Job) lock(ctx context.Context) (*client.Process, error) {
 	ctx, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
 	host, _ := os.Hostname()
-	p, err := j.Client.OpenProcess(ctx, client.ProcessOptions{Name: fmt.Sprintf("%.200s:%d", host, os.Getpid()), Meta: "phononctl backup --nightly"})
+	p, err := j.Client.OpenProcess(ctx, client.ProcessOptions{
+		Name: fmt.Sprintf("%.200s:%d", host, os.Getpid()),
+		Meta: "phononctl backup --nightly",
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +193,11 @@ func (j *Job) upload(ctx context.Context, file string) error {
 	}
 	script, hidden := j.UploadScript()
 	cmd := exec.CommandContext(ctx, shell[0], append(shell[1:], "-c", script, "upload", file)...)
-	cmd.Stdout, cmd.Stderr = j.Output, j.Output
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PHONONCTL_PASSWORD=") })
+	cmd.Stdout = j.Output
+	cmd.Stderr = j.Output
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "PHONONCTL_PASSWORD=")
+	})
 	cmd.WaitDelay = time.Second // a daemon that the command has started may keep its output open
 	killGroupOnCancel(cmd)
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {

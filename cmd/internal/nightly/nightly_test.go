@@ -119,7 +119,8 @@ func (s *site) must(err error) {
 func after(j *Job, prefix string, f func()) {
 	logf, once := j.Logf, sync.OnceFunc(f)
 	j.Logf = func(format string, args ...any) {
-		if logf(format, args...); strings.HasPrefix(format, prefix) {
+		logf(format, args...)
+		if strings.HasPrefix(format, prefix) {
 			once()
 		}
 	}
@@ -333,7 +334,8 @@ func TestStatusSaysWhenAndWhyTheLastBackupFailed(t *testing.T) {
 type stallingWriter struct{ writes int }
 
 func (w *stallingWriter) Write(b []byte) (int, error) {
-	if w.writes--; w.writes == 0 {
+	w.writes--
+	if w.writes == 0 {
 		time.Sleep(70 * time.Second)
 	}
 	return len(b), nil

@@ -25,7 +25,10 @@ var certHelp = cli.Page{
 		"HOST is a name or address that clients use to reach the node, and defaults to the node's name. Each node gets a directory: copy its files to /etc/phonond on that node.\n" +
 		"Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for the listed nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its cluster name and hosts.",
 	Examples: []cli.Example{
-		{Comment: "Issue certificates for three nodes", Command: "phonond cert --cluster prod east/a=10.0.0.1 east/b=10.0.0.2 west/c=10.1.0.1"},
+		{
+			Comment: "Issue certificates for three nodes",
+			Command: "phonond cert --cluster prod east/a=10.0.0.1 east/b=10.0.0.2 west/c=10.1.0.1",
+		},
 		{Comment: "Renew one node's certificates", Command: "phonond cert east/a"},
 	},
 }
@@ -147,7 +150,9 @@ func (m *certGenerator) checkOptions() error {
 			return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-'", name)
 		}
 	}
-	if slices.ContainsFunc(strings.Split(m.cluster, "."), func(label string) bool { return label == "" || len(label) > maxLabel }) {
+	if slices.ContainsFunc(strings.Split(m.cluster, "."), func(label string) bool {
+		return label == "" || len(label) > maxLabel
+	}) {
 		return fmt.Errorf("invalid cluster name %q for a certificate: it must not start or end with a dot or contain \"..\", and each label may have at most %d characters", m.cluster, maxLabel)
 	}
 	return nil
@@ -166,10 +171,12 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 		return end, err
 	}
 	valid := pki.For(time.Duration(m.days) * day)
-	if m.nodes, err = m.signer("cluster-ca", "phonond cluster "+m.cluster, valid); err != nil {
+	m.nodes, err = m.signer("cluster-ca", "phonond cluster "+m.cluster, valid)
+	if err != nil {
 		return end, err
 	}
-	if m.servers, err = m.signer("clients-ca", "phonond clients of "+m.cluster, valid); err != nil {
+	m.servers, err = m.signer("clients-ca", "phonond clients of "+m.cluster, valid)
+	if err != nil {
 		return end, err
 	}
 	for name, secret := range map[string]func() string{"gossip.keys": gossipKey, "password": rand.Text} {
@@ -199,7 +206,8 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 
 // signer opens a CA, and warns if it cuts the wanted validity short.
 func (m *certGenerator) signer(file, name string, wanted pki.Validity) (*pki.Authority, error) {
-	path, valid := filepath.Join(m.dir, file), pki.For(caValidity)
+	path := filepath.Join(m.dir, file)
+	valid := pki.For(caValidity)
 	if m.renewCA && exists(path+".crt") {
 		if err := pki.Renew(path, valid.To); err != nil {
 			return nil, err

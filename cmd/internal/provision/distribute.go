@@ -37,7 +37,8 @@ func (m *certGenerator) loadHistory() error {
 	if err != nil {
 		return err
 	}
-	if m.history, err = readHistory(m.dir); err != nil {
+	m.history, err = readHistory(m.dir)
+	if err != nil {
 		return err
 	}
 	for name, source := range sources {

@@ -83,7 +83,8 @@ const replacedPrefix = ".replaced-"
 // stage opens an empty staging directory, after cleaning up any interrupted commit.
 func stage(parent string) (s *staging, err error) {
 	s = &staging{dir: filepath.Join(parent, ".staging"), parent: parent}
-	if s.lock, err = os.Open(parent); err != nil {
+	s.lock, err = os.Open(parent)
+	if err != nil {
 		return nil, err
 	}
 	if err = syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {

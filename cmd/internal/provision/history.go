@@ -48,7 +48,7 @@ func readHistory(dir string) (history, error) {
 }
 
 func (h history) write(dir string) error {
-	data, err := json.MarshalIndent(storedHistory{historyVersion, h}, "", "  ")
+	data, err := json.MarshalIndent(storedHistory{Version: historyVersion, Files: h}, "", "  ")
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,8 @@ func nodeAt(region, address string) (node, error) {
 	if err != nil {
 		host, port = strings.Trim(address, "[]"), strconv.Itoa(clientPort)
 	}
-	if n.Port, err = strconv.Atoi(port); err != nil || n.Port < 1 || n.Port > 65535 {
+	n.Port, err = strconv.Atoi(port)
+	if err != nil || n.Port < 1 || n.Port > 65535 {
 		return n, fmt.Errorf("%q: the port must be from 1 to 65535", address)
 	}
 	if n.Port == clientPort {
@@ -103,11 +104,13 @@ func parseDict(where, text string) ([]node, error) {
 	for i, line := range strings.Split(text, "\n") {
 		for _, t := range token.FindAllString(line, -1) {
 			if t[0] != '#' {
-				p.tokens, p.lines = append(p.tokens, t), append(p.lines, i+1)
+				p.tokens = append(p.tokens, t)
+				p.lines = append(p.lines, i+1)
 			}
 		}
 	}
-	if p.next = slices.Index(p.tokens, "{") + 1; p.next == 0 {
+	p.next = slices.Index(p.tokens, "{") + 1
+	if p.next == 0 {
 		return nil, fmt.Errorf(`%s1: expected a dict such as {"us-east-1": ["host1", "host2"]}`, where)
 	}
 	nodes, err := p.regions()

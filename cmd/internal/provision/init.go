@@ -23,10 +23,16 @@ var initHelp = cli.Page{
 		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": [\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.\n" +
 		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates, and keeps the CAs, the gossip key and the password. To rotate one of those, edit its file at the top of the directory first.",
 	Examples: []cli.Example{
-		{Comment: "Set up three nodes in two regions", Command: "phonond init east=a.example.com,b.example.com west=c.example.com"},
+		{
+			Comment: "Set up three nodes in two regions",
+			Command: "phonond init east=a.example.com,b.example.com west=c.example.com",
+		},
 		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
 		{Comment: "Replace the lost machine of node a", Command: "phonond init east/a=new.example.com"},
-		{Comment: "Upload each nightly backup", Command: `phonond init --set 'backup.upload=aws s3 cp "$1" s3://backups/'`},
+		{
+			Comment: "Upload each nightly backup",
+			Command: `phonond init --set 'backup.upload=aws s3 cp "$1" s3://backups/'`,
+		},
 	},
 }
 
@@ -55,7 +61,10 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 	flags.BoolVar(&o.renewCA, "renew-ca", false, renewCAUsage)
 	replaceFlag(flags, &o.replace)
 	repeated := func(to *[]string, name, usage string) {
-		flags.Func(name, usage, func(s string) error { *to = append(*to, s); return nil })
+		flags.Func(name, usage, func(s string) error {
+			*to = append(*to, s)
+			return nil
+		})
 	}
 	repeated(&o.nodes, "regions", "`NODES` as REGION=HOST,HOST;REGION=HOST, or in any other form allowed for arguments")
 	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
@@ -92,11 +101,21 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	known, oldRegions := slices.Clone(p.Nodes), p.regions()
+	known := slices.Clone(p.Nodes)
+	oldRegions := p.regions()
 	if err := o.apply(p, report); err != nil {
 		return usageError{err}
 	}
-	m := certGenerator{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force, renewCA: o.renewCA, replace: o.replace, extra: filepath.Join(o.dir, extraDir)}
+	m := certGenerator{
+		dir:     o.dir,
+		cluster: p.Cluster,
+		days:    p.Days,
+		clients: p.Clients,
+		force:   o.force,
+		renewCA: o.renewCA,
+		replace: o.replace,
+		extra:   filepath.Join(o.dir, extraDir),
+	}
 	certified := p.certified()
 	if err := m.prepare(certified, report); err != nil {
 		return err

@@ -59,7 +59,8 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 		if err != nil {
 			return fmt.Errorf(`%w: install the package, or run "useradd --system --user-group %s"`, err, service)
 		}
-		if in.group, err = strconv.Atoi(group.Gid); err != nil {
+		in.group, err = strconv.Atoi(group.Gid)
+		if err != nil {
 			return err
 		}
 		if err := in.copy(args[0], stdout, stderr); err != nil || *noStart {

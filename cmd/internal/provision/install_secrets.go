@@ -41,7 +41,8 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 		case err != nil:
 			return nil, err
 		case !ok:
-			kept, warnings = append(kept, name), append(warnings, "kept "+text)
+			kept = append(kept, name)
+			warnings = append(warnings, "kept "+text)
 		}
 	}
 	for pair, ca := range keyPairs {

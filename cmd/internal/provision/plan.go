@@ -41,7 +41,11 @@ func readPlan(path string) (*plan, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		// Only a new cluster gets these settings: renewing the certificates of an older one must neither open a port
 		// nor change what its clients see or where its backups go.
-		settings := map[string]string{sentinelListen: "0.0.0.0:26379", "resp.close_on_outage": "true", backupEnabled: "true"}
+		settings := map[string]string{
+			sentinelListen:         "0.0.0.0:26379",
+			"resp.close_on_outage": "true",
+			backupEnabled:          "true",
+		}
 		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}, Settings: settings}, nil
 	}
 	if err != nil {
@@ -128,7 +132,9 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 		}
 	}
 	order := p.regions()
-	if !slices.IsSortedFunc((&plan{Nodes: nodes}).regions(), func(a, b string) int { return slices.Index(order, a) - slices.Index(order, b) }) {
+	if !slices.IsSortedFunc((&plan{Nodes: nodes}).regions(), func(a, b string) int {
+		return slices.Index(order, a) - slices.Index(order, b)
+	}) {
 		fmt.Fprintf(notes, "The regions keep their order: %s. \"phononctl region primary\" chooses another primary region.\n", strings.Join(order, ", "))
 	}
 	return nil
@@ -185,7 +191,9 @@ func (p *plan) set(assignment string) error {
 	if key == "resp.advertise" {
 		return errors.New("--set: resp.advertise differs between nodes: use --client-address")
 	}
-	if slices.ContainsFunc(reservedSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
+	if slices.ContainsFunc(reservedSettings, func(own string) bool {
+		return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own)
+	}) {
 		return fmt.Errorf("--set: %s is managed by init and cannot be set", key)
 	}
 	p.store(key, value)
@@ -196,7 +204,8 @@ func (p *plan) store(key, value string) {
 	if p.Settings == nil {
 		p.Settings = map[string]string{}
 	}
-	if p.Settings[key] = value; value == "" {
+	p.Settings[key] = value
+	if value == "" {
 		delete(p.Settings, key)
 	}
 }

@@ -90,7 +90,11 @@ func TestRenewalKeepsRotatedSecrets(t *testing.T) {
 				for source, text := range rotated {
 					name := strings.TrimPrefix(source, "extra/")
 					for place := range strings.FieldsSeq(places) {
-						path := map[string]string{"node": s.in.to + "/" + name, "source": s.dir + "/" + source, "copy": s.dir + "/nodes/a/" + name}[place]
+						path := map[string]string{
+							"node":   s.in.to + "/" + name,
+							"source": s.dir + "/" + source,
+							"copy":   s.dir + "/nodes/a/" + name,
+						}[place]
 						write(t, path, text)
 						s.must(os.Chtimes(path, time.Time{}, time.Now().Add(time.Second))) // file times are coarse
 					}

@@ -66,7 +66,8 @@ func (c *Copier) compare(ctx context.Context, db int, items []item) ([]verdict, 
 				continue
 			}
 			var err error
-			if found[i], err = c.compareLarge(ctx, db, items[i]); err != nil {
+			found[i], err = c.compareLarge(ctx, db, items[i])
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -102,7 +103,8 @@ func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places 
 
 // compareValues compares a source value with a target value.
 func compareValues(ours, theirs value) verdict {
-	a, b := remaining(ours.ttl, ours.at), remaining(theirs.ttl, theirs.at)
+	a := remaining(ours.ttl, ours.at)
+	b := remaining(theirs.ttl, theirs.at)
 	switch {
 	case ours.kind == "" || a <= 0 || theirs.kind == noSuchKey: // noSuchKey means that the key is too long for the target, which the copy has reported
 		return gone
@@ -134,7 +136,8 @@ func (m *endpoint) readAny(ctx context.Context, db int, items []item) ([]value, 
 	for i := range items {
 		one, err := m.read(ctx, db, items[i:i+1], elementsOnly)
 		if errors.Is(err, errChanged) {
-			one, err = []value{{kind: otherType, ttl: -1}}, nil
+			one = []value{{kind: otherType, ttl: -1}}
+			err = nil
 		}
 		if err != nil {
 			return nil, err
@@ -180,10 +183,12 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	var values [2]value
 	for i, side := range []source{c.from, c.to} {
 		db := []int{db, c.target(db)}[i]
-		if lengths[i], err = side.length(ctx, db, it); err != nil {
+		lengths[i], err = side.length(ctx, db, it)
+		if err != nil {
 			return same, err
 		}
-		if values[i], err = side.readTTL(ctx, db, it); err != nil {
+		values[i], err = side.readTTL(ctx, db, it)
+		if err != nil {
 			return same, err
 		}
 	}

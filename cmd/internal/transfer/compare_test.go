@@ -21,16 +21,22 @@ func (s scenario) differences() {
 		"zadd score 0.1 a", "xadd entry 1-1 a b", "xadd no-entry 1-1 a b", "zadd same-scores 0.1 a -0 b inf c", "hset same-hash b 1 a 2 c 3", "xadd same-stream 1-1 a b")
 	var scans, dumps atomic.Int64
 	from := transfer.Server{Open: func(db int, _ transfer.ConnectHook) *redis.Client {
-		return redis.NewClient(&redis.Options{DB: db, Protocol: 2, ReadTimeout: proctest.Timeout, Dialer: func(context.Context, string, string) (net.Conn, error) {
-			conn, err := net.Dial("tcp", source)
-			return spy{conn, func(sent []byte) {
-				if dumps.Add(int64(bytes.Count(sent, []byte("\ndump\r")))); dumps.Load() > 0 && bytes.Contains(sent, []byte("\nscan\r")) && scans.Add(1) == 1 {
-					s.do(source, "set source b")
-					s.do(s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000", "lmove order order left right", "srem member a", "sadd member c",
-						"sadd extra b", "hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c", "xdel no-entry 1-1")
-				}
-			}}, err
-		}})
+		return redis.NewClient(&redis.Options{
+			DB:          db,
+			Protocol:    2,
+			ReadTimeout: proctest.Timeout,
+			Dialer: func(context.Context, string, string) (net.Conn, error) {
+				conn, err := net.Dial("tcp", source)
+				return spy{conn, func(sent []byte) {
+					dumps.Add(int64(bytes.Count(sent, []byte("\ndump\r"))))
+					if dumps.Load() > 0 && bytes.Contains(sent, []byte("\nscan\r")) && scans.Add(1) == 1 {
+						s.do(source, "set source b")
+						s.do(s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000", "lmove order order left right", "srem member a", "sadd member c",
+							"sadd extra b", "hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c", "xdel no-entry 1-1")
+					}
+				}}, err
+			},
+		})
 	}}
 	r, err := transfer.New(transfer.Options{From: from, To: serverAt(s.cluster)}).Run(s.Context())
 	must(s.T, err)

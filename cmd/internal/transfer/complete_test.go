@@ -94,9 +94,18 @@ func rdbOf(records string) string {
 
 func TestImportIsCompleteOrFails(t *testing.T) {
 	runScenarios(t, nil, map[string]func(scenario){
-		"sentinel": scenario.sentinel, "sentinel with TLS": scenario.sentinelWithTLS, "append-only file": scenario.appendOnly,
-		"replica": scenario.replica, "gaps of servers": scenario.serverGaps, "gaps of files": scenario.fileGaps, "late changes": scenario.lateChanges,
-		"selection": scenario.selection, "member TTLs": scenario.memberTTLs, "streams": scenario.streams, "bad key": scenario.badKey, "differences": scenario.differences,
+		"sentinel":          scenario.sentinel,
+		"sentinel with TLS": scenario.sentinelWithTLS,
+		"append-only file":  scenario.appendOnly,
+		"replica":           scenario.replica,
+		"gaps of servers":   scenario.serverGaps,
+		"gaps of files":     scenario.fileGaps,
+		"late changes":      scenario.lateChanges,
+		"selection":         scenario.selection,
+		"member TTLs":       scenario.memberTTLs,
+		"streams":           scenario.streams,
+		"bad key":           scenario.badKey,
+		"differences":       scenario.differences,
 	})
 }
 
@@ -128,7 +137,8 @@ func (s scenario) sentinel() {
 	one, two, sentinel := proctest.RunRedis(s), proctest.RunRedis(s), s.startSentinel("")
 	s.do(one, "set a 1")
 	s.do(two, "set b 1", "select 1", "set c 1", "config set requirepass secret")
-	from, withPassword := "import --from redis://"+sentinel, "import --from redis://:secret@"+sentinel+"?master_name=two"
+	from := "import --from redis://" + sentinel
+	withPassword := "import --from redis://:secret@" + sentinel + "?master_name=two"
 	s.expect(nil, from, 1, "monitors no master", "")
 	s.do(sentinel, monitor("one", one))
 	s.expect(nil, from, 0, one, "a")
@@ -209,7 +219,10 @@ func (s scenario) replica() {
 func (s scenario) serverGaps() {
 	const nodes = "1 127.0.0.1:1@2 myself,master - 0 0 1 connected 0-99\n2 127.0.0.1:3@4 master - 0 0 2 connected 100-16383\n3 127.0.0.1:5@6 slave 2 0 0 2 connected\n"
 	for want, replies := range map[string]map[string]any{
-		"a group is down":             {"INFO": "phonond_version:0.3.0\r\n# Keyspace\r\n", "DBSIZE": clienttest.Error("ERR a group is down")},
+		"a group is down": {
+			"INFO":   "phonond_version:0.3.0\r\n# Keyspace\r\n",
+			"DBSIZE": clienttest.Error("ERR a group is down"),
+		},
 		"is still loading":            {"INFO": "loading:1\r\n# Keyspace\r\n"},
 		"does not list its databases": {"INFO": "redis_version:7.0.0\r\n"},
 		"masters (127.0.0.1:3)":       {"INFO": "cluster_enabled:1\r\n# Keyspace\r\n", "CLUSTER": nodes},
@@ -308,10 +321,14 @@ func serverAt(addr string) transfer.Server {
 // lateChanges changes the source after its databases were listed.
 func (s scenario) lateChanges() {
 	source, master := proctest.RunRedis(s), startRejectingServer(s.T, "-ERR not now\r\n")
-	r, err := transfer.New(transfer.Options{From: serverAt(source), To: serverAt(s.cluster), Prepare: func(context.Context, []transfer.Growth) error {
-		s.do(source, "select 2", "set a 1", "replicaof "+strings.Replace(master, ":", " ", 1))
-		return nil
-	}}).Run(s.Context())
+	r, err := transfer.New(transfer.Options{
+		From: serverAt(source),
+		To:   serverAt(s.cluster),
+		Prepare: func(context.Context, []transfer.Growth) error {
+			s.do(source, "select 2", "set a 1", "replicaof "+strings.Replace(master, ":", " ", 1))
+			return nil
+		},
+	}).Run(s.Context())
 	if err != nil || len(r.Gaps) != 2 || !strings.Contains(r.Gaps[0], "not synchronized") || !strings.Contains(r.Gaps[1], "database 2") {
 		s.Errorf("gaps %q, %v", r.Gaps, err)
 	}

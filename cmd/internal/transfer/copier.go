@@ -132,7 +132,8 @@ func New(o Options) *Copier {
 // continue an interrupted copy, run a new Copier with the same options, which include the state file.
 func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	c.began = time.Now()
-	if c.to, err = connect(ctx, c.o.To); err == nil {
+	c.to, err = connect(ctx, c.o.To)
+	if err == nil {
 		defer c.to.close()
 		if c.o.File == nil {
 			err = c.runFromServer(ctx)
@@ -154,7 +155,16 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	if none := t.Keys == t.Excluded && len(t.Skipped) == 0; err == nil && filtered && none && len(c.from.keyCounts()) > 0 {
 		c.o.Log("warning: the filters select no key of the source")
 	}
-	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Gaps: c.gaps, Tally: t, TookMs: c.took()}, err
+	return Report{
+		From:      c.o.From.Name,
+		To:        c.o.To.Name,
+		DryRun:    c.o.DryRun,
+		Total:     c.total,
+		Libraries: c.libraries,
+		Gaps:      c.gaps,
+		Tally:     t,
+		TookMs:    c.took(),
+	}, err
 }
 
 func (c *Copier) runFromServer(ctx context.Context) error {
@@ -166,7 +176,8 @@ func (c *Copier) runFromServer(ctx context.Context) error {
 	if err := c.findServerGaps(ctx, from); err != nil {
 		return err
 	}
-	if c.from = from; from.phonond {
+	c.from = from
+	if from.phonond {
 		c.cluster = from
 	} else if err := from.probeMemberTTLs(ctx); err != nil {
 		return err
@@ -243,7 +254,8 @@ func (c *Copier) survey(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.dbs, total = append(c.dbs, db), total+counts[db]
+		c.dbs = append(c.dbs, db)
+		total += counts[db]
 	}
 	c.mu.Lock()
 	c.total = total

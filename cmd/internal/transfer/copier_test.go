@@ -57,7 +57,8 @@ func TestCheckpointRecordsScanPagesCompletedInAnyOrder(t *testing.T) {
 		covered := 0
 		for _, d := range c.state.Done {
 			for at := d.From.Cursor; at < d.To.Cursor; at++ {
-				if covered++; !ended[at] {
+				covered++
+				if !ended[at] {
 					t.Fatalf("page %d has not ended: %+v", at, c.state.Done)
 				}
 			}
@@ -152,7 +153,8 @@ func TestUnresponsiveServerYieldsErrTimeout(t *testing.T) {
 	m, err := connect(t.Context(), Server{Name: "it", Open: func(int, ConnectHook) *redis.Client {
 		return redis.NewClient(&redis.Options{Addr: ln.Addr().String(), ReadTimeout: 10 * time.Millisecond, MaxRetries: -1})
 	}})
-	if m.close(); !errors.Is(err, ErrTimeout) {
+	m.close()
+	if !errors.Is(err, ErrTimeout) {
 		t.Error(err)
 	}
 }
@@ -222,7 +224,8 @@ func TestResumedComparisonStartsOver(t *testing.T) {
 func TestSizeSampleKeepsTotalAndLargeKeys(t *testing.T) {
 	var s sizeSample
 	for i := range 100_000 {
-		if s.add(sampledKey{Growth: Growth{"small", 100}}); i == 50_000 {
+		s.add(sampledKey{Growth: Growth{"small", 100}})
+		if i == 50_000 {
 			s.add(sampledKey{Growth: Growth{"large", 1e7}})
 		}
 	}

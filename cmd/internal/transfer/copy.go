@@ -99,7 +99,8 @@ func batches(items []item) (list [][]item) {
 			list, size = append(list, items[i:i]), 0
 		}
 		last := len(list) - 1
-		list[last], size = list[last][:len(list[last])+1], size+it.size
+		list[last] = list[last][:len(list[last])+1]
+		size += it.size
 	}
 	return list
 }
@@ -116,7 +117,9 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	}
 	at := time.Now()
 	p := c.to.db(c.target(db)).Pipeline()
-	sent, sizes, oversized := make([]*redis.StatusCmd, len(items)), make([]int, len(items)), []item(nil)
+	sent := make([]*redis.StatusCmd, len(items))
+	sizes := make([]int, len(items))
+	oversized := []item(nil)
 	for i, v := range values {
 		left := remaining(v.ttl, v.at)
 		if v.kind == "" || left <= 0 { // do not send 0: for RESTORE it means "never expires"
@@ -124,7 +127,8 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			continue
 		}
 		data := v.dump(c.to.phonond)
-		if sizes[i] = len(data); int64(len(data)) > c.to.maxArg {
+		sizes[i] = len(data)
+		if int64(len(data)) > c.to.maxArg {
 			if items[i].large || v.kind == "stream" {
 				t.skip(c.reasonValueLong(), db, items[i].key)
 			} else {
@@ -158,7 +162,8 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		}
 		switch err := cmd.Err(); {
 		case err == nil:
-			t.Copied, t.Bytes = t.Copied+1, t.Bytes+int64(sizes[i])
+			t.Copied++
+			t.Bytes += int64(sizes[i])
 			if late && values[i].ttl >= 0 {
 				p.PExpireAt(ctx, items[i].key, time.UnixMilli(values[i].deadline(now.Add(time.Since(at)))))
 			}
@@ -218,7 +223,8 @@ func (c *Copier) resolveExisting(ctx context.Context, db int, items []item, t *T
 
 // dryRun counts the keys that would be copied.
 func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) error {
-	p, there := c.to.db(c.target(db)).Pipeline(), make([]*redis.IntCmd, len(items))
+	p := c.to.db(c.target(db)).Pipeline()
+	there := make([]*redis.IntCmd, len(items))
 	for i, it := range items {
 		there[i] = p.Exists(ctx, it.key)
 	}
@@ -241,7 +247,8 @@ func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) err
 		case n > 0 && c.o.Existing != Replace:
 			busy = append(busy, it)
 		default:
-			t.Copied, t.Bytes = t.Copied+1, t.Bytes+it.size
+			t.Copied++
+			t.Bytes += it.size
 		}
 	}
 	return c.resolveExisting(ctx, db, busy, t)

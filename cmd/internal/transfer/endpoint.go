@@ -93,7 +93,8 @@ func (m *endpoint) readInfo(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.info, m.databases = externalredis.Info(text), map[int]int64{}
+	m.info = externalredis.Info(text)
+	m.databases = map[int]int64{}
 	for name, value := range m.info { // the keyspace lines look like db0:keys=1,expires=0,avg_ttl=0
 		db, err := strconv.Atoi(strings.TrimPrefix(name, "db"))
 		keys, ok := strings.CutPrefix(value, "keys=")
@@ -174,7 +175,9 @@ func (m *endpoint) now(ctx context.Context) (time.Time, error) {
 				return t, err
 			}
 			if took := time.Since(asked); took < fastest {
-				fastest, m.clock, m.asked = took, t, asked
+				fastest = took
+				m.clock = t
+				m.asked = asked
 			}
 		}
 	}

@@ -72,7 +72,9 @@ const filePageBytes = 1 << 20
 func (f *fileSource) page(_ context.Context, at scanPosition) (items []item, cursor uint64, err error) {
 	db, size := f.Databases[at.DB], int64(0)
 	err = f.Scan(at.DB, max(int64(at.Cursor), db.Start), f.asOf, func(e *rdbfile.Entry) bool {
-		items, size, cursor = append(items, item{key: e.Key, entry: e}), size+e.Size, uint64(e.End)
+		items = append(items, item{key: e.Key, entry: e})
+		size += e.Size
+		cursor = uint64(e.End)
 		return len(items) < pageKeys && size < filePageBytes
 	})
 	if cursor == uint64(db.End) {
@@ -84,7 +86,8 @@ func (f *fileSource) page(_ context.Context, at scanPosition) (items []item, cur
 func (f *fileSource) inspect(ctx context.Context, _ int, items []item) ([]item, error) {
 	now, err := f.target.now(ctx)
 	for i, it := range items {
-		items[i].kind, items[i].size = valueAt(it.entry, now).kind, it.entry.Size
+		items[i].kind = valueAt(it.entry, now).kind
+		items[i].size = it.entry.Size
 	}
 	return items, err
 }
@@ -125,7 +128,8 @@ func (f *fileSource) read(ctx context.Context, db int, items []item, what conten
 
 // load adds the contents to a value.
 func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
-	if v.elems = e.Elements; v.elems == nil {
+	v.elems = e.Elements
+	if v.elems == nil {
 		err := f.Walk(e, func(s string) error {
 			v.elems = append(v.elems, s)
 			return nil
@@ -137,7 +141,8 @@ func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 	if v.kind != "stream" {
 		return nil
 	}
-	if v.elems = append(v.elems, ""); what == elementsOnly { // as from a server
+	v.elems = append(v.elems, "")
+	if what == elementsOnly { // as from a server
 		return nil
 	}
 	dump, err := f.Dump(e)
@@ -156,7 +161,9 @@ func (f *fileSource) readChunks(ctx context.Context, db int, it item, most int64
 			return nil
 		}
 		err := take(at, chunk)
-		at, chunk, size = at+int64(len(chunk)), nil, 0
+		at += int64(len(chunk))
+		chunk = nil
+		size = 0
 		return err
 	}
 	err := f.Walk(it.entry, func(s string) error {

@@ -38,7 +38,10 @@ func (c *Copier) openFile(ctx context.Context) (source, error) {
 	c.mu.Unlock()
 	check := &fileCheck{Copier: c, now: now, nextCheck: firstEarlyCheck}
 	f, err := rdbfile.Open(ctx, c.o.File, c.o.File.Size(), rdbfile.Observer{
-		Entry:   func(e *rdbfile.Entry) error { check.add(e); return check.capacity(ctx, nil, 0) },
+		Entry: func(e *rdbfile.Entry) error {
+			check.add(e)
+			return check.capacity(ctx, nil, 0)
+		},
 		Partial: func(e *rdbfile.Entry, size int64) error { return check.capacity(ctx, e, size) },
 	})
 	c.parts[0].Store(0)
@@ -88,7 +91,7 @@ func (c *fileCheck) copies(e *rdbfile.Entry) bool {
 // sampleOf returns the memory that an entry takes in the cluster, but no less than atLeast.
 func sampleOf(e *rdbfile.Entry, atLeast int64) sampledKey {
 	size := max(fsm.EstimateMemory(e.Key, e.Type, e.Length, e.Content, e.Expires != rdbfile.NoExpiry), atLeast)
-	return sampledKey{db: e.DB, own: size, Growth: Growth{e.Key, size}}
+	return sampledKey{db: e.DB, own: size, Growth: Growth{Key: e.Key, Bytes: size}}
 }
 
 func (c *fileCheck) add(e *rdbfile.Entry) {
@@ -98,7 +101,8 @@ func (c *fileCheck) add(e *rdbfile.Entry) {
 	}
 	c.sizes.add(sampleOf(e, 0))
 	if e.Defect != nil {
-		if c.invalid++; c.invalid <= maxExamples {
+		c.invalid++
+		if c.invalid <= maxExamples {
 			c.defects = append(c.defects, e.Defect)
 		}
 	}

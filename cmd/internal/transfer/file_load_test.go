@@ -28,7 +28,8 @@ func TestFileImportIsFastAndSmall(t *testing.T) {
 			cmd.Dir = t.TempDir()
 			began := time.Now()
 			out, err := cmd.CombinedOutput()
-			if took[i] = time.Since(began); err != nil {
+			took[i] = time.Since(began)
+			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()

@@ -157,16 +157,26 @@ func fileOptions(t *testing.T, path, addr, state string, midway func()) transfer
 	must(t, err)
 	t.Cleanup(file.Close)
 	var restores atomic.Int64
-	return transfer.Options{File: file, State: state, Workers: 1, To: transfer.Server{ID: "cluster", Open: func(db int, _ transfer.ConnectHook) *redis.Client {
-		return redis.NewClient(&redis.Options{DB: db, Protocol: 2, ReadTimeout: proctest.Timeout, Dialer: func(context.Context, string, string) (net.Conn, error) {
-			conn, err := net.Dial("tcp", addr)
-			return spy{conn, func(sent []byte) {
-				if restores.Add(int64(bytes.Count(sent, []byte("\nrestore\r")))) > 1000 && midway != nil {
-					midway()
-				}
-			}}, err
-		}})
-	}}}
+	return transfer.Options{
+		File:    file,
+		State:   state,
+		Workers: 1,
+		To: transfer.Server{ID: "cluster", Open: func(db int, _ transfer.ConnectHook) *redis.Client {
+			return redis.NewClient(&redis.Options{
+				DB:          db,
+				Protocol:    2,
+				ReadTimeout: proctest.Timeout,
+				Dialer: func(context.Context, string, string) (net.Conn, error) {
+					conn, err := net.Dial("tcp", addr)
+					return spy{conn, func(sent []byte) {
+						if restores.Add(int64(bytes.Count(sent, []byte("\nrestore\r")))) > 1000 && midway != nil {
+							midway()
+						}
+					}}, err
+				},
+			})
+		}},
+	}
 }
 
 func copyFile(ctx context.Context, t *testing.T, path, addr, state string, midway func()) (transfer.Report, error) {

@@ -48,7 +48,7 @@ func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) 
 		case err != nil:
 			return nil, err
 		}
-		list = append(list, Library{l.Name, reason})
+		list = append(list, Library{Name: l.Name, Reason: reason})
 	}
 	return list, nil
 }

@@ -36,7 +36,8 @@ func (s *sizeSample) add(k sampledKey) {
 		k.Bytes += s.keys[last].Bytes
 		s.keys = s.keys[:last]
 	}
-	if s.keys = append(s.keys, k); len(s.keys) > pageKeys {
+	s.keys = append(s.keys, k)
+	if len(s.keys) > pageKeys {
 		keys := s.keys
 		*s = sizeSample{step: 2*s.total/pageKeys + 1} // leaves at most half as many
 		for _, k := range keys {
@@ -89,7 +90,7 @@ func (c *Copier) estimate(ctx context.Context) (keys []sampledKey, err error) {
 			if it.size <= largeBytes { // do not scale up a large key: one outlier would inflate the estimate
 				sizes[i] = int64(float64(sizes[i]) * scale)
 			}
-			keys = append(keys, sampledKey{db: db, Growth: Growth{it.key, sizes[i]}})
+			keys = append(keys, sampledKey{db: db, Growth: Growth{Key: it.key, Bytes: sizes[i]}})
 		}
 	}
 	return keys, nil
@@ -98,13 +99,15 @@ func (c *Copier) estimate(ctx context.Context) (keys []sampledKey, err error) {
 // memoryInCluster estimates the memory that inspected items take in a cluster: what they take in this server, or, for
 // the compact encodings of Redis, the overhead of their members.
 func (m *endpoint) memoryInCluster(ctx context.Context, db int, items []item) ([]int64, error) {
-	p, lengths := m.db(db).Pipeline(), map[int]*redis.Cmd{}
+	p := m.db(db).Pipeline()
+	lengths := map[int]*redis.Cmd{}
 	for i, it := range items {
 		if how, ok := externalredis.Types[it.kind]; ok {
 			lengths[i] = p.Do(ctx, how.Length, it.key)
 		}
 	}
-	sizes, err := make([]int64, len(items)), send(ctx, p)
+	sizes := make([]int64, len(items))
+	err := send(ctx, p)
 	for i, reply := range lengths {
 		length, _ := reply.Int64() // without it, the size in this server counts
 		sizes[i] = max(items[i].size, fsm.EstimateMemory(items[i].key, items[i].kind, length, 0, false))
@@ -136,7 +139,8 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 	if noSuchDB(db.Ping(ctx).Err()) {
 		return nil, nil
 	}
-	p, replies := db.Pipeline(), make([]*redis.IntCmd, len(keys))
+	p := db.Pipeline()
+	replies := make([]*redis.IntCmd, len(keys))
 	measure := c.o.Existing == Replace && c.to.sizes
 	for i, k := range keys {
 		if measure {
@@ -156,7 +160,10 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 		case n == 0:
 			growth = append(growth, k.Growth)
 		case measure && k.own > n+n/8: // a smaller difference may be an error of the estimate
-			growth = append(growth, Growth{k.Key, int64(float64(k.Bytes) / float64(k.own) * float64(k.own-n))})
+			growth = append(growth, Growth{
+				Key:   k.Key,
+				Bytes: int64(float64(k.Bytes) / float64(k.own) * float64(k.own-n)),
+			})
 		}
 	}
 	return growth, nil
@@ -170,10 +177,12 @@ func (c *Copier) sample(ctx context.Context, db int) (keys []item, err error) {
 	at := scanPosition{DB: db}
 	for range sampleScans {
 		var page []item
-		if page, at.Cursor, err = c.from.page(ctx, at); err != nil {
+		page, at.Cursor, err = c.from.page(ctx, at)
+		if err != nil {
 			return nil, err
 		}
-		if keys = append(keys, page...); at.Cursor == 0 || len(keys) >= pageKeys {
+		keys = append(keys, page...)
+		if at.Cursor == 0 || len(keys) >= pageKeys {
 			break
 		}
 	}

@@ -236,7 +236,8 @@ func compare(t *testing.T, a, b string) (keys int) {
 						t.Errorf("database %d: %.80q has TTL %d ms in the source and %d ms in the target, read %d to %d ms later", db, k, ttls[i], ttls2[i], least, most)
 					}
 				}
-				if keys += len(names); t.Failed() {
+				keys += len(names)
+				if t.Failed() {
 					return keys
 				}
 			}

@@ -58,7 +58,8 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case err == nil && size == 0:
 		t.Gone++
 	case err == nil:
-		t.Copied, t.Bytes = t.Copied+1, t.Bytes+size
+		t.Copied++
+		t.Bytes += size
 	case errors.Is(err, errTooLong):
 		t.skip(c.reasonElementLong(), db, it.key)
 	case errors.Is(err, errBusy):
@@ -90,7 +91,8 @@ func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size 
 		if err := c.checkElementSize(at, elems); err != nil {
 			return err
 		}
-		args, begun := []any{adders[it.kind], temp}, size > 0
+		args := []any{adders[it.kind], temp}
+		begun := size > 0
 		for i, e := range elems {
 			size += int64(len(e)) + 1 // add 1, because size must not stay 0 even if all elements are empty
 			if it.kind == "zset" {

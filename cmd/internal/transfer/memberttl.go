@@ -36,7 +36,7 @@ func (c *Copier) noteMemberTTLs(ctx context.Context, db int, batch []item, t *Ta
 			return err
 		}
 		for _, it := range found {
-			t.Incomplete = count(t.Incomplete, Keys{reason, 1, []string{name(db, it.key)}})
+			t.Incomplete = count(t.Incomplete, Keys{Reason: reason, Keys: 1, Examples: []string{name(db, it.key)}})
 		}
 	}
 	return nil
@@ -84,7 +84,8 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 
 // queryMemberTTLs returns the items in which one of the members in values has a TTL.
 func (m *endpoint) queryMemberTTLs(ctx context.Context, db int, how memberTTL, items []item, values []value) (found []item, err error) {
-	p, replies := m.db(db).Pipeline(), make([]*redis.IntSliceCmd, len(items))
+	p := m.db(db).Pipeline()
+	replies := make([]*redis.IntSliceCmd, len(items))
 	for i, v := range values {
 		var members []string
 		for member := range slices.Chunk(v.elems, how.width) {

@@ -42,7 +42,10 @@ func record(reply any) map[string]any {
 // bySession reports whether one of the holders has a session.
 func bySession(holders any) bool {
 	list, _ := holders.([]any)
-	return slices.ContainsFunc(list, func(h any) bool { s, _ := record(h)["session"].(string); return s != "" })
+	return slices.ContainsFunc(list, func(h any) bool {
+		s, _ := record(h)["session"].(string)
+		return s != ""
+	})
 }
 
 // countKeys sets databases from DBSIZE. The INFO of a cluster omits the keys of groups that are slow or down.
@@ -78,7 +81,8 @@ func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err er
 				keys = append(keys, key)
 			}
 		}
-		if cursor = page[0]; cursor == "0" {
+		cursor = page[0]
+		if cursor == "0" {
 			slices.Sort(keys)
 			return keys, nil
 		}

@@ -41,7 +41,8 @@ func (m *endpoint) page(ctx context.Context, at scanPosition) (items []item, cur
 
 func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, error) {
 	p := m.db(db).Pipeline()
-	types, sizes := make([]*redis.StatusCmd, len(items)), make([]*redis.IntCmd, len(items))
+	types := make([]*redis.StatusCmd, len(items))
+	sizes := make([]*redis.IntCmd, len(items))
 	for i, it := range items {
 		types[i] = p.Type(ctx, it.key)
 		if m.sizes {
@@ -79,7 +80,8 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 		if length == nil {
 			continue
 		}
-		if items[i].size = length.Val(); items[i].kind != "string" {
+		items[i].size = length.Val()
+		if items[i].kind != "string" {
 			items[i].size *= element
 		}
 	}
@@ -95,7 +97,9 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 	if m.phonond || m.cluster { // a transaction cannot span groups or slots, and one per key would be slow
 		p = m.db(db).Pipeline()
 	}
-	replies, dumps, ttls := make([]redis.Cmder, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
+	replies := make([]redis.Cmder, len(items))
+	dumps := make([]*redis.StringCmd, len(items))
+	ttls := make([]*redis.IntCmd, len(items))
 	for i, it := range items {
 		replies[i] = readCommand(ctx, it)
 		p.Process(ctx, replies[i])
@@ -109,7 +113,8 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
-	values, now := make([]value, len(items)), time.Now()
+	values := make([]value, len(items))
+	now := time.Now()
 	for i, it := range items {
 		err := replies[i].Err()
 		v := value{kind: it.kind, elems: elements(replies[i]), at: now, late: now.Sub(asked).Milliseconds()}
@@ -180,7 +185,8 @@ func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values
 		}
 	}
 	for try := 0; try < clockTries && late > maxTTLLatency && len(expiring) > 0; try++ {
-		p, ttls := m.db(db).Pipeline(), make([]*redis.IntCmd, len(expiring))
+		p := m.db(db).Pipeline()
+		ttls := make([]*redis.IntCmd, len(expiring))
 		for i, at := range expiring {
 			ttls[i] = redis.NewIntCmd(ctx, "pttl", items[at].key)
 			p.Process(ctx, ttls[i])
@@ -199,7 +205,8 @@ func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values
 			if err != nil {
 				return err
 			}
-			if values[at].ttl, values[at].at, values[at].late = ttl, now, late; ttl == -2 {
+			values[at].ttl, values[at].at, values[at].late = ttl, now, late
+			if ttl == -2 {
 				values[at] = value{} // the key has expired, or was deleted
 			}
 		}
@@ -332,7 +339,8 @@ func (v value) dump(phonond bool) []byte {
 
 func appendScore(b []byte, text string, asBits bool) []byte {
 	f, _ := strconv.ParseFloat(text, 64)
-	switch f += 0; { // turns -0 into 0
+	f += 0
+	switch { // turns -0 into 0
 	case asBits:
 		return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
 	case math.IsInf(f, 1):

@@ -48,11 +48,11 @@ const ReasonValuesDiffer = "the values differ"
 const maxExamples = 5
 
 func (t *Tally) skip(reason string, db int, key string) {
-	t.Skipped = count(t.Skipped, Keys{reason, 1, []string{name(db, key)}})
+	t.Skipped = count(t.Skipped, Keys{Reason: reason, Keys: 1, Examples: []string{name(db, key)}})
 }
 
 func (t *Tally) skipAll(reason string, db int, keys int64) {
-	t.Skipped = count(t.Skipped, Keys{reason, keys, []string{name(db, "*")}})
+	t.Skipped = count(t.Skipped, Keys{Reason: reason, Keys: keys, Examples: []string{name(db, "*")}})
 }
 
 func (t *Tally) verdict(v verdict, db int, key string) {
@@ -62,7 +62,7 @@ func (t *Tally) verdict(v verdict, db int, key string) {
 	if text := map[verdict]string{
 		missing: "the target lacks the key", different: ReasonValuesDiffer, differentTTL: "the times to live differ",
 	}[v]; text != "" {
-		t.Differ = count(t.Differ, Keys{text, 1, []string{name(db, key)}})
+		t.Differ = count(t.Differ, Keys{Reason: text, Keys: 1, Examples: []string{name(db, key)}})
 	}
 }
 

@@ -44,7 +44,8 @@ type job struct {
 // sameCopy reports whether two jobs copy the same keys between the same servers. It ignores the names of the servers,
 // because a cluster has many addresses.
 func (j job) sameCopy(other job) bool {
-	j.From, j.To = other.From, other.To
+	j.From = other.From
+	j.To = other.To
 	return reflect.DeepEqual(j, other)
 }
 
@@ -69,10 +70,19 @@ const checkpointInterval = time.Second
 // open resumes from the state file, if it belongs to this job.
 func (c *Copier) open() error {
 	from, fromID := c.from.identity()
-	s, err := c.loadState(state{Version: stateVersion, Phase: copying, Job: job{
-		From: from, FromID: fromID, To: c.to.Name, ToID: c.to.id,
-		Databases: c.o.Databases, Match: c.o.Match, Exclude: c.o.Exclude,
-	}})
+	s, err := c.loadState(state{
+		Version: stateVersion,
+		Phase:   copying,
+		Job: job{
+			From:      from,
+			FromID:    fromID,
+			To:        c.to.Name,
+			ToID:      c.to.id,
+			Databases: c.o.Databases,
+			Match:     c.o.Match,
+			Exclude:   c.o.Exclude,
+		},
+	})
 	if err != nil {
 		return err
 	}
@@ -114,7 +124,9 @@ func (c *Copier) loadState(fresh state) (state, error) {
 		why = "the target is another server, or was restarted since"
 	case !old.Job.sameCopy(fresh.Job):
 		why = "the interrupted copy selected other keys or databases"
-	case c.o.Existing == Replace && slices.ContainsFunc(old.sum().Skipped, func(k Keys) bool { return k.Reason == ErrExists.Error() }):
+	case c.o.Existing == Replace && slices.ContainsFunc(old.sum().Skipped, func(k Keys) bool {
+		return k.Reason == ErrExists.Error()
+	}):
 		why = "the interrupted copy skipped keys that exist in the target, which --replace has to overwrite"
 	default:
 		if keys := old.sum().Keys; keys > 0 {
@@ -218,5 +230,5 @@ func (c *Copier) pageDone(p page, t Tally) {
 	defer c.mu.Unlock()
 	c.all.add(t)
 	p.part.Store(0)
-	c.state.join(scanRange{p.from, p.to, t.clone()})
+	c.state.join(scanRange{From: p.from, To: p.to, Tally: t.clone()})
 }

@@ -161,7 +161,8 @@ func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 		}
 		n, err := proctest.Call(cluster, "dbsize")
-		if must(t, err); n.Int != map[bool]int64{true: 0, false: 2}[dry] {
+		must(t, err)
+		if n.Int != map[bool]int64{true: 0, false: 2}[dry] {
 			t.Errorf("dry %v: %d keys", dry, n.Int)
 		}
 	}
@@ -256,7 +257,8 @@ func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 			}
 			if kills == 3 { // interrupt one run with SIGINT, as ctrl-C does
 				must(t, cmd.Process.Signal(syscall.SIGINT))
-				if <-p.Done(); !strings.Contains(says.String(), "rerun the same command to resume") {
+				<-p.Done()
+				if !strings.Contains(says.String(), "rerun the same command to resume") {
 					t.Errorf("after an interrupt:\n%s", says.String())
 				}
 			}
@@ -345,7 +347,8 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	if text, err := os.ReadFile(files[0]); err != nil || strings.Contains(string(text), "secret") {
 		t.Errorf("state file is unreadable or contains the password: %s, %v", text, err)
 	}
-	if _, code, stderr = report(t, dir, addrs, "import", "--from", url); code != 0 || !strings.Contains(stderr, "the source is another server, or was restarted since") {
+	_, code, stderr = report(t, dir, addrs, "import", "--from", url)
+	if code != 0 || !strings.Contains(stderr, "the source is another server, or was restarted since") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }

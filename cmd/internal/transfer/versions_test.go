@@ -94,7 +94,8 @@ func contents(t *testing.T, addr string) (lines []string) {
 				}
 			case "hash":
 				v, err := c.Do("hpttl", k.Str, "fields", "2", "a", "b")
-				if must(t, err); !v.IsError() && max(v.Elems[0].Int, v.Elems[1].Int) > 0 {
+				must(t, err)
+				if !v.IsError() && max(v.Elems[0].Int, v.Elems[1].Int) > 0 {
 					lines = append(lines, "incomplete: "+keyName(db, k.Str))
 				}
 			}
@@ -133,7 +134,8 @@ func checkImport(t *testing.T, cluster, from string, want []string) {
 			got = append(got, "incomplete: "+key)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("from %s, got:\n%s\nwant:\n%s", from, strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	misnamed := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool { return l != transfer.Library{Name: "library"} })
@@ -181,7 +183,8 @@ func TestImportFromServerVersions(t *testing.T) {
 					args[i] = strings.NewReplacer("LONG", strings.Repeat("long", 20), "LIBRARY", library).Replace(arg)
 				}
 				v, err := c.Do(args...)
-				if must(t, err); v.IsError() && !optional {
+				must(t, err)
+				if v.IsError() && !optional {
 					t.Fatalf("%s: %s", command, v.Str)
 				}
 			}

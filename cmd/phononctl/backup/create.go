@@ -111,7 +111,10 @@ func (j *Job) keepAlive(ctx context.Context, readers ...groupReader) (stop func(
 			}
 		})
 	}
-	return func() { cancel(); running.Wait() }
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // Create writes a backup of the cluster to w. It writes nothing until it knows which groups the backup will have.
@@ -122,7 +125,12 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		return s, err
 	}
 	j.reached.Store(true)
-	s.Header = Header{Cluster: status.Cluster, ClusterID: status.ClusterID, Version: status.Version, TimeMs: began.UnixMilli()}
+	s.Header = Header{
+		Cluster:   status.Cluster,
+		ClusterID: status.ClusterID,
+		Version:   status.Version,
+		TimeMs:    began.UnixMilli(),
+	}
 	v, err := j.retry(ctx, j.backupCommand("BEGIN"))
 	switch {
 	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
@@ -155,7 +163,7 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	defer func() { j.close(ctx, waiting...) }()
 	for _, v := range replyList(reply["missing"]) {
 		m := replyMap(v)
-		s.Missing = append(s.Missing, Missing{fmt.Sprint(m["group"]), stringList(m["keys"])})
+		s.Missing = append(s.Missing, Missing{Group: fmt.Sprint(m["group"]), Keys: stringList(m["keys"])})
 	}
 	switch {
 	case len(waiting) == 0:
@@ -189,7 +197,8 @@ func (j *Job) write(ctx context.Context, w io.Writer, version byte, s *Summary, 
 	if err != nil {
 		return err
 	}
-	if s.Libraries, err = j.functions(ctx, out); err != nil {
+	s.Libraries, err = j.functions(ctx, out)
+	if err != nil {
 		return err
 	}
 	if err := body(out); err != nil {
@@ -231,7 +240,8 @@ func (j *Job) copyGroup(ctx context.Context, out *writer, s *Summary, g groupRea
 	if err := out.jsonPart(partGroup, g.Group); err != nil {
 		return err
 	}
-	name, summary := g.Group.Group, GroupSummary{Group: g.Group}
+	name := g.Group.Group
+	summary := GroupSummary{Group: g.Group}
 	for next := j.fetch(ctx, g.Reader, 1); ; {
 		got := <-next
 		switch {

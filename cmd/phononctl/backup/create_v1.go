@@ -38,7 +38,8 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 			stop := j.keepAlive(ctx, g)
 			err = j.copyGroup(ctx, out, s, g)
 			stop()
-			if j.close(ctx, g); err != nil {
+			j.close(ctx, g)
+			if err != nil {
 				return err
 			}
 		}

@@ -268,5 +268,12 @@ func Read(file io.Reader, group func(Group), block func(fsm.Block) error) error 
 	if err != nil {
 		return err
 	}
-	return r.each(parts{func(g Group) error { group(g); return nil }, block, func([]byte) error { return nil }})
+	return r.each(parts{
+		group: func(g Group) error {
+			group(g)
+			return nil
+		},
+		block:     block,
+		functions: func([]byte) error { return nil },
+	})
 }

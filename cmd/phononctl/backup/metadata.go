@@ -36,7 +36,8 @@ type MetadataCounts struct {
 }
 
 func (s *Summary) setMetadata(m metadata) {
-	s.metadata, s.MetadataCounts = m, MetadataCounts{len(m.Users), len(m.Settings), len(m.Rules)}
+	s.metadata = m
+	s.MetadataCounts = MetadataCounts{Users: len(m.Users), Settings: len(m.Settings), Rules: len(m.Rules)}
 }
 
 // Applied reports what a restore has done with a backup's users, settings and placement rules.
@@ -53,7 +54,7 @@ type Skipped struct {
 }
 
 func (a *Applied) skip(kind, name, reason string) {
-	a.Skipped = append(a.Skipped, Skipped{kind, name, reason})
+	a.Skipped = append(a.Skipped, Skipped{Kind: kind, Name: name, Reason: reason})
 }
 
 func (a *Applied) skipRule(r client.Place, reason string) {
@@ -108,7 +109,9 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 // rules returns the cluster's placement rules, as they will be after the current migration.
 func (j *Job) rules(ctx context.Context) ([]client.Place, error) {
 	places, err := j.Client.Admin().Places(ctx)
-	return slices.DeleteFunc(places.Rules, func(r client.Place) bool { return r.Prefix == "" && r.Region != spread }), err
+	return slices.DeleteFunc(places.Rules, func(r client.Place) bool {
+		return r.Prefix == "" && r.Region != spread
+	}), err
 }
 
 // newRules returns the backup's rules for prefixes that have none in the cluster, and records the others in a.

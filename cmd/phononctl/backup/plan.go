@@ -40,8 +40,15 @@ type plan struct {
 
 func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	return &plan{
-		Job: j, prefix: prefix, inPlace: inPlace, places: map[Place]*Place{}, held: map[fsm.KeyName]bool{}, inUse: map[fsm.KeyName]bool{},
-		skipped: map[string]bool{}, sent: map[string]int64{}, growth: map[string]int64{},
+		Job:     j,
+		prefix:  prefix,
+		inPlace: inPlace,
+		places:  map[Place]*Place{},
+		held:    map[fsm.KeyName]bool{},
+		inUse:   map[fsm.KeyName]bool{},
+		skipped: map[string]bool{},
+		sent:    map[string]int64{},
+		growth:  map[string]int64{},
 	}
 }
 
@@ -65,7 +72,8 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 	if grant || !fsm.RestoreCovers(p.prefix, key) {
 		return false
 	}
-	held, inUse := p.held[fsm.KeyName{DB: i.DB, Key: key}], p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
+	held := p.held[fsm.KeyName{DB: i.DB, Key: key}]
+	inUse := p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
 	if inUse && !ofResource || (inUse || held) && i.Lock {
 		p.skipped[name] = true
 	}
@@ -137,7 +145,8 @@ func (p *plan) addBlock(ctx context.Context, b fsm.Block) error {
 		if i.Expired(now) || p.inPlace && !p.stores(i) {
 			continue
 		}
-		if p.growth[regions[n]] += sizes[n]; !i.More {
+		p.growth[regions[n]] += sizes[n]
+		if !i.More {
 			p.place(regions[n], i.DB).Stored++
 		}
 	}
@@ -192,7 +201,9 @@ func (p *plan) sortedPlaces() []Place {
 	for _, place := range p.places {
 		list = append(list, *place)
 	}
-	slices.SortFunc(list, func(a, b Place) int { return cmp.Or(cmp.Compare(a.Region, b.Region), a.Database-b.Database) })
+	slices.SortFunc(list, func(a, b Place) int {
+		return cmp.Or(cmp.Compare(a.Region, b.Region), a.Database-b.Database)
+	})
 	return list
 }
 
@@ -205,7 +216,14 @@ func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, e
 	if err != nil {
 		return nil, err
 	}
-	err = in.each(parts{group: func(Group) error { return nil }, functions: func(dump []byte) error { functions = dump; return nil }, block: f})
+	err = in.each(parts{
+		group: func(Group) error { return nil },
+		functions: func(dump []byte) error {
+			functions = dump
+			return nil
+		},
+		block: f,
+	})
 	return functions, err
 }
 

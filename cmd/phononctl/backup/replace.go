@@ -97,7 +97,8 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if r.Summary, err = r.verify(ctx, r.file, r.counter(r.file)); err != nil {
+	r.Summary, err = r.verify(ctx, r.file, r.counter(r.file))
+	if err != nil {
 		return err
 	}
 	if len(r.Summary.Missing) > 0 { // even with a prefix, since a hash tag can put any key into a missing group
@@ -108,7 +109,8 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.Repeated = s.Partial(); r.prefix != "" && len(r.places)+len(r.sent)+r.kept == 0 && !r.Repeated {
+	r.Repeated = s.Partial()
+	if r.prefix != "" && len(r.places)+len(r.sent)+r.kept == 0 && !r.Repeated {
 		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: --prefix is a literal prefix, not a pattern", r.prefix)
 	}
 	r.closedBy = s.ID
@@ -175,7 +177,10 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 		return nil, err
 	}
 	if !r.Repeated { // when an interrupted restore is repeated, its first attempt has already saved all keys
-		err = save(func(w io.Writer) error { _, err := r.Create(ctx, w); return err })
+		err = save(func(w io.Writer) error {
+			_, err := r.Create(ctx, w)
+			return err
+		})
 	}
 	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
 	if functions != nil && r.prefix == "" {

@@ -29,26 +29,30 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 		return s, err
 	}
 	s.Header = h
-	err = r.each(parts{group: func(g Group) error {
-		s.Groups = append(s.Groups, GroupSummary{Group: g})
-		return nil
-	}, functions: func(dump []byte) error {
-		codes, errReply := fsm.ParseLibraries(dump)
-		if errReply.IsError() {
-			return fmt.Errorf("%w: corrupt function libraries", ErrFile)
-		}
-		s.Libraries = len(codes)
-		return nil
-	}, block: func(b fsm.Block) error {
-		if len(s.Groups) == 0 {
-			return fmt.Errorf("%w: it has keys without a group", ErrFile)
-		}
-		if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
-			return fmt.Errorf("%w: corrupt near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
-		}
-		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
-		return cmp.Or(ctx.Err(), visit(ctx, b))
-	}})
+	err = r.each(parts{
+		group: func(g Group) error {
+			s.Groups = append(s.Groups, GroupSummary{Group: g})
+			return nil
+		},
+		functions: func(dump []byte) error {
+			codes, errReply := fsm.ParseLibraries(dump)
+			if errReply.IsError() {
+				return fmt.Errorf("%w: corrupt function libraries", ErrFile)
+			}
+			s.Libraries = len(codes)
+			return nil
+		},
+		block: func(b fsm.Block) error {
+			if len(s.Groups) == 0 {
+				return fmt.Errorf("%w: it has keys without a group", ErrFile)
+			}
+			if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
+				return fmt.Errorf("%w: corrupt near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
+			}
+			j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
+			return cmp.Or(ctx.Err(), visit(ctx, b))
+		},
+	})
 	if err == nil {
 		if _, high := fsm.TokensAbove(s.token(began)); high != nil {
 			err = fmt.Errorf("the backup cannot be restored: %w", high)
@@ -82,7 +86,8 @@ type Restored struct {
 // false if the restore was canceled or superseded.
 func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begun bool, err error) {
 	var p *plan
-	if r.Summary, p, err = j.measure(ctx, file); err != nil {
+	r.Summary, p, err = j.measure(ctx, file)
+	if err != nil {
 		return r, false, err
 	}
 	m, err := j.metadataToRestore(ctx, r.Summary, &r.Applied)

@@ -152,7 +152,8 @@ func parseNumber(text string) (n number, ok bool) {
 		return n, false
 	}
 	var err error
-	if n.isFloat = strings.ContainsAny(text, ".eE"); !n.isFloat {
+	n.isFloat = strings.ContainsAny(text, ".eE")
+	if !n.isFloat {
 		n.integer, err = strconv.ParseInt(text, 10, 64)
 		return n, err == nil
 	}
@@ -180,7 +181,8 @@ func (n number) append(b []byte) []byte {
 		return strconv.AppendInt(b, n.integer, 10)
 	}
 	start := len(b)
-	if b = strconv.AppendFloat(b, n.float, 'g', -1, 64); !strings.ContainsAny(string(b[start:]), ".e") {
+	b = strconv.AppendFloat(b, n.float, 'g', -1, 64)
+	if !strings.ContainsAny(string(b[start:]), ".e") {
 		b = append(b, ".0"...)
 	}
 	return b

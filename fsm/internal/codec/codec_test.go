@@ -59,7 +59,8 @@ func TestMatchConsumesOnlyEqualBytes(t *testing.T) {
 		text string
 		want bool
 	}{{"ax", false}, {"abcd", false}, {"ab", true}, {"c", true}} {
-		if e.Raw(tt.text); d.Match(e) != tt.want || d.Err != nil {
+		e.Raw(tt.text)
+		if d.Match(e) != tt.want || d.Err != nil {
 			t.Fatalf("%q: want a match = %t; error %v", tt.text, tt.want, d.Err)
 		}
 	}

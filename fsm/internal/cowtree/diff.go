@@ -23,7 +23,7 @@ func Diff[K int64 | uint64, V any](a, b *btree.Map[K, V]) []Span[K] {
 		return []Span[K]{{min(first, other), max(last, end)}}
 	}
 	var c comparison[K]
-	c.compareNodes(reflect.ValueOf(a).Elem().FieldByName("root"), reflect.ValueOf(b).Elem().FieldByName("root"), Span[K]{min(first, other), max(last, end)})
+	c.compareNodes(reflect.ValueOf(a).Elem().FieldByName("root"), reflect.ValueOf(b).Elem().FieldByName("root"), Span[K]{From: min(first, other), To: max(last, end)})
 	return c.spans
 }
 
@@ -35,17 +35,19 @@ func (c *comparison[K]) compareNodes(a, b reflect.Value, in Span[K]) {
 	if a.Pointer() == b.Pointer() {
 		return
 	}
-	x, y := a.Elem().FieldByName("items"), b.Elem().FieldByName("items")
-	under, otherChildren := a.Elem().FieldByName("children"), b.Elem().FieldByName("children")
+	x := a.Elem().FieldByName("items")
+	y := b.Elem().FieldByName("items")
+	under := a.Elem().FieldByName("children")
+	otherChildren := b.Elem().FieldByName("children")
 	if under.IsNil() || otherChildren.IsNil() || !sameKeys(x, y) {
 		c.spans = append(c.spans, in)
 		return
 	}
 	for i := range x.Len() {
 		key := keyOf[K](x.Index(i))
-		c.compareNodes(under.Elem().Index(i), otherChildren.Elem().Index(i), Span[K]{in.From, key - 1})
+		c.compareNodes(under.Elem().Index(i), otherChildren.Elem().Index(i), Span[K]{From: in.From, To: key - 1})
 		if !x.Index(i).FieldByName("value").Equal(y.Index(i).FieldByName("value")) {
-			c.spans = append(c.spans, Span[K]{key, key})
+			c.spans = append(c.spans, Span[K]{From: key, To: key})
 		}
 		in.From = key + 1
 	}

@@ -57,7 +57,7 @@ func NewMap[K cmp.Ordered, V any]() Map[K, V] {
 // unless FinishEdit rolls the changes back.
 func (tr *Map[K, V]) Edit(take bool) Map[K, V] {
 	if take {
-		return Map[K, V]{tr.Map, &undo[K, V]{original: tr}}
+		return Map[K, V]{Map: tr.Map, undo: &undo[K, V]{original: tr}}
 	}
 	c := tr.Map
 	return Map[K, V]{Map: *c.Copy()}
@@ -67,7 +67,8 @@ func (tr *Map[K, V]) Edit(take bool) Map[K, V] {
 // (which may be nil) for each, and returns the nodes to the original.
 func (tr *Map[K, V]) FinishEdit(keep bool, undone func(from, to V)) {
 	u := tr.undo
-	if tr.undo = nil; u == nil || keep {
+	tr.undo = nil
+	if u == nil || keep {
 		return
 	}
 	for _, r := range slices.Backward(u.replaced) {
@@ -86,41 +87,46 @@ func (tr *Map[K, V]) FinishEdit(keep bool, undone func(from, to V)) {
 
 // note logs the previous value of a key.
 func (u *undo[K, V]) note(key K, old V, found bool) {
-	u.replaced = append(u.replaced, replaced[K, V]{key, old, found})
+	u.replaced = append(u.replaced, replaced[K, V]{key: key, val: old, found: found})
 }
 
 // The following methods shadow the mutators of btree.Map, to maintain the undo log.
 
 func (tr *Map[K, V]) Set(key K, val V) (old V, found bool) {
-	if old, found = tr.Map.Set(key, val); tr.undo != nil {
+	old, found = tr.Map.Set(key, val)
+	if tr.undo != nil {
 		tr.undo.note(key, old, found)
 	}
 	return old, found
 }
 
 func (tr *Map[K, V]) Load(key K, val V) (old V, found bool) {
-	if old, found = tr.Map.Load(key, val); tr.undo != nil {
+	old, found = tr.Map.Load(key, val)
+	if tr.undo != nil {
 		tr.undo.note(key, old, found)
 	}
 	return old, found
 }
 
 func (tr *Map[K, V]) Delete(key K) (old V, found bool) {
-	if old, found = tr.Map.Delete(key); found && tr.undo != nil {
+	old, found = tr.Map.Delete(key)
+	if found && tr.undo != nil {
 		tr.undo.note(key, old, true)
 	}
 	return old, found
 }
 
 func (tr *Map[K, V]) PopMin() (key K, old V, found bool) {
-	if key, old, found = tr.Map.PopMin(); found && tr.undo != nil {
+	key, old, found = tr.Map.PopMin()
+	if found && tr.undo != nil {
 		tr.undo.note(key, old, true)
 	}
 	return key, old, found
 }
 
 func (tr *Map[K, V]) PopMax() (key K, old V, found bool) {
-	if key, old, found = tr.Map.PopMax(); found && tr.undo != nil {
+	key, old, found = tr.Map.PopMax()
+	if found && tr.undo != nil {
 		tr.undo.note(key, old, true)
 	}
 	return key, old, found

@@ -39,13 +39,16 @@ func (d *Dict[V]) Combine(o *Dict[V], keep Parts) *Dict[V] {
 		}
 	}
 	if keep.First {
-		result.n, result.bytes = result.n+d.n-common, result.bytes+d.bytes-bytes
+		result.n = result.n + d.n - common
+		result.bytes = result.bytes + d.bytes - bytes
 	}
 	if keep.Both {
-		result.n, result.bytes = result.n+common, result.bytes+bytes
+		result.n += common
+		result.bytes += bytes
 	}
 	if keep.Second {
-		result.n, result.bytes = result.n+o.n-common, result.bytes+o.bytes-bytes
+		result.n = result.n + o.n - common
+		result.bytes = result.bytes + o.bytes - bytes
 	}
 	return result
 }
@@ -73,7 +76,7 @@ func combineChains[V any](a, b *Item[V], keep Parts, common func(n *Item[V])) *I
 	case rest == n.next:
 		return n
 	}
-	return &Item[V]{n.Key, n.Val, rest}
+	return &Item[V]{Key: n.Key, Val: n.Val, next: rest}
 }
 
 // Diff calls f for each item of now that is new or has changed, and with exists == false for each item of was that

@@ -148,12 +148,12 @@ func (d *Dict[V]) Set(key string, val V) bool {
 
 func insert[V any](n *Item[V], key string, val V) *Item[V] {
 	if n == nil || key < n.Key {
-		return &Item[V]{key, val, n}
+		return &Item[V]{Key: key, Val: val, next: n}
 	}
 	if n.Key == key {
-		return &Item[V]{key, val, n.next}
+		return &Item[V]{Key: key, Val: val, next: n.next}
 	}
-	return &Item[V]{n.Key, n.Val, insert(n.next, key, val)}
+	return &Item[V]{Key: n.Key, Val: n.Val, next: insert(n.next, key, val)}
 }
 
 // Drop removes a key that must exist. It saves the lookup that Delete needs.
@@ -191,7 +191,7 @@ func remove[V any](n, old *Item[V]) *Item[V] {
 	if n == old {
 		return n.next
 	}
-	return &Item[V]{n.Key, n.Val, remove(n.next, old)}
+	return &Item[V]{Key: n.Key, Val: n.Val, next: remove(n.next, old)}
 }
 
 // Each calls f for every item in order until f returns false.

@@ -71,7 +71,8 @@ func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 		now, next := was.Edit(false), maps.Clone(model)
 		for range rnd.IntN(40) {
 			key := fmt.Sprint(rnd.IntN(1000))
-			if delete(next, key); rnd.IntN(4) == 0 {
+			delete(next, key)
+			if rnd.IntN(4) == 0 {
 				now.Delete([]byte(key))
 			} else {
 				next[key] = step
@@ -82,7 +83,8 @@ func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 			t.Fatalf("step %d: a version differs from its model", step)
 		}
 		Diff(was, now, func(n *Item[int], exists bool) bool {
-			if delete(model, n.Key); exists {
+			delete(model, n.Key)
+			if exists {
 				model[n.Key] = n.Val
 			}
 			return true

@@ -27,10 +27,10 @@ func NewDeadlines() *cowtree.Sorted[Deadline] {
 // Index orders the keys of a database by expiry, separately for each clock.
 type Index struct{ ByClock, ByWall *cowtree.Sorted[Deadline] }
 
-func NewIndex() Index { return Index{NewDeadlines(), NewDeadlines()} }
+func NewIndex() Index { return Index{ByClock: NewDeadlines(), ByWall: NewDeadlines()} }
 
 // Clone returns a copy in O(1).
-func (i Index) Clone() Index { return Index{i.ByClock.Copy(), i.ByWall.Copy()} }
+func (i Index) Clone() Index { return Index{ByClock: i.ByClock.Copy(), ByWall: i.ByWall.Copy()} }
 
 func (i Index) Len() int { return i.ByClock.Len() + i.ByWall.Len() }
 
@@ -41,11 +41,11 @@ func (i Index) Replace(key string, old, x Time) {
 	}
 	if old != 0 {
 		tree, at := i.locate(old)
-		tree.Delete(Deadline{at, key})
+		tree.Delete(Deadline{At: at, Key: key})
 	}
 	if x != 0 {
 		tree, at := i.locate(x)
-		tree.Set(Deadline{at, key})
+		tree.Set(Deadline{At: at, Key: key})
 	}
 }
 

@@ -24,7 +24,7 @@ func Distance(a, b Point) float64 {
 // Has reports whether the area contains a point, and returns the distance of the point from the center.
 func (a *Area) Has(p Point) (distance float64, ok bool) {
 	if a.Box {
-		if Distance(p, Point{a.Center.Lon, p.Lat}) > a.Width/2 || Distance(p, Point{p.Lon, a.Center.Lat}) > a.Height/2 {
+		if Distance(p, Point{Lon: a.Center.Lon, Lat: p.Lat}) > a.Width/2 || Distance(p, Point{Lon: p.Lon, Lat: a.Center.Lat}) > a.Height/2 {
 			return 0, false
 		}
 		return Distance(a.Center, p), true
@@ -85,7 +85,12 @@ func (a *Area) bounds() bounds {
 	lat := h / earthRadius / degree
 	widest := math.Abs(a.Center.Lat) + lat // latitude nearest to a pole, where a meter spans the most longitude
 	lon := w / earthRadius / cosine(radians(widest)) / degree
-	return bounds{a.Center.Lon - lon, a.Center.Lon + lon, a.Center.Lat - lat, a.Center.Lat + lat}
+	return bounds{
+		west:  a.Center.Lon - lon,
+		east:  a.Center.Lon + lon,
+		south: a.Center.Lat - lat,
+		north: a.Center.Lat + lat,
+	}
 }
 
 // reaches reports whether a cell and its neighbours cover the bounds.

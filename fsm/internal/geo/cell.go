@@ -15,8 +15,8 @@ type axis struct{ min, max float64 }
 
 // The grid's extent. Like Web Mercator, it excludes the poles.
 var (
-	longitudes = axis{-180, 180}
-	latitudes  = axis{-85.05112878, 85.05112878}
+	longitudes = axis{min: -180, max: 180}
+	latitudes  = axis{min: -85.05112878, max: 85.05112878}
 )
 
 // Valid reports whether the point is in the grid.
@@ -53,7 +53,7 @@ type cell struct {
 const finest = 26
 
 func cellOf(p Point, level int) cell {
-	return cell{longitudes.part(p.Lon, level), latitudes.part(p.Lat, level), level}
+	return cell{lon: longitudes.part(p.Lon, level), lat: latitudes.part(p.Lat, level), level: level}
 }
 
 // number returns the cell's Morton code, which interleaves the bits of lon and lat. The subcells of a cell thus
@@ -78,7 +78,7 @@ type Range struct{ Low, High float64 }
 // scores returns the scores of the points in a cell.
 func (c cell) scores() Range {
 	smaller := 2 * (finest - c.level)
-	return Range{float64(c.number() << smaller), float64((c.number() + 1) << smaller)}
+	return Range{Low: float64(c.number() << smaller), High: float64((c.number() + 1) << smaller)}
 }
 
 // Score returns the score that a member at this point has in a sorted set.
@@ -87,7 +87,7 @@ func (p Point) Score() float64 { return float64(cellOf(p, finest).number()) }
 // At returns the center of the cell that score encodes. Every score decodes to a valid point.
 func At(score float64) Point {
 	n := toUint64(score)
-	return Point{longitudes.middle(gather(n>>1), finest), latitudes.middle(gather(n), finest)}
+	return Point{Lon: longitudes.middle(gather(n>>1), finest), Lat: latitudes.middle(gather(n), finest)}
 }
 
 // toUint64 converts a score as Redis does on amd64. Go's own conversion of out-of-range values depends on the
@@ -131,7 +131,7 @@ func gather(b uint64) uint32 {
 // score has only 52, so the last character is always '0'.
 func (p Point) Geohash() string {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
-	n := cell{lon: longitudes.part(p.Lon, finest), lat: axis{-90, 90}.part(p.Lat, finest)}.number()
+	n := cell{lon: longitudes.part(p.Lon, finest), lat: axis{min: -90, max: 90}.part(p.Lat, finest)}.number()
 	text := make([]byte, 11)
 	for i := range text {
 		text[i] = alphabet[n>>47&31]

@@ -56,7 +56,8 @@ func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 		square := exactSine(x)
 		square.Mul(square, square)
 		want := new(big.Float).SetPrec(precise).SetInt64(1)
-		if want.Sqrt(want.Sub(want, square)); ulpError(cosine(x), want) > most || cosine(x) != cosine(-x) {
+		want.Sqrt(want.Sub(want, square))
+		if ulpError(cosine(x), want) > most || cosine(x) != cosine(-x) {
 			t.Errorf("cosine of %v: %v is off by %.4f", x, cosine(x), ulpError(cosine(x), want))
 		}
 	}

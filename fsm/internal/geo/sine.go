@@ -14,13 +14,13 @@ type doubleDouble struct{ high, low float64 }
 func sum(a, b float64) doubleDouble {
 	s := a + b
 	part := s - a
-	return doubleDouble{s, (a - (s - part)) + (b - part)}
+	return doubleDouble{high: s, low: (a - (s - part)) + (b - part)}
 }
 
 // product returns a * b without rounding error.
 func product(a, b float64) doubleDouble {
 	p := float64(a * b)
-	return doubleDouble{p, math.FMA(a, b, -p)}
+	return doubleDouble{high: p, low: math.FMA(a, b, -p)}
 }
 
 func (a doubleDouble) plus(b doubleDouble) doubleDouble {
@@ -29,7 +29,7 @@ func (a doubleDouble) plus(b doubleDouble) doubleDouble {
 }
 
 func (a doubleDouble) minus(b doubleDouble) doubleDouble {
-	return a.plus(doubleDouble{-b.high, -b.low})
+	return a.plus(doubleDouble{high: -b.high, low: -b.low})
 }
 
 func (a doubleDouble) times(b doubleDouble) doubleDouble {
@@ -48,20 +48,21 @@ type sinCos struct{ sin, cos doubleDouble }
 
 // plus returns the sum of two angles.
 func (a sinCos) plus(b sinCos) sinCos {
-	return sinCos{a.sin.times(b.cos).plus(a.cos.times(b.sin)), a.cos.times(b.cos).minus(a.sin.times(b.sin))}
+	return sinCos{sin: a.sin.times(b.cos).plus(a.cos.times(b.sin)), cos: a.cos.times(b.cos).minus(a.sin.times(b.sin))}
 }
 
 // sinCosTable holds the sine and cosine of each multiple of 1/perRadian radians from 0 to pi/2.
 var sinCosTable = func() (all [102]sinCos) {
 	// Taylor series of sine and cosine at 1/perRadian. Every divisor is an integer that a float64 represents
 	// exactly.
-	one, divisor := sinCos{cos: doubleDouble{high: 1}}, 1.0
+	one := sinCos{cos: doubleDouble{high: 1}}
+	divisor := 1.0
 	for i := 1; i <= 16; i++ {
 		divisor *= float64(i * perRadian)
 		term := doubleDouble{high: 1 / divisor}
 		term.low = math.FMA(-term.high, divisor, 1) / divisor
 		if i&2 != 0 {
-			term = doubleDouble{-term.high, -term.low}
+			term = doubleDouble{high: -term.high, low: -term.low}
 		}
 		if i&1 != 0 {
 			one.sin = one.sin.plus(term)
@@ -92,7 +93,7 @@ func sinCosOf(angle float64) sinCos {
 	rest := sum(math.Pi-angle, pi2) // math.Pi-angle has no rounding error
 	rest.low += pi3
 	t := sinCosAcute(rest)
-	t.cos = doubleDouble{-t.cos.high, -t.cos.low}
+	t.cos = doubleDouble{high: -t.cos.high, low: -t.cos.low}
 	return t
 }
 
@@ -105,7 +106,10 @@ func sinCosAcute(angle doubleDouble) sinCos {
 	sin := float64(x.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, -1./5040, 1./120), -1./6))
 	cos := float64(xx.high * xx.high * math.FMA(xx.high, math.FMA(xx.high, 1./40320, -1./720), 1./24))
 	cos = math.FMA(-x.high, x.low, math.FMA(-.5, xx.low, cos))
-	left := sinCos{sum(x.high, x.low+sin), doubleDouble{high: 1}.plus(doubleDouble{-xx.high / 2, cos})}
+	left := sinCos{
+		sin: sum(x.high, x.low+sin),
+		cos: doubleDouble{high: 1}.plus(doubleDouble{high: -xx.high / 2, low: cos}),
+	}
 	return sinCosTable[int(i)].plus(left)
 }
 

@@ -48,7 +48,9 @@ func TestHolderSetMatchesSliceModel(t *testing.T) {
 			default:
 				now.set.EditAll(func(h *Holder) { h.Renewals++ })
 				edited := slices.Collect(now.set.All)
-				if !slices.EqualFunc(edited, now.list, func(a, b *Holder) bool { return a.Token == b.Token && a.Renewals == b.Renewals+1 }) {
+				if !slices.EqualFunc(edited, now.list, func(a, b *Holder) bool {
+					return a.Token == b.Token && a.Renewals == b.Renewals+1
+				}) {
 					t.Fatalf("seed %d, step %d: editAll has not changed each holder once", seed, step)
 				}
 				now.list = edited
@@ -113,7 +115,10 @@ func compareHolders(s Set, list []*Holder, rnd *rand.Rand) error {
 	var x Expiries
 	var expired []*Holder
 	var byToken, byOwner, byName, last, first *Holder
-	owner, session, now, token := fmt.Sprint("o", rnd.IntN(40)), fmt.Sprint("s", rnd.IntN(4)), rnd.Int64N(1000), uint64(1)
+	owner := fmt.Sprint("o", rnd.IntN(40))
+	session := fmt.Sprint("s", rnd.IntN(4))
+	now := rnd.Int64N(1000)
+	token := uint64(1)
 	if len(list) > 0 {
 		first, last, token = list[0], list[len(list)-1], list[rnd.IntN(len(list))].Token+rnd.Uint64N(2)
 	}
@@ -130,16 +135,25 @@ func compareHolders(s Set, list []*Holder, rnd *rand.Rand) error {
 			byToken = h
 		}
 		if h.Owner == owner {
-			if byName = h; h.Session() == session {
+			byName = h
+			if h.Session() == session {
 				byOwner = h
 			}
 		}
 	}
 	for query, ok := range map[string]bool{
-		"all": slices.Equal(slices.Collect(s.All), list), "expired": slices.Equal(slices.Collect(s.Expired(now)), expired),
-		"len": s.Len() == len(list), "totals": s.Totals() == sum, "expiries": s.Expiries() == x, "first": s.First() == first, "last": s.Last() == last,
-		"byToken": s.ByToken(token) == byToken, "byOwner": s.ByOwner(owner, session) == byOwner, "byName": s.ByName(owner) == byName,
-		"firstExpiry": s.FirstExpiry() == x.First, "bytes": s.Bytes() == sum.Bytes,
+		"all":         slices.Equal(slices.Collect(s.All), list),
+		"expired":     slices.Equal(slices.Collect(s.Expired(now)), expired),
+		"len":         s.Len() == len(list),
+		"totals":      s.Totals() == sum,
+		"expiries":    s.Expiries() == x,
+		"first":       s.First() == first,
+		"last":        s.Last() == last,
+		"byToken":     s.ByToken(token) == byToken,
+		"byOwner":     s.ByOwner(owner, session) == byOwner,
+		"byName":      s.ByName(owner) == byName,
+		"firstExpiry": s.FirstExpiry() == x.First,
+		"bytes":       s.Bytes() == sum.Bytes,
 	} {
 		if !ok {
 			return fmt.Errorf("%s is wrong with %d holders", query, len(list))

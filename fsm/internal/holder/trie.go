@@ -49,15 +49,19 @@ type Expiries struct {
 	Never       bool  // some grant does not expire
 }
 
-func expiryOf(h *Holder) Expiries { return Expiries{h.Until, h.Until, h.Until == 0} }
+func expiryOf(h *Holder) Expiries {
+	return Expiries{First: h.Until, Last: h.Until, Never: h.Until == 0}
+}
 
 func (x Expiries) merge(o Expiries) Expiries {
 	x.Never = x.Never || o.Never
 	switch {
 	case x.First == 0:
-		x.First, x.Last = o.First, o.Last
+		x.First = o.First
+		x.Last = o.Last
 	case o.First != 0:
-		x.First, x.Last = min(x.First, o.First), max(x.Last, o.Last)
+		x.First = min(x.First, o.First)
+		x.Last = max(x.Last, o.Last)
 	}
 	return x
 }
@@ -118,7 +122,8 @@ func buildTrie(leaves []*trie) *trie {
 		if end < 0 {
 			end = len(leaves)
 		}
-		b.children[digit], leaves = buildTrie(leaves[:end]), leaves[end:]
+		b.children[digit] = buildTrie(leaves[:end])
+		leaves = leaves[end:]
 	}
 	b.summarize()
 	return newBranch(key, &b)
@@ -178,7 +183,8 @@ func (n *trie) without(key trieKey) *trie {
 func (n *trie) withChild(digit int, child *trie) *trie {
 	c := newBranch(n.key, n.branch)
 	b := c.branch
-	was, is := b.children[digit].expiries(), child.expiries()
+	was := b.children[digit].expiries()
+	is := child.expiries()
 	b.children[digit] = child
 	if is.merge(was) == is { // the new child's expiry range contains the old one's, so the siblings need no rescan
 		b.expiries = b.expiries.merge(is)
@@ -225,9 +231,15 @@ func diffTries(a, b *trie, f func(was, is *Holder)) {
 	switch {
 	case a == b:
 	case a == nil:
-		b.walk(nil, func(leaf *trie) bool { f(nil, leaf.holder); return true })
+		b.walk(nil, func(leaf *trie) bool {
+			f(nil, leaf.holder)
+			return true
+		})
 	case b == nil:
-		a.walk(nil, func(leaf *trie) bool { f(leaf.holder, nil); return true })
+		a.walk(nil, func(leaf *trie) bool {
+			f(leaf.holder, nil)
+			return true
+		})
 	case a.branch == nil && b.branch == nil && a.key == b.key:
 		if a.holder != b.holder {
 			f(a.holder, b.holder)

@@ -13,7 +13,8 @@ type packed []byte
 func (s Sketch) packed() packed { return packed(s[headerSize:]) }
 
 func (p packed) get(index int) byte {
-	at, shift := index*registerBits/8, index*registerBits%8
+	at := index * registerBits / 8
+	shift := index * registerBits % 8
 	value := uint(p[at]) >> shift
 	if shift+registerBits > 8 {
 		value |= uint(p[at+1]) << (8 - shift)
@@ -22,7 +23,8 @@ func (p packed) get(index int) byte {
 }
 
 func (p packed) set(index int, value byte) {
-	at, shift := index*registerBits/8, index*registerBits%8
+	at := index * registerBits / 8
+	shift := index * registerBits % 8
 	p[at] = p[at]&^byte(registerMask<<shift) | value<<shift
 	if shift+registerBits > 8 {
 		p[at+1] = p[at+1]&^byte(registerMask>>(8-shift)) | value>>(8-shift)

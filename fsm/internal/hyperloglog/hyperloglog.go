@@ -45,7 +45,7 @@ func New() Sketch {
 	copy(s, magic)
 	s[encodingAt] = sparse
 	s.invalidateCache()
-	return appendRun(s, run{0, Registers})
+	return appendRun(s, run{value: 0, length: Registers})
 }
 
 // View returns text as a sketch, without validating sparse registers. The sketch aliases the string: clone it

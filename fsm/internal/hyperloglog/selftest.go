@@ -19,10 +19,12 @@ func SelfTest() error {
 }
 
 func testRegisters() error {
-	registers, want := make(packed, denseSize-headerSize), [Registers]byte{}
+	registers := make(packed, denseSize-headerSize)
+	want := [Registers]byte{}
 	for i := range 4 * Registers { // write each register about four times
 		h := hash(binary.LittleEndian.AppendUint64(nil, uint64(i)))
-		index, value := int(h%Registers), byte(h>>indexBits&registerMask)
+		index := int(h % Registers)
+		value := byte(h >> indexBits & registerMask)
 		registers.set(index, value)
 		want[index] = value
 	}

@@ -36,13 +36,13 @@ func readRun(b []byte) (r run, size int) {
 	case len(b) == 0:
 		return run{}, 0
 	case b[0]&notZero != 0:
-		return run{b[0]>>2&(maxSparseValue-1) + 1, int(b[0]&(maxEqual-1)) + 1}, 1
+		return run{value: b[0]>>2&(maxSparseValue-1) + 1, length: int(b[0]&(maxEqual-1)) + 1}, 1
 	case b[0]&longZeros == 0:
-		return run{0, int(b[0]) + 1}, 1
+		return run{value: 0, length: int(b[0]) + 1}, 1
 	case len(b) < 2:
 		return run{}, 0
 	}
-	return run{0, int(b[0]&^longZeros)<<8 + int(b[1]) + 1}, 2
+	return run{value: 0, length: int(b[0]&^longZeros)<<8 + int(b[1]) + 1}, 2
 }
 
 // appendRun appends a run in its shortest form, and nothing if its length is 0.
@@ -87,14 +87,16 @@ type position struct {
 func (s Sketch) find(index int) (position, error) {
 	p := position{at: headerSize, previous: headerSize}
 	for {
-		if p.run, p.size = readRun(s[p.at:]); p.size == 0 {
+		p.run, p.size = readRun(s[p.at:])
+		if p.size == 0 {
 			return position{}, ErrCorrupt
 		}
 		if index < p.first+p.length {
 			return p, nil
 		}
 		p.first += p.length
-		p.previous, p.at = p.at, p.at+p.size
+		p.previous = p.at
+		p.at += p.size
 	}
 }
 
@@ -105,9 +107,9 @@ func (s *Sketch) replace(p position, index int, value byte) bool {
 		return false
 	}
 	var buf [5]byte // at most: a two-byte run of zeros, the value, and another such run
-	parts := appendRun(buf[:0], run{p.value, index - p.first})
-	parts = appendRun(parts, run{value, 1})
-	parts = appendRun(parts, run{p.value, p.first + p.length - index - 1})
+	parts := appendRun(buf[:0], run{value: p.value, length: index - p.first})
+	parts = appendRun(parts, run{value: value, length: 1})
+	parts = appendRun(parts, run{value: p.value, length: p.first + p.length - index - 1})
 	if len(parts) > p.size && len(*s)+len(parts)-p.size > MaxSparse {
 		return false
 	}

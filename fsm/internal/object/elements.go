@@ -136,12 +136,17 @@ func (e Elements[V]) Set(name string, val V) bool {
 
 // setInDraft is set for a draft. ok is false, and nothing has changed, if the element needs a B-tree.
 func (d *elementsData[V]) setInDraft(name string, val V) (added, ok bool) {
-	p, hash := d.draft.Peek(), d.dict.Hasher.SumString(name)
+	p := d.draft.Peek()
+	hash := d.dict.Hasher.SumString(name)
 	if hash >= d.above {
 		return true, d.appendToDraft(hash, name, val)
 	}
-	offsets, at, weight := p.Offsets(), p.Back(), weighElement(name, val)
-	i, found := sort.Find(p.Len(), func(i int) int { return cmp.Compare(hash, d.dict.Hasher.SumString(p.At(int(offsets[i])).Name)) })
+	offsets := p.Offsets()
+	at := p.Back()
+	weight := weighElement(name, val)
+	i, found := sort.Find(p.Len(), func(i int) int {
+		return cmp.Compare(hash, d.dict.Hasher.SumString(p.At(int(offsets[i])).Name))
+	})
 	if i < p.Len() {
 		old := p.At(int(offsets[i]))
 		if found {
@@ -230,7 +235,8 @@ func (e Elements[V]) repack(limit int) Elements[V] {
 }
 
 func (e Elements[V]) compact(limit int) handle {
-	switch e = e.repack(limit); {
+	e = e.repack(limit)
+	switch {
 	case e.Large():
 	case e.Len() > limit:
 		e.unpack()
@@ -251,7 +257,7 @@ type Element[V any] struct {
 func (e Elements[V]) Listed(order func(a, b Element[V]) int) []Element[V] {
 	list := make([]Element[V], 0, e.Len())
 	for name, val := range e.Each {
-		list = append(list, Element[V]{name, val})
+		list = append(list, Element[V]{Name: name, Value: val})
 	}
 	if order != nil {
 		slices.SortFunc(list, order)
@@ -271,7 +277,8 @@ func (e Elements[V]) Scan(h dict.Hasher, cursor uint64, count int, f func(name s
 	offsets := p.Offsets()
 	hashAt := func(i int) uint64 { return h.SumString(p.At(int(offsets[i])).Name) }
 	for i := sort.Search(p.Len(), func(i int) bool { return hashAt(i) >= cursor }); i < p.Len(); i++ {
-		if count--; count < 0 {
+		count--
+		if count < 0 {
 			return hashAt(i)
 		}
 		n := p.At(int(offsets[i]))
@@ -284,10 +291,10 @@ func (e Elements[V]) Scan(h dict.Hasher, cursor uint64, count int, f func(name s
 func (e Elements[V]) At(r uint64) Element[V] {
 	if e.Large() {
 		n := e.data().dict.At(r)
-		return Element[V]{n.Key, n.Val}
+		return Element[V]{Name: n.Key, Value: n.Val}
 	}
 	n := e.pack().Nth(int(r % uint64(e.Len())))
-	return Element[V]{n.Name, unpackValue[V](n.Value)}
+	return Element[V]{Name: n.Name, Value: unpackValue[V](n.Value)}
 }
 
 // Sample returns count different random elements. count must not exceed their number.

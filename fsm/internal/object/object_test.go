@@ -15,7 +15,8 @@ var hasher = dict.Hasher{K0: 0x0123456789abcdef, K1: 0xfedcba9876543210}
 func filled(k Kind, n int) Value {
 	var elems []string
 	for i := range n {
-		if elems = append(elems, fmt.Sprint("e", i)); k == KindHash || k == KindZSet {
+		elems = append(elems, fmt.Sprint("e", i))
+		if k == KindHash || k == KindZSet {
 			elems = append(elems, fmt.Sprint(i%7))
 		}
 	}

@@ -41,21 +41,21 @@ type Value struct {
 }
 
 // Text wraps a string.
-func Text(s string) Value { return Value{unsafe.Pointer(unsafe.StringData(s)), len(s)} }
+func Text(s string) Value { return Value{data: unsafe.Pointer(unsafe.StringData(s)), size: len(s)} }
 
 // ValueOf wraps an object, which must not be nil. Every object type is a single pointer.
 func ValueOf(o Object) Value {
 	switch o := o.(type) {
 	case List:
-		return Value{o.p, ^int(KindList)}
+		return Value{data: o.p, size: ^int(KindList)}
 	case Set:
-		return Value{o.p, ^int(KindSet)}
+		return Value{data: o.p, size: ^int(KindSet)}
 	case ZSet:
-		return Value{o.Scores.p, ^int(KindZSet)}
+		return Value{data: o.Scores.p, size: ^int(KindZSet)}
 	case Hash:
-		return Value{o.p, ^int(KindHash)}
+		return Value{data: o.p, size: ^int(KindHash)}
 	case *stream.Stream:
-		return Value{unsafe.Pointer(o), ^int(KindStream)}
+		return Value{data: unsafe.Pointer(o), size: ^int(KindStream)}
 	}
 	panic("object: unknown type")
 }
@@ -106,7 +106,7 @@ func (v *Value) Bytes() int64 {
 // limit is the most elements to pack. Nothing may edit the collection afterwards.
 func (v *Value) Compact(limit int) Value {
 	if c, ok := v.Object().(Collection); ok && !v.Packed() {
-		return Value{c.compact(limit).p, v.size}
+		return Value{data: c.compact(limit).p, size: v.size}
 	}
 	return *v
 }

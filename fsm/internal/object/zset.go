@@ -53,7 +53,7 @@ func (a Member) compare(b Member) int {
 
 // ScoreOrder orders elements by score and then by name.
 func ScoreOrder(a, b Element[float64]) int {
-	return Member{a.Value, a.Name}.compare(Member{b.Value, b.Name})
+	return Member{Score: a.Value, Name: a.Name}.compare(Member{Score: b.Value, Name: b.Name})
 }
 
 // packScore encodes a score: a byte for the rank, then the score's bits, big-endian, without trailing zero bytes.
@@ -73,7 +73,7 @@ func unpackScore(s string) float64 {
 	return math.Float64frombits(n << (8 * uint(9-len(s))))
 }
 
-func packedMember(e packed.Entry) Member { return Member{unpackScore(e.Value), e.Name} }
+func packedMember(e packed.Entry) Member { return Member{Score: unpackScore(e.Value), Name: e.Name} }
 
 func (z ZSet) Len() int { return z.Scores.Len() }
 
@@ -112,7 +112,7 @@ func (z ZSet) index() {
 	}
 	members := make([]Member, 0, z.Len())
 	for name, score := range d.dict.Each {
-		members = append(members, Member{score, name})
+		members = append(members, Member{Score: score, Name: name})
 	}
 	slices.SortFunc(members, Member.compare)
 	d.order = cowtree.New(Member.before)
@@ -125,7 +125,8 @@ func (z ZSet) index() {
 func (z ZSet) Edit(h dict.Hasher, take bool) ZSet {
 	d := &zsetData{elementsData: z.Scores.editData(h, take)}
 	if d.large {
-		if d.order = z.data().order; !take {
+		d.order = z.data().order
+		if !take {
 			d.order = cowtree.Edit(d.order)
 		}
 	}
@@ -136,9 +137,9 @@ func (z ZSet) FinishEdit(keep bool) {
 	d := z.data()
 	d.dict.FinishEdit(keep, func(n *dict.Item[float64], restored bool) {
 		if restored {
-			d.order.Set(Member{n.Val, n.Key})
+			d.order.Set(Member{Score: n.Val, Name: n.Key})
 		} else {
-			d.order.Delete(Member{n.Val, n.Key})
+			d.order.Delete(Member{Score: n.Val, Name: n.Key})
 		}
 	})
 }
@@ -176,9 +177,9 @@ func (z ZSet) Replace(name string, old float64, found bool, score float64) {
 		z.index()
 	default:
 		if found {
-			d.order.Delete(Member{old, name})
+			d.order.Delete(Member{Score: old, Name: name})
 		}
-		d.order.Set(Member{score, name})
+		d.order.Set(Member{Score: score, Name: name})
 	}
 }
 
@@ -190,7 +191,7 @@ func (z ZSet) Delete(name []byte) bool {
 	}
 	z.Scores.Delete(name)
 	if d := z.data(); d.large {
-		d.order.Delete(Member{old, string(name)})
+		d.order.Delete(Member{Score: old, Name: string(name)})
 	} else {
 		z.rerank(unsafeString(name), old, true, 0, false)
 	}
@@ -200,17 +201,19 @@ func (z ZSet) Delete(name []byte) bool {
 // rerank updates the ranks in a draft after a member has changed. had and has tell whether it exists before and after,
 // with the scores was and is.
 func (z ZSet) rerank(name string, was float64, had bool, is float64, has bool) {
-	draft, own, lower := &z.data().draft, packed.Entry{}, 0
+	draft := &z.data().draft
+	own := packed.Entry{}
+	lower := 0
 	for e := range draft.Peek().All {
 		m, rank := packedMember(e), e.Tag()
 		if m.Score == is && m.Name == name {
 			own = e
 			continue
 		}
-		if had && (Member{was, name}).before(m) {
+		if had && (Member{Score: was, Name: name}).before(m) {
 			rank--
 		}
-		if has && (Member{is, name}).before(m) {
+		if has && (Member{Score: is, Name: name}).before(m) {
 			rank++
 		} else {
 			lower++
@@ -294,16 +297,16 @@ func (r Ranks) Len() int { return max(r.To-r.From+1, 0) }
 func (r Ranks) Page(offset, count int64, reverse bool) Ranks {
 	n := int64(r.Len())
 	if offset < 0 || offset >= n {
-		return Ranks{1, 0}
+		return Ranks{From: 1, To: 0}
 	}
 	n -= offset
 	if count >= 0 {
 		n = min(n, count)
 	}
 	if reverse {
-		return Ranks{r.To - int(offset) - int(n) + 1, r.To - int(offset)}
+		return Ranks{From: r.To - int(offset) - int(n) + 1, To: r.To - int(offset)}
 	}
-	return Ranks{r.From + int(offset), r.From + int(offset) + int(n) - 1}
+	return Ranks{From: r.From + int(offset), To: r.From + int(offset) + int(n) - 1}
 }
 
 // Members returns the members in a range of ranks.

@@ -81,7 +81,8 @@ func (b *Builder) resize(at Span, size, entries int, weight int64) []byte {
 		if b.owned {
 			room = min(2*total, MaxBytes)
 		}
-		b.buf, b.owned = make([]byte, total, room), true
+		b.buf = make([]byte, total, room)
+		b.owned = true
 		copy(b.buf[:at.Start], old)
 	}
 	if at.End < len(old) {

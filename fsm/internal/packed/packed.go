@@ -35,7 +35,7 @@ func (e Entry) Tag() int { return int(e.Value[0]) }
 type Span struct{ Start, End int }
 
 // Before returns the place in front of the span.
-func (s Span) Before() Span { return Span{s.Start, s.Start} }
+func (s Span) Before() Span { return Span{Start: s.Start, End: s.Start} }
 
 // Pointer returns the address of a pack that is not empty. The byte there is never 0.
 func (p Pack) Pointer() unsafe.Pointer { return unsafe.Pointer(unsafe.StringData(string(p))) }
@@ -65,17 +65,18 @@ func (p Pack) Weight() int64 {
 }
 
 // Front returns the place before the first entry.
-func (p Pack) Front() Span { return Span{headerBytes, headerBytes} }
+func (p Pack) Front() Span { return Span{Start: headerBytes, End: headerBytes} }
 
 // Back returns the place after the last entry.
 func (p Pack) Back() Span {
 	end := max(len(p), headerBytes)
-	return Span{end, end}
+	return Span{Start: end, End: end}
 }
 
 // varint decodes a number below 1<<14, and returns the offset after it.
 func (p Pack) varint(at int) (n, next int) {
-	if n = int(p[at]); n < 0x80 {
+	n = int(p[at])
+	if n < 0x80 {
 		return n, at + 1
 	}
 	return n&0x7f | int(p[at+1])<<7, at + 2
@@ -94,7 +95,7 @@ func (p Pack) bounds(start int) (name, value, end int) {
 // At returns the entry that starts at an offset.
 func (p Pack) At(start int) Entry {
 	name, value, end := p.bounds(start)
-	return Entry{string(p[name:value]), string(p[value:end]), Span{start, end}}
+	return Entry{Name: string(p[name:value]), Value: string(p[value:end]), Span: Span{Start: start, End: end}}
 }
 
 // All yields the entries in order.
@@ -146,7 +147,8 @@ func (p Pack) Offsets() (offsets Offsets) {
 func (p Pack) OffsetsByTag() (offsets Offsets) {
 	for at := headerBytes; at < len(p); {
 		_, value, end := p.bounds(at)
-		offsets[p[value]], at = uint16(at), end
+		offsets[p[value]] = uint16(at)
+		at = end
 	}
 	return offsets
 }

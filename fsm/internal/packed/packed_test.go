@@ -30,7 +30,8 @@ func TestBuilderMatchesSliceAndKeepsSharedPacks(t *testing.T) {
 			p, i, next := b.Peek(), rnd.IntN(len(model)+1), pair{text(), text()}
 			at, replaced := p.Back(), 0
 			if i < len(model) {
-				if at, replaced = p.Nth(i).Span, rnd.IntN(2); replaced == 0 {
+				at, replaced = p.Nth(i).Span, rnd.IntN(2)
+				if replaced == 0 {
 					at = at.Before()
 				}
 			}

@@ -123,7 +123,8 @@ func (b *block) append(id streamid.ID, entry []byte) *block {
 // clipped returns a copy of the block without spare capacity.
 func (b *block) clipped() *block {
 	c := *b
-	c.data, c.used = append(make([]byte, 0, len(b.data)), b.data...), nil
+	c.data = append(make([]byte, 0, len(b.data)), b.data...)
+	c.used = nil
 	return &c
 }
 
@@ -137,7 +138,8 @@ func (b *block) without(drop func(id streamid.ID) bool) *block {
 			continue
 		}
 		if c.n == 0 {
-			c.first, c.last = e.ID, e.ID
+			c.first = e.ID
+			c.last = e.ID
 		}
 		c.data = appendIDAfter(c.data, c.last, e.ID)
 		c.data = binary.AppendUvarint(c.data, uint64(e.own))
@@ -197,7 +199,8 @@ func (b *block) reader() *blockReader {
 func (r *blockReader) number() uint64 {
 	n, used := binary.Uvarint(r.b)
 	if used <= 0 {
-		r.b, r.bad = nil, true
+		r.b = nil
+		r.bad = true
 		return 0
 	}
 	r.b = r.b[used:]
@@ -207,7 +210,8 @@ func (r *blockReader) number() uint64 {
 func (r *blockReader) text() []byte {
 	n := r.number()
 	if n > uint64(len(r.b)) {
-		r.b, r.bad = nil, true
+		r.b = nil
+		r.bad = true
 		return nil
 	}
 	s := r.b[:n]
@@ -231,7 +235,8 @@ func (r *blockReader) next() (e Entry, ok bool) {
 	if own == 0 {
 		texts = uint64(len(r.names))
 	} else if own > uint64(len(r.b)) {
-		r.b, r.bad = nil, true
+		r.b = nil
+		r.bad = true
 	}
 	body := r.b
 	for ; texts > 0 && !r.bad; texts-- {
@@ -255,7 +260,8 @@ func readBlock(first streamid.ID, data []byte, deleted uint64) *block {
 		b.last = e.ID
 		b.n++
 	}
-	if b.slots = b.n + int(min(deleted, maxSlots)); r.bad || b.n == 0 || deleted > maxSlots {
+	b.slots = b.n + int(min(deleted, maxSlots))
+	if r.bad || b.n == 0 || deleted > maxSlots {
 		return nil
 	}
 	return b

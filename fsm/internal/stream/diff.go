@@ -66,7 +66,8 @@ func (c *cursor) nextBlock() {
 
 func (c *cursor) next() {
 	ok := false
-	if c.entry, ok = c.reader.next(); !ok {
+	c.entry, ok = c.reader.next()
+	if !ok {
 		c.nextBlock()
 	}
 }

@@ -60,7 +60,9 @@ func Decode(d *codec.Decoder, n uint64) *Stream {
 	s := New()
 	s.Added, s.Last, s.MaxDeleted = d.Uvarint(), decodeID(d), decodeID(d)
 	for range d.Repeat {
-		first, deleted, data := decodeID(d), d.Uvarint(), d.Text()
+		first := decodeID(d)
+		deleted := d.Uvarint()
+		data := d.Text()
 		if b := readBlock(first, []byte(data), deleted); b == nil || !s.addBlock(b) {
 			d.Failf("stream block is corrupt or out of order")
 		}

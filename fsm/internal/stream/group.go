@@ -78,7 +78,11 @@ func (s *Stream) DeleteGroup(name string) bool {
 // NewGroup returns a writable group without consumers, to be stored with [Stream.SetGroup].
 func NewGroup(name string, last streamid.ID, read int64) *Group {
 	return &Group{
-		Name: name, Last: last, Read: read, Pending: cowtree.New(PendingEntry.before), Consumers: cowtree.New((*Consumer).before),
+		Name:      name,
+		Last:      last,
+		Read:      read,
+		Pending:   cowtree.New(PendingEntry.before),
+		Consumers: cowtree.New((*Consumer).before),
 	}
 }
 

@@ -69,7 +69,9 @@ func ReadRDB(r *rdb.Reader, rdbType byte) *Stream {
 		node, ok := rdb.ParseNode(master, r.Listpack(r.Text()))
 		r.Bad = r.Bad || !ok || !s.addNode(&node)
 	})
-	s.Last, s.MaxDeleted, s.Added = in.Last, in.MaxDeleted, in.Added
+	s.Last = in.Last
+	s.MaxDeleted = in.MaxDeleted
+	s.Added = in.Added
 	r.Bad = r.Bad || in.Length != uint64(s.n) || s.Last.Before(s.Newest())
 	for _, g := range in.Groups {
 		if rdbType == rdb.Stream1 {
@@ -85,7 +87,8 @@ func (s *Stream) addNode(node *rdb.Node) bool {
 	if len(node.Entries) == 0 {
 		return false
 	}
-	data, last := binary.AppendUvarint(nil, uint64(len(node.Names))), node.Entries[0].ID
+	data := binary.AppendUvarint(nil, uint64(len(node.Names)))
+	last := node.Entries[0].ID
 	for _, name := range node.Names {
 		data = appendText(data, name)
 	}
@@ -94,7 +97,8 @@ func (s *Stream) addNode(node *rdb.Node) bool {
 		if e.SameFields {
 			own = 0
 		}
-		data, last = binary.AppendUvarint(appendIDAfter(data, last, e.ID), uint64(own)), e.ID
+		data = binary.AppendUvarint(appendIDAfter(data, last, e.ID), uint64(own))
+		last = e.ID
 		for _, text := range e.Texts {
 			data = appendText(data, text)
 		}
@@ -108,7 +112,8 @@ func (s *Stream) addGroup(in *rdb.Group) bool {
 	if unowned, err := in.Unowned(); err != nil || len(unowned) > 0 || in.Read < UnknownRead || s.Group(in.Name) != nil {
 		return false
 	}
-	g, owners := NewGroup(in.Name, in.Last, in.Read), map[streamid.ID]*Consumer{}
+	g := NewGroup(in.Name, in.Last, in.Read)
+	owners := map[streamid.ID]*Consumer{}
 	for _, c := range in.Consumers {
 		if g.Consumer(c.Name) != nil {
 			return false

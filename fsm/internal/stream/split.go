@@ -28,7 +28,9 @@ func (s *Stream) Split(size int64, f func(part *Stream) bool) {
 		return !p.stopped
 	})
 	if !p.stopped {
-		p.part.Added, p.part.Last, p.part.MaxDeleted = s.Added, s.Last, s.MaxDeleted
+		p.part.Added = s.Added
+		p.part.Last = s.Last
+		p.part.MaxDeleted = s.MaxDeleted
 		f(p.part)
 	}
 }
@@ -81,7 +83,8 @@ func (s *Stream) Join(part *Stream) (joined *Stream, ok bool) {
 	if joined.Last.Before(part.Last) {
 		joined.Last = part.Last
 	}
-	joined.Added, joined.MaxDeleted = part.Added, part.MaxDeleted
+	joined.Added = part.Added
+	joined.MaxDeleted = part.MaxDeleted
 	for more := range part.Groups.Scan {
 		g := joined.Group(more.Name)
 		if g == nil {

@@ -45,7 +45,8 @@ func TestDumpRoundTripsAndNoPrefixOfItIsAccepted(t *testing.T) {
 	}
 	for n := 0; n < len(value); n += 97 {
 		r := &rdb.Reader{B: value[:n]}
-		if ReadRDB(r, dump[0]); !r.Bad {
+		ReadRDB(r, dump[0])
+		if !r.Bad {
 			t.Fatalf("the first %d bytes were accepted", n)
 		}
 	}

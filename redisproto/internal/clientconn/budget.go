@@ -50,7 +50,8 @@ func (b *Budget) takeOrEvict(ownBytes, extra int64) bool {
 		if b.take(ownBytes, extra, soon) {
 			return true
 		}
-		if soon, enough = b.EvictLargest(b, ownBytes, extra); !enough {
+		soon, enough = b.EvictLargest(b, ownBytes, extra)
+		if !enough {
 			return false
 		}
 	}
@@ -75,7 +76,8 @@ func (c *Conn) reserveBuffer(size int64) error {
 	late := int64(0) // bytes that evicted clients should have freed by now; one that sent QUIT may read its replies slowly
 	for tries := 0; !all.take(size, more, 0); tries++ {
 		soon, enough := all.EvictLargest(all, size, more+late)
-		if late = 0; tries%evictEvery == evictEvery-1 {
+		late = 0
+		if tries%evictEvery == evictEvery-1 {
 			late = soon
 		}
 		switch {

@@ -68,7 +68,8 @@ func (c *Conn) Fill(listening bool) error {
 	if len(c.ahead) > 0 {
 		n := copy(c.In.ReadBuffer(), c.ahead) // ReadBuffer never returns an empty slice, so this makes progress
 		c.In.Advance(n)
-		if c.ahead = c.ahead[n:]; len(c.ahead) == 0 {
+		c.ahead = c.ahead[n:]
+		if len(c.ahead) == 0 {
 			c.ahead = nil
 		}
 		return nil
@@ -119,7 +120,8 @@ func (c *Conn) FillNow() bool {
 	if c.unanswered < minPipeline || c.unanswered >= maxPipeline || len(c.ahead) > 0 || c.Draining() {
 		return false
 	}
-	room, size := c.In.ReadBuffer(), int64(c.In.Size())
+	room := c.In.ReadBuffer()
+	size := int64(c.In.Size())
 	if !c.t.Budget.take(size, size-c.held.Load(), 0) {
 		return false
 	}

@@ -35,7 +35,8 @@ func connect(t *testing.T) (server *Conn, client net.Conn) {
 		client.Close()
 		server.Out.Abort()
 		server.FreeInput()
-		if tr.Tasks.Wait(); tr.Budget.Held.Load() != 0 {
+		tr.Tasks.Wait()
+		if tr.Budget.Held.Load() != 0 {
 			t.Errorf("%d bytes are still charged to the budget", tr.Budget.Held.Load())
 		}
 	})
@@ -102,7 +103,8 @@ func TestReadAheadKeepsInputAndNoticesDisconnect(t *testing.T) {
 	io.WriteString(client, "PING\r\n")
 	client.Close()
 	<-gone
-	if stop(); !server.Pipelined() {
+	stop()
+	if !server.Pipelined() {
 		t.Error("the input that was read ahead does not count as pipelined")
 	}
 	if err := server.Fill(false); err != nil {

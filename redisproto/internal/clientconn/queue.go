@@ -102,7 +102,8 @@ func (q *Queue) Write(b []byte) (int, error) {
 			q.err = err
 			return n, err
 		}
-		if rest = b[n:]; len(rest) == 0 {
+		rest = b[n:]
+		if len(rest) == 0 {
 			return n, nil
 		}
 	}

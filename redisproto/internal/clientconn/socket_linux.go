@@ -89,7 +89,8 @@ func (s *socket) Close() error {
 		return s.stream.Close()
 	}
 	fd := s.fd
-	if s.fd = -1; fd < 0 {
+	s.fd = -1
+	if fd < 0 {
 		return net.ErrClosed
 	}
 	return unix.Close(fd)
@@ -161,7 +162,10 @@ func (s *socket) detach(epoll int, event unix.EpollEvent) bool {
 		return false
 	}
 	s.stream.Close() // the duplicate fd keeps the connection open
-	s.stream, s.fd, s.epoll, s.event = nil, fd, epoll, event
+	s.stream = nil
+	s.fd = fd
+	s.epoll = epoll
+	s.event = event
 	return true
 }
 
@@ -171,7 +175,8 @@ func (s *socket) attach() {
 	defer s.mu.Unlock()
 	if s.fd >= 0 {
 		unix.EpollCtl(s.epoll, unix.EPOLL_CTL_DEL, s.fd, nil)
-		s.stream, s.fd = os.NewFile(uintptr(s.fd), "client"), -1
+		s.stream = os.NewFile(uintptr(s.fd), "client")
+		s.fd = -1
 	}
 }
 
@@ -240,7 +245,9 @@ func (c *Conn) Detach(epoll int, event unix.EpollEvent) bool {
 	if q.sending || q.queued || q.err != nil || !q.socket.detach(epoll, event) {
 		return false
 	}
-	q.detached, q.until, c.timed = true, time.Time{}, false
+	q.detached = true
+	q.until = time.Time{}
+	c.timed = false
 	c.FreeInput()
 	return true
 }

@@ -66,7 +66,8 @@ func (s *secureConn) readFrom(receive func([]byte) (int, error), b []byte) (int,
 			return 0, err
 		}
 		s.records.add(room[:n])
-		s.buffered, s.filled = true, n == len(room)
+		s.buffered = true
+		s.filled = n == len(room)
 	}
 }
 
@@ -76,8 +77,10 @@ func (s *secureConn) decrypt(b []byte) (n int, err error) {
 	for s.buffered && n < len(b) && err == nil {
 		var more int
 		more, err = s.Conn.Read(b[n:])
-		if n += more; errors.Is(err, ErrWouldBlock) {
-			s.buffered, err = false, nil
+		n += more
+		if errors.Is(err, ErrWouldBlock) {
+			s.buffered = false
+			err = nil
 		}
 	}
 	if n > 0 {
@@ -88,7 +91,8 @@ func (s *secureConn) decrypt(b []byte) (n int, err error) {
 
 // add stores at most one chunk of ciphertext. All earlier ciphertext must have been read.
 func (r *recordSource) add(ciphertext []byte) {
-	r.received, r.next = chunkPool.Get().(*chunk), 0
+	r.received = chunkPool.Get().(*chunk)
+	r.next = 0
 	r.received.n = copy(r.received.b[:], ciphertext)
 }
 
@@ -100,7 +104,8 @@ func (r *recordSource) Read(b []byte) (int, error) {
 		return 0, ErrWouldBlock
 	}
 	n := copy(b, r.received.b[r.next:r.received.n])
-	if r.next += n; r.next == r.received.n {
+	r.next += n
+	if r.next == r.received.n {
 		backlog{r.received}.free()
 		r.received = nil
 	}

@@ -51,17 +51,24 @@ func (t *Transport) New(ctx context.Context, conn net.Conn, config *tls.Config) 
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		idle := time.Duration(t.Limits.KeepAlive.Load())
 		// As in Redis, three unanswered probes close the connection, after twice the idle time in total.
-		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: idle > 0, Idle: idle, Interval: max(idle/3, time.Second), Count: 3})
+		tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+			Enable:   idle > 0,
+			Idle:     idle,
+			Interval: max(idle/3, time.Second),
+			Count:    3,
+		})
 	}
 	c := &Conn{t: t, ctx: ctx, Out: Queue{Conn: conn, t: t, socket: newSocket(conn)}}
 	if c.Out.socket != nil {
 		c.Out.Conn = c.Out.socket
 	}
-	if c.Conn = &c.Out; config != nil {
+	c.Conn = &c.Out
+	if config != nil {
 		c.tls = newSecureConn(&c.Out, config)
 		c.Conn = c.tls
 	}
-	c.In.Args, c.In.Inline = t.Limits.Args, t.Limits.Inline
+	c.In.Args = t.Limits.Args
+	c.In.Inline = t.Limits.Inline
 	c.SetProto(2)
 	return c
 }

@@ -55,10 +55,19 @@ func Read(file io.Reader) (*Content, error) {
 		}
 		raw := []byte(nil)
 		for _, i := range items {
-			c.keys[name{i.DB, string(i.Key)}] = entry{}
+			c.keys[name{db: i.DB, key: string(i.Key)}] = entry{}
 			raw = append(raw, i.Raw...)
 		}
-		e := oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: 1, Wall: c.TimeMs, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))}}}}
+		e := oplog.Entry{
+			Epoch: m.Epoch(),
+			Term:  1,
+			Stamp: 1,
+			Wall:  c.TimeMs,
+			Requests: []oplog.Request{{
+				Kind:  oplog.FromLeader,
+				Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))},
+			}},
+		}
 		done, err := m.Apply(m.Index()+1, 1, &e)
 		if err == nil && done[0].Replies[0].IsError() {
 			err = errors.New(done[0].Replies[0].Str)

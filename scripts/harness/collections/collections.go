@@ -23,9 +23,9 @@ const phaseCommands = 1000
 type forms struct{ grow, shrink, other string }
 
 var setForms = forms{
-	"SADD K N ...",
-	"SREM K N ...;SPOP K 25",
-	"SADD K N;SREM K N;SPOP K;SMOVE K K N;SMEMBERS K;SCARD K;SISMEMBER K N;SMISMEMBER K N ...;SUNION K K;SINTER K K;SDIFF K K;SINTERCARD 2 K K;" +
+	grow:   "SADD K N ...",
+	shrink: "SREM K N ...;SPOP K 25",
+	other: "SADD K N;SREM K N;SPOP K;SMOVE K K N;SMEMBERS K;SCARD K;SISMEMBER K N;SMISMEMBER K N ...;SUNION K K;SINTER K K;SDIFF K K;SINTERCARD 2 K K;" +
 		"SUNIONSTORE K K K;SINTERSTORE K K K;SDIFFSTORE K K K;SRANDMEMBER K 5;SRANDMEMBER K -5;SSCAN K C COUNT 7;SORT K ALPHA",
 }
 
@@ -85,7 +85,8 @@ func (w *Workload) Next() []string {
 	w.n++
 	words := strings.Fields(w.pick(strings.Split(choices, ";")...))
 	if last := len(words) - 1; words[last] == "..." {
-		repeated, most := strings.Join(words[2:last], " ")+" ", 16
+		repeated := strings.Join(words[2:last], " ") + " "
+		most := 16
 		if choices == f.shrink {
 			most = 32 // many of the names are absent
 		}

@@ -43,7 +43,8 @@ func (c Container) Start(args []string, logFile string) (*proctest.Process, erro
 		args = c.Image.Config.Cmd
 	}
 	cmd := c.Command(context.Background(), slices.Concat(c.Image.Config.Entrypoint, args)...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	return proctest.StartProcess(cmd)
 }
 
@@ -53,7 +54,8 @@ func (c Container) Command(ctx context.Context, args ...string) *exec.Cmd {
 	root := c.Image.Root
 	script := fmt.Sprintf("umask 022; mount --bind %[1]q %[1]q\n", root)
 	for _, m := range slices.Concat([]Mount{{"/proc", "/proc", false}, {os.DevNull, os.DevNull, false}}, c.Image.libraries, c.Mounts) {
-		target, options := filepath.Join(root, m.Target), "rbind"
+		target := filepath.Join(root, m.Target)
+		options := "rbind"
 		if m.ReadOnly {
 			options += ",ro"
 		}

@@ -44,7 +44,8 @@ func Build(ctx context.Context, dockerfile, archive, dir string) (*Image, error)
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		return nil, ErrUnsupported
 	}
-	image, files := new(Image), filepath.Join(dir, "context")
+	image := new(Image)
+	files := filepath.Join(dir, "context")
 	if archive == "" {
 		archive = filepath.Join(dir, "test.tar")
 		if err := packTestBinaries(ctx, archive); err != nil {
@@ -52,7 +53,7 @@ func Build(ctx context.Context, dockerfile, archive, dir string) (*Image, error)
 		}
 		libraries, _ := filepath.Glob("/lib*") // the pattern is valid
 		for _, path := range libraries {
-			image.libraries = append(image.libraries, Mount{path, path, true})
+			image.libraries = append(image.libraries, Mount{Source: path, Target: path, ReadOnly: true})
 		}
 	}
 	const prepare = `mkdir -p "$1"; cp "$2" "$1/archive"; cd "$1"; "$OLDPWD/scripts/package/ca-bundle.sh"`
@@ -63,7 +64,9 @@ func Build(ctx context.Context, dockerfile, archive, dir string) (*Image, error)
 		}
 		var out, log strings.Builder
 		cmd := exec.CommandContext(ctx, "buildah", "--storage-driver=vfs", "--root="+filepath.Join(dir, "storage"), "--runroot="+filepath.Join(dir, "run"))
-		cmd.Args, cmd.Stdout, cmd.Stderr = append(cmd.Args, args...), &out, &log
+		cmd.Args = append(cmd.Args, args...)
+		cmd.Stdout = &out
+		cmd.Stderr = &log
 		if err = cmd.Run(); err != nil {
 			err = fmt.Errorf("%s: %w\n%s", cmd, err, &log)
 		}

@@ -71,7 +71,8 @@ func (f *delayedRegion) run(enter []string, args ...string) error {
 		err = cmd.Start()
 	}
 	if err == nil {
-		f.processes, f.inputs = append(f.processes, cmd), append(f.inputs, in)
+		f.processes = append(f.processes, cmd)
+		f.inputs = append(f.inputs, in)
 	}
 	return err
 }

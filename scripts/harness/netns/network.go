@@ -81,8 +81,15 @@ var networks atomic.Int64
 // New creates the network without hosts.
 func New() (_ *Network, err error) {
 	id := fmt.Sprintf("%d-%d", os.Getpid(), networks.Add(1))
-	l := &Network{prefix: Prefix + id, hosts: map[string]string{}, far: map[string]*delayedRegion{}, address: firstHost - 1, dropped: map[Direction]int{}}
-	if l.subnet, err = freeSubnet(); err != nil {
+	l := &Network{
+		prefix:  Prefix + id,
+		hosts:   map[string]string{},
+		far:     map[string]*delayedRegion{},
+		address: firstHost - 1,
+		dropped: map[Direction]int{},
+	}
+	l.subnet, err = freeSubnet()
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -170,7 +177,8 @@ func (l *Network) Move(host string) (string, error) {
 	}
 	addr := ""
 	for addr == "" || used[addr] {
-		if l.address++; l.address > lastHost {
+		l.address++
+		if l.address > lastHost {
 			l.address = firstHost
 		}
 		addr = l.subnet + strconv.Itoa(l.address)
@@ -217,7 +225,8 @@ func (l *Network) change(list []Direction, by int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range list {
-		if l.dropped[d] += by; l.dropped[d] == 0 {
+		l.dropped[d] += by
+		if l.dropped[d] == 0 {
 			delete(l.dropped, d)
 		}
 	}

@@ -28,9 +28,14 @@ const certValidity = 30 * 24 * time.Hour
 
 // NewSecrets creates a certificate authority, keys for gossip and a password.
 func NewSecrets(dir string) (*Secrets, error) {
-	s := &Secrets{dir: dir, valid: pki.Validity{From: time.Now().Add(-certValidity), To: time.Now().Add(certValidity)}, Password: rand.Text()}
+	s := &Secrets{
+		dir:      dir,
+		valid:    pki.Validity{From: time.Now().Add(-certValidity), To: time.Now().Add(certValidity)},
+		Password: rand.Text(),
+	}
 	var err error
-	if s.ca, _, err = pki.Open(s.file("ca"), "torture", s.valid); err != nil {
+	s.ca, _, err = pki.Open(s.file("ca"), "torture", s.valid)
+	if err != nil {
 		return nil, err
 	}
 	gossip := make([]byte, 32)

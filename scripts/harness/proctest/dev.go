@@ -48,14 +48,15 @@ func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, err
 	defer log.Close() // the child process has its own copy of the descriptor
 	cmd := exec.Command(program, append([]string{"dev", "--port", strconv.Itoa(port)}, flags...)...)
 	ready := &readyWatch{seen: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = ready, log
+	cmd.Stdout = ready
+	cmd.Stderr = log
 	p, err := StartProcess(cmd)
 	if err != nil {
 		return nil, err
 	}
 	select {
 	case <-ready.seen:
-		return &Dev{p, port}, nil
+		return &Dev{Process: p, port: port}, nil
 	case <-p.Done():
 		text, _ := os.ReadFile(log.Name())
 		return nil, fmt.Errorf("phonond dev exited:\n%s", text)

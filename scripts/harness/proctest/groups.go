@@ -79,7 +79,8 @@ func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, erro
 		if err != nil {
 			return err
 		}
-		if leader = n.cluster.Node(g.Leader); leader == nil || leader == not {
+		leader = n.cluster.Node(g.Leader)
+		if leader == nil || leader == not {
 			leader = nil
 			return fmt.Errorf("group %s %w", group, errNoLeader)
 		}
@@ -111,7 +112,12 @@ func (n *Node) Replicas() ([]Replica, error) {
 	}
 	var list []Replica
 	for _, e := range v.Elems {
-		list = append(list, Replica{Group: e.Field("group").Str, Node: e.Field("node").Str, Index: e.Field("index").Int, Digest: e.Field("digest").Str})
+		list = append(list, Replica{
+			Group:  e.Field("group").Str,
+			Node:   e.Field("node").Str,
+			Index:  e.Field("index").Int,
+			Digest: e.Field("digest").Str,
+		})
 	}
 	return list, nil
 }

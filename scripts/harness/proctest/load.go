@@ -68,7 +68,8 @@ func StartLoad(o LoadOptions) (*Load, error) {
 	for i := range o.Clients {
 		c := &loadClient{addr: o.Addrs[i%len(o.Addrs)], own: fmt.Sprintf("%s:own:%d", o.Name, i)}
 		var err error
-		if c.conn, err = Dial(c.addr); err == nil {
+		c.conn, err = Dial(c.addr)
+		if err == nil {
 			l.clients = append(l.clients, c)
 			c.reader, err = Dial(o.Addrs[(i+1)%len(o.Addrs)])
 		}
@@ -102,7 +103,8 @@ func (l *Load) count(c *loadClient, number int) error {
 		if v != c.acked+1 {
 			return fmt.Errorf("%w: %s went from %d to %d", ErrMiscount, c.own, c.acked, v)
 		}
-		c.acked, c.pending = v, ""
+		c.acked = v
+		c.pending = ""
 		if err := c.read(); err != nil {
 			return err
 		}
@@ -114,7 +116,7 @@ func (l *Load) count(c *loadClient, number int) error {
 		if v, err = c.incr(c.pending); err != nil {
 			return err
 		}
-		c.shared = append(c.shared, ack{i, v})
+		c.shared = append(c.shared, ack{counter: i, value: v})
 	}
 	c.pending = ""
 	return nil
@@ -264,7 +266,8 @@ type MutexChecker struct{ holders, token atomic.Int64 }
 
 // Enter returns an error if another client holds the lock, or if token is not above the previous holder's.
 func (m *MutexChecker) Enter(token int64) error {
-	holders, last := m.holders.Add(1), m.token.Swap(token)
+	holders := m.holders.Add(1)
+	last := m.token.Swap(token)
 	if holders > 1 {
 		return fmt.Errorf("%d clients hold the lock at the same time", holders)
 	}

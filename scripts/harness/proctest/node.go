@@ -35,7 +35,8 @@ type Node struct {
 // assignHost sets the node's host and its initial addresses.
 func (n *Node) assignHost() (err error) {
 	if host := n.cluster.opts.Host; host != nil {
-		if n.host, err = host(n.ID, n.Region); err != nil {
+		n.host, err = host(n.ID, n.Region)
+		if err != nil {
 			return fmt.Errorf("create host for %s: %w", n.ID, err)
 		}
 	}
@@ -55,7 +56,8 @@ func (n *Node) assignAddrs() (err error) {
 		return err
 	}
 	for _, p := range []*string{&n.RESP, &n.Cluster, &n.Gossip, &n.HTTP} {
-		if *p, err = FreeAddr(); err != nil {
+		*p, err = FreeAddr()
+		if err != nil {
 			return err
 		}
 	}
@@ -121,7 +123,8 @@ func (n *Node) Start(flags ...string) error {
 // is set. The duplicate is not part of the cluster, so the caller must stop it.
 func (n *Node) Duplicate(moved bool) (*Node, error) {
 	twin := *n
-	twin.process, twin.name = nil, n.ID+"-twin"
+	twin.process = nil
+	twin.name = n.ID + "-twin"
 	if moved {
 		if err := twin.assignAddrs(); err != nil {
 			return nil, err

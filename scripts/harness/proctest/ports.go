@@ -51,7 +51,8 @@ func claimBlock() error {
 		first := firstPort + block*blockSize
 		if claim, err := net.Listen("tcp", loopback(first)); err == nil {
 			ports.claims = append(ports.claims, claim)
-			ports.next, ports.end = first+1, first+blockSize
+			ports.next = first + 1
+			ports.end = first + blockSize
 			return nil
 		}
 	}

@@ -33,10 +33,12 @@ func StartPostgres(ctx context.Context, flags ...string) (*Postgres, error) {
 		return nil, fmt.Errorf("PostgreSQL is needed: %w", err)
 	}
 	p := &Postgres{bin: filepath.Dir(initdb), flags: flags}
-	if p.Addr, err = FreeAddr(); err != nil {
+	p.Addr, err = FreeAddr()
+	if err != nil {
 		return nil, err
 	}
-	if p.dir, err = os.MkdirTemp("", "phonond-postgres-"); err != nil {
+	p.dir, err = os.MkdirTemp("", "phonond-postgres-")
+	if err != nil {
 		return nil, err
 	}
 	if os.Geteuid() == 0 {
@@ -93,8 +95,10 @@ func (p *Postgres) Start(ctx context.Context) error {
 	}
 	defer log.Close() // the child process has its own copy of the descriptor
 	cmd := p.command("postgres", "-D", "data", "-h", host, "-p", port, "-k", "", "-F", "-N", "300", "-B", "16MB", "--autovacuum=off")
-	cmd.Args, cmd.Stderr = append(cmd.Args, p.flags...), log
-	if p.Process, err = StartProcess(cmd); err != nil {
+	cmd.Args = append(cmd.Args, p.flags...)
+	cmd.Stderr = log
+	p.Process, err = StartProcess(cmd)
+	if err != nil {
 		return err
 	}
 	var exited error

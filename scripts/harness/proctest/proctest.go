@@ -118,7 +118,14 @@ func (c *Cluster) Add(id, region string) (*Node, error) {
 }
 
 func (c *Cluster) add(id, region string) (*Node, error) {
-	n := &Node{ID: id, Region: region, DataDir: filepath.Join(c.opts.Dir, id), Program: c.opts.Program, name: id, cluster: c}
+	n := &Node{
+		ID:      id,
+		Region:  region,
+		DataDir: filepath.Join(c.opts.Dir, id),
+		Program: c.opts.Program,
+		name:    id,
+		cluster: c,
+	}
 	c.nodes = append(c.nodes, n)
 	return n, n.assignHost()
 }
@@ -239,12 +246,14 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 // With starts a cluster in a temporary directory, calls use, and removes the cluster. It builds phonond
 // unless o.Program is set. An error includes the nodes' logs.
 func With(ctx context.Context, o Options, use func(*Cluster) error) (err error) {
-	if o.Dir, err = os.MkdirTemp("", "phonond-"); err != nil {
+	o.Dir, err = os.MkdirTemp("", "phonond-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(o.Dir)
 	if o.Program == "" {
-		if o.Program, err = Build(ctx, o.Dir); err != nil {
+		o.Program, err = Build(ctx, o.Dir)
+		if err != nil {
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func RunPrometheus(dir, conf string, rules []byte) (*Prometheus, error) {
 	}
 	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yaml"), "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
 	process, err := StartProcess(cmd)
-	return &Prometheus{process, "http://" + addr}, err
+	return &Prometheus{Process: process, url: "http://" + addr}, err
 }
 
 // Firing returns the sorted names of the firing alerts.

@@ -45,7 +45,8 @@ func (r *Redis) Start(ctx context.Context, flags ...string) error {
 		return err
 	}
 	args := []string{"--bind", host, "--port", port, "--dir", r.dir, "--save", "", "--appendonly", "no"}
-	if r.Process, err = StartProcess(exec.Command(path, append(args, flags...)...)); err != nil {
+	r.Process, err = StartProcess(exec.Command(path, append(args, flags...)...))
+	if err != nil {
 		return err
 	}
 	err = Until(ctx, func() error {

@@ -72,7 +72,8 @@ func Replay(addr, path string) (n int, err error) {
 			return n, fmt.Errorf("%s, line %d: %w", filepath.Base(path), n+1, err)
 		}
 		if conns[e.Conn] == nil {
-			if conns[e.Conn], err = Dial(addr); err != nil {
+			conns[e.Conn], err = Dial(addr)
+			if err != nil {
 				return n, err
 			}
 		}

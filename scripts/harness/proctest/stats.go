@@ -47,7 +47,7 @@ func (c *Cluster) Memory() (map[string]Memory, error) {
 		if err != nil {
 			return nil, err
 		}
-		by[n.ID] = Memory{int64(used), resident}
+		by[n.ID] = Memory{Used: int64(used), Resident: resident}
 	}
 	return by, nil
 }

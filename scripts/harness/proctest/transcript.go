@@ -66,7 +66,10 @@ func normalize(v resp.Value, time bool) string {
 // for each log store.
 func GoldenCluster(program, dir string) Options {
 	return Options{
-		Program: program, Dir: dir, Regions: []Region{{"east", 1}, {"west", 1}}, Config: "disk:\n  reserve: 0\nsnapshot:\n  entries: 64\n",
+		Program: program,
+		Dir:     dir,
+		Regions: []Region{{"east", 1}, {"west", 1}},
+		Config:  "disk:\n  reserve: 0\nsnapshot:\n  entries: 64\n",
 		Host: func(_, region string) (Host, error) {
 			return Host{Flags: []string{"--log-store", map[string]string{"east": "bolt", "west": "wal"}[region]}}, nil
 		},

@@ -80,7 +80,8 @@ func (c *clients) workers() (list []func(context.Context)) {
 		list = append(list, func(ctx context.Context) { c.work(ctx, maxThink, connect, step) })
 	}
 	for i, a := range c.window.Actors {
-		k, think := c.r.supervisors[i%len(c.r.supervisors)], maxWriterThink
+		k := c.r.supervisors[i%len(c.r.supervisors)]
+		think := maxWriterThink
 		if a.Role == suite.Consumer || a.Role == suite.LockClient || a.Role == suite.Merger {
 			think = maxThink
 		}
@@ -180,8 +181,15 @@ type redisCaller struct {
 
 func newRedisCaller(addr, password string, protocol int) (*redisCaller, error) {
 	c := redis.NewClient(&redis.Options{
-		Addr: addr, Password: password, Protocol: protocol, MaxRetries: -1, DialerRetries: 1, PoolSize: 1, DialTimeout: dialTimeout,
-		ReadTimeout: callTimeout, WriteTimeout: callTimeout,
+		Addr:                     addr,
+		Password:                 password,
+		Protocol:                 protocol,
+		MaxRetries:               -1,
+		DialerRetries:            1,
+		PoolSize:                 1,
+		DialTimeout:              dialTimeout,
+		ReadTimeout:              callTimeout,
+		WriteTimeout:             callTimeout,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
@@ -190,7 +198,7 @@ func newRedisCaller(addr, password string, protocol int) (*redisCaller, error) {
 	if err := conn.Ping(ctx).Err(); err != nil {
 		return nil, errors.Join(err, conn.Close(), c.Close())
 	}
-	return &redisCaller{c, conn}, nil
+	return &redisCaller{client: c, conn: conn}, nil
 }
 
 func (c *redisCaller) Pipe(commands [][]string) (replies []resp.Value, err error) {
@@ -236,7 +244,7 @@ func (r *harness) awaitWritable(ctx context.Context, through []*supervisor, sinc
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {
 			for _, g := range r.groups {
-				if !r.stats.lastWrite(accessPath{k.node.ID, g}).After(since) {
+				if !r.stats.lastWrite(accessPath{node: k.node.ID, group: g}).After(since) {
 					return fmt.Errorf("no write to group %s has succeeded through node %s", g, k.node.ID)
 				}
 			}

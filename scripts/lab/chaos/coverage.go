@@ -42,7 +42,7 @@ func (s *schedule) uncovered(injected map[string]int) (plan []planned) {
 	for _, c := range faultClasses {
 		i := slices.IndexFunc(s.list, func(n *nemesis) bool { return slices.Contains(c.faults, n.name) })
 		if i >= 0 && c.count(injected) == 0 {
-			plan = append(plan, planned{s.list[i], s.rng.Uint64()})
+			plan = append(plan, planned{nemesis: s.list[i], seed: s.rng.Uint64()})
 		}
 	}
 	return plan

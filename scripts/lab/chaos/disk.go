@@ -38,7 +38,7 @@ func newImage(mount string, size int64) (*disk, error) {
 	if err == nil {
 		err = netns.Command("", "mount", "-o", "loop", image, mount)
 	}
-	return &disk{&proctest.Disk{Mount: mount}, true}, err
+	return &disk{Disk: &proctest.Disk{Mount: mount}, freeze: true}, err
 }
 
 // hang freezes the file system, so that every write blocks until thaw.

@@ -199,7 +199,7 @@ func (s *injection) awaitNewLeader(ctx context.Context, hung *supervisor, group 
 		}
 		since := time.Now()
 		return proctest.Until(ctx, func() error {
-			if !s.stats.lastWrite(accessPath{k.node.ID, group}).After(since) {
+			if !s.stats.lastWrite(accessPath{node: k.node.ID, group: group}).After(since) {
 				return fmt.Errorf("no write has succeeded through node %s", k.node.ID)
 			}
 			return nil

@@ -66,7 +66,9 @@ func (s *injection) restartAllowed(ctx context.Context, k *supervisor) error {
 	allowed, cancel := context.WithTimeout(ctx, allowedWithin)
 	defer cancel()
 	if err := proctest.Until(allowed, func() error {
-		return s.admin(others[s.rng.IntN(len(others))], func(c *client.Client) error { return suite.MayRestart(allowed, c, k.node.ID) })
+		return s.admin(others[s.rng.IntN(len(others))], func(c *client.Client) error {
+			return suite.MayRestart(allowed, c, k.node.ID)
+		})
 	}); err != nil {
 		return fmt.Errorf("may-restart never approved node %s: %w", k.node.ID, err)
 	}
@@ -88,12 +90,14 @@ func (s *injection) restartAllowed(ctx context.Context, k *supervisor) error {
 // deleteAndRestore writes keys, takes a backup, deletes some of the keys, and retries the restore until it
 // succeeds.
 func (s *injection) deleteAndRestore(ctx context.Context) error {
-	prefix, file := fmt.Sprintf("%s%x:", savedKeys, s.rng.Uint32()), bytes.Buffer{}
+	prefix := fmt.Sprintf("%s%x:", savedKeys, s.rng.Uint32())
+	file := bytes.Buffer{}
 	store, damage := []string{"MSET"}, []string{"DEL"}
 	var reads [][]string
 	for i := range 100 {
 		key := fmt.Sprint(prefix, i)
-		store, reads = append(store, key, fmt.Sprint(i)), append(reads, []string{"GET", key})
+		store = append(store, key, fmt.Sprint(i))
+		reads = append(reads, []string{"GET", key})
 		if i%3 == 0 {
 			damage = append(damage, key)
 		}

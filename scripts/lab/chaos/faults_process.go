@@ -36,7 +36,9 @@ var processFaults = []*nemesis{
 		return nil
 	}},
 	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAll(ctx) }},
-	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error { return s.restartSimultaneously(ctx) }},
+	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
+		return s.restartSimultaneously(ctx)
+	}},
 }
 
 // kill kills nodes together and restarts them after a while. The optional callback runs while they are down.

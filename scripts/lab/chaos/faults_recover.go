@@ -168,8 +168,11 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 	for {
 		var errs []error
 		for _, group := range append([]string{"system"}, s.groups...) {
-			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) { s.logf("recover group %s from replica %s", group, from) })
-			if errs = append(errs, err); since.IsZero() {
+			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) {
+				s.logf("recover group %s from replica %s", group, from)
+			})
+			errs = append(errs, err)
+			if since.IsZero() {
 				continue
 			}
 			started = append(started, group)
@@ -248,7 +251,8 @@ func (h *heldLocks) takeOver(through *proctest.Node, recovered []string) error {
 		if err != nil {
 			return err
 		}
-		if h.now[key] = tokenIn(v); h.now[key] == "" {
+		h.now[key] = tokenIn(v)
+		if h.now[key] == "" {
 			return fmt.Errorf("take over lock %s: not granted, reply %v", key, v)
 		}
 	}

@@ -63,7 +63,8 @@ func newHarness(o options) *harness {
 		r.logf("VIOLATION: %s", text)
 		cancel()
 	}}
-	r.safety, r.logs = suite.NewRaftSafety(r.violations.Add), &logWatcher{r: r, read: map[string]*tail{}}
+	r.safety = suite.NewRaftSafety(r.violations.Add)
+	r.logs = &logWatcher{r: r, read: map[string]*tail{}}
 	return r
 }
 
@@ -87,7 +88,8 @@ func build(ctx context.Context, o options) (_ *harness, err error) {
 			return nil, err
 		}
 	}
-	if r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", netns.Prefix, os.Getpid())); err != nil {
+	r.dir, err = os.MkdirTemp(o.dir, fmt.Sprintf("%s%d-", netns.Prefix, os.Getpid()))
+	if err != nil {
 		return nil, err
 	}
 	r.logf("seed %d, %s", o.seed, r.dir)
@@ -144,13 +146,15 @@ func (r *harness) makeCluster(ctx context.Context) (err error) {
 	}
 	var made *netns.Secrets
 	if !r.o.loopback {
-		if r.network, err = netns.New(); err != nil {
+		r.network, err = netns.New()
+		if err != nil {
 			return err
 		}
 		if made, err = netns.NewSecrets(r.dir); err != nil {
 			return err
 		}
-		r.password, o.Password = made.Password, made.Password
+		r.password = made.Password
+		o.Password = made.Password
 	}
 	o.Host = func(node, region string) (proctest.Host, error) { return r.host(node, region, made) }
 	r.cluster, err = proctest.New(o)
@@ -182,7 +186,8 @@ func (r *harness) host(node, region string, s *netns.Secrets) (h proctest.Host, 
 	}
 	// The first node of each region is its group's initial leader. Its disk must be able to hang, which needs
 	// an ext4 image; the other nodes use the faster tmpfs.
-	mount, make := filepath.Join(r.dir, "disk-"+node), newTmpfs
+	mount := filepath.Join(r.dir, "disk-"+node)
+	make := newTmpfs
 	if strings.HasSuffix(node, "-1") {
 		make = newImage
 	}

@@ -59,7 +59,13 @@ type condition struct {
 type accessPath struct{ node, group string }
 
 func newHealth(nodes []string) *health {
-	h := &health{nodes: map[string]*condition{}, groups: map[string][]string{}, dropped: map[direction]int{}, served: map[accessPath]time.Time{}, quiet: true}
+	h := &health{
+		nodes:   map[string]*condition{},
+		groups:  map[string][]string{},
+		dropped: map[direction]int{},
+		served:  map[accessPath]time.Time{},
+		quiet:   true,
+	}
 	for _, n := range nodes {
 		h.nodes[n] = &condition{impairments: map[impairment]int{}, ended: map[impairment]time.Time{}}
 	}
@@ -74,7 +80,7 @@ func (h *health) change(f func()) {
 	now := time.Now()
 	for group := range h.groups {
 		for node := range h.nodes {
-			s := accessPath{node, group}
+			s := accessPath{node: node, group: group}
 			_, before := h.served[s]
 			switch after := !h.quiet && h.mustServe(s); {
 			case after && !before:
@@ -174,7 +180,8 @@ func (h *health) impair(node string, a impairment) {
 func (h *health) recover(node string, a impairment) {
 	h.change(func() {
 		c := h.nodes[node]
-		if c.impairments[a]--; c.impairments[a] == 0 {
+		c.impairments[a]--
+		if c.impairments[a] == 0 {
 			c.ended[a] = time.Now()
 		}
 	})

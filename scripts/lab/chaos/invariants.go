@@ -247,7 +247,11 @@ func (r *harness) recordPeakUsage() {
 		}
 		r.stats.mu.Lock()
 		was := r.stats.peak[k.node.ID]
-		r.stats.peak[k.node.ID] = footprint{rss: max(was.rss, p.rss), files: max(was.files, p.files), disk: max(was.disk, p.disk)}
+		r.stats.peak[k.node.ID] = footprint{
+			rss:   max(was.rss, p.rss),
+			files: max(was.files, p.files),
+			disk:  max(was.disk, p.disk),
+		}
 		r.stats.mu.Unlock()
 	}
 }

@@ -30,7 +30,7 @@ type probe struct {
 func (r *harness) probes() (list []func(context.Context)) {
 	for _, k := range r.supervisors {
 		for _, g := range r.groups {
-			p := &probe{accessPath: accessPath{k.node.ID, g}, r: r, key: tagOf(g) + "probe:" + k.node.ID}
+			p := &probe{accessPath: accessPath{node: k.node.ID, group: g}, r: r, key: tagOf(g) + "probe:" + k.node.ID}
 			r.stats.mu.Lock()
 			r.stats.path(p.accessPath)
 			r.stats.mu.Unlock()

@@ -69,7 +69,9 @@ func (r *harness) report() string {
 	row("NODE", "PEAK MEMORY", "FIRST IDLE", "LAST", "PEAK DESCRIPTORS", "FIRST", "LAST", "PEAK DISK", "FIRST", "LAST")
 	for _, k := range r.supervisors {
 		id := k.node.ID
-		most, first, last := m.peak[id], m.baseline[id], m.latest[id]
+		most := m.peak[id]
+		first := m.baseline[id]
+		last := m.latest[id]
 		row(id, mib(most.rss), mib(first.rss), mib(last.rss), most.files, first.files, last.files, mib(most.disk), mib(first.disk), mib(last.disk))
 	}
 	table.Flush()

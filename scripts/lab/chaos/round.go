@@ -152,7 +152,8 @@ func wait(ctx context.Context, d time.Duration) {
 
 // watch periodically checks the processes' resource usage and prints the progress.
 func (r *harness) watch(ctx context.Context) {
-	look, tell := time.NewTicker(5*watchInterval), time.NewTicker(progressInterval)
+	look := time.NewTicker(5 * watchInterval)
+	tell := time.NewTicker(progressInterval)
 	defer look.Stop()
 	defer tell.Stop()
 	for {

@@ -80,7 +80,8 @@ func (n *nemesis) unmetRequirement(o options) string {
 func keepsFiveVoters(topology []proctest.Region) bool {
 	voters, lost := 0, 0
 	for _, r := range topology {
-		if voters += min(r.Nodes, 2); r.Nodes <= 2 {
+		voters += min(r.Nodes, 2)
+		if r.Nodes <= 2 {
 			lost = 1
 		}
 	}
@@ -151,7 +152,8 @@ func newSchedule(seed uint64, list []*nemesis) *schedule {
 // next returns the faults that are injected together.
 func (s *schedule) next() []planned {
 	pack, from, n := &s.alone, s.list, 1
-	if s.round++; s.round%(aloneInRow+1) == 0 && len(s.mixed) > 1 {
+	s.round++
+	if s.round%(aloneInRow+1) == 0 && len(s.mixed) > 1 {
 		pack, from, n = &s.mix, s.mixed, min(leastMixed+s.rng.IntN(mostMixed-leastMixed+1), len(s.mixed))
 	}
 	var plan []planned
@@ -163,7 +165,7 @@ func (s *schedule) next() []planned {
 		next := (*pack)[0]
 		*pack = (*pack)[1:]
 		if !slices.ContainsFunc(plan, func(p planned) bool { return p.nemesis == next }) {
-			plan = append(plan, planned{next, s.rng.Uint64()})
+			plan = append(plan, planned{nemesis: next, seed: s.rng.Uint64()})
 		}
 	}
 	return plan

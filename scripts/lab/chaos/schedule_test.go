@@ -67,7 +67,9 @@ func TestFaultScheduleUsesEveryKindEvenly(t *testing.T) {
 func TestOnlyFaultsSupportedByTopologyAreSelected(t *testing.T) {
 	all := len(nemeses())
 	four := []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}}
-	three, two, one := []proctest.Region{{Name: "a", Nodes: 3}}, []proctest.Region{{Name: "a", Nodes: 2}}, []proctest.Region{{Name: "a", Nodes: 1}}
+	three := []proctest.Region{{Name: "a", Nodes: 3}}
+	two := []proctest.Region{{Name: "a", Nodes: 2}}
+	one := []proctest.Region{{Name: "a", Nodes: 1}}
 	for _, c := range []struct {
 		name string
 		o    options

@@ -54,8 +54,15 @@ type faultStats struct {
 
 func newStats() *stats {
 	return &stats{
-		fault: "none", outcomes: map[string]int{}, paths: map[accessPath]*availability{}, faults: map[string]*faultStats{},
-		exits: map[string]int{}, localReads: map[string]int64{}, peak: map[string]footprint{}, baseline: map[string]footprint{}, latest: map[string]footprint{},
+		fault:      "none",
+		outcomes:   map[string]int{},
+		paths:      map[accessPath]*availability{},
+		faults:     map[string]*faultStats{},
+		exits:      map[string]int{},
+		localReads: map[string]int64{},
+		peak:       map[string]footprint{},
+		baseline:   map[string]footprint{},
+		latest:     map[string]footprint{},
 	}
 }
 
@@ -144,7 +151,8 @@ func (m *stats) pause(s accessPath, d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if f := m.figures(m.fault); d > f.pause {
-		f.pause, f.at = d, s
+		f.pause = d
+		f.at = s
 	}
 }
 
@@ -237,7 +245,8 @@ func (m *stats) availability() (served, seconds int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, a := range m.paths {
-		served, seconds = served+a.served, seconds+a.seconds
+		served += a.served
+		seconds += a.seconds
 	}
 	return served, seconds
 }

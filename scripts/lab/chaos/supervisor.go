@@ -51,7 +51,14 @@ type supervisor struct {
 }
 
 func newSupervisor(n *proctest.Node, r *harness) *supervisor {
-	return &supervisor{node: n, health: r.health, violations: r.violations, logf: r.logf, onExit: r.stats.countExit, wake: make(chan struct{})}
+	return &supervisor{
+		node:       n,
+		health:     r.health,
+		violations: r.violations,
+		logf:       r.logf,
+		onExit:     r.stats.countExit,
+		wake:       make(chan struct{}),
+	}
 }
 
 // changed wakes the goroutines that wait for a change. The caller holds mu.
@@ -124,7 +131,9 @@ func (k *supervisor) start() bool {
 		k.violations.Add("start %s: %v", k.node.ID, err)
 		return false
 	}
-	k.signalled, k.running, k.started = "", true, time.Now()
+	k.signalled = ""
+	k.running = true
+	k.started = time.Now()
 	k.changed()
 	return true
 }
@@ -167,7 +176,9 @@ func (k *supervisor) expected(why, reason string) bool {
 	if why == "terminated" && strings.HasPrefix(reason, lateStop) {
 		return k.health.mayBeLate(k.node.ID)
 	}
-	return slices.ContainsFunc(k.health.allowedReasons(k.node.ID), func(text string) bool { return strings.Contains(reason, text) })
+	return slices.ContainsFunc(k.health.allowedReasons(k.node.ID), func(text string) bool {
+		return strings.Contains(reason, text)
+	})
 }
 
 // holdDown stops the node with SIGKILL or SIGTERM, and keeps it down until a matching call of release.

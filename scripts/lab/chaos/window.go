@@ -42,10 +42,17 @@ const appendInterval = 100 * time.Millisecond
 func (r *harness) newWindow(number int) *window {
 	w := &window{number: number, start: time.Now(), leave: make(chan struct{})}
 	w.Suite = suite.New(suite.Options{
-		Name: fmt.Sprint("w", number), Seed: r.o.seed + uint64(number), Now: w.now, Nodes: r.nodeIDs(), Stop: w.leave,
-		Dial: func(node string) (suite.Conn, error) { return r.supervisor(node).node.Dial() },
-		KV:   history.Options{MaxTTL: maxLockTTL, Spin: maxSpin}, KVClients: r.o.clients,
-		Producers: 2, CacheReaders: 4, AppendInterval: appendInterval,
+		Name:           fmt.Sprint("w", number),
+		Seed:           r.o.seed + uint64(number),
+		Now:            w.now,
+		Nodes:          r.nodeIDs(),
+		Stop:           w.leave,
+		Dial:           func(node string) (suite.Conn, error) { return r.supervisor(node).node.Dial() },
+		KV:             history.Options{MaxTTL: maxLockTTL, Spin: maxSpin},
+		KVClients:      r.o.clients,
+		Producers:      2,
+		CacheReaders:   4,
+		AppendInterval: appendInterval,
 	})
 	return w
 }
@@ -87,7 +94,15 @@ const wakeWithin = 3 * time.Second
 // checkOptions returns the tolerances for checking w. After the faults, every operation must be answered,
 // including the final reads.
 func (w *window) checkOptions() history.CheckOptions {
-	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.linksDown, Workers: 1}
+	return history.CheckOptions{
+		Slack:      clockSlack,
+		Healed:     w.healed,
+		Grace:      expiryGrace,
+		Stable:     w.healed,
+		WakeWithin: wakeWithin,
+		LinkDown:   w.linksDown,
+		Workers:    1,
+	}
 }
 
 // check runs the checkers on the history of a finished round.

@@ -26,7 +26,14 @@ func TestCheckerRejectsOverdueLockOrFailedReadAfterFaultsEnd(t *testing.T) {
 		{"it is still held", resp.Str("token"), false},
 		{"no answer", resp.Err("CLUSTERDOWN no leader"), false},
 	} {
-		read := history.Op{Client: 1, Args: []string{"GET", "l"}, Reply: c.reply, Outcome: history.Classify(c.reply, nil), Call: at, Return: at + time.Millisecond}
+		read := history.Op{
+			Client:  1,
+			Args:    []string{"GET", "l"},
+			Reply:   c.reply,
+			Outcome: history.Classify(c.reply, nil),
+			Call:    at,
+			Return:  at + time.Millisecond,
+		}
 		report := history.Check([]history.Op{taken, read}, w.checkOptions())
 		if err := report.Err(); (err == nil) != c.good {
 			t.Errorf("%s: got %v, want valid: %t", c.name, err, c.good)

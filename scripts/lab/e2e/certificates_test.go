@@ -48,7 +48,13 @@ func (r *tlsCluster) work(ctx context.Context) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		node := r.Nodes()[i%len(r.Nodes())]
 		r.login.RLock()
-		c := redis.NewClient(&redis.Options{Addr: node.RESP, Username: "app", Password: r.password, MaxRetries: -1, TLSConfig: &tls.Config{RootCAs: r.roots}})
+		c := redis.NewClient(&redis.Options{
+			Addr:       node.RESP,
+			Username:   "app",
+			Password:   r.password,
+			MaxRetries: -1,
+			TLSConfig:  &tls.Config{RootCAs: r.roots},
+		})
 		err := c.Incr(context.Background(), "count").Err()
 		r.login.RUnlock()
 		c.Close()
@@ -134,7 +140,8 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 		})
 	}
 	status, err := admin.Do(ctx, "PHONON.STATUS").Result()
-	if must(t, err); !strings.Contains(fmt.Sprint(status), "expires in 0 hours") {
+	must(t, err)
+	if !strings.Contains(fmt.Sprint(status), "expires in 0 hours") {
 		t.Errorf("PHONON.STATUS: %v", status)
 	}
 

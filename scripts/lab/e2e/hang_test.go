@@ -80,7 +80,10 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 // processAt opens a client process that prefers the given node and can fail over to the others.
 func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, client.Admin) {
 	t.Helper()
-	cl, err := client.New(client.Config{Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))}, Region: "here"})
+	cl, err := client.New(client.Config{
+		Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))},
+		Region:  "here",
+	})
 	must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	p, err := cl.OpenProcess(t.Context(), client.ProcessOptions{})

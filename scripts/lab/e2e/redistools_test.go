@@ -65,7 +65,8 @@ func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 	tool(t, node, sets.String(), "redis-cli", "-n", "1")
 	found := strings.Fields(tool(t, node, "", "redis-cli", "-n", "1", "--scan", "--pattern", "scanned:*"))
 	slices.Sort(found)
-	if found = slices.Compact(found); len(found) != keys {
+	found = slices.Compact(found)
+	if len(found) != keys {
 		t.Errorf("--scan finds %d keys of %d", len(found), keys)
 	}
 	if n := strings.TrimSpace(tool(t, node, "", "redis-cli", "-n", "1", "DBSIZE")); n != fmt.Sprint(keys) {

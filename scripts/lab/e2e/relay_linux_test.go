@@ -75,7 +75,8 @@ func awaitWarning(t *testing.T, node *proctest.Node, parts ...string) {
 		status, err := node.Call("PHONON.STATUS")
 		var warnings []string
 		for _, w := range status.Field("warnings").Elems {
-			if warnings = append(warnings, w.Str); !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(w.Str, p) }) {
+			warnings = append(warnings, w.Str)
+			if !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(w.Str, p) }) {
 				return nil
 			}
 		}
@@ -97,7 +98,8 @@ func checkRelayed(t *testing.T, c *proctest.Cluster, network *netns.Network) {
 	slowdown, began := proctest.NewSlowdown(c.Nodes()...), time.Now()
 	until(t, "relayed writes", func() error { return writeEverywhere(c.Nodes()) })
 	took := time.Since(began)
-	if t.Logf("all nodes served all groups after %v", took); took > slowdown.Stretch(relayLimit) {
+	t.Logf("all nodes served all groups after %v", took)
+	if took > slowdown.Stretch(relayLimit) {
 		t.Errorf("the limit is %v", relayLimit)
 	}
 	awaitWarning(t, c.Node("b-1"), "link between region a and region b", "c-1")

@@ -24,7 +24,8 @@ func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body st
 	method, path, _ := strings.Cut(page, " ")
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTP+path, strings.NewReader("key=x&token=1&reason=x&name=east&node=x"))
 	must(t, err)
-	if r.Header.Set("Content-Type", "application/x-www-form-urlencoded"); user != "" {
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if user != "" {
 		r.SetBasicAuth(user, "")
 	}
 	reply, err := http.DefaultClient.Do(r) // follows the redirect after a form

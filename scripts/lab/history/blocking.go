@@ -45,7 +45,8 @@ func (r *Recorder) doBlocking(client int, node string, args []string, stay time.
 	}
 	r.end(first, 1, replies, err)
 	r.mu.Lock()
-	if r.ops[first].Disconnected = err != nil && gone.Load(); r.ops[first].Disconnected {
+	r.ops[first].Disconnected = err != nil && gone.Load()
+	if r.ops[first].Disconnected {
 		r.ops[first].Return = left
 	}
 	r.mu.Unlock()

@@ -236,7 +236,9 @@ func (c *checker) list(why string, ops []*Op) {
 		lines = append(lines, op.String())
 	}
 	c.report.Violations = append(c.report.Violations, Violation{
-		Key: fmt.Sprintf("%d operations", len(ops)), Why: why, Text: strings.Join(lines, "\n") + "\n",
+		Key:  fmt.Sprintf("%d operations", len(ops)),
+		Why:  why,
+		Text: strings.Join(lines, "\n") + "\n",
 	})
 }
 
@@ -289,7 +291,9 @@ func (c *checker) checkPartition(p *partition) partitionResult {
 	}
 	if op := p.unsupported(knows); op != nil {
 		return partitionResult{violation: &Violation{
-			Key: strings.Join(p.keys, " "), Why: "cannot be checked: the model for these keys does not support this operation", Text: op.String() + "\n",
+			Key:  strings.Join(p.keys, " "),
+			Why:  "cannot be checked: the model for these keys does not support this operation",
+			Text: op.String() + "\n",
 		}}
 	}
 	steps, maybeLost := c.o.MaxSteps, slices.ContainsFunc(p.ops, func(op *Op) bool { return op.MaybeLost })

@@ -70,8 +70,15 @@ func finalPayloadReads(resource string) [][]string {
 }
 
 func (c *checker) checkMerges(p *partition) partitionResult {
-	m := &mergeChecker{merges: map[string][]*Op{}, acquires: map[string][]*Op{}, generations: map[int64]payloadRead{}, seen: map[string]bool{}}
-	m.lost, m.claims, m.retried = map[int64]payloadRead{}, map[string]payloadRead{}, map[string]bool{}
+	m := &mergeChecker{
+		merges:      map[string][]*Op{},
+		acquires:    map[string][]*Op{},
+		generations: map[int64]payloadRead{},
+		seen:        map[string]bool{},
+	}
+	m.lost = map[int64]payloadRead{}
+	m.claims = map[string]payloadRead{}
+	m.retried = map[string]bool{}
 	var get *Op
 	for _, op := range p.ops {
 		m.read(op)
@@ -135,9 +142,9 @@ func (m *mergeChecker) read(op *Op) {
 		m.merges[event] = append(m.merges[event], op)
 		switch status := mergeStatus(v); {
 		case status == "merged" && !isNil(v.Elems[5]):
-			m.claimed(v.Elems[4].Int, v.Elems[5].Int, payloadRead{v.Elems[6].Str, op})
+			m.claimed(v.Elems[4].Int, v.Elems[5].Int, payloadRead{payload: v.Elems[6].Str, op: op})
 		case status == "changed":
-			m.unfinished(payloadRead{v.Elems[1].Str, op})
+			m.unfinished(payloadRead{payload: v.Elems[1].Str, op: op})
 		case status == "" && op.Outcome == Answered && !notEnabled(v):
 			m.fail("REF.MERGE has an invalid reply", op)
 		}
@@ -147,11 +154,11 @@ func (m *mergeChecker) read(op *Op) {
 		}
 	case "REF.WAITLAST":
 		if len(v.Elems) == 4 {
-			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{v.Elems[3].Str, op})
+			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{payload: v.Elems[3].Str, op: op})
 		}
 	case "REF.CLAIM":
 		if claimed(v) {
-			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{v.Elems[4].Str, op})
+			m.claimed(v.Elems[1].Int, v.Elems[2].Int, payloadRead{payload: v.Elems[4].Str, op: op})
 		}
 	case "REF.DONE":
 		m.finished = append(m.finished, op.Args[2])
@@ -159,14 +166,14 @@ func (m *mergeChecker) read(op *Op) {
 		m.retried[op.Args[2]] = true
 	case "GET":
 		if !v.IsError() {
-			m.unfinished(payloadRead{v.Str, op})
+			m.unfinished(payloadRead{payload: v.Str, op: op})
 		}
 	case "HGETALL":
 		for pair := range slices.Chunk(v.Elems, 2) {
 			if number, ok := strings.CutSuffix(pair[0].Str, ".payload"); ok {
 				generation, _ := strconv.ParseInt(number, 10, 64)
-				m.ended(generation, payloadRead{pair[1].Str, op})
-				m.see(payloadRead{pair[1].Str, op})
+				m.ended(generation, payloadRead{payload: pair[1].Str, op: op})
+				m.see(payloadRead{payload: pair[1].Str, op: op})
 			}
 		}
 	}
@@ -200,7 +207,7 @@ func (m *mergeChecker) claimed(generation, token int64, p payloadRead) {
 			m.fail(fmt.Sprintf("generation %d was overtaken by generation %d", generation, earlier.generation), earlier.op, p.op)
 		}
 	}
-	m.offers = append(m.offers, offer{generation, p.op})
+	m.offers = append(m.offers, offer{generation: generation, op: p.op})
 }
 
 func (m *mergeChecker) ended(generation int64, p payloadRead) {
@@ -255,7 +262,9 @@ func (m *mergeChecker) countEvents() {
 // mergedAfter reports whether an event was acknowledged, and no merge of it can have taken effect before op returned.
 func (m *mergeChecker) mergedAfter(event string, op *Op) bool {
 	ack := m.acknowledged(event)
-	return ack != nil && ack.Call > op.Return && !slices.ContainsFunc(m.merges[event], func(merge *Op) bool { return merge.Outcome == Unknown })
+	return ack != nil && ack.Call > op.Return && !slices.ContainsFunc(m.merges[event], func(merge *Op) bool {
+		return merge.Outcome == Unknown
+	})
 }
 
 // checkPayload reports duplicate events in a payload, and events that must not be in it.

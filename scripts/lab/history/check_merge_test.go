@@ -17,7 +17,12 @@ func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 		9 900-901 GET R = nil
 		9 902-903 HGETALL phonon_R.completions = []`
 	// Node n is partitioned. Writes that it acknowledged between 100 and 300 ms may be lost.
-	recovery := Recovery{LossFrom: 100 * time.Millisecond, Partitioned: 150 * time.Millisecond, Healed: 250 * time.Millisecond, Rejoined: map[string]time.Duration{"n": 300 * time.Millisecond}}
+	recovery := Recovery{
+		LossFrom:    100 * time.Millisecond,
+		Partitioned: 150 * time.Millisecond,
+		Healed:      250 * time.Millisecond,
+		Rejoined:    map[string]time.Duration{"n": 300 * time.Millisecond},
+	}
 	for _, tt := range []struct {
 		name, violation, text string
 		recovered             bool

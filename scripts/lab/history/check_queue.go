@@ -78,7 +78,8 @@ func (j *queueChecker) verdict(p *partition) partitionResult {
 		return partitionResult{}
 	}
 	return partitionResult{violation: &Violation{
-		Key: strings.Join(p.keys, " "), Why: fmt.Sprintf("%d queue anomalies (lost, duplicated, phantom or withheld elements)", len(j.lines)),
+		Key:  strings.Join(p.keys, " "),
+		Why:  fmt.Sprintf("%d queue anomalies (lost, duplicated, phantom or withheld elements)", len(j.lines)),
 		Text: strings.Join(j.lines[:min(len(j.lines), maxLines)], "\n") + "\n",
 	}}
 }
@@ -117,18 +118,18 @@ func pushes(op *Op) (items []item) {
 		switch name := strings.ToLower(args[0]); {
 		case name == "rpush", name == "lpush":
 			for _, e := range args[2:] {
-				items = append(items, item{args[1], e})
+				items = append(items, item{key: args[1], element: e})
 			}
 		case name == "xadd":
-			items = append(items, item{args[1], args[len(args)-1]})
+			items = append(items, item{key: args[1], element: args[len(args)-1]})
 		case name == "zadd":
 			for i := 3; i < len(args); i += 2 {
-				items = append(items, item{args[1], args[i]})
+				items = append(items, item{key: args[1], element: args[i]})
 			}
 		case shaIn(args) == fillScript.sha:
 			keys, argv := scriptArgs(args)
 			for i, key := range keys {
-				items = append(items, item{key, argv[i]})
+				items = append(items, item{key: key, element: argv[i]})
 			}
 		}
 	}
@@ -196,7 +197,7 @@ func deliveries(op *Op) (items []item) {
 		return nil
 	case readsNew(op.Args):
 		for _, e := range entriesIn(op) {
-			items = append(items, item{sources(op.Args)[0], e.value})
+			items = append(items, item{key: sources(op.Args)[0], element: e.value})
 		}
 		return items
 	case moves(op.Args):
@@ -218,7 +219,7 @@ func deliveries(op *Op) (items []item) {
 		found = members
 	}
 	for _, e := range found {
-		items = append(items, item{key, e.Str})
+		items = append(items, item{key: key, element: e.Str})
 	}
 	return items
 }
@@ -398,7 +399,8 @@ func (j *queueChecker) checkStarvation(op *Op) {
 		if e.presentBy == Never || !slices.Contains(sources(op.Args), e.key) {
 			continue
 		}
-		from, to := max(e.presentBy, op.Call, j.c.o.Stable), op.Return
+		from := max(e.presentBy, op.Call, j.c.o.Stable)
+		to := op.Return
 		switch {
 		case len(e.taken) > 0:
 			to = min(to, e.taken[0].Call)

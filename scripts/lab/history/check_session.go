@@ -60,7 +60,8 @@ func (c *checker) checkSessions(ops []Op) map[string]sessionBounds {
 		s := byName[name]
 		if s == nil {
 			s = &sessionOps{}
-			byName[name], order = s, append(order, s)
+			byName[name] = s
+			order = append(order, s)
 		}
 		if opens {
 			s.ttl, _ = millis(op.Args[1])
@@ -92,7 +93,10 @@ func (o *Op) ends() (closes, over bool) {
 // checkSession checks one session and returns its bounds.
 func (c *checker) checkSession(s *sessionOps) sessionBounds {
 	l := lockModel{rate: 1 - float64(c.o.Drift)/1e6, slack: c.o.Slack}
-	known, closed, over, released := sessionBounds{until: Never, ops: s.ops}, Never, Never, Never
+	known := sessionBounds{until: Never, ops: s.ops}
+	closed := Never
+	over := Never
+	released := Never
 	var last time.Duration // the latest time at which the node may have received a keepalive
 	for _, op := range s.ops {
 		closes, ended := op.ends()
@@ -108,7 +112,8 @@ func (c *checker) checkSession(s *sessionOps) sessionBounds {
 		if ended && op.Reply.Int == 1 {
 			released = min(released, op.Return)
 		}
-		if last = max(last, op.Return); op.Outcome == Unknown {
+		last = max(last, op.Return)
+		if op.Outcome == Unknown {
 			last = Never
 		}
 	}

@@ -27,7 +27,11 @@ type streamChecker struct {
 func (r commandTable) isStream(args []string) bool { return r.kind(args) == "stream" }
 
 func (c *checker) checkStream(p *partition) partitionResult {
-	j := &streamChecker{queueChecker: queueChecker{c: c, elements: map[string]*element{}}, ops: p.ops, ids: map[entryID]*element{}}
+	j := &streamChecker{
+		queueChecker: queueChecker{c: c, elements: map[string]*element{}},
+		ops:          p.ops,
+		ids:          map[entryID]*element{},
+	}
 	for _, op := range p.ops {
 		j.recordPushes(op)
 	}
@@ -145,7 +149,8 @@ func (j *streamChecker) checkComplete(op *Op) {
 	if !answered && !timedOut {
 		return
 	}
-	after, limit := parseID(op.Args[len(op.Args)-1]), math.MaxInt
+	after := parseID(op.Args[len(op.Args)-1])
+	limit := math.MaxInt
 	if strings.EqualFold(op.Args[0], "xrange") {
 		after = parseID(strings.TrimPrefix(op.Args[2], "("))
 	}

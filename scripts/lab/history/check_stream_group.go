@@ -26,7 +26,12 @@ type pendingReply struct {
 }
 
 func newConsumerGroupChecker(s *streamChecker) *consumerGroupChecker {
-	j := &consumerGroupChecker{streamChecker: s, pending: map[*element][]pendingReply{}, acks: map[*element][]*Op{}, created: Never}
+	j := &consumerGroupChecker{
+		streamChecker: s,
+		pending:       map[*element][]pendingReply{},
+		acks:          map[*element][]*Op{},
+		created:       Never,
+	}
 	for _, op := range s.ops {
 		j.record(op)
 	}
@@ -52,13 +57,13 @@ func (j *consumerGroupChecker) record(op *Op) {
 	case name == "xpending":
 		for _, p := range op.Reply.Elems {
 			if e := j.ids[parseID(p.Elems[0].Str)]; e != nil {
-				j.pending[e] = append(j.pending[e], pendingReply{op, p.Elems[1].Str})
+				j.pending[e] = append(j.pending[e], pendingReply{Op: op, consumer: p.Elems[1].Str})
 			}
 		}
 	case name == "xreadgroup", name == "xclaim", name == "xautoclaim":
 		for _, s := range entriesIn(op) {
 			e := j.ids[s.id]
-			j.pending[e] = append(j.pending[e], pendingReply{op, consumerOf(op.Args)})
+			j.pending[e] = append(j.pending[e], pendingReply{Op: op, consumer: consumerOf(op.Args)})
 		}
 	}
 }
@@ -76,7 +81,8 @@ func (j *consumerGroupChecker) run() {
 		switch name := strings.ToLower(op.Args[0]); {
 		case op.Outcome != Answered:
 		case op.Reply.IsError():
-			exists, missing := strings.HasPrefix(op.Reply.Str, "BUSYGROUP"), strings.HasPrefix(op.Reply.Str, "NOGROUP")
+			exists := strings.HasPrefix(op.Reply.Str, "BUSYGROUP")
+			missing := strings.HasPrefix(op.Reply.Str, "NOGROUP")
 			if !exists && !(missing && op.Call < j.created) {
 				j.wrongReply(op, "unexpected error reply")
 			}
@@ -116,7 +122,9 @@ func (j *consumerGroupChecker) mayHave(e *element, shown pendingReply) bool {
 			last = max(last, h.Call)
 		}
 	}
-	return slices.ContainsFunc(j.unknown, func(op *Op) bool { return consumerOf(op.Args) == shown.consumer && op.Call < shown.Return }) ||
+	return slices.ContainsFunc(j.unknown, func(op *Op) bool {
+		return consumerOf(op.Args) == shown.consumer && op.Call < shown.Return
+	}) ||
 		slices.ContainsFunc(j.pending[e], func(h pendingReply) bool {
 			return assigns(h.Args) && h.consumer == shown.consumer && h.Call < shown.Return && h.Return > last
 		})

@@ -45,7 +45,9 @@ func (c *checker) culprit(p *partition, m model) (culprit *Op, known []*Op) {
 		middle := (low + high) / 2
 		ops := c.until(p, replies[middle].Return)
 		if v, _ := newSearcher(m, ops, c.o.MaxSteps).search(false); v == notLinearizable {
-			culprit, known, high = replies[middle], ops, middle
+			culprit = replies[middle]
+			known = ops
+			high = middle
 		} else {
 			low = middle + 1
 		}
@@ -63,7 +65,9 @@ func (c *checker) until(p *partition, t time.Duration) []*Op {
 		}
 		if op.Outcome == Answered && op.Return > t {
 			waiting := *op
-			waiting.Outcome, waiting.Return, waiting.Err = Unknown, Never, "no reply yet at that time"
+			waiting.Outcome = Unknown
+			waiting.Return = Never
+			waiting.Err = "no reply yet at that time"
 			op = &waiting
 		}
 		ops = append(ops, op)

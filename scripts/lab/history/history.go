@@ -149,8 +149,14 @@ func (r *Recorder) begin(client int, node string, commands [][]string) (first in
 	first, call := len(r.ops), r.timestamp()
 	for _, args := range commands {
 		r.ops = append(r.ops, Op{
-			Client: client, Node: node, Args: slices.Clone(args), Call: call, Return: Never,
-			Outcome: Unknown, Err: "no reply yet", Batch: batch,
+			Client:  client,
+			Node:    node,
+			Args:    slices.Clone(args),
+			Call:    call,
+			Return:  Never,
+			Outcome: Unknown,
+			Err:     "no reply yet",
+			Batch:   batch,
 		})
 	}
 	return first
@@ -162,7 +168,8 @@ func (r *Recorder) end(first, n int, replies []resp.Value, err error) {
 	now := r.timestamp()
 	for i := range n {
 		op := &r.ops[first+i]
-		op.Return, op.Err = now, ""
+		op.Return = now
+		op.Err = ""
 		if i < len(replies) {
 			op.Reply = replies[i]
 			op.Outcome = Classify(replies[i], nil)
@@ -178,7 +185,8 @@ func (r *Recorder) end(first, n int, replies []resp.Value, err error) {
 func (r *Recorder) Exec(client int, node string, watched []Read, calls [][]string, do func(commands [][]string) ([]resp.Value, error)) (resp.Value, error) {
 	first := r.begin(client, node, [][]string{{"EXEC"}})
 	r.mu.Lock()
-	r.ops[first].Calls, r.ops[first].Watched = calls, watched
+	r.ops[first].Calls = calls
+	r.ops[first].Watched = watched
 	r.mu.Unlock()
 	commands := slices.Concat([][]string{{"MULTI"}}, calls, [][]string{{"EXEC"}})
 	replies, err := do(commands)

@@ -47,8 +47,17 @@ type lockModel struct {
 
 func newLockModel(o *CheckOptions, sessions map[string]sessionBounds, ops []*Op) *lockModel {
 	l := &lockModel{
-		rate: 1 - float64(o.Drift)/1e6, slack: o.Slack, healed: o.Healed, grace: o.Grace, stable: o.Stable, wakeWithin: o.WakeWithin, subSessionDelay: o.SubSessionDelay, recovered: o.Recovered,
-		sessions: sessions, calls: map[*Op][]lockCall{}, seen: map[uint64]time.Duration{},
+		rate:            1 - float64(o.Drift)/1e6,
+		slack:           o.Slack,
+		healed:          o.Healed,
+		grace:           o.Grace,
+		stable:          o.Stable,
+		wakeWithin:      o.WakeWithin,
+		subSessionDelay: o.SubSessionDelay,
+		recovered:       o.Recovered,
+		sessions:        sessions,
+		calls:           map[*Op][]lockCall{},
+		seen:            map[uint64]time.Duration{},
 	}
 	for _, op := range ops {
 		c := l.parse(op)[0]
@@ -144,7 +153,8 @@ func (l *lockModel) applyReads(s lockState, calls []lockCall, op *Op) (fits bool
 	}
 	for range 2 { // a second pass checks earlier replies against what later ones revealed
 		for i := range calls {
-			if fits, s = l.applyAnswered(s, &calls[i], op, op.Reply.Elems[i]); !fits {
+			fits, s = l.applyAnswered(s, &calls[i], op, op.Reply.Elems[i])
+			if !fits {
 				return false, s
 			}
 		}
@@ -168,7 +178,8 @@ func (l *lockModel) applyUnknown(s lockState, c *lockCall, op *Op) (fits bool, n
 	case c.action == acquire && own >= 0:
 		return s.maybeReacquired(own, c)
 	case c.action == setNX || c.action == acquire:
-		if next, fits = s.lost(Never, s.conflicting(c, own)); fits {
+		next, fits = s.lost(Never, s.conflicting(c, own))
+		if fits {
 			next = l.granted(next, c, op, Never)
 		}
 		return fits, next
@@ -239,13 +250,14 @@ func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, repl
 	case len(reply.Elems) != 3 || max(op.Call, s.clock) > with.until:
 		return false, s
 	}
-	g := grant{uint64(reply.Elems[0].Int), Never, reply.Elems[2].Int}
+	g := grant{token: uint64(reply.Elems[0].Int), left: Never, holds: reply.Elems[2].Int}
 	if ms := reply.Elems[1].Int; ms >= 0 {
 		g.left = time.Duration(ms) * time.Millisecond
 	}
 	if own >= 0 && s.holders[own].mayHave(g.token) && s.holds(own) {
 		// If the token of the earlier grant is unknown, that grant may have expired and this one may be new.
-		if fits, next = l.reacquired(s, own, c, op, g); fits || s.holders[own].known {
+		fits, next = l.reacquired(s, own, c, op, g)
+		if fits || s.holders[own].known {
 			return fits, next
 		}
 	}
@@ -258,7 +270,8 @@ func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, repl
 	if g.token <= s.token || g.left != c.ttl || g.holds != max(c.permits, 1) || servedLate || tooMany {
 		return false, s
 	}
-	if next, fits = s.lost(op.Return, s.conflicting(c, own)); fits {
+	next, fits = s.lost(op.Return, s.conflicting(c, own))
+	if fits {
 		next = l.granted(next, c, op, op.Return).withToken(len(next.holders), g.token)
 	}
 	return fits, next
@@ -268,7 +281,8 @@ func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, repl
 func (l *lockModel) applyDenied(s lockState, c *lockCall, own int, op *Op) (fits bool, next lockState) {
 	next = s
 	if own >= 0 { // a current holder would have been granted the lock again
-		if next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] }); !fits {
+		next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
+		if !fits {
 			return false, s
 		}
 	}

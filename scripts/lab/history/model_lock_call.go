@@ -65,7 +65,8 @@ func parseLock(args []string) (c lockCall, ok bool) {
 		c.action = getTTL
 		return c, true
 	case name == "set" && len(args) == 6 && strings.EqualFold(args[3], "NX") && strings.EqualFold(args[4], "PX"):
-		c.action, c.owner = setNX, args[2]
+		c.action = setNX
+		c.owner = args[2]
 		c.ttl, ok = millis(args[5])
 		return c, ok && args[2] != "" // the model uses "" for no owner
 	case (name == "evalsha" || name == "eval") && len(args) >= 5 && args[2] == "1" && args[4] != "":
@@ -98,7 +99,8 @@ func (c *lockCall) script(sha string, argv []string) (ok bool) {
 func (c *lockCall) parseLockSem(name string, args []string) (ok bool) {
 	command, of := strings.CutPrefix(name, "lock.")
 	if !of {
-		if command, of = strings.CutPrefix(name, "sem."); !of {
+		command, of = strings.CutPrefix(name, "sem.")
+		if !of {
 			return false
 		}
 		c.permits = 1
@@ -108,8 +110,10 @@ func (c *lockCall) parseLockSem(name string, args []string) (ok bool) {
 	}
 	switch {
 	case command == "acquire" && len(args) >= 4:
-		c.action, c.owner = acquire, args[2]
-		if c.ttl, ok = millis(args[3]); args[3] == "0" {
+		c.action = acquire
+		c.owner = args[2]
+		c.ttl, ok = millis(args[3])
+		if args[3] == "0" {
 			c.ttl = Never
 		}
 		return c.options(args[4:]) && (ok || c.ttl == Never && c.session != "")
@@ -133,7 +137,8 @@ func (c *lockCall) options(args []string) bool {
 		name := strings.ToUpper(args[0])
 		args = args[1:]
 		if name == "SHARED" || name == "REENTRANT" {
-			c.shared, c.reentrant = c.shared || name == "SHARED", c.reentrant || name == "REENTRANT"
+			c.shared = c.shared || name == "SHARED"
+			c.reentrant = c.reentrant || name == "REENTRANT"
 			continue
 		}
 		if len(args) == 0 {
@@ -144,7 +149,8 @@ func (c *lockCall) options(args []string) bool {
 		case "SESSION":
 			c.session = args[0]
 		case "WAIT":
-			c.waits, c.wait = true, time.Duration(n)*time.Millisecond
+			c.waits = true
+			c.wait = time.Duration(n) * time.Millisecond
 		case "PERMITS":
 			c.permits = n
 		case "LIMIT":

@@ -106,7 +106,8 @@ func (s *lockState) held(key, owner string) (n int64) {
 		if h.key != key || !s.holds(i) || owner != "" && owner != h.owner && !h.shared {
 			continue
 		}
-		if n++; h.sem {
+		n++
+		if h.sem {
 			n += h.count - 1
 		}
 	}
@@ -152,7 +153,9 @@ func (s *lockState) conflicting(c *lockCall, own int) func(*lockHolder) bool {
 // one of them cannot have expired that early. Losing a session-bound lock ends the session and all its other
 // locks. Losing a lock whose reply never reached the client frees all locks of the same acquire.
 func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next lockState, ok bool) {
-	next, ended, gone := *s, []string(nil), []string(nil)
+	next = *s
+	ended := []string(nil)
+	gone := []string(nil)
 	next.holders = nil
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -191,7 +194,7 @@ func (s lockState) after(before *lockState, by, stable time.Duration) lockState 
 	for i := range before.holders {
 		key := before.holders[i].key
 		if !holds(key) && !slices.ContainsFunc(s.freed, func(f freed) bool { return f.key == key }) {
-			s.freed = append(s.freed, freed{key, by})
+			s.freed = append(s.freed, freed{key: key, by: by})
 		}
 	}
 	return s
@@ -226,7 +229,9 @@ func (s lockState) withToken(i int, token uint64) lockState {
 	if token == 0 || h.known && !h.undelivered {
 		return s
 	}
-	h.token, h.known, h.undelivered = token, true, false
+	h.token = token
+	h.known = true
+	h.undelivered = false
 	return s.with(i, h)
 }
 
@@ -237,7 +242,8 @@ func (s lockState) released(i int, op *Op, n int64) lockState {
 	if op.Outcome == Unknown && !h.sem {
 		n = h.count - 1
 	}
-	if h.count = n; n > 0 {
+	h.count = n
+	if n > 0 {
 		return s.with(i, h)
 	}
 	s.holders = slices.Delete(slices.Clone(s.holders), i, i+1)
@@ -249,12 +255,15 @@ func (s lockState) released(i int, op *Op, n int64) lockState {
 func (s lockState) maybeReacquired(own int, c *lockCall) (changed bool, next lockState) {
 	h := s.holders[own]
 	if h.known {
-		h.token, h.known = h.token-1, false
+		h.token--
+		h.known = false
 	}
 	if !h.sem && (c.reentrant || h.count > 1) {
 		h.count = 0
 	}
-	h.ttl, h.until, h.renewed = max(h.ttl, c.ttl), Never, true
+	h.ttl = max(h.ttl, c.ttl)
+	h.until = Never
+	h.renewed = true
 	return h != s.holders[own], s.with(own, h)
 }
 

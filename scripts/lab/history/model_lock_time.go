@@ -4,17 +4,27 @@ import "time"
 
 // granted returns the state after acquire c succeeded. The new lock starts after conflicting ones end.
 func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
-	began, with := max(op.Call, s.clock), l.bounds(c.session)
+	began := max(op.Call, s.clock)
+	with := l.bounds(c.session)
 	h := lockHolder{
-		key: c.key, owner: c.owner, session: c.session, token: s.token, shared: c.shared, sem: c.permits > 0, count: max(c.permits, 1),
-		ttl: c.ttl, from: min(l.end(began, c.ttl), with.from), until: min(l.latest(back, c.ttl), with.until),
+		key:     c.key,
+		owner:   c.owner,
+		session: c.session,
+		token:   s.token,
+		shared:  c.shared,
+		sem:     c.permits > 0,
+		count:   max(c.permits, 1),
+		ttl:     c.ttl,
+		from:    min(l.end(began, c.ttl), with.from),
+		until:   min(l.latest(back, c.ttl), with.until),
 	}
 	h.outdated = Never
 	if c.action == acquire {
 		h.outdated = l.recoveredAfter(began)
 	}
 	if c.action == acquire && back == Never {
-		h.undelivered, h.from = true, began
+		h.undelivered = true
+		h.from = began
 		if op.Disconnected && c.waits && l.stable > 0 && op.Return >= l.stable { // a node releases a disconnected client's lock only if the call was blocking
 			h.until = min(h.until, op.Return+l.wakeWithin)
 		}
@@ -34,7 +44,9 @@ func (l *lockModel) reacquired(s lockState, own int, c *lockCall, op *Op, g gran
 	if h.shared && !c.shared || h.count > 0 && g.holds != h.count {
 		return false, s
 	}
-	h.shared, h.count, h.ttl = c.shared, g.holds, max(h.ttl, c.ttl)
+	h.shared = c.shared
+	h.count = g.holds
+	h.ttl = max(h.ttl, c.ttl)
 	if h.ttl == Never && g.left != Never || g.left < c.ttl || g.left > h.ttl {
 		return false, s
 	}
@@ -57,7 +69,9 @@ func (l *lockModel) extended(s lockState, own int, c *lockCall, op *Op, back tim
 	} else {
 		h.ttl, h.from, h.until = c.ttl, l.end(s.clock, c.ttl), l.latest(back, c.ttl)
 	}
-	h.from, h.until, h.renewed = min(h.from, with.from), min(h.until, with.until), true
+	h.from = min(h.from, with.from)
+	h.until = min(h.until, with.until)
+	h.renewed = true
 	return s.with(own, h)
 }
 
@@ -88,9 +102,12 @@ func (l *lockModel) recoveredAfter(at time.Duration) time.Duration {
 // session would have without keepalives.
 func (l *lockModel) revoked(s lockState, i int) lockState {
 	h := s.holders[i]
-	h.token, h.known = h.token+1, false
+	h.token++
+	h.known = false
 	if h.session != "" {
-		h.from, h.session, h.ttl = h.earliest(), "", min(h.ttl, Never-1)
+		h.from = h.earliest()
+		h.session = ""
+		h.ttl = min(h.ttl, Never-1)
 	}
 	h.outdated = l.recoveredAfter(h.outdated + 1)
 	return s.with(i, h)

@@ -53,7 +53,8 @@ func parseRef(args []string) (c refCall, ok bool) {
 	if !ok || len(args) < 2 {
 		return c, false
 	}
-	if c.name = name; len(args) > 2 {
+	c.name = name
+	if len(args) > 2 {
 		c.process = args[2]
 		c.token, _ = strconv.ParseInt(args[2], 10, 64)
 	}
@@ -72,7 +73,8 @@ func isReference(args []string) bool {
 func newRefModel(o *CheckOptions, sessions map[string]sessionBounds, ops []*Op) *refModel {
 	r := &refModel{lockModel: newLockModel(o, sessions, nil), asked: map[*Op]refCall{}}
 	for _, op := range ops {
-		if r.asked[op], _ = parseRef(op.Args); slices.Contains(op.Args, "WAIT") {
+		r.asked[op], _ = parseRef(op.Args)
+		if slices.Contains(op.Args, "WAIT") {
 			r.waiting = append(r.waiting, op)
 		}
 	}
@@ -125,7 +127,9 @@ func (r *refModel) ends(v refView, by time.Duration) []refView {
 		views = append(views, v)
 	}
 	// The loop ends sessions in one order only, but any of them may have held the last reference.
-	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool { return p.session != "" && r.bounds(p.session).closedBy(by) })
+	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool {
+		return p.session != "" && r.bounds(p.session).closedBy(by)
+	})
 	for _, session := range v.sessions() {
 		known := r.bounds(session)
 		if by < known.from {
@@ -146,7 +150,8 @@ func (r *refModel) ends(v refView, by time.Duration) []refView {
 	}
 	for _, v := range views {
 		if v.deferred && len(v.left) == 1 && by > minDeferredTTL {
-			v.left, v.deferred = nil, false
+			v.left = nil
+			v.deferred = false
 			views = append(views, v)
 		}
 	}
@@ -201,11 +206,12 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 		v.elect(c, t)
 	case "done":
 		tokenFromLostReply := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply whose effect a [Recovery] may have lost
-		if !tokenFromLostReply && v.executor.token != (serial{true, c.token}) {
+		if !tokenFromLostReply && v.executor.token != (serial{known: true, n: c.token}) {
 			t.int(0)
 			return
 		}
-		v.left, v.executor = v.left[1:], executor{}
+		v.left = v.left[1:]
+		v.executor = executor{}
 		t.int(1)
 	case "info":
 		t.info(v)

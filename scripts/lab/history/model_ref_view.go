@@ -95,13 +95,14 @@ func (v *refView) acquire(c *refCall, i int, nextLoss time.Duration) {
 	}
 	if last := len(v.left) - 1; v.deferred && c.session != "" {
 		v.generation.times += v.left[last].times
-		v.left, v.deferred = v.left[:last], false
+		v.left = v.left[:last]
+		v.deferred = false
 	}
 	if i >= 0 {
 		v.processes[i].session = c.session
 		return
 	}
-	v.processes = append(v.processes, process{c.process, c.session})
+	v.processes = append(v.processes, process{name: c.process, session: c.session})
 	slices.SortFunc(v.processes, func(a, b process) int {
 		if a.name < b.name {
 			return -1
@@ -115,12 +116,15 @@ func (v *refView) acquire(c *refCall, i int, nextLoss time.Duration) {
 func (v *refView) drop(i int) (g generation, last, left bool) {
 	p := v.processes[i]
 	v.processes = slices.Delete(v.processes, i, i+1)
-	if g = v.generation; len(v.processes) > 0 {
+	g = v.generation
+	if len(v.processes) > 0 {
 		return g, false, false
 	}
-	v.generation, g.last = generation{}, p.name
+	v.generation = generation{}
+	g.last = p.name
 	if p.session != "" {
-		v.left, v.deferred = append(v.left, g), false
+		v.left = append(v.left, g)
+		v.deferred = false
 	}
 	return g, true, p.session != ""
 }
@@ -142,7 +146,8 @@ func (v *refView) release(c *refCall, i int, t *replyMatcher) {
 			v.executor = executor{process: p, token: serial{n: v.maxSerial}}
 		}
 	}
-	if i = len(v.left) - 1; !held {
+	i = len(v.left) - 1
+	if !held {
 		i = v.leftBy(c.process, t)
 	}
 	if i < 0 || v.left[i].last == anyone && isNil(t.op.Reply) {
@@ -166,7 +171,7 @@ func (v *refView) leftBy(process string, t *replyMatcher) int {
 
 // elect assigns the resource's pending cleanup (completion) to the caller, unless it is already assigned.
 func (v *refView) elect(c *refCall, t *replyMatcher) {
-	who := process{c.process, c.session}
+	who := process{name: c.process, session: c.session}
 	free := len(v.left) > 0 && v.executor.name == ""
 	switch {
 	case v.executor.process == who:
@@ -175,7 +180,7 @@ func (v *refView) elect(c *refCall, t *replyMatcher) {
 		t.none()
 		return
 	default:
-		v.executor = executor{who, serial{n: v.maxSerial}, !t.known}
+		v.executor = executor{process: who, token: serial{n: v.maxSerial}, undelivered: !t.known}
 		v.deferred = v.deferred && len(v.left) > 1
 	}
 	t.is(0, v.left[0].times)
@@ -217,8 +222,9 @@ func (t *replyMatcher) is(i, n int) { t.expect(t.elem(i).Int == int64(n)) }
 func (t *replyMatcher) number(i int, n *serial, v *refView) { t.learn(t.elem(i).Int, n, v) }
 
 func (t *replyMatcher) learn(got int64, n *serial, v *refView) {
-	if t.expect(n.known && got == n.n || !n.known && got > n.n); t.known {
-		*n, v.maxSerial = serial{true, got}, max(v.maxSerial, got)
+	t.expect(n.known && got == n.n || !n.known && got > n.n)
+	if t.known {
+		*n, v.maxSerial = serial{known: true, n: got}, max(v.maxSerial, got)
 	}
 }
 
@@ -247,7 +253,7 @@ func (t *replyMatcher) info(v *refView) {
 	}
 	t.expect(t.op.Reply.Field("times-modified").Int == int64(v.generation.times))
 	for _, p := range processes {
-		t.expect(slices.Contains(v.processes, process{p.Field("process").Str, p.Field("session").Str}))
+		t.expect(slices.Contains(v.processes, process{name: p.Field("process").Str, session: p.Field("session").Str}))
 	}
 	for i := range left {
 		t.learn(left[i].Field("generation").Int, &v.left[i].number, v)

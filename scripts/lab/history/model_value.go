@@ -111,7 +111,7 @@ func (v *valueModel) describe(state any) string {
 
 // do executes an operation in a state.
 func (v *valueModel) do(state string, op *Op) result {
-	if r, ok := v.done[transition{state, op}]; ok {
+	if r, ok := v.done[transition{state: state, op: op}]; ok {
 		return r
 	}
 	v.restore(state)
@@ -120,7 +120,7 @@ func (v *valueModel) do(state string, op *Op) result {
 		r.next = v.state()
 		v.at = r.next
 	}
-	v.done[transition{state, op}] = r
+	v.done[transition{state: state, op: op}] = r
 	return r
 }
 
@@ -217,7 +217,11 @@ func (v *valueModel) run(calls ...command.Call) []resp.Value {
 
 func (v *valueModel) apply(r oplog.Request) []fsm.Outcome {
 	out, err := v.m.Apply(v.m.Index()+1, 1, &oplog.Entry{
-		Epoch: v.m.Epoch(), Term: 1, Stamp: modelClock, Wall: modelClock, Requests: []oplog.Request{r},
+		Epoch:    v.m.Epoch(),
+		Term:     1,
+		Stamp:    modelClock,
+		Wall:     modelClock,
+		Requests: []oplog.Request{r},
 	})
 	if err != nil || out[0].Status != fsm.Applied {
 		panic("history: the model's state machine rejected an entry")

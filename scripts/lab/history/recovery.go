@@ -80,7 +80,9 @@ func (r *Recovery) Adjust(ops []Op) []Op {
 		}
 		if op.Outcome == Answered && r.OnlyInLostState(op.Node, op.Call, op.Return) {
 			if usesPayloads(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
-				op.Outcome, op.OriginalReply, op.Reply = Rejected, op.Reply, resp.Value{}
+				op.Outcome = Rejected
+				op.OriginalReply = op.Reply
+				op.Reply = resp.Value{}
 				kept = append(kept, op)
 			}
 			continue
@@ -91,11 +93,22 @@ func (r *Recovery) Adjust(ops []Op) []Op {
 		}
 		inLossWindow := r.InLossWindow(op.Node, op.Call, finished)
 		if inLossWindow && op.Outcome == Answered {
-			op.Outcome, op.MaybeLost, op.OriginalReply, op.Reply = Unknown, true, op.Reply, resp.Value{}
+			op.Outcome = Unknown
+			op.MaybeLost = true
+			op.OriginalReply = op.Reply
+			op.Reply = resp.Value{}
 		}
 		kept = append(kept, op)
 		if id := sessionOf(op.Args); id != "" && inLossWindow {
-			kept = append(kept, Op{Client: op.Client, Node: op.Node, Args: []string{"SESSION.CLOSE", id}, Call: op.Call, Return: op.Call, Outcome: Unknown, MaybeLost: true})
+			kept = append(kept, Op{
+				Client:    op.Client,
+				Node:      op.Node,
+				Args:      []string{"SESSION.CLOSE", id},
+				Call:      op.Call,
+				Return:    op.Call,
+				Outcome:   Unknown,
+				MaybeLost: true,
+			})
 		}
 	}
 	return kept
@@ -122,7 +135,8 @@ func linearizableWithLostSuffix(m model, ops []*Op, steps int) bool {
 					guess = append(guess, op)
 				case op.Return < last.Call:
 					kept := *op
-					kept.Outcome, kept.Reply = Answered, op.OriginalReply
+					kept.Outcome = Answered
+					kept.Reply = op.OriginalReply
 					guess = append(guess, &kept)
 				case op.Call <= last.Call:
 					guess = append(guess, op)

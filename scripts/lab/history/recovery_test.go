@@ -11,7 +11,13 @@ import (
 // table are in tenths of a second.
 func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 	const tenth = 100 * time.Millisecond
-	r := &Recovery{LossFrom: 90 * tenth, Partitioned: 100 * tenth, Healed: 200 * tenth, LastElection: 140 * tenth, Rejoined: map[string]time.Duration{"a": 250 * tenth}}
+	r := &Recovery{
+		LossFrom:     90 * tenth,
+		Partitioned:  100 * tenth,
+		Healed:       200 * tenth,
+		LastElection: 140 * tenth,
+		Rejoined:     map[string]time.Duration{"a": 250 * tenth},
+	}
 	for _, c := range []struct {
 		what         string
 		node         string
@@ -31,7 +37,13 @@ func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 		{"in either state, later", "a", 210, 270, Unknown, false},
 		{"in the recovered state, by the rejoined node", "a", 260, 270, Answered, false},
 	} {
-		ops := r.Adjust([]Op{{Node: c.node, Args: []string{"INCR", "n"}, Call: c.call * tenth, Return: c.answer * tenth, Reply: resp.Int(1)}})
+		ops := r.Adjust([]Op{{
+			Node:   c.node,
+			Args:   []string{"INCR", "n"},
+			Call:   c.call * tenth,
+			Return: c.answer * tenth,
+			Reply:  resp.Int(1),
+		}})
 		if c.gone != (len(ops) == 0) || !c.gone && ops[0].Outcome != c.want {
 			t.Errorf("%s: got %+v, want outcome %v, removed: %t", c.what, ops, c.want, c.gone)
 		}
@@ -40,7 +52,12 @@ func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 
 // A recovered group may have lost its part of a session (the sub-session), which ends the whole session.
 func TestCheckerAllowsRecoveryToEndRecentlyUsedSessions(t *testing.T) {
-	r := &Recovery{LossFrom: 40 * time.Second, Partitioned: 41 * time.Second, Healed: 60 * time.Second, Rejoined: map[string]time.Duration{"a": 61 * time.Second}}
+	r := &Recovery{
+		LossFrom:    40 * time.Second,
+		Partitioned: 41 * time.Second,
+		Healed:      60 * time.Second,
+		Rejoined:    map[string]time.Duration{"a": 61 * time.Second},
+	}
 	for _, c := range []struct {
 		what    string
 		node    string
@@ -59,8 +76,21 @@ func TestCheckerAllowsRecoveryToEndRecentlyUsedSessions(t *testing.T) {
 		at := c.call * time.Second
 		ops := []Op{
 			{Node: "b", Args: []string{"SESSION.OPEN", "90000", "ID", "s"}, Call: 1, Return: 2, Reply: resp.Str("s@west")},
-			{Node: c.node, Args: []string{"LOCK.ACQUIRE", "k", "o", "SESSION", "s@west"}, Call: at, Return: at + time.Second/2, Outcome: c.outcome, Reply: resp.Int(1)},
-			{Node: "b", Args: []string{"SESSION.KEEPALIVE", "s@west"}, Call: 63 * time.Second, Return: 64 * time.Second, Reply: resp.Err("NOSESSION it has ended")},
+			{
+				Node:    c.node,
+				Args:    []string{"LOCK.ACQUIRE", "k", "o", "SESSION", "s@west"},
+				Call:    at,
+				Return:  at + time.Second/2,
+				Outcome: c.outcome,
+				Reply:   resp.Int(1),
+			},
+			{
+				Node:   "b",
+				Args:   []string{"SESSION.KEEPALIVE", "s@west"},
+				Call:   63 * time.Second,
+				Return: 64 * time.Second,
+				Reply:  resp.Err("NOSESSION it has ended"),
+			},
 		}
 		report := Check(r.Adjust(ops), CheckOptions{})
 		ended := false

@@ -65,7 +65,14 @@ const (
 )
 
 func newSearcher(m model, ops []*Op, limit int) *searcher {
-	j := &searcher{model: m, ops: ops, limit: limit, maxUnknown: -1, pipeline: make([]int, len(ops)), position: make([]int, len(ops))}
+	j := &searcher{
+		model:      m,
+		ops:        ops,
+		limit:      limit,
+		maxUnknown: -1,
+		pipeline:   make([]int, len(ops)),
+		position:   make([]int, len(ops)),
+	}
 	batches := map[int][]int{}
 	for i, op := range ops {
 		if op.Batch != 0 && op.Outcome == Answered {
@@ -88,7 +95,8 @@ func newSearcher(m model, ops []*Op, limit int) *searcher {
 // search searches for a linearization. If verbose is set, it also returns the longest partial linearization, as
 // indexes into the operations.
 func (j *searcher) search(verbose bool) (v verdict, longest []int) {
-	history, lastReturn := make([]porcupine.Operation, 0, len(j.ops)+1), int64(0)
+	history := make([]porcupine.Operation, 0, len(j.ops)+1)
+	lastReturn := int64(0)
 	for i, op := range j.ops {
 		o := porcupine.Operation{ClientId: op.Client, Input: i, Call: int64(op.Call), Return: math.MaxInt64}
 		if op.Outcome == Answered {
@@ -110,13 +118,15 @@ func (j *searcher) search(verbose bool) (v verdict, longest []int) {
 			return x.ended == y.ended && x.unknown == y.unknown && x.pipelines == y.pipelines && (x.ended || j.model.equal(x.state, y.state))
 		},
 	}
-	j.steps, j.compared = 0, 0
+	j.steps = 0
+	j.compared = 0
 	var result porcupine.CheckResult
 	if verbose {
 		var info porcupine.LinearizationInfo
 		result, info = porcupine.CheckOperationsVerbose(m, history, 0)
 		for _, order := range info.PartialLinearizations()[0] {
-			if order = j.trimUnconfirmed(order); len(order) > len(longest) {
+			order = j.trimUnconfirmed(order)
+			if len(order) > len(longest) {
 				longest = order
 			}
 		}
@@ -156,7 +166,8 @@ func (j *searcher) trimUnconfirmed(order []int) []int {
 }
 
 func (j *searcher) step(at searchState, input int) (bool, searchState) {
-	if j.steps++; j.steps > j.limit {
+	j.steps++
+	if j.steps > j.limit {
 		return false, at // abort the search by making every further step illegal
 	}
 	if input == end {
@@ -166,7 +177,8 @@ func (j *searcher) step(at searchState, input int) (bool, searchState) {
 		return true, at
 	}
 	if j.maxUnknown >= 0 && j.ops[input].Outcome == Unknown {
-		if at.unknown++; at.unknown > j.maxUnknown {
+		at.unknown++
+		if at.unknown > j.maxUnknown {
 			return false, at
 		}
 	}

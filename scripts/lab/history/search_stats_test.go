@@ -25,7 +25,8 @@ func TestInconclusiveLinearizabilitySearchesAreCounted(t *testing.T) {
 	}
 	var run Searches
 	for n := 1; n <= 4; n++ {
-		if run.Add(report.Searches); (run.Err() != nil) != (n == 4) {
+		run.Add(report.Searches)
+		if (run.Err() != nil) != (n == 4) {
 			t.Errorf("after %d histories: Err() = %v, want an error only after 4", n, run.Err())
 		}
 	}

@@ -24,7 +24,9 @@ type staleRead struct {
 // allowedBy reports whether the recoveries explain s: either its node could still serve the old state, or every
 // newer value that it missed may be lost.
 func (s *staleRead) allowedBy(recoveries []Recovery) bool {
-	recoveries = slices.DeleteFunc(slices.Clone(recoveries), func(r Recovery) bool { return r.Spared[s.key] || s.ret < r.Partitioned })
+	recoveries = slices.DeleteFunc(slices.Clone(recoveries), func(r Recovery) bool {
+		return r.Spared[s.key] || s.ret < r.Partitioned
+	})
 	if slices.ContainsFunc(recoveries, func(r Recovery) bool { return r.ServesOldState(s.node, s.call) }) {
 		return true
 	}

@@ -57,7 +57,8 @@ func (c *CacheWorkload) key() (key string, value int) {
 // its invalidation starts then. If not, it may still take effect, so the key is never written again.
 func (c *CacheWorkload) Write(node string, do func(args ...string) (resp.Value, error)) error {
 	key, value := c.key()
-	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.lastWriteUnknown
+	args := cmd("SET", key, strconv.Itoa(value))
+	doubted := c.lastWriteUnknown
 	if doubted {
 		args = cmd("GET", key)
 	}
@@ -74,9 +75,10 @@ func (c *CacheWorkload) Write(node string, do func(args ...string) (resp.Value, 
 		c.lastWriteUnknown = true
 	case outcome == Answered:
 		if !doubted || v.Str == strconv.Itoa(value) {
-			c.written[key] = append(c.written[key], observation{node, call, c.now()})
+			c.written[key] = append(c.written[key], observation{node: node, call: call, ret: c.now()})
 		}
-		if c.lastWriteUnknown = false; doubted || value == cacheValues {
+		c.lastWriteUnknown = false
+		if doubted || value == cacheValues {
 			c.number++
 		}
 	}
@@ -170,7 +172,8 @@ func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Dur
 			c.stale = append(c.stale, k.stale)
 		}
 		// A recovery must explain the value from the first check that finds it to the last.
-		k.stale.call, k.stale.due = asked, later[:due]
+		k.stale.call = asked
+		k.stale.due = later[:due]
 		k.stale.text = fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, later[0].ret)
 	}
 }

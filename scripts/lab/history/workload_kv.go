@@ -160,8 +160,13 @@ type KVClient struct {
 // Client returns a client. number must be unique in the history.
 func (w *KVWorkload) Client(number int) *KVClient {
 	return &KVClient{
-		w: w, number: number, rng: rand.New(rand.NewPCG(w.seed, uint64(number))),
-		tokens: map[string]string{}, used: map[string]*key{}, last: map[string]string{}, unknown: map[string]bool{},
+		w:       w,
+		number:  number,
+		rng:     rand.New(rand.NewPCG(w.seed, uint64(number))),
+		tokens:  map[string]string{},
+		used:    map[string]*key{},
+		last:    map[string]string{},
+		unknown: map[string]bool{},
 	}
 }
 
@@ -280,7 +285,7 @@ func (c *KVClient) watch(r *Recorder, node string, names []string, do func(comma
 			_, err := do([][]string{{"UNWATCH"}})
 			return nil, err
 		}
-		watched = append(watched, Read{commands[i], v})
+		watched = append(watched, Read{Args: commands[i], Reply: v})
 	}
 	return watched, nil
 }

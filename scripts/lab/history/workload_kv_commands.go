@@ -96,7 +96,10 @@ func (c *KVClient) pair(a, b string) []string {
 
 // shared returns a command or script on the keys that transactions use.
 func (c *KVClient) shared(name string) []string {
-	a, b, n, s := name+"a", name+"b", name+"n", name+"s"
+	a := name + "a"
+	b := name + "b"
+	n := name + "n"
+	s := name + "s"
 	if c.rng.IntN(2) == 0 {
 		a, b = b, a
 	}
@@ -127,7 +130,10 @@ func (c *KVClient) shared(name string) []string {
 
 // transaction returns the keys that a transaction watches and reads first, and its commands.
 func (c *KVClient) transaction(name string) (watched []string, calls [][]string) {
-	a, b, n, s := name+"a", name+"b", name+"n", name+"s"
+	a := name + "a"
+	b := name + "b"
+	n := name + "n"
+	s := name + "s"
 	switch c.rng.IntN(4) {
 	case 0:
 		return nil, [][]string{cmd("SET", a, c.value()), cmd("INCR", n), cmd("GET", b)}

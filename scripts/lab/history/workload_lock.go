@@ -42,8 +42,10 @@ const (
 func (w *LockWorkload) tag() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.left--; w.left < 0 {
-		w.number, w.left = w.number+1, opsPerKeySet
+	w.left--
+	if w.left < 0 {
+		w.number++
+		w.left = opsPerKeySet
 	}
 	return fmt.Sprintf("{%s:%d}", w.name, w.number)
 }
@@ -106,7 +108,9 @@ func (c *LockClient) next() []string {
 	n := c.rng.IntN(40)
 	switch {
 	case c.session != "" && n == 0: // simulate a crash and restart of the client
-		c.session, c.held, c.refers = "", nil, referrer{}
+		c.session = ""
+		c.held = nil
+		c.refers = referrer{}
 	case c.session != "" && n == 1:
 		return cmd("SESSION.CLOSE", c.session)
 	case c.session != "" && time.Since(c.lastKeepAlive) > c.ttl/4:
@@ -114,11 +118,13 @@ func (c *LockClient) next() []string {
 		return cmd("SESSION.KEEPALIVE", c.session)
 	}
 	if c.session == "" && n%2 == 0 {
-		c.ttl, c.lastKeepAlive = c.between(minSessionTTL, maxSessionTTL).Truncate(time.Millisecond), time.Now()
+		c.ttl = c.between(minSessionTTL, maxSessionTTL).Truncate(time.Millisecond)
+		c.lastKeepAlive = time.Now()
 		return cmd("SESSION.OPEN", strconv.FormatInt(c.ttl.Milliseconds(), 10), "ID", c.w.name+"-"+c.name())
 	}
 	if again := c.retryAcquire; again != nil {
-		if c.retryAcquire = nil; n%4 != 0 {
+		c.retryAcquire = nil
+		if n%4 != 0 {
 			return again
 		}
 	}
@@ -148,7 +154,8 @@ func (c *LockClient) millis(low, high time.Duration) string {
 
 // use returns a command that renews, checks, reacquires or releases a grant.
 func (c *LockClient) use(h heldGrant) []string {
-	dialect, key := h.claim[0][:len(h.claim[0])-len("ACQUIRE")], h.claim[1]
+	dialect := h.claim[0][:len(h.claim[0])-len("ACQUIRE")]
+	key := h.claim[1]
 	switch c.rng.IntN(8) {
 	case 0, 1:
 		return cmd(dialect+"RENEW", key, h.token, c.millis(minLockTTL, maxLockTTL))
@@ -191,7 +198,8 @@ func (c *LockClient) acquireCommand(tag string) []string {
 // withOptions randomly adds SESSION and WAIT to an acquire command.
 func (c *LockClient) withOptions(args []string) []string {
 	if c.session != "" && c.rng.IntN(3) > 0 {
-		if args = append(args, "SESSION", c.session); c.rng.IntN(3) > 0 {
+		args = append(args, "SESSION", c.session)
+		if c.rng.IntN(3) > 0 {
 			args[3] = "0"
 		}
 	}
@@ -224,7 +232,9 @@ func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 		}
 	case "LOCK.ACQUIRE", "SEM.ACQUIRE":
 		if outcome == Answered || reentrant {
-			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool { return h.claim[1] == args[1] && h.claim[2] == args[2] })
+			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool {
+				return h.claim[1] == args[1] && h.claim[2] == args[2]
+			})
 		}
 		switch {
 		case outcome == Answered && len(v.Elems) == 3:
@@ -240,7 +250,9 @@ func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 		}
 	case "LOCK.RELEASE", "SEM.RELEASE", "LOCK.RENEW", "SEM.RENEW":
 		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // one time in four, keep using a grant that is gone
-			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool { return h.claim[1] == args[1] && h.token == args[2] })
+			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool {
+				return h.claim[1] == args[1] && h.token == args[2]
+			})
 		}
 	}
 }

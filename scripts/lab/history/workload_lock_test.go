@@ -108,7 +108,9 @@ func recordLocks(t *testing.T, seed uint64, steps int, d defect) (ops []Op, heal
 						if commands[0][0] != "MULTI" {
 							return s.serve(commands, s.do)
 						}
-						replies, err := s.serve([][]string{{"EXEC"}}, func([]string) resp.Value { return s.exec(nil, commands[1:len(commands)-1]) })
+						replies, err := s.serve([][]string{{"EXEC"}}, func([]string) resp.Value {
+							return s.exec(nil, commands[1:len(commands)-1])
+						})
 						return append(make([]resp.Value, len(commands)-1), replies...), err
 					}, func() {}, nil)
 					s.travel()

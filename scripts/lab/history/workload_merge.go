@@ -105,7 +105,9 @@ func (c *Merger) resource() string {
 func (c *Merger) next() ([]string, *update) {
 	n := c.rng.IntN(60)
 	if n == 0 { // simulate a crash and restart of the client
-		c.session, c.updates, c.done = "", nil, nil
+		c.session = ""
+		c.updates = nil
+		c.done = nil
 	}
 	switch {
 	case c.session == "":
@@ -135,7 +137,8 @@ func (c *Merger) next() ([]string, *update) {
 	digest, payload := "", u.event
 	if u.stored != "" {
 		sum := sha256.Sum256([]byte(u.stored))
-		digest, payload = hex.EncodeToString(sum[:]), u.stored+","+u.event
+		digest = hex.EncodeToString(sum[:])
+		payload = u.stored + "," + u.event
 	}
 	args := cmd("REF.MERGE", u.resource, u.owner, digest, payload, "TYPE", "events")
 	switch option := c.rng.IntN(8); {
@@ -166,7 +169,12 @@ func (c *Merger) pick() *update {
 		return due[c.rng.IntN(len(due))]
 	}
 	c.w.updates.Add(1)
-	u := &update{resource: c.resource(), event: fmt.Sprintf("e%d-%d", c.number, c.named+1), owner: c.name(), coalesces: c.rng.IntN(4) > 0}
+	u := &update{
+		resource:  c.resource(),
+		event:     fmt.Sprintf("e%d-%d", c.number, c.named+1),
+		owner:     c.name(),
+		coalesces: c.rng.IntN(4) > 0,
+	}
 	c.updates = append(c.updates, u)
 	return u
 }
@@ -204,7 +212,8 @@ func (c *Merger) execute(resource string, generation, token resp.Value) {
 	case c.rng.IntN(4) > 0:
 		c.done = cmd("REF.DONE", resource, text)
 	default:
-		c.done, c.failing = cmd("REF.FAIL", resource, text, "rejected", "MAXATTEMPTS", strconv.Itoa(1+c.rng.IntN(2))), generation.Int
+		c.done = cmd("REF.FAIL", resource, text, "rejected", "MAXATTEMPTS", strconv.Itoa(1+c.rng.IntN(2)))
+		c.failing = generation.Int
 	}
 }
 
@@ -232,7 +241,8 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		case n == 0, !u.uncertain.IsZero() && !receiptsCover(v, time.Since(u.uncertain)):
 			c.remove(u) // give up: the update is not merged, or unknown if the server's record of it may have expired
 		case n == 1: // the application gets the update back and resubmits it
-			u.owner, u.uncertain = c.name(), time.Time{}
+			u.owner = c.name()
+			u.uncertain = time.Time{}
 		}
 	}
 }

@@ -36,8 +36,12 @@ type worker struct {
 
 func (q *QueueWorkload) worker(number int) worker {
 	return worker{
-		q: q, number: number, rng: rand.New(rand.NewPCG(q.seed, uint64(number))),
-		list: q.key("l"), other: q.key("m"), zset: q.key("z"),
+		q:      q,
+		number: number,
+		rng:    rand.New(rand.NewPCG(q.seed, uint64(number))),
+		list:   q.key("l"),
+		other:  q.key("m"),
+		zset:   q.key("z"),
 	}
 }
 

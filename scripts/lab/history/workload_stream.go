@@ -38,8 +38,10 @@ const consumerGroup = "g"
 func (s *StreamWorkload) key() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left--; s.left < 0 {
-		s.number, s.left = s.number+1, streamOps
+	s.left--
+	if s.left < 0 {
+		s.number++
+		s.left = streamOps
 	}
 	return fmt.Sprint(s.name, ":", s.number)
 }

@@ -78,7 +78,8 @@ func changeFailed(err error) resp.Value {
 
 // All returns the commands to register with the Redis server.
 func (c *Commands) All() []redisproto.Command {
-	row, container := redisproto.AdminCommand, redisproto.AdminContainer
+	row := redisproto.AdminCommand
+	container := redisproto.AdminContainer
 	withOption := func(n int) func([][]byte) bool { return func(args [][]byte) bool { return len(args) > n } }
 	return []redisproto.Command{
 		row("phonon.members", 1, "O(N)", "", "Lists the cluster's nodes and their status as seen from this node.", c.members).Unaudited(),

@@ -52,7 +52,9 @@ func importName(source []byte) string {
 
 // imports returns the setting names of the recorded imports.
 func imports(s *system.State) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Settings)), func(name string) bool { return !strings.HasPrefix(name, importSetting) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Settings)), func(name string) bool {
+		return !strings.HasPrefix(name, importSetting)
+	})
 }
 
 // checkImport implements PHONON.IMPORT CHECK [key bytes ...].
@@ -60,7 +62,8 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 	if len(args)%2 != 0 {
 		return resp.ErrSyntax
 	}
-	table, growth := c.Table.Load(), map[string]int64{}
+	table := c.Table.Load()
+	growth := map[string]int64{}
 	for pair := range slices.Chunk(args[2:], 2) {
 		bytes, err := strconv.ParseUint(string(pair[1]), 10, 44) // 44 bits, so that the sum cannot overflow
 		if err != nil {
@@ -77,7 +80,8 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 
 // beginImport implements PHONON.IMPORT BEGIN source arguments.
 func (c *Commands) beginImport(args [][]byte) resp.Value {
-	name, line := importName(args[2]), redactImport(string(args[3]))
+	name := importName(args[2])
+	line := redactImport(string(args[3]))
 	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
 		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
 	}

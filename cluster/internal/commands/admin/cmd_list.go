@@ -109,7 +109,10 @@ func (c *Commands) groups([][]byte) resp.Value {
 }
 
 func showReplica(g *health.GroupView, r *health.Report) resp.Value {
-	suffrage, condition, lag, contact := "learner", r.State, int64(-1), int64(-1)
+	suffrage := "learner"
+	condition := r.State
+	lag := int64(-1)
+	contact := int64(-1)
 	if r.Voter {
 		suffrage = "voter"
 	}

@@ -43,7 +43,7 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 			m.Verify()
 		}
 	}
-	return mirrorReply{true, m.Status(), m.Verified()}
+	return mirrorReply{Mirror: true, Copies: m.Status(), Compared: m.Verified()}
 }
 
 // queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
@@ -147,7 +147,9 @@ func (c *Commands) showMirrors(args [][]byte) resp.Value {
 				rows = append(rows, mirrorRows(node, a, answered)...)
 			}
 		}
-		slices.SortStableFunc(rows, func(a, b resp.Value) int { return cmp.Compare(a.Field("group").Str, b.Field("group").Str) })
+		slices.SortStableFunc(rows, func(a, b resp.Value) int {
+			return cmp.Compare(a.Field("group").Str, b.Field("group").Str)
+		})
 		list.Elems = append(list.Elems, rows...)
 	}
 	return list

@@ -38,7 +38,9 @@ func (c *Commands) requireReachable(id string) error {
 //
 // It implies FORCE, because undoing a node's leave must never be rejected.
 func (c *Commands) cancelLeave(args [][]byte) resp.Value {
-	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.CancelLeave(s, id, c.HasMirror) })
+	return c.changeNodes(args, true, func(s *system.State, id string) error {
+		return metadata.CancelLeave(s, id, c.HasMirror)
+	})
 }
 
 // membersOf returns the current Raft configuration of each group that has a leader.
@@ -130,7 +132,8 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		if err := change(s, string(args[2])); err != nil {
 			return c.checkAdvice(err, before, groups)
 		}
-		if objection = ""; !force {
+		objection = ""
+		if !force {
 			if risk := c.risk(before, s); risk != "" {
 				objection = risk + ". Use --force to proceed anyway"
 			}

@@ -28,7 +28,9 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 	if len(prefix) > int(c.Config.RESP.MaxKey) {
 		return resp.Err(fmt.Sprintf("ERR the prefix exceeds the maximum key length of %d bytes", c.Config.RESP.MaxKey))
 	}
-	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool { return strings.EqualFold(r, word) }) {
+	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool {
+		return strings.EqualFold(r, word)
+	}) {
 		return c.setReadScope(args[4:], prefix, word)
 	}
 	return c.place(args[4:], func(s *system.State) error {
@@ -147,16 +149,21 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // read fresh metadata, because backups use this reply to detect a key migration in progress
 	paused := s.Settings[metadata.MigrationPaused] != ""
-	places, percent, at := s.KeyPlacement(), 100, migration.Progress{Idle: true}
+	places := s.KeyPlacement()
+	percent := 100
+	at := migration.Progress{Idle: true}
 	var left migration.Remaining
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)
 		if !paused && len(at.Unreachable) == 0 {
 			left = c.Migrator.Remaining(s.Migration.Number, at.Unfinished)
 		}
-		places, percent, at.Idle = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Idle && paused
+		places = s.Migration.KeyPlacement
+		percent = min(99, 100*at.Least/fsm.AllSlots)
+		at.Idle = at.Idle && paused
 		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // pausing the migration does not stop these rollback steps
-			percent, at.Idle = 0, false
+			percent = 0
+			at.Idle = false
 		}
 	}
 	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Idle,

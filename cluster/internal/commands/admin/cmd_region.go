@@ -30,13 +30,17 @@ func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system
 // regionRoleCommand returns a command handler that changes a region's role.
 func (c *Commands) regionRoleCommand(change func(s *system.State, name string, mirrors metadata.HasMirror) error) func([][]byte) resp.Value {
 	return func(args [][]byte) resp.Value {
-		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.HasMirror) })
+		return c.changeRegion(args, forced(args), func(s *system.State, name string) error {
+			return change(s, name, c.HasMirror)
+		})
 	}
 }
 
 // survive implements PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN].
 func (c *Commands) survive(args [][]byte) resp.Value {
-	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.SetSurvivalGoal(s, goal, c.HasMirror) })
+	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error {
+		return metadata.SetSurvivalGoal(s, goal, c.HasMirror)
+	})
 }
 
 // addRegion implements PHONON.REGION ADD region [DRYRUN].
@@ -58,7 +62,9 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 
 // removeRegion implements PHONON.REGION REMOVE region [FORCE] [DRYRUN].
 func (c *Commands) removeRegion(args [][]byte) resp.Value {
-	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool { return strings.EqualFold(node.Region, string(args[2])) })
+	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool {
+		return strings.EqualFold(node.Region, string(args[2]))
+	})
 	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // removing an empty region cannot reduce fault tolerance
 		for _, node := range s.Nodes {
 			if node.Region != name {

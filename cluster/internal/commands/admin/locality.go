@@ -39,7 +39,13 @@ func (c *Commands) usage() usage {
 }
 
 func (c *Commands) locality() locality {
-	l := locality{c.State.Load(), map[string]map[string]int64{}, map[string]map[string]int64{}, map[string]map[string]int64{}, map[string]usage{}}
+	l := locality{
+		state:      c.State.Load(),
+		calls:      map[string]map[string]int64{},
+		samples:    map[string]map[string]int64{},
+		written:    map[string]map[string]int64{},
+		localReads: map[string]usage{},
+	}
 	add := func(to map[string]map[string]int64, counts map[string]int64, region string) {
 		for name, count := range counts {
 			if to[name] == nil {
@@ -54,7 +60,9 @@ func (c *Commands) locality() locality {
 			add(l.samples, u.Prefixes, node.Region)
 			add(l.written, u.Written, node.Region)
 			near := l.localReads[node.Region]
-			near.NearReads, near.NearAges, near.Everywhere = near.NearReads+u.NearReads, near.NearAges+u.NearAges, near.Everywhere+u.Everywhere
+			near.NearReads += u.NearReads
+			near.NearAges += u.NearAges
+			near.Everywhere += u.Everywhere
 			l.localReads[node.Region] = near
 		}
 	}

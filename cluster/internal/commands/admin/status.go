@@ -32,7 +32,8 @@ func (c *Commands) status([][]byte) resp.Value {
 	groups, reports := c.Survey.GroupsAndReports()
 	wg.Wait()
 	state := c.State.Load()
-	places, network := afterMigration(state), health.NewNetwork(state, groups, reports)
+	places := afterMigration(state)
+	network := health.NewNetwork(state, groups, reports)
 	files = append(files, reports.PasswordWarnings()...)
 	for _, bad := range badConfigs {
 		files = append(files, bad.Why)
@@ -61,7 +62,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, network), recordWarnings(groups, records), backup.FailureWarnings(state),
 			c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
 		"health", healthList(state, groups, network),
-		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Survival(state, network).Met }),
+		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool {
+			return !g.Health.Survival(state, network).Met
+		}),
 		"failed_links", resp.ListOf(network.Links, showLink),
 		"unready_nodes", resp.ListOf(health.UnreadyNodes(state, groups, reports), showUnready),
 		"node_states", stateList(groups[0].NodeStates),
@@ -96,7 +99,9 @@ func healthList(state *system.State, groups []health.GroupView, network health.N
 		for _, r := range g.Health.Replicas {
 			replicas = append(replicas, resp.Fields("node", r.Node, "voter", r.Voter, "lacks", r.Lag, "trouble", r.Trouble))
 		}
-		needed := resp.ListOf(g.Health.Needed, func(n health.NeededNode) resp.Value { return resp.Fields("node", n.Node, "why", n.Why) })
+		needed := resp.ListOf(g.Health.Needed, func(n health.NeededNode) resp.Value {
+			return resp.Fields("node", n.Node, "why", n.Why)
+		})
 		survival := g.Health.Survival(state, network)
 		return resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
 			"spare", g.Health.Spare, "needed", needed, "replicas", resp.List(replicas...),
@@ -114,7 +119,9 @@ func pinned(state *system.State, g *health.GroupView) string {
 
 // stateList encodes the state of each node.
 func stateList(states map[string]string) resp.Value {
-	return resp.ListOf(slices.Sorted(maps.Keys(states)), func(id string) resp.Value { return resp.Fields("node", id, "state", states[id]) })
+	return resp.ListOf(slices.Sorted(maps.Keys(states)), func(id string) resp.Value {
+		return resp.Fields("node", id, "state", states[id])
+	})
 }
 
 // showUnready encodes a node that is down or catching up.
@@ -158,7 +165,10 @@ func (c *Commands) badConfigs() (list []health.NeededNode) {
 	replies := rpc.CallAllJSON[string](c.Peers, "config", nil)
 	for _, node := range slices.Sorted(maps.Keys(replies)) {
 		if problem := replies[node]; problem != "" {
-			list = append(list, health.NeededNode{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem)})
+			list = append(list, health.NeededNode{
+				Node: node,
+				Why:  fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem),
+			})
 		}
 	}
 	return list

@@ -22,7 +22,9 @@ func allHaveLeaders(groups []health.GroupView) bool {
 }
 
 func systemHasLeader(groups []health.GroupView) bool {
-	return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System && g.Leader != "" })
+	return slices.ContainsFunc(groups, func(g health.GroupView) bool {
+		return g.Name == placement.System && g.Leader != ""
+	})
 }
 
 // simulate returns the metadata after a node change, or nil if [Commands.changeNodes] would reject the change
@@ -69,10 +71,14 @@ func restoreWarning(state *system.State, groups []health.GroupView) string {
 func (c *Commands) leaveWarning(state *system.State, groups []health.GroupView, node system.Node) string {
 	text := fmt.Sprintf("node %s is leaving: keep it running until it disappears from phononctl members", node.ID)
 	if region := state.Region(node.Region); region != nil && region.Removed && !slices.Contains(state.Witnesses, node.Region) {
-		if simulate(state, groups, func(s *system.State) error { return metadata.AddRegion(s, node.Region, nil, c.HasMirror) }) != nil {
+		if simulate(state, groups, func(s *system.State) error {
+			return metadata.AddRegion(s, node.Region, nil, c.HasMirror)
+		}) != nil {
 			text += fmt.Sprintf(`; to keep it, first re-add its region with "phononctl region add %s"`, node.Region)
 		}
-	} else if simulate(state, groups, func(s *system.State) error { return metadata.CancelLeave(s, node.ID, c.HasMirror) }) != nil {
+	} else if simulate(state, groups, func(s *system.State) error {
+		return metadata.CancelLeave(s, node.ID, c.HasMirror)
+	}) != nil {
 		text += fmt.Sprintf(`; to keep it, run "phononctl node leave %s --cancel"`, node.ID)
 	}
 	return text
@@ -87,7 +93,9 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	if state.Features < system.FeatureMembers { // the removal raises the feature level if all other nodes support it
 		return "remove it when the other nodes are upgraded: " + command
 	}
-	after := simulate(state, groups, func(s *system.State) error { return metadata.RemoveNode(s, node.ID, c.HasMirror) })
+	after := simulate(state, groups, func(s *system.State) error {
+		return metadata.RemoveNode(s, node.ID, c.HasMirror)
+	})
 	switch {
 	case after == nil:
 		return "add a node, and then remove it"
@@ -114,7 +122,9 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 	switch {
 	case !hasData:
 		recovery = "restore a backup"
-	case g.Name != placement.System && slices.ContainsFunc(groups, func(o health.GroupView) bool { return o.Name == placement.System && o.WhyHidden() != "" }):
+	case g.Name != placement.System && slices.ContainsFunc(groups, func(o health.GroupView) bool {
+		return o.Name == placement.System && o.WhyHidden() != ""
+	}):
 		recovery = "recover it from a node that reaches group system"
 	case g.Name != placement.System && !systemHasLeader(groups):
 		recovery = "recover group system first"

@@ -30,7 +30,7 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 		if len(s.FatalNodes) > 0 {
 			failures = append(failures, "node "+orList(s.FatalNodes))
 		}
-		r := risk{whyUnmet(state, &g.Health, s), strings.Join(failures, ", or ")}
+		r := risk{causes: whyUnmet(state, &g.Health, s), failures: strings.Join(failures, ", or ")}
 		if names[r] == nil {
 			risks = append(risks, r)
 		}
@@ -83,8 +83,12 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 	for _, node := range state.Nodes {
 		// A node that nobody can dial gets no entries, so repair treats it as down.
 		isDown := health.Down(groups, node.ID) || reports.Undialable(node.ID)
-		votes := slices.ContainsFunc(groups, func(g health.GroupView) bool { return slices.Contains(g.Voters, node.ID) })
-		planned := slices.ContainsFunc(state.Groups, func(g system.Group) bool { return slices.Contains(g.Voters, node.ID) })
+		votes := slices.ContainsFunc(groups, func(g health.GroupView) bool {
+			return slices.Contains(g.Voters, node.ID)
+		})
+		planned := slices.ContainsFunc(state.Groups, func(g system.Group) bool {
+			return slices.Contains(g.Voters, node.ID)
+		})
 		if isDown {
 			down = append(down, node.ID)
 		}
@@ -103,7 +107,9 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		}
 	}
 	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
-		decider := groups[slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })].Leader
+		decider := groups[slices.IndexFunc(groups, func(g health.GroupView) bool {
+			return g.Name == placement.System
+		})].Leader
 		list = append(list, c.repairOutlook(state, down, voters, reports[decider]))
 	}
 	return list

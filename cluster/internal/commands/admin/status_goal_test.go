@@ -26,7 +26,8 @@ func TestGoalWarningNamesOnlyTrueCauses(t *testing.T) {
 			if id == tt.down {
 				r.Trouble, r.Risk = "does not answer", "is down"
 			}
-			state.Nodes, g.Health.Replicas = append(state.Nodes, system.Node{ID: id, Region: id[:1]}), append(g.Health.Replicas, r)
+			state.Nodes = append(state.Nodes, system.Node{ID: id, Region: id[:1]})
+			g.Health.Replicas = append(g.Health.Replicas, r)
 		}
 		g.Health.Voters = len(g.Health.Replicas) - 1
 		want := "the survival goal is not met, because " + tt.want + " would stop group g"

@@ -17,9 +17,12 @@ func linkWarnings(links []health.FailedLink) (list []string) {
 			oneWay = append(oneWay, l)
 			continue
 		}
-		fault, relay, remedy := "has been down", "no node relays its traffic", "check the network"
+		fault := "has been down"
+		relay := "no node relays its traffic"
+		remedy := "check the network"
 		if l.DropsLarge {
-			fault, remedy = "has dropped large packets", "check the network's MTU"
+			fault = "has dropped large packets"
+			remedy = "check the network's MTU"
 		}
 		if len(l.Via) > 0 {
 			relay = "its traffic is relayed by " + strings.Join(l.Via, ", ")

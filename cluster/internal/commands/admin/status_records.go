@@ -25,7 +25,11 @@ func (c *Commands) localRecords() map[string]recordCounts {
 	for name, g := range c.Groups() {
 		if g.IsLeader() {
 			s, _ := g.Counts()
-			counts[name] = recordCounts{s.DeadLetters, s.Failing, time.Duration(s.OldestCompletion) * time.Millisecond}
+			counts[name] = recordCounts{
+				DeadLetters:      s.DeadLetters,
+				Failing:          s.Failing,
+				OldestCompletion: time.Duration(s.OldestCompletion) * time.Millisecond,
+			}
 		}
 	}
 	return counts
@@ -46,7 +50,11 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 	var all recordCounts
 	for _, g := range groups {
 		n := replies[g.Leader][g.Name]
-		all = recordCounts{all.DeadLetters + n.DeadLetters, all.Failing + n.Failing, max(all.OldestCompletion, n.OldestCompletion)}
+		all = recordCounts{
+			DeadLetters:      all.DeadLetters + n.DeadLetters,
+			Failing:          all.Failing + n.Failing,
+			OldestCompletion: max(all.OldestCompletion, n.OldestCompletion),
+		}
 	}
 	count := func(n int, noun string) string {
 		if n != 1 {

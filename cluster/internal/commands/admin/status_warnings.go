@@ -130,7 +130,8 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 
 // unreachableWarnings explains what to do about each unreachable node.
 func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
-	unreachable, self := unreachableNodes(groups), state.Node(c.Peers.Self)
+	unreachable := unreachableNodes(groups)
+	self := state.Node(c.Peers.Self)
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
@@ -173,7 +174,8 @@ func fullDisks(groups []health.GroupView) (list []string) {
 
 // slowDisks returns a warning for each node whose disk was recently slow.
 func slowDisks(groups []health.GroupView) (warnings []string) {
-	slow, tooSlow := map[string]time.Duration{}, map[string]bool{}
+	slow := map[string]time.Duration{}
+	tooSlow := map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
 			if r.Reported && r.SlowDisk {

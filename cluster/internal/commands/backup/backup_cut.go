@@ -63,7 +63,8 @@ func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
 			break
 		}
 		c.release(earlier)
-		if earlier = later; !reply.IsError() && time.Now().After(deadline) {
+		earlier = later
+		if !reply.IsError() && time.Now().After(deadline) {
 			reply = errNoCut
 		}
 	}
@@ -167,7 +168,8 @@ func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, er
 	plans := make([]fsm.MigrationPlan, len(cut))
 	for i, o := range cut {
 		if o.Move > 0 {
-			if plans[i], err = migration.ParsePlan(o.Plan); err != nil {
+			plans[i], err = migration.ParsePlan(o.Plan)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -176,7 +178,8 @@ func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, er
 		var own, highest uint64
 		for i := range cut {
 			claim := cut[i].Claim(plans[i], item.Key)
-			if highest = max(highest, claim); cut[i].Group == group {
+			highest = max(highest, claim)
+			if cut[i].Group == group {
 				own = claim
 			}
 		}

@@ -22,7 +22,11 @@ type failure struct {
 
 // recordFailure implements PHONON.BACKUP FAILED host reason.
 func (c *Commands) recordFailure(args [][]byte) resp.Value {
-	text, err := json.Marshal(failure{time.Now().UnixMilli(), fmt.Sprintf("%.64s", args[2]), fmt.Sprintf("%.400s", args[3])})
+	text, err := json.Marshal(failure{
+		TimeMs: time.Now().UnixMilli(),
+		Host:   fmt.Sprintf("%.64s", args[2]),
+		Reason: fmt.Sprintf("%.400s", args[3]),
+	})
 	if err != nil {
 		return resp.ErrInternal
 	}

@@ -54,7 +54,12 @@ func (r *Readers) Add(b fsm.Backup) string {
 	if r.byID == nil {
 		r.byID = map[string]*reader{}
 	}
-	r.byID[id] = &reader{group: b.Ownership().Group, next: next, stop: stop, idle: time.AfterFunc(IdleTimeout, func() { r.Close(id) })}
+	r.byID[id] = &reader{
+		group: b.Ownership().Group,
+		next:  next,
+		stop:  stop,
+		idle:  time.AfterFunc(IdleTimeout, func() { r.Close(id) }),
+	}
 	return id
 }
 
@@ -134,7 +139,8 @@ func (b *reader) close() {
 func (r *Readers) CloseAll() {
 	r.mu.Lock()
 	all := r.byID
-	r.byID, r.closed = nil, true
+	r.byID = nil
+	r.closed = true
 	r.mu.Unlock()
 	for _, b := range all {
 		b.close()

@@ -33,7 +33,7 @@ func NewGate() *Gate {
 
 func (g *Gate) reopen() {
 	ctx, end := context.WithCancel(context.Background())
-	g.open.Store(&period{ctx, end})
+	g.open.Store(&period{Context: ctx, end: end})
 	g.Store(false)
 }
 

@@ -192,7 +192,8 @@ func (l *loads) add(id string, requests int) {
 	if l.byID == nil {
 		l.byID = map[string]int{}
 	}
-	if l.byID[id] += requests; l.byID[id] == 0 {
+	l.byID[id] += requests
+	if l.byID[id] == 0 {
 		delete(l.byID, id)
 	}
 }

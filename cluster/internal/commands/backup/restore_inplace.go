@@ -135,7 +135,8 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 	var libraries []system.Library
 	if len(args) == 5 {
 		var failure resp.Value
-		if libraries, failure = c.Libraries(c.Peers.Ctx, args[4]); failure.IsError() {
+		libraries, failure = c.Libraries(c.Peers.Ctx, args[4])
+		if failure.IsError() {
 			return failure
 		}
 	}
@@ -212,7 +213,8 @@ func (c *Commands) hold(args [][]byte) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
-	if reply = c.fence(args); reply.IsError() {
+	reply = c.fence(args)
+	if reply.IsError() {
 		return reply
 	}
 	return resp.Str(r.String())

@@ -114,7 +114,8 @@ type leaseWatch struct {
 
 func (w *leaseWatch) expired(r inPlaceRestore) bool {
 	if r != w.last {
-		w.last, w.since = r, time.Now()
+		w.last = r
+		w.since = time.Now()
 	}
 	return r.Renewals > 0 && time.Since(w.since) > Lease
 }

@@ -77,7 +77,10 @@ func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reas
 	}
 	if planned.LastMigration != s.LastMigration {
 		to := planned.KeyPlacement()
-		planned.Slots, planned.Rules, planned.Spread, planned.LastMigration = s.Slots, s.Rules, s.Spread, s.LastMigration
+		planned.Slots = s.Slots
+		planned.Rules = s.Rules
+		planned.Spread = s.Spread
+		planned.LastMigration = s.LastMigration
 		planned.StartMigration(to, nil)
 	}
 	*s = planned

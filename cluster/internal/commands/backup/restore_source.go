@@ -20,7 +20,12 @@ const maxClusterID = 64
 
 // source implements PHONON.RESTORE SOURCE id cluster-id origin-id [PARTIAL].
 func (c *Commands) source(args [][]byte) resp.Value {
-	r := metadata.Restored{ID: string(args[2]), Cluster: string(args[3]), Origin: string(args[4]), Partial: len(args) > 5}
+	r := metadata.Restored{
+		ID:      string(args[2]),
+		Cluster: string(args[3]),
+		Origin:  string(args[4]),
+		Partial: len(args) > 5,
+	}
 	switch {
 	case len(args) > 6 || r.Partial && !strings.EqualFold(string(args[5]), "PARTIAL"):
 		return resp.ErrSyntax
@@ -46,7 +51,8 @@ func (c *Commands) recordSource(s *system.State, id string) error {
 	if r.ID != id || id == "" {
 		return nil
 	}
-	r.TimeMs, r.Positions = time.Now().UnixMilli(), map[uint32][2]uint64{}
+	r.TimeMs = time.Now().UnixMilli()
+	r.Positions = map[uint32][2]uint64{}
 	for _, group := range s.RegionNames() {
 		at := c.Router().RunOne(c.Peers.Ctx, 0, group, "position")
 		if at.IsError() {

@@ -38,7 +38,7 @@ func parseGated(text string) gatedRestore {
 		return gatedRestore{phase: phaseLoading}
 	}
 	prefix, _ := strconv.Unquote(words[2]) // ignore the error: nodes write only valid prefixes, and "" (all keys) is a safe fallback
-	return gatedRestore{phase, prefix}
+	return gatedRestore{phase: phase, prefix: prefix}
 }
 
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which

@@ -78,7 +78,8 @@ func parseRestoreID(arg string) string {
 
 // startInPlace records a new in-place restore, superseding any uncommitted one.
 func startInPlace(settings map[string]string, r inPlaceRestore) error {
-	now, closed := inPlaceOf(settings), parseGated(settings[metadata.RestoreSetting])
+	now := inPlaceOf(settings)
+	closed := parseGated(settings[metadata.RestoreSetting])
 	switch {
 	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
 		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
@@ -128,7 +129,10 @@ func markCommitted(settings map[string]string, id string, recovery uint64) error
 	if !wasCommitted(settings, id) && inPlaceOf(settings).Outdated(recovery) {
 		return errEnded
 	}
-	return update(settings, id, func(r *inPlaceRestore) { r.Step, settings[committedSetting] = stepCommitted, id })
+	return update(settings, id, func(r *inPlaceRestore) {
+		r.Step = stepCommitted
+		settings[committedSetting] = id
+	})
 }
 
 // wasCommitted reports whether a restore is committed, whether or not it has finished.

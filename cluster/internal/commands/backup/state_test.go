@@ -49,7 +49,8 @@ func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 				markCommitted(settings, "new", 0)
 				want = ""
 			}
-			if clearInPlace(settings, 0); settings[metadata.RestoreSetting] != want || settings[inPlaceSetting] != "" {
+			clearInPlace(settings, 0)
+			if settings[metadata.RestoreSetting] != want || settings[inPlaceSetting] != "" {
 				t.Errorf("after %q, prefix %q, committed %v: settings = %v, want restore %q", tt.before, tt.prefix, commit, settings, want)
 			}
 		}

@@ -69,7 +69,8 @@ func (c *Commands) clusterInfo([][]byte) resp.Value {
 			myEpoch = s.epoch
 		}
 	}
-	state, assigned := "ok", countSlots(c.State.Load().Slots)
+	state := "ok"
+	assigned := countSlots(c.State.Load().Slots)
 	if ok < assigned {
 		state = "fail"
 	}
@@ -106,7 +107,10 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 	var b strings.Builder
 	for _, s := range c.shards() {
 		for i, n := range s.nodes {
-			flags, master, link, slots := "slave", RedisID(s.nodes[0].ID), "connected", ""
+			flags := "slave"
+			master := RedisID(s.nodes[0].ID)
+			link := "connected"
+			slots := ""
 			if i == 0 {
 				flags, master = "master", "-"
 				for _, r := range s.slots {
@@ -153,7 +157,9 @@ func (c *Commands) clusterShards([][]byte) resp.Value {
 			slots = append(slots, resp.Int(int(r.First)), resp.Int(int(r.Last)))
 		}
 		for i, n := range s.nodes {
-			role, health, offset := "replica", "online", uint64(0)
+			role := "replica"
+			health := "online"
+			offset := uint64(0)
 			if i == 0 {
 				role = "master"
 			}

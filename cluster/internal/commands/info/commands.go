@@ -43,16 +43,31 @@ type Commands struct {
 func (c *Commands) All() []redisproto.Command {
 	row := func(name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
-			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local | command.Stale, Since: since, Complexity: complexity, Syntax: syntax, Summary: summary},
-			Run:  func(_ *redisproto.Client, args [][]byte) resp.Value { return run(args) },
+			Spec: command.Spec{
+				Name:       name,
+				Arity:      arity,
+				Flags:      command.Local | command.Stale,
+				Since:      since,
+				Complexity: complexity,
+				Syntax:     syntax,
+				Summary:    summary,
+			},
+			Run: func(_ *redisproto.Client, args [][]byte) resp.Value { return run(args) },
 		}
 	}
 	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]", "Returns information and statistics about the node, in Redis's format.", nil)
-	info.Run, info.Flags = c.info, info.Flags|command.Loading
-	info.Group, info.Categories = "server", []string{"dangerous"}
+	info.Run = c.info
+	info.Flags = info.Flags | command.Loading
+	info.Group = "server"
+	info.Categories = []string{"dangerous"}
 	cluster := redisproto.Command{
 		Spec: command.Spec{
-			Name: "cluster", Arity: -2, Flags: command.Local | command.Stale, Group: "cluster", Since: "3.0.0", Syntax: "subcommand [arg ...]",
+			Name:    "cluster",
+			Arity:   -2,
+			Flags:   command.Local | command.Stale,
+			Group:   "cluster",
+			Since:   "3.0.0",
+			Syntax:  "subcommand [arg ...]",
 			Summary: "Describes the cluster in the formats of Redis Cluster.",
 		},
 		Subs: []redisproto.Command{

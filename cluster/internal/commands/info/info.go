@@ -95,7 +95,9 @@ func (c *Commands) infoServer() []redisproto.Field {
 
 // infoMemory reports the memory of the whole process, not only of the dataset.
 func (c *Commands) infoMemory() []redisproto.Field {
-	m, peak, limit := c.Memory.Used(), c.Memory.Peak.Load(), c.Memory.Limit.Load()
+	m := c.Memory.Used()
+	peak := c.Memory.Peak.Load()
+	limit := c.Memory.Limit.Load()
 	u := health.ReadProcess()
 	if u.Resident == 0 {
 		u.Resident = m.Mapped
@@ -220,7 +222,9 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 	defer cancel()
 	owners := c.Table.Load().Owners(c.State.Load().RegionNames())
 	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
-	for _, reply := range tasks.Map(owners, func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
+	for _, reply := range tasks.Map(owners, func(name string) resp.Value {
+		return router.RunOne(ctx, 0, name, "KEYSPACE")
+	}) {
 		for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 			size := &sizes[db.Elems[0].Int]
 			size.keys += db.Elems[1].Int
@@ -247,14 +251,17 @@ func (c *Commands) infoMirror() []redisproto.Field {
 		return nil
 	}
 	var groups []redisproto.Field
-	last, state := mirrortoredis.Status{ErrorMs: -1}, mirrortoredis.OK
+	last := mirrortoredis.Status{ErrorMs: -1}
+	state := mirrortoredis.OK
 	for _, s := range list {
-		last.LagMs, last.Waiting = max(last.LagMs, s.LagMs), last.Waiting+s.Waiting
+		last.LagMs = max(last.LagMs, s.LagMs)
+		last.Waiting += s.Waiting
 		if state == mirrortoredis.OK || state == mirrortoredis.Resync && s.State != mirrortoredis.OK {
 			state = s.State
 		}
 		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {
-			last.Error, last.ErrorMs = s.Error, s.ErrorMs
+			last.Error = s.Error
+			last.ErrorMs = s.ErrorMs
 		}
 		groups = append(groups, field("mirror_group_"+s.Group, fmt.Sprintf("role=%s,state=%s,lag_entries=%d,lag_ms=%d,waiting=%d,copied=%d,deleted=%d,commands=%d,resyncs=%d",
 			s.Role, s.State, s.LagEntries, s.LagMs, s.Waiting, s.Copied, s.Deleted, s.Commands, s.Resyncs)))

@@ -79,7 +79,10 @@ func TestClusterDetectingClientLibrariesSeeStandaloneRedis(t *testing.T) {
 func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	now := time.Now()
 	c := &Commands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
-	c.Source = metrics.Source{Disk: func() (status.Space, bool) { return status.Space{}, false }, Backup: func() (never time.Time) { return never }}
+	c.Source = metrics.Source{
+		Disk:   func() (status.Space, bool) { return status.Space{}, false },
+		Backup: func() (never time.Time) { return never },
+	}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {
 			return

@@ -49,7 +49,8 @@ func (c *Commands) shards() []*shard {
 	nodes := tasks.Map(c.Nodes(), func(node system.Node) *clusterNode {
 		n := &clusterNode{Node: node}
 		var err error
-		switch n.groups, err = c.Survey.Node(ctx, node.ID); {
+		n.groups, err = c.Survey.Node(ctx, node.ID)
+		switch {
 		case node.ID == c.Peers.Self:
 		case err != nil && ctx.Err() != nil: // a late reply is no failure: the node may be distant or busy
 			n.failed = c.Peers.Peer(node.ID).SilentFor(failAfter)
@@ -68,9 +69,12 @@ func (c *Commands) shards() []*shard {
 // its region's group, or else of the first master. If no group is available, all nodes are masters without slots.
 func assignShards(state *system.State, nodes []*clusterNode) []*shard {
 	var shards []*shard
-	byMaster, byGroup := map[*clusterNode]*shard{}, map[string]*shard{}
+	byMaster := map[*clusterNode]*shard{}
+	byGroup := map[string]*shard{}
 	for _, spec := range state.Groups {
-		slots := slices.DeleteFunc(slices.Clone(state.Slots), func(r system.Slots) bool { return r.Region != spec.Name })
+		slots := slices.DeleteFunc(slices.Clone(state.Slots), func(r system.Slots) bool {
+			return r.Region != spec.Name
+		})
 		master, term := findMaster(&spec, nodes)
 		if len(slots) == 0 || master == nil {
 			continue
@@ -78,9 +82,12 @@ func assignShards(state *system.State, nodes []*clusterNode) []*shard {
 		s := byMaster[master]
 		if s == nil {
 			s = &shard{nodes: []*clusterNode{master}}
-			shards, byMaster[master] = append(shards, s), s
+			shards = append(shards, s)
+			byMaster[master] = s
 		}
-		s.groups, s.slots, s.epoch = append(s.groups, spec.Name), append(s.slots, slots...), max(s.epoch, term)
+		s.groups = append(s.groups, spec.Name)
+		s.slots = append(s.slots, slots...)
+		s.epoch = max(s.epoch, term)
 		byGroup[spec.Name] = s
 	}
 	for _, n := range nodes {

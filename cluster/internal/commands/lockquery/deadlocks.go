@@ -25,13 +25,22 @@ func (c *Commands) Deadlocks(ctx context.Context) (cycles [][]deadlock.Wait, err
 	}
 	var locks []deadlock.Lock
 	for _, v := range concat(replies) {
-		l := deadlock.Lock{DB: int(v.Field("db").Int), Key: v.Field("key").Str, Shared: v.Field("shared").Int == 1, Limit: v.Field("limit").Int}
+		l := deadlock.Lock{
+			DB:     int(v.Field("db").Int),
+			Key:    v.Field("key").Str,
+			Shared: v.Field("shared").Int == 1,
+			Limit:  v.Field("limit").Int,
+		}
 		for _, h := range v.Field("holders").Elems {
 			l.Holders = append(l.Holders, deadlock.Holder{Client: client(h), Permits: h.Field("holds").Int})
 		}
 		for _, w := range v.Field("waiters").Elems {
 			l.Waiters = append(l.Waiters, deadlock.Waiter{
-				Client: client(w), Shared: w.Field("shared").Int == 1, Multi: w.Field("multi").Int == 1, Permits: w.Field("permits").Int, AgeMs: w.Field("age-ms").Int,
+				Client:  client(w),
+				Shared:  w.Field("shared").Int == 1,
+				Multi:   w.Field("multi").Int == 1,
+				Permits: w.Field("permits").Int,
+				AgeMs:   w.Field("age-ms").Int,
 			})
 		}
 		locks = append(locks, l)

@@ -143,7 +143,7 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 	}
 	replies := make(chan answer, len(q.cursor))
 	for group, since := range q.cursor {
-		go func() { replies <- answer{group, c.groupEvents(ctx, q, group, since, wait)} }()
+		go func() { replies <- answer{group: group, reply: c.groupEvents(ctx, q, group, since, wait)} }()
 	}
 	for range len(q.cursor) {
 		a := <-replies

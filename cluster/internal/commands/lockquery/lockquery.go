@@ -31,16 +31,34 @@ type Commands struct {
 func (c *Commands) All() []redisproto.Command {
 	events := redisproto.Command{
 		Spec: command.Spec{
-			Name: "events", Arity: -4, Flags: command.Local | command.NoScript, Group: "lock", Complexity: "O(M)",
-			FirstKey: 1, LastKey: 1, KeyStep: 1, Patterns: eventsPattern,
-			Syntax:  "key|prefix* FROM cursor [COUNT count] [BLOCK milliseconds]",
-			Summary: "Reads the ordered log of lock, permit and reference events. Returns the next cursor and the events.",
+			Name:       "events",
+			Arity:      -4,
+			Flags:      command.Local | command.NoScript,
+			Group:      "lock",
+			Complexity: "O(M)",
+			FirstKey:   1,
+			LastKey:    1,
+			KeyStep:    1,
+			Patterns:   eventsPattern,
+			Syntax:     "key|prefix* FROM cursor [COUNT count] [BLOCK milliseconds]",
+			Summary:    "Reads the ordered log of lock, permit and reference events. Returns the next cursor and the events.",
 		},
 		Run: c.readEvents,
 	}
 	list := func(name, group string, arity int, complexity, syntax, summary string, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
 		const flags = command.Local | command.NoScript | command.NeedsEveryKey
-		return redisproto.Command{Spec: command.Spec{Name: name, Arity: arity, Flags: flags, Group: group, Complexity: complexity, Syntax: syntax, Summary: summary}, Run: run}
+		return redisproto.Command{
+			Spec: command.Spec{
+				Name:       name,
+				Arity:      arity,
+				Flags:      flags,
+				Group:      group,
+				Complexity: complexity,
+				Syntax:     syntax,
+				Summary:    summary,
+			},
+			Run: run,
+		}
 	}
 	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
 		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
@@ -83,7 +101,11 @@ func parseCount(arg []byte) (n int, ok bool) {
 
 // topLocks implements LOCK.TOP.
 func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
-	count, clients, by, name, match := defaultTop, math.MaxInt32, "", "", ""
+	count := defaultTop
+	clients := math.MaxInt32
+	by := ""
+	name := ""
+	match := ""
 	var key []string // one or none
 	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
@@ -104,7 +126,9 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 		case "CLIENT":
 			name, match = string(value), "PART"
 		case "HOLDER":
-			name, match, ok = string(value), "EXACT", len(value) > 0
+			name = string(value)
+			match = "EXACT"
+			ok = len(value) > 0
 		default:
 			ok = false
 		}
@@ -112,9 +136,11 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 			return resp.ErrSyntax
 		}
 	}
-	ask, rank := []string{"hottest", strconv.Itoa(count)}, "waited-ms"
+	ask := []string{"hottest", strconv.Itoa(count)}
+	rank := "waited-ms"
 	if by != "" {
-		ask, rank = append([]string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, key...), "rank"
+		ask = append([]string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, key...)
+		rank = "rank"
 	} else if name != "" || key != nil {
 		return resp.ErrSyntax
 	}
@@ -123,10 +149,13 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 		return errReply
 	}
 	all := concat(replies)
-	if (match == "EXACT" || key != nil) && slices.ContainsFunc(all, func(l resp.Value) bool { return l.Field("holder-count").Kind == resp.Nil }) {
+	if (match == "EXACT" || key != nil) && slices.ContainsFunc(all, func(l resp.Value) bool {
+		return l.Field("holder-count").Kind == resp.Nil
+	}) {
 		// A leader of an older release ignores KEY and matches parts of names, so it may have filled its reply with others.
 		ask[2] = strconv.Itoa(math.MaxInt32)
-		if replies, errReply = c.askOwners(client.Context(), client.DB(), ask...); errReply.IsError() {
+		replies, errReply = c.askOwners(client.Context(), client.DB(), ask...)
+		if errReply.IsError() {
 			return errReply
 		}
 		all = slices.DeleteFunc(concat(replies), func(l resp.Value) bool {

@@ -32,7 +32,8 @@ func (c *Commands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
 // combineStats combines the groups' replies to LOCK.COUNTS. A field that is not known for every group is omitted,
 // so that it cannot be mistaken for zero.
 func combineStats(replies []resp.Value, tracksRecords bool) resp.Value {
-	sessions, byDB := int64(0), map[int64][]resp.Value{}
+	sessions := int64(0)
+	byDB := map[int64][]resp.Value{}
 	for _, reply := range replies {
 		sessions += reply.Field("sessions").Int
 		for _, counts := range reply.Field("databases").Elems {
@@ -44,10 +45,12 @@ func combineStats(replies []resp.Value, tracksRecords bool) resp.Value {
 	for _, db := range slices.Sorted(maps.Keys(byDB)) {
 		fields := []any{"db", db}
 		for _, f := range statsFields {
-			total, known := int64(0), tracksRecords || !f.records
+			total := int64(0)
+			known := tracksRecords || !f.records
 			for _, counts := range byDB[db] {
 				v := counts.Field(f.name)
-				if known = known && v.Kind == resp.Integer; f.age {
+				known = known && v.Kind == resp.Integer
+				if f.age {
 					total = max(total, v.Int)
 				} else {
 					total += v.Int

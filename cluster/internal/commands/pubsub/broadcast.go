@@ -46,11 +46,12 @@ func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total [
 		default:
 			body = all
 		}
-		n, size := len(wanted), int64(len(body)+broadcastCost)
+		n := len(wanted)
+		size := int64(len(body) + broadcastCost)
 		var ack chan []int
 		if full := p.inFlight.Add(size) > window; (full || !counted) && !p.unresponsive.Load() {
 			ack = make(chan []int, 1)
-			pending = append(pending, pendingAck{p, ack, counted})
+			pending = append(pending, pendingAck{from: p, counts: ack, counted: counted})
 		}
 		b.cfg.Peers.Notify(p.id, origin, body, func(out []byte, err error) {
 			p.inFlight.Add(-size)

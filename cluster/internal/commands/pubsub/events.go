@@ -57,7 +57,8 @@ func (q *Notifier) Run(ctx context.Context) {
 	for q.wake.wait(ctx, nil) {
 		q.mu.Lock()
 		events := q.queued
-		q.queued, q.size = nil, 0
+		q.queued = nil
+		q.size = 0
 		q.mu.Unlock()
 		q.publishAll(events)
 	}
@@ -69,7 +70,8 @@ func (q *Notifier) publishAll(events []fsm.Event) {
 	size := 0
 	for _, e := range events {
 		batch = appendEvent(batch, e, channels)
-		if size += len(e.Key) + eventCost; size >= eventBatch {
+		size += len(e.Key) + eventCost
+		if size >= eventBatch {
 			q.publish(batch)
 			batch, size = nil, 0
 		}
@@ -89,10 +91,16 @@ func appendEvent(messages []redisproto.Message, e fsm.Event, channels fsm.EventC
 		return append(messages, redisproto.Message{Channel: sessionChannel + e.Key, Payload: e.Name})
 	}
 	if channels&fsm.KeyspaceChannel != 0 {
-		messages = append(messages, redisproto.Message{Channel: fmt.Sprintf("__keyspace@%d__:%s", e.DB, e.Key), Payload: e.Name})
+		messages = append(messages, redisproto.Message{
+			Channel: fmt.Sprintf("__keyspace@%d__:%s", e.DB, e.Key),
+			Payload: e.Name,
+		})
 	}
 	if channels&fsm.KeyeventChannel != 0 {
-		messages = append(messages, redisproto.Message{Channel: fmt.Sprintf("__keyevent@%d__:%s", e.DB, e.Name), Payload: e.Key})
+		messages = append(messages, redisproto.Message{
+			Channel: fmt.Sprintf("__keyevent@%d__:%s", e.DB, e.Name),
+			Payload: e.Key,
+		})
 	}
 	return messages
 }

@@ -79,7 +79,8 @@ func (b *Broker) Announce(ctx context.Context) {
 func (b *Broker) awaitPeer(ctx context.Context, p *peer, version uint64, deadline time.Duration) {
 	for ctx.Err() == nil && p.ctx.Err() == nil {
 		b.mu.Lock()
-		left, progress := p.export.remaining(version, b.cfg.Uptime(), deadline), p.export.progress.Wait()
+		left := p.export.remaining(version, b.cfg.Uptime(), deadline)
+		progress := p.export.progress.Wait()
 		b.mu.Unlock()
 		if left <= 0 {
 			return
@@ -132,7 +133,8 @@ func (b *Broker) exportLoop(p *peer) {
 	for p.ctx.Err() == nil {
 		established := b.runStream(p)
 		b.mu.Lock()
-		p.export.stream, p.export.unsent = 0, nil
+		p.export.stream = 0
+		p.export.unsent = nil
 		if !established {
 			p.export.setStalled(true)
 		}
@@ -149,7 +151,8 @@ func (b *Broker) runStream(p *peer) (established bool) {
 	u := update{node: b.cfg.Peers.Self, stream: rand.Uint64() | 1, more: true}
 	send := func() bool {
 		_, err := b.cfg.Peers.CallOnce(p.ctx, p.id, methodUpdate, appendUpdate(nil, u))
-		u.seq, u.counts = u.seq+1, nil
+		u.seq++
+		u.counts = nil
 		return err == nil
 	}
 	if !send() { // update 0 is empty, so that an unreachable node does not cost a copy of the table
@@ -168,14 +171,17 @@ func (b *Broker) runStream(p *peer) (established bool) {
 		size := 0
 		for t, count := range counts {
 			if size >= maxUpdate {
-				if u.more, size = true, 0; !send() {
+				u.more = true
+				size = 0
+				if !send() {
 					return established
 				}
 			}
-			u.counts = append(u.counts, topicCount{t, count})
+			u.counts = append(u.counts, topicCount{Topic: t, count: count})
 			size += len(t.Name) + topicCost
 		}
-		if u.more = false; !send() {
+		u.more = false
+		if !send() {
 			return established
 		}
 		established = true

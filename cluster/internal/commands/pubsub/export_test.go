@@ -83,7 +83,10 @@ func (p *pair) start(name string, old bool) *testNode {
 	if !old {
 		server := new(redisproto.Server)
 		n.Broker = New(Config{
-			Peers: peers, Tasks: running, Uptime: func() time.Duration { return time.Since(began) }, Server: func() *redisproto.Server { return server },
+			Peers:  peers,
+			Tasks:  running,
+			Uptime: func() time.Duration { return time.Since(began) },
+			Server: func() *redisproto.Server { return server },
 		})
 		n.SetNodes([]string{"pub", "sub"})
 		n.Start()
@@ -307,7 +310,8 @@ func TestLargeTable(t *testing.T) {
 		}
 		p.sub.Announce(context.Background())
 		before := p.sub.sent.Load()
-		if p.sub.subscribe("news", 1); p.sub.sent.Load()-before > 200 {
+		p.sub.subscribe("news", 1)
+		if p.sub.sent.Load()-before > 200 {
 			p.t.Errorf("one subscription cost %d bytes", p.sub.sent.Load()-before)
 		}
 		p.pub.crash()

@@ -84,7 +84,10 @@ func (f *Feed) Reset() {
 }
 
 func (f *Feed) reset() {
-	f.id, f.first, f.list, f.size = rand.Uint64(), 0, nil, 0
+	f.id = rand.Uint64()
+	f.first = 0
+	f.list = nil
+	f.size = 0
 }
 
 func (f *Feed) signal() {
@@ -135,14 +138,15 @@ func (f *Feed) since(q changesQuery) (a changesReply, news <-chan struct{}) {
 	f.wanted.Store(true)
 	end := f.first + uint64(len(f.list))
 	if q.Feed != f.id || q.After < f.first || q.After > end {
-		return changesReply{changesQuery: changesQuery{f.id, end}, Missed: true}, f.changed
+		return changesReply{changesQuery: changesQuery{Feed: f.id, After: end}, Missed: true}, f.changed
 	}
 	list := f.list[q.After-f.first:]
 	size, n := 0, 0
 	for ; n < len(list) && size < maxReplySize; n++ {
 		size += len(list[n].Key) + changeCost
 	}
-	a.changesQuery, a.Keys = changesQuery{q.Feed, q.After + uint64(n)}, list[:n:n]
+	a.changesQuery = changesQuery{Feed: q.Feed, After: q.After + uint64(n)}
+	a.Keys = list[:n:n]
 	return a, f.changed
 }
 
@@ -162,7 +166,9 @@ func decodeChanges(b []byte) (a changesReply, err error) {
 	if err != nil || len(rest) > 0 || len(v.Elems) != 5 || len(v.Elems[4].Elems)%2 != 0 {
 		return a, errChanges
 	}
-	a.Feed, a.After, a.Missed = uint64(v.Elems[0].Int), uint64(v.Elems[1].Int), v.Elems[2].Int != 0
+	a.Feed = uint64(v.Elems[0].Int)
+	a.After = uint64(v.Elems[1].Int)
+	a.Missed = v.Elems[2].Int != 0
 	for _, g := range v.Elems[3].Elems {
 		a.Groups = append(a.Groups, g.Str)
 	}

@@ -31,7 +31,11 @@ func decodeMessages(b []byte) ([]redisproto.Message, error) {
 		if d.Err != nil || kind > 1 {
 			return nil, errors.New("malformed Pub/Sub message")
 		}
-		messages = append(messages, redisproto.Message{Shard: kind == 1, Channel: string(d.Bytes()), Payload: string(d.Bytes())})
+		messages = append(messages, redisproto.Message{
+			Shard:   kind == 1,
+			Channel: string(d.Bytes()),
+			Payload: string(d.Bytes()),
+		})
 	}
 	return messages, d.End()
 }
@@ -110,7 +114,7 @@ func decodeUpdate(b []byte) (update, error) {
 			return update{}, errors.New("unknown kind of subscription")
 		}
 		t := redisproto.Topic{Shard: kind == kindShard, Pattern: kind == kindPattern, Name: string(d.Bytes())}
-		u.counts = append(u.counts, topicCount{t, int(uint32(d.Uvarint()))})
+		u.counts = append(u.counts, topicCount{Topic: t, count: int(uint32(d.Uvarint()))})
 	}
 	return u, d.End()
 }

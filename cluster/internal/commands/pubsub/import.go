@@ -85,11 +85,14 @@ func (in *imported) apply(u update) error {
 	switch {
 	case u.seq == 0:
 		t := newTable()
-		in.loading, in.current, in.leaseEnd = &t, false, 0
+		in.loading = &t
+		in.current = false
+		in.leaseEnd = 0
 	case u.stream != in.stream || u.seq != in.seq+1 || in.stream == 0:
 		return errOutOfSequence
 	}
-	in.stream, in.seq = u.stream, u.seq
+	in.stream = u.stream
+	in.seq = u.seq
 	t := in.table
 	if in.loading != nil {
 		t = *in.loading
@@ -98,7 +101,9 @@ func (in *imported) apply(u update) error {
 		t.set(c.Topic, c.count)
 	}
 	if in.loading != nil && !u.more {
-		in.table, in.loading, in.current = t, nil, true
+		in.table = t
+		in.loading = nil
+		in.current = true
 	}
 	in.lost = in.lost && in.loading != nil
 	if !in.watched {
@@ -153,7 +158,8 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 	if in.loading != nil {
 		stream = 0
 	}
-	in.askedAt, in.watched = asked, true
+	in.askedAt = asked
+	in.watched = true
 	select {
 	case <-in.wake: // this request serves all earlier signals
 	default:
@@ -175,7 +181,8 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 		in.lost = err != nil
 	}
 	if err == nil && stream != 0 && stream == in.stream {
-		if in.current = string(reply) == leaseGranted; in.current {
+		in.current = string(reply) == leaseGranted
+		if in.current {
 			in.leaseEnd = asked + leaseHeld
 		}
 	}

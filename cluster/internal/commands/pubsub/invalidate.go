@@ -44,7 +44,9 @@ func (b *Broker) Track(ctx context.Context) {
 	h.mu.Lock()
 	h.lastTrack = time.Now()
 	if !h.active {
-		h.active, h.freshAt, h.flushedAt = true, map[string]time.Time{}, map[string]time.Time{}
+		h.active = true
+		h.freshAt = map[string]time.Time{}
+		h.flushedAt = map[string]time.Time{}
 		h.Tasks.Go(h.run)
 	}
 	h.mu.Unlock()
@@ -109,7 +111,8 @@ func (h *invalidator) anyStale() (missed bool) {
 	defer h.mu.Unlock()
 	for _, name := range h.State.Load().RegionNames() {
 		if time.Since(h.freshAt[name]) > maxSilence && time.Since(h.flushedAt[name]) > maxSilence {
-			h.flushedAt[name], missed = time.Now(), true
+			h.flushedAt[name] = time.Now()
+			missed = true
 		}
 	}
 	return missed

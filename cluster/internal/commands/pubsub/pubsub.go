@@ -53,11 +53,21 @@ type Broker struct {
 
 // New returns a broker and registers its RPC handlers.
 func New(cfg Config) *Broker {
-	b := &Broker{feed: newFeed(), cfg: cfg, started: make(chan struct{}), priorLeaseEnd: cfg.Uptime() + leaseDuration, local: newTable()}
-	b.invalidator.Config, b.invalidator.feed = cfg, b.feed
+	b := &Broker{
+		feed:          newFeed(),
+		cfg:           cfg,
+		started:       make(chan struct{}),
+		priorLeaseEnd: cfg.Uptime() + leaseDuration,
+		local:         newTable(),
+	}
+	b.invalidator.Config = cfg
+	b.invalidator.feed = b.feed
 	cfg.Peers.OnNotify = b.receive
 	cfg.Peers.Register(map[string]rpc.Handler{
-		"pubsub": b.serveQuery, "changes": b.invalidator.serveChanges, methodUpdate: b.serveUpdate, methodLease: b.serveLease,
+		"pubsub":     b.serveQuery,
+		"changes":    b.invalidator.serveChanges,
+		methodUpdate: b.serveUpdate,
+		methodLease:  b.serveLease,
 	})
 	return b
 }

@@ -59,7 +59,7 @@ func (b *Broker) ask(ctx context.Context, node string, query [][]byte) answer {
 	if err == nil && len(rest) > 0 {
 		err = errors.New("trailing bytes after the reply")
 	}
-	return answer{v, err}
+	return answer{value: v, err: err}
 }
 
 // serveQuery handles a [Broker.Query] from another node.

@@ -21,7 +21,7 @@ var _ group.Feed = Source{}
 
 // Source returns the source for a local replica of a group.
 func (b *Broker) Source(group, replica string) Source {
-	return Source{b, rpc.Origin{Group: group, Replica: placement.ReplicaNumber(replica)}}
+	return Source{broker: b, origin: rpc.Origin{Group: group, Replica: placement.ReplicaNumber(replica)}}
 }
 
 func (s Source) replaced() bool { return s.broker.cfg.Peers.Replaced(s.origin) }

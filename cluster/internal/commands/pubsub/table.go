@@ -10,7 +10,9 @@ type table struct {
 	channels, patterns map[redisproto.Topic]int // channels includes shard channels
 }
 
-func newTable() table { return table{map[redisproto.Topic]int{}, map[redisproto.Topic]int{}} }
+func newTable() table {
+	return table{channels: map[redisproto.Topic]int{}, patterns: map[redisproto.Topic]int{}}
+}
 
 func (t table) set(topic redisproto.Topic, count int) {
 	m := t.channels

@@ -38,10 +38,13 @@ func (s Scripts) Follow(list []system.Library) {
 		code := string(l.Code)
 		of := compiled[code]
 		if of == nil {
-			of = &library{code, sync.OnceValues(func() (*lua.Library, resp.Value) { return s.CompileLibrary(code) })}
+			of = &library{
+				code:    code,
+				compile: sync.OnceValues(func() (*lua.Library, resp.Value) { return s.CompileLibrary(code) }),
+			}
 		}
 		for _, f := range l.Functions {
-			all[strings.ToLower(f.Name)] = function{f, of}
+			all[strings.ToLower(f.Name)] = function{Function: f, library: of}
 		}
 	}
 	s.functions.Store(&all)
@@ -53,14 +56,18 @@ func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 		return f, false
 	}
 	return scripts.Function{
-		Name:  known.Name,
-		Flags: scripts.Flags{Declared: true, NoWrites: slices.Contains(known.Flags, "no-writes"), AllowOOM: slices.Contains(known.Flags, "allow-oom")},
+		Name: known.Name,
+		Flags: scripts.Flags{
+			Declared: true,
+			NoWrites: slices.Contains(known.Flags, "no-writes"),
+			AllowOOM: slices.Contains(known.Flags, "allow-oom"),
+		},
 		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool) {
 			l, errReply := known.library.compile()
 			if errReply.IsError() {
 				return errReply, true
 			}
-			return s.Call(ctx, host{s, user, call}, l, known.Name, keys, argv)
+			return s.Call(ctx, host{scripts: s, user: user, call: call}, l, known.Name, keys, argv)
 		},
 	}, true
 }

@@ -39,15 +39,30 @@ type Commands struct {
 func (c *Commands) Command() redisproto.Command {
 	row := func(name string, arity int, complexity, syntax, summary string, flags command.Flags, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
-			Spec: command.Spec{Name: name, Arity: arity, Flags: flags | command.Local | command.NoScript, Since: "7.0.0", Complexity: complexity, Syntax: syntax, Summary: summary},
-			Run:  run,
+			Spec: command.Spec{
+				Name:       name,
+				Arity:      arity,
+				Flags:      flags | command.Local | command.NoScript,
+				Since:      "7.0.0",
+				Complexity: complexity,
+				Syntax:     syntax,
+				Summary:    summary,
+			},
+			Run: run,
 		}
 	}
 	// A function runs with its caller's permissions and may contain any code, so users restricted to some keys
 	// may neither change nor read libraries.
 	const shared = command.NeedsEveryKey
 	return redisproto.Command{
-		Spec: command.Spec{Name: "function", Arity: -2, Flags: command.Local | command.NoScript, Group: "scripting", Since: "7.0.0", Summary: "Manages libraries of functions."},
+		Spec: command.Spec{
+			Name:    "function",
+			Arity:   -2,
+			Flags:   command.Local | command.NoScript,
+			Group:   "scripting",
+			Since:   "7.0.0",
+			Summary: "Manages libraries of functions.",
+		},
 		Subs: []redisproto.Command{
 			row("function|load", -3, "O(N)", "[REPLACE] code", "Loads a library of functions on all nodes and returns its name.", shared|command.Write|command.DenyOOM, c.load),
 			row("function|delete", 3, "O(N)", "library", "Deletes a library with its functions.", shared|command.Write, c.delete).ShowArgs(),
@@ -107,7 +122,8 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 
 // FUNCTION LOAD [REPLACE] code
 func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
-	options, code := args[2:len(args)-1], string(args[len(args)-1])
+	options := args[2 : len(args)-1]
+	code := string(args[len(args)-1])
 	for _, option := range options {
 		if !strings.EqualFold(string(option), "REPLACE") {
 			return resp.Err("ERR Unknown option given: " + resp.OneLine(string(option)))
@@ -188,7 +204,8 @@ func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
 			return resp.Err("ERR library name argument was not given")
 		default:
 			i++
-			pattern, named = strings.ToLower(string(args[i])), true
+			pattern = strings.ToLower(string(args[i]))
+			named = true
 		}
 	}
 	list := []resp.Value{}
@@ -206,7 +223,8 @@ func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
 }
 
 func describeFunction(f system.Function) resp.Value {
-	description, flags := resp.Null, resp.Value{Kind: resp.Set}
+	description := resp.Null
+	flags := resp.Value{Kind: resp.Set}
 	if f.Description != nil {
 		description = resp.Str(string(f.Description))
 	}
@@ -274,7 +292,8 @@ func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Lib
 		if errReply.IsError() {
 			return nil, errReply
 		}
-		list, named[name] = append(list, l), true
+		list = append(list, l)
+		named[name] = true
 	}
 	return joinLibraries(nil, list)
 }
@@ -301,7 +320,7 @@ func (c *Commands) longest() (longest runningFunction) {
 		}
 	}
 	if found != nil {
-		longest = runningFunction{found.Name, found.Command, time.Since(found.Began).Milliseconds()}
+		longest = runningFunction{Name: found.Name, Command: found.Command, Ms: time.Since(found.Began).Milliseconds()}
 	}
 	return longest
 }
@@ -319,7 +338,8 @@ func (c *Commands) stats(*redisproto.Client, [][]byte) resp.Value {
 	if longest.Name != "" {
 		script = resp.Fields("name", longest.Name, "command", resp.Strs(longest.Command...), "duration_ms", longest.Ms)
 	}
-	libraries, functions := c.State.Load().Libraries, 0
+	libraries := c.State.Load().Libraries
+	functions := 0
 	for _, l := range libraries {
 		functions += len(l.Functions)
 	}

@@ -103,7 +103,9 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 			}
 			same++
 			got := do(native, call...)
-			want, _ := s.Run(context.Background(), "", func(args [][]byte) resp.Value { return do(interpreted, args...) }, sha, text, keys, argv)
+			want, _ := s.Run(context.Background(), "", func(args [][]byte) resp.Value {
+				return do(interpreted, args...)
+			}, sha, text, keys, argv)
 			left, wanted := after(native), after(interpreted)
 			if string(respcodec.AppendReply(nil, got, 3)) != string(respcodec.AppendReply(nil, want, 3)) || left != wanted || !changes && left != before {
 				t.Fatalf("%s\nkeys %q, args %q: reply = %+v, want %+v; state:\n%swant:\n%s", text, keys, argv, got, want, left, wanted)

@@ -30,7 +30,13 @@ type Scripts struct {
 // New returns a Scripts with no functions; [Scripts.Follow] installs them.
 func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args [][]byte) (allowed, known bool), refresh func()) Scripts {
 	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
-	s := Scripts{engine, log, new(atomic.Pointer[functions]), mayCall, refresh}
+	s := Scripts{
+		Engine:    engine,
+		log:       log,
+		functions: new(atomic.Pointer[functions]),
+		mayCall:   mayCall,
+		refresh:   refresh,
+	}
 	s.functions.Store(&functions{})
 	return s
 }
@@ -38,7 +44,8 @@ func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args
 // lockForms returns the built-in lock scripts, which the state machine runs without an interpreter, keyed by
 // their normalized form.
 var lockForms = sync.OnceValue(func() map[string]string {
-	engine, forms := lua.New(lua.Limits{}), map[string]string{}
+	engine := lua.New(lua.Limits{})
+	forms := map[string]string{}
 	for _, text := range fsm.LockScripts() {
 		forms[engine.NormalForm(text, text)] = text
 	}
@@ -58,7 +65,7 @@ func (s Scripts) Flags(text string) scripts.Flags {
 }
 
 func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
-	return s.Engine.Run(ctx, host{s, user, call}, sha, text, keys, argv)
+	return s.Engine.Run(ctx, host{scripts: s, user: user, call: call}, sha, text, keys, argv)
 }
 
 // FailScript returns the reply of a script if all of its commands return errReply. It accesses no key.

@@ -47,7 +47,7 @@ func (cs *claims) set(node string, leads map[string]epoch) {
 		}
 	}
 	for group := range leads {
-		cs.byGroup[group] = claim{node, time.Now().Add(claimValidity)}
+		cs.byGroup[group] = claim{node: node, until: time.Now().Add(claimValidity)}
 	}
 }
 

@@ -36,20 +36,25 @@ func (s *Sentinel) commands() []redisproto.Command {
 	return []redisproto.Command{
 		row("info", -1, "[section [section ...]]", "Describes this sentinel and its masters.", s.info),
 		row("role", 1, "", "Returns the role sentinel, and the master names.", role),
-		{Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local}, Subs: []redisproto.Command{
-			row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", s.masterAddr),
-			row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
-			row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value { return resp.Str(info.RedisID(s.Peers.Self)) }),
-			named("master", "Describes a master.", s.master),
-			row("sentinel|get-primary-addr-by-name", 3, "name", "Valkey's name for GET-MASTER-ADDR-BY-NAME.", s.masterAddr),
-			row("sentinel|primaries", 2, "", "Valkey's name for MASTERS.", s.masters),
-			named("primary", "Valkey's name for MASTER.", s.master),
-			named("sentinels", "Describes the other sentinels.", s.sentinels),
-			named("replicas", "Describes the replicas of a master.", s.replicas),
-			named("slaves", "Same as REPLICAS.", s.replicas),
-			named("ckquorum", "Checks whether enough voters respond to elect a master.", checkQuorum),
-			s.clients.Restrict(named("failover", "Transfers the leadership of a master's group to another node.", s.failover), transferCommand),
-		}},
+		{
+			Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local},
+			Subs: []redisproto.Command{
+				row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", s.masterAddr),
+				row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
+				row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value {
+					return resp.Str(info.RedisID(s.Peers.Self))
+				}),
+				named("master", "Describes a master.", s.master),
+				row("sentinel|get-primary-addr-by-name", 3, "name", "Valkey's name for GET-MASTER-ADDR-BY-NAME.", s.masterAddr),
+				row("sentinel|primaries", 2, "", "Valkey's name for MASTERS.", s.masters),
+				named("primary", "Valkey's name for MASTER.", s.master),
+				named("sentinels", "Describes the other sentinels.", s.sentinels),
+				named("replicas", "Describes the replicas of a master.", s.replicas),
+				named("slaves", "Same as REPLICAS.", s.replicas),
+				named("ckquorum", "Checks whether enough voters respond to elect a master.", checkQuorum),
+				s.clients.Restrict(named("failover", "Transfers the leadership of a master's group to another node.", s.failover), transferCommand),
+			},
+		},
 	}
 }
 
@@ -86,7 +91,9 @@ func (s *Sentinel) master(v *view, m *master) resp.Value {
 
 // SENTINEL SENTINELS name
 func (s *Sentinel) sentinels(v *view, _ *master) resp.Value {
-	return resp.ListOf(v.sentinels, func(i instance) resp.Value { return s.describe(i, info.RedisID(i.node), "sentinel") })
+	return resp.ListOf(v.sentinels, func(i instance) resp.Value {
+		return s.describe(i, info.RedisID(i.node), "sentinel")
+	})
 }
 
 // SENTINEL REPLICAS name

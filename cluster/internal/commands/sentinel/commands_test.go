@@ -11,7 +11,10 @@ import (
 
 func TestFailoverReportsUnknownOutcome(t *testing.T) {
 	conf := config.Default()
-	s := New(Config{Settings: conf, Transfer: func(string) error { return fmt.Errorf("%w: no successor yet", rebalance.ErrUnknownOutcome) }})
+	s := New(Config{
+		Settings: conf,
+		Transfer: func(string) error { return fmt.Errorf("%w: no successor yet", rebalance.ErrUnknownOutcome) },
+	})
 	if got := s.failover(nil, &master{}); !strings.HasPrefix(got.Str, "TIMEOUT ") {
 		t.Errorf("reply = %+v", got)
 	}

@@ -53,7 +53,9 @@ type period struct{ from, until time.Time }
 type periods []period
 
 func (ps periods) contain(t time.Time) bool {
-	return slices.ContainsFunc(ps, func(p period) bool { return t.After(p.from.Add(-namingSkew)) && t.Before(p.until.Add(namingSkew)) })
+	return slices.ContainsFunc(ps, func(p period) bool {
+		return t.After(p.from.Add(-namingSkew)) && t.Before(p.until.Add(namingSkew))
+	})
 }
 
 // mastership is this node's history as the master of one group.

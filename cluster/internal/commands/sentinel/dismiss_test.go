@@ -26,7 +26,13 @@ func TestOnlyClientsOfPastMastershipsLeaveForStableRemoteMaster(t *testing.T) {
 		{"the master again", "e1", "east", false, 10 * time.Second, nil},
 		{"a remote master again", "w1", "west", false, 10 * time.Second, []int{15, 55}},
 	} {
-		v := &view{masters: []master{{instance: instance{node: step.master, down: step.down}, name: "east", group: "east", region: step.region, leader: step.master}}}
+		v := &view{masters: []master{{
+			instance: instance{node: step.master, down: step.down},
+			name:     "east",
+			group:    "east",
+			region:   step.region,
+			leader:   step.master,
+		}}}
 		for end := now.Add(step.lasts); now.Before(end); now = now.Add(pollHold) {
 			leave = history.update(v, "e1", "east", []string{"east"}, func(string) bool { return false }, now)
 		}

@@ -77,8 +77,11 @@ func (s *Sentinel) servePoll(p poll) (report, error) {
 		}
 	}
 	return report{
-		Leads: s.leads(), Sentinel: s.Settings.SentinelAddr(), Replica: s.Settings.SentinelReplicaAddr(),
-		Substitute: s.substitution.current(), Down: s.view.Load().downGroups(),
+		Leads:      s.leads(),
+		Sentinel:   s.Settings.SentinelAddr(),
+		Replica:    s.Settings.SentinelReplicaAddr(),
+		Substitute: s.substitution.current(),
+		Down:       s.view.Load().downGroups(),
 	}, nil
 }
 
@@ -103,7 +106,7 @@ func (s *Sentinel) leads() map[string]epoch {
 	leads := map[string]epoch{}
 	for name, g := range s.Groups() {
 		if term, ok := g.LeaderTerm(); ok {
-			leads[name] = epoch{s.State.Generation(name), term}
+			leads[name] = epoch{Generation: s.State.Generation(name), Term: term}
 		}
 	}
 	return leads
@@ -132,10 +135,17 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 	defer s.probes.forget(node)
 	var last report
 	for ctx.Err() == nil {
-		p := poll{Known: last.Leads, From: s.Peers.Self, Reached: s.probes.resultsFor(node, last.Substitute != ""), Referred: s.sent.take(node)}
+		p := poll{
+			Known:    last.Leads,
+			From:     s.Peers.Self,
+			Reached:  s.probes.resultsFor(node, last.Substitute != ""),
+			Referred: s.sent.take(node),
+		}
 		r, held, err := s.fetch(ctx, node, p)
 		s.claims.set(node, r.Leads)
-		if last, r.node = r, node; err != nil {
+		last = r
+		r.node = node
+		if err != nil {
 			s.probes.forget(node)
 			s.sent.add(node, p.Referred...)
 		} else {
@@ -172,7 +182,7 @@ func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, he
 	r = report{Leads: map[string]epoch{}, partial: true}
 	for _, status := range statuses {
 		if status.Serving {
-			r.Leads[status.Group] = epoch{s.State.Generation(status.Group), status.Term}
+			r.Leads[status.Group] = epoch{Generation: s.State.Generation(status.Group), Term: status.Term}
 		}
 	}
 	return r, false, err

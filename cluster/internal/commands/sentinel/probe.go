@@ -51,7 +51,9 @@ func (ps *probes) begin(node string, interval time.Duration, now time.Time) *pro
 	if p.running || !p.due && now.Sub(p.began) < interval {
 		return nil
 	}
-	p.began, p.running, p.due = now, true, false
+	p.began = now
+	p.running = true
+	p.due = false
 	return p
 }
 
@@ -59,9 +61,12 @@ func (ps *probes) begin(node string, interval time.Duration, now time.Time) *pro
 func (ps *probes) end(p *probe, reached bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p.running, p.done, p.reached = false, true, reached
+	p.running = false
+	p.done = true
+	p.reached = reached
 	if reached {
-		p.reachedAt, p.blockedSince = p.began, time.Time{}
+		p.reachedAt = p.began
+		p.blockedSince = time.Time{}
 	} else {
 		ps.markBlocked(p, p.began)
 	}
@@ -161,7 +166,10 @@ func (s *Sentinel) probeIfDue(ctx context.Context, node string) {
 func (ps *probes) skip(p *probe) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	p.running, p.done, p.reached, p.blockedSince = false, false, false, time.Time{}
+	p.running = false
+	p.done = false
+	p.reached = false
+	p.blockedSince = time.Time{}
 }
 
 // worthProbing reports whether a probe would tell anything about a node's client port. Another machine's loopback

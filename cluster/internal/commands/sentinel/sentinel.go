@@ -72,7 +72,8 @@ type Sentinel struct {
 // New returns a Sentinel that knows no leader yet.
 func New(cfg Config) *Sentinel {
 	s := &Sentinel{Config: cfg}
-	s.probes.byNode, s.substitution.results = map[string]*probe{}, map[string]results{}
+	s.probes.byNode = map[string]*probe{}
+	s.substitution.results = map[string]results{}
 	s.sent.groups, s.received.groups = map[string][]string{}, map[string][]string{}
 	s.claims.byGroup = map[string]claim{}
 	s.view.Store(&view{cutOff: true})
@@ -153,7 +154,8 @@ func (s *Sentinel) dismiss(leave periods) {
 	if len(leave) > len(s.dismissing) {
 		s.Log.Info("a master has moved to another region: each connection that was opened while this node was that master is closed after its next reply")
 	}
-	if s.dismissing = leave; len(leave) == 0 {
+	s.dismissing = leave
+	if len(leave) == 0 {
 		s.clients.DismissClients(nil)
 	} else {
 		s.clients.DismissClients(leave.contain)

@@ -41,7 +41,7 @@ type results struct {
 func (s *substitution) update(state *system.State, self, from string, reached map[string]bool, now time.Time) (chosen string, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.results[from] = results{reached, now}
+	s.results[from] = results{reached: reached, received: now}
 	maps.DeleteFunc(s.results, func(_ string, r results) bool { return now.Sub(r.received) > maxResultAge })
 	successes, failures := 0, 0
 	for _, r := range s.results {
@@ -53,7 +53,8 @@ func (s *substitution) update(state *system.State, self, from string, reached ma
 	}
 	// One success is enough: a failed link, or a firewall between regions, is no fault of the port.
 	if blocked := failures > 0 && successes == 0; blocked != s.blocked {
-		s.blocked, s.since = blocked, now
+		s.blocked = blocked
+		s.since = now
 	}
 	if lasted := now.Sub(s.since); s.blocked && lasted >= blockedAfter || !s.blocked && lasted >= unblockedAfter {
 		s.needed = s.blocked
@@ -61,7 +62,8 @@ func (s *substitution) update(state *system.State, self, from string, reached ma
 	if s.needed {
 		chosen = s.choose(state, self)
 	}
-	changed, s.chosen = chosen != s.chosen, chosen
+	changed = chosen != s.chosen
+	s.chosen = chosen
 	return chosen, changed
 }
 

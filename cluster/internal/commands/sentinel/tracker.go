@@ -43,20 +43,37 @@ type peer struct {
 }
 
 func newTracker(self string, settings config.Sentinel, downAfter time.Duration, now time.Time) *tracker {
-	return &tracker{self: self, settings: settings, downAfter: downAfter, started: now, leaders: map[string]leader{}, peers: map[string]peer{}}
+	return &tracker{
+		self:      self,
+		settings:  settings,
+		downAfter: downAfter,
+		started:   now,
+		leaders:   map[string]leader{},
+		peers:     map[string]peer{},
+	}
 }
 
 // observe records a report. It ignores the claim of a deposed leader, so an answer never goes back in time.
 func (t *tracker) observe(r report, now time.Time) {
 	t.discountStall(now)
 	p := t.peers[r.node]
-	if p.heard = now; !r.partial {
-		p.sentinel, p.replica, p.down = r.Sentinel, r.Replica, r.Down
+	p.heard = now
+	if !r.partial {
+		p.sentinel = r.Sentinel
+		p.replica = r.Replica
+		p.down = r.Down
 	}
 	t.peers[r.node] = p
 	for group, e := range r.Leads {
 		if old := t.leaders[group]; old.replaced || !e.before(old.epoch) {
-			t.leaders[group] = leader{r.node, r.Substitute, e, now, old.everSelf || r.node == t.self || r.Substitute == t.self, false}
+			t.leaders[group] = leader{
+				node:       r.node,
+				substitute: r.Substitute,
+				epoch:      e,
+				confirmed:  now,
+				everSelf:   old.everSelf || r.node == t.self || r.Substitute == t.self,
+				replaced:   false,
+			}
 		}
 	}
 }
@@ -67,7 +84,8 @@ const maxReportGap = 3 * pollHold
 // discountStall ignores the time in which this process did not run, and so could not hear from anyone.
 func (t *tracker) discountStall(now time.Time) {
 	gap := now.Sub(t.observed)
-	if t.observed = now; gap <= maxReportGap {
+	t.observed = now
+	if gap <= maxReportGap {
 		return
 	}
 	for group, l := range t.leaders {
@@ -128,7 +146,8 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 		v.masters = append(v.masters, m)
 		v.cutOff = v.cutOff && m.down
 		if m.down && t.leaders[group].everSelf {
-			v.divert, v.disconnect = true, v.disconnect || group == primary
+			v.divert = true
+			v.disconnect = v.disconnect || group == primary
 		}
 	}
 	for _, name := range t.settings.Names {
@@ -142,7 +161,8 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 		}
 	}
 	if v.cutOff && (v.divert || t.settings.Replicas && slices.ContainsFunc(v.masters, master.known)) {
-		v.divert, v.disconnect = true, true
+		v.divert = true
+		v.disconnect = true
 	}
 	// Right after the start, another sentinel's answer is better than a guess.
 	t.complete = t.complete || now.Sub(t.started) >= t.downAfter || !slices.ContainsFunc(v.masters, func(m master) bool { return !m.known() })
@@ -156,11 +176,20 @@ func (t *tracker) master(g *system.Group, nodes []system.Node, now time.Time) (m
 		return m, false
 	}
 	l := t.leaders[g.Name]
-	m = master{group: g.Name, term: l.epoch.Term, voters: len(g.Voters), quorum: quorum(g), usable: t.responding(g.Voters, t.downAfter, now)}
+	m = master{
+		group:  g.Name,
+		term:   l.epoch.Term,
+		voters: len(g.Voters),
+		quorum: quorum(g),
+		usable: t.responding(g.Voters, t.downAfter, now),
+	}
 	if n, known := firstOf(nodes, l.substitute, l.node); known {
-		m.instance, m.region, m.leader = newInstance(n.ID, n.RESPAddr, l.confirmed, t.leaderTimeout(g, now), now), n.Region, l.node
+		m.instance = newInstance(n.ID, n.RESPAddr, l.confirmed, t.leaderTimeout(g, now), now)
+		m.region = n.Region
+		m.leader = l.node
 	} else if n, ok = firstOf(nodes, slices.Concat(g.Leaders, g.Voters)...); ok {
-		m.instance, m.region = newInstance(n.ID, n.RESPAddr, t.started, 0, now), n.Region
+		m.instance = newInstance(n.ID, n.RESPAddr, t.started, 0, now)
+		m.region = n.Region
 	} else {
 		return m, false
 	}

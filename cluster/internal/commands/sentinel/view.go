@@ -30,7 +30,7 @@ type instance struct {
 // newInstance returns an instance that is down if it has not been heard from within the timeout.
 func newInstance(node, addr string, heard time.Time, timeout time.Duration, now time.Time) instance {
 	deadline := heard.Add(timeout)
-	return instance{node, addr, heard, !now.Before(deadline), deadline}
+	return instance{node: node, addr: addr, heard: heard, down: !now.Before(deadline), downSince: deadline}
 }
 
 // hostPort returns the address as events show it.

@@ -67,8 +67,11 @@ func (s *Shared) WantedEvents() fsm.EventClass {
 func (s *Shared) Packing() *fsm.EncodingLimits {
 	e := &s.encoding
 	return &fsm.EncodingLimits{
-		HashEntries: e.hashEntries.Load(), HashValue: e.hashValue.Load(), SetEntries: e.setEntries.Load(),
-		ZSetEntries: e.zsetEntries.Load(), ZSetValue: e.zsetValue.Load(),
+		HashEntries: e.hashEntries.Load(),
+		HashValue:   e.hashValue.Load(),
+		SetEntries:  e.setEntries.Load(),
+		ZSetEntries: e.zsetEntries.Load(),
+		ZSetValue:   e.zsetValue.Load(),
 	}
 }
 
@@ -216,7 +219,10 @@ func (p Params) logLevel() redisproto.Setting {
 			if !ok {
 				return nil, errors.New("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")
 			}
-			return func(context.Context) error { level.Set(to); return nil }, nil
+			return func(context.Context) error {
+				level.Set(to)
+				return nil
+			}, nil
 		},
 	}
 }

@@ -22,7 +22,12 @@ const driftDivisor = 2000
 // newReading converts a report into a reading. The node read its clock at some time between asked and answered.
 func newReading(a Report, asked, answered time.Duration) reading {
 	wall := time.Duration(a.Wall) * time.Millisecond
-	r := reading{zero: wall - (asked+answered)/2, err: (answered-asked)/2 + time.Millisecond, at: answered, groups: map[string]time.Duration{}}
+	r := reading{
+		zero:   wall - (asked+answered)/2,
+		err:    (answered-asked)/2 + time.Millisecond,
+		at:     answered,
+		groups: map[string]time.Duration{},
+	}
 	for name, ms := range a.Groups {
 		r.groups[name] = time.Duration(ms-a.Wall) * time.Millisecond
 	}
@@ -34,7 +39,8 @@ func newReading(a Report, asked, answered time.Duration) reading {
 func (last reading) next(r reading) reading {
 	err := last.err + (r.at-last.at)/driftDivisor
 	if last.err > 0 && err < r.err && (r.zero-last.zero).Abs() <= r.err+err {
-		r.zero, r.err = last.zero, err
+		r.zero = last.zero
+		r.err = err
 	}
 	return r
 }
@@ -93,7 +99,9 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 	for _, node := range nodes {
 		c := Clock{Node: node}
 		if r, ok := heard[node]; ok {
-			c.Known, c.Ahead, c.Error = true, r.zero-f.zero, r.err
+			c.Known = true
+			c.Ahead = r.zero - f.zero
+			c.Error = r.err
 			limit := MaxSkew
 			if last.wrong(node) {
 				limit /= 2
@@ -101,7 +109,12 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 			c.Wrong = c.Ahead.Abs() > limit+c.Error
 			for name, ahead := range r.groups {
 				ahead += c.Ahead
-				f.Groups = append(f.Groups, Group{name, node, ahead, f.Agreed && ahead.Abs() > MaxSkew+c.Error})
+				f.Groups = append(f.Groups, Group{
+					Name:   name,
+					Leader: node,
+					Ahead:  ahead,
+					Wrong:  f.Agreed && ahead.Abs() > MaxSkew+c.Error,
+				})
 			}
 		}
 		f.Clocks = append(f.Clocks, c)
@@ -116,7 +129,8 @@ func byZero(a, b reading) int { return cmp.Compare(a.zero, b.zero) }
 
 // median returns the median of clock readings, which must be sorted by their field zero.
 func median(known []reading) time.Duration {
-	low, high := known[(len(known)-1)/2].zero, known[len(known)/2].zero
+	low := known[(len(known)-1)/2].zero
+	high := known[len(known)/2].zero
 	return low + (high-low)/2
 }
 
@@ -147,7 +161,8 @@ const minValidTime = 365 * 24 * time.Hour
 // time implements [Clocks.Time]. Without a majority, the group's time continues unchanged, and this node's
 // clock may correct it by at most MaxSkew.
 func (f *Comparison) time(uptime time.Duration, last int64) int64 {
-	own, here := f.own+uptime, time.Duration(last)*time.Millisecond
+	own := f.own + uptime
+	here := time.Duration(last) * time.Millisecond
 	switch {
 	case f.Agreed:
 		return (f.zero + uptime).Milliseconds()

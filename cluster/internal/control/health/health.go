@@ -88,7 +88,9 @@ func Evaluate(name, leader string, reports []Report) Group {
 	g.checkQuorum()
 	switch {
 	case leader == "":
-		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
+		g.Readable = false
+		g.Writable = false
+		g.Why = "it has no leader"
 	case lead == nil:
 	case lead.Space.Level != status.SpaceOK: // older releases do not report why they reject writes
 		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
@@ -102,7 +104,8 @@ func Evaluate(name, leader string, reports []Report) Group {
 // unchanged, since a restart may be the remedy.
 func (g *Group) RejectWrites(why string) {
 	if g.Writable {
-		g.Writable, g.Why = false, why
+		g.Writable = false
+		g.Why = why
 	}
 }
 
@@ -119,12 +122,18 @@ func EvaluateAtLeader(lead *status.Status) Group {
 // if there is no leader.
 func evaluateReplica(r *Report, lead *status.Status) Replica {
 	s := Replica{Node: r.Node, Voter: r.Voter, down: !r.Reported}
-	disk, slow, filling, last := r.Space.Level, r.Space.Slow, false, r.LastLog
+	disk := r.Space.Level
+	slow := r.Space.Slow
+	filling := false
+	last := r.LastLog
 	restarting := ""
 	if p := peer(lead, r.Node); p != nil {
 		restarting = r.restartProgress(p)
 		s.down = restarting != "" || p.Contact < 0 || p.Contact > contactTimeout || r.Unreachable && p.Contact > shortContactTimeout
-		disk, slow, filling, last = max(disk, p.Space.Level), slow || p.Space.Slow, p.Filling, p.Last
+		disk = max(disk, p.Space.Level)
+		slow = slow || p.Space.Slow
+		filling = p.Filling
+		last = p.Last
 	}
 	follows := lead != nil && r.Node != lead.Node
 	if follows {
@@ -137,13 +146,17 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	case s.down:
 		s.Trouble = noAnswer
 	case disk != status.SpaceOK: // check the disk before the lag, which a low disk may be causing
-		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
+		s.Trouble = fmt.Sprintf("has a %s disk", disk)
+		s.disk = true
 	case filling:
-		s.Trouble, s.Behind = "is receiving a snapshot", true
+		s.Trouble = "is receiving a snapshot"
+		s.Behind = true
 	case follows && last < recentIndex(lead):
-		s.Trouble, s.Behind = fmt.Sprintf("lags by %d entries", s.Lag), true
+		s.Trouble = fmt.Sprintf("lags by %d entries", s.Lag)
+		s.Behind = true
 	}
-	switch s.Risk = s.Trouble; {
+	s.Risk = s.Trouble
+	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
 		s.Risk = "is " + r.NodeState
 	case s.Trouble == noAnswer:
@@ -153,7 +166,9 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 		s.Risk = fmt.Sprintf("has yet to apply %d entries", left)
 	}
 	if s.Risk == "" && slow {
-		s.Risk, s.disk, s.slow = "has a very slow disk", true, true
+		s.Risk = "has a very slow disk"
+		s.disk = true
+		s.slow = true
 	}
 	return s
 }
@@ -205,7 +220,12 @@ func applyLag(s, lead *status.Status) uint64 {
 
 // checkQuorum determines whether a quorum can store entries, and which nodes it cannot do without.
 func (g *Group) checkQuorum() {
-	votes, stores, slow, sureVotes, sureStores, quick := 0, 0, 0, 0, 0, 0
+	votes := 0
+	stores := 0
+	slow := 0
+	sureVotes := 0
+	sureStores := 0
+	quick := 0
 	for _, r := range g.Replicas {
 		if r.Voter {
 			g.Voters++
@@ -218,7 +238,9 @@ func (g *Group) checkQuorum() {
 		}
 	}
 	quorum := g.Voters/2 + 1
-	g.Readable, g.Writable, g.Spare = votes >= quorum, stores >= quorum, stores-quorum
+	g.Readable = votes >= quorum
+	g.Writable = stores >= quorum
+	g.Spare = stores - quorum
 	g.Spare = max(g.Spare-slow, min(g.Spare, 0))
 	if !g.Writable {
 		g.Why = g.troubles()
@@ -233,7 +255,7 @@ func (g *Group) checkQuorum() {
 		// If the group already depends on a slow disk, stopping a node does not make it slower.
 		slows := quick >= quorum && quick-one(r.Risk == "") < quorum
 		if stops || slows {
-			g.Needed = append(g.Needed, NeededNode{r.Node, g.whyNeeded(r.Node, stops)})
+			g.Needed = append(g.Needed, NeededNode{Node: r.Node, Why: g.whyNeeded(r.Node, stops)})
 		}
 	}
 }
@@ -280,7 +302,7 @@ func (g *Group) RejectAll(why error) {
 	g.Readable, g.Writable, g.Why, g.Needed = false, false, why.Error(), nil
 	for _, r := range g.Replicas {
 		if !r.down {
-			g.Needed = append(g.Needed, NeededNode{r.Node, g.Why})
+			g.Needed = append(g.Needed, NeededNode{Node: r.Node, Why: g.Why})
 		}
 	}
 }
@@ -288,10 +310,14 @@ func (g *Group) RejectAll(why error) {
 // markHidden records that the group may be serving out of this node's sight. Any voter may then be needed, even one that
 // looks down.
 func (g *Group) markHidden(why string) {
-	g.Why, g.Needed = why, nil
+	g.Why = why
+	g.Needed = nil
 	for _, r := range g.Replicas {
 		if r.Voter {
-			g.Needed = append(g.Needed, NeededNode{r.Node, fmt.Sprintf("the health of group %s is unknown: %s; ask another node", g.Name, why)})
+			g.Needed = append(g.Needed, NeededNode{
+				Node: r.Node,
+				Why:  fmt.Sprintf("the health of group %s is unknown: %s; ask another node", g.Name, why),
+			})
 		}
 	}
 }

@@ -28,12 +28,23 @@ func healthyGroup(older bool) *scenario {
 		lead.Recent, lead.Done = recentLog, leaderLog
 	}
 	for _, node := range []string{"a", "b", "c", "learner"} {
-		r := Report{Node: node, Voter: node != "learner", Reported: true, Status: status.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
+		r := Report{
+			Node:     node,
+			Voter:    node != "learner",
+			Reported: true,
+			Status:   status.Status{Group: "g", Node: node, LastLog: leaderLog - 1},
+		}
 		if node == "a" {
 			r.Status = lead
 		} else if !older {
 			r.Done = leaderLog - 1
-			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: node, Replica: node, Voter: r.Voter, Last: leaderLog - 1, Contact: time.Millisecond})
+			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{
+				Node:    node,
+				Replica: node,
+				Voter:   r.Voter,
+				Last:    leaderLog - 1,
+				Contact: time.Millisecond,
+			})
 		}
 		s.reports = append(s.reports, r)
 	}
@@ -93,21 +104,35 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		{"the learner is down", func(s *scenario) { s.dies("learner") }, "read write", 1, "", ""},
 		{"the learner is far behind", func(s *scenario) { s.lags("learner", 4000) }, "read write", 1, "", ""},
 		{"a disk is full", func(s *scenario) { s.fills("b", status.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
-		{"a full disk keeps a follower behind", func(s *scenario) { s.fills("b", status.SpaceFull); s.lags("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
+		{"a full disk keeps a follower behind", func(s *scenario) {
+			s.fills("b", status.SpaceFull)
+			s.lags("b", 2300)
+		}, "read write", 0, "a c", "b has a full disk"},
 		{"a disk is low", func(s *scenario) { s.fills("b", status.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
 		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, "read", -1, "a b",
 			"2 of its 3 voters must store entries, but b has a full disk, c is down"},
-		{"two disks are full", func(s *scenario) { s.fills("b", status.SpaceFull); s.fills("c", status.SpaceFull) }, "read", -1, "a", "c has a full disk"},
-		{"the leader's disk is full", func(s *scenario) { s.fills("a", status.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
+		{"two disks are full", func(s *scenario) {
+			s.fills("b", status.SpaceFull)
+			s.fills("c", status.SpaceFull)
+		}, "read", -1, "a", "c has a full disk"},
+		{"the leader's disk is full", func(s *scenario) {
+			s.fills("a", status.SpaceFull)
+		}, "read", 0, "b c", "the disk of its leader a is full"},
 		{"a follower lags far behind", func(s *scenario) { s.lags("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
 		{"a follower lags slightly", func(s *scenario) { s.lags("b", 60) }, "read write", 1, "", ""},
-		{"a follower lags, and another node is down", func(s *scenario) { s.lags("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
+		{"a follower lags, and another node is down", func(s *scenario) {
+			s.lags("b", 2300)
+			s.dies("c")
+		}, "read", -1, "a b", "b lags by 2300 entries"},
 		{"a disk is slow", func(s *scenario) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
 		{"the leader's disk is slow", func(s *scenario) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
 		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c is down"},
 		{"two disks are slow, and a stop makes no difference", func(s *scenario) { s.slows("b", "c") }, "read write", 0, "", ""},
 		{"all disks are slow", func(s *scenario) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scenario) { s.slows("b"); s.fills("c", status.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
+		{"a disk is slow, and another one full", func(s *scenario) {
+			s.slows("b")
+			s.fills("c", status.SpaceFull)
+		}, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
 		{"the learner's disk is slow", func(s *scenario) { s.slows("learner") }, "read write", 1, "", ""},
 		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b is down, c is down"},
 		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
@@ -142,15 +167,21 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 		needed []string
 		says   string
 	}{
-		{"a snapshot is on its way", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
+		{"a snapshot is on its way", func(s *scenario) {
+			s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true })
+		}, true, []string{"a", "c"}, "b is receiving a snapshot"},
 		{"only the evaluating node cannot reach b", func(s *scenario) {
 			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeUnreachable) }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b is unreachable"},
 		{"nobody has reached b for two seconds", func(s *scenario) {
 			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeDown) }, func(p *status.Peer) { p.Contact = 2 * time.Second })
 		}, true, []string{"a", "c"}, "b is down"},
-		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b has no contact with a leader"},
-		{"a node that has just started executes its log", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
+		{"only the leader cannot reach b", func(s *scenario) {
+			s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute })
+		}, true, []string{"a", "c"}, "b has no contact with a leader"},
+		{"a node that has just started executes its log", func(s *scenario) {
+			s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {})
+		}, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
 		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scenario) {
 			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*status.Peer) {})
 		}, true, []string{"a", "c"}, "b is new, and does not vote yet"},
@@ -184,7 +215,9 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 // The leader alone reaches the same result as a node that queries all replicas.
 func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 	for name, setup := range map[string]func(s *scenario){
-		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", status.SpaceFull) },
+		"all healthy":              func(*scenario) {},
+		"one is down":              func(s *scenario) { s.dies("c") },
+		"one is full":              func(s *scenario) { s.fills("b", status.SpaceFull) },
 		"one is full, one is down": func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") },
 	} {
 		s := healthyGroup(false)

@@ -53,14 +53,16 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 			case Down(groups, l.Peer) && !l.DropsLarge:
 			case reported && peer.Uptime < linkGrace:
 			default:
-				pair, link := pairOf(from, l.Peer), FailedLink{For: l.For, DropsLarge: l.DropsLarge}
+				pair := pairOf(from, l.Peer)
+				link := FailedLink{For: l.For, DropsLarge: l.DropsLarge}
 				if l.Via != "" {
 					link.Via = []string{l.Via}
 				}
 				if reverse, both := links[pair]; both {
 					link = link.merge(reverse)
 				} else {
-					link.A.Node, link.OneWay = from, l.OneWay
+					link.A.Node = from
+					link.OneWay = l.OneWay
 				}
 				links[pair] = link
 			}
@@ -70,12 +72,16 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 	members := map[LinkEnd][]string{}
 	var regions, nodes []LinkEnd
 	for _, n := range state.Nodes {
-		if Down(groups, n.ID) && !slices.ContainsFunc(slices.Collect(maps.Keys(links)), func(p nodePair) bool { return slices.Contains(p[:], n.ID) }) {
+		if Down(groups, n.ID) && !slices.ContainsFunc(slices.Collect(maps.Keys(links)), func(p nodePair) bool {
+			return slices.Contains(p[:], n.ID)
+		}) {
 			continue
 		}
-		region, node := LinkEnd{Region: n.Region}, LinkEnd{n.ID, n.Region}
+		region := LinkEnd{Region: n.Region}
+		node := LinkEnd{Node: n.ID, Region: n.Region}
 		members[region], members[node] = append(members[region], n.ID), []string{n.ID}
-		if nodes = append(nodes, node); len(members[region]) == 2 {
+		nodes = append(nodes, node)
+		if len(members[region]) == 2 {
 			regions = append(regions, region)
 		}
 	}
@@ -83,7 +89,8 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 		for _, a := range ends[0] {
 			for _, b := range ends[1] {
 				if link, ok := takeAll(links, members[a], members[b]); ok {
-					link.A, link.B = a, b
+					link.A = a
+					link.B = b
 					list = append(list, link)
 				}
 			}
@@ -116,7 +123,11 @@ func takeAll(links map[nodePair]FailedLink, as, bs []string) (all FailedLink, ok
 func (l FailedLink) merge(other FailedLink) FailedLink {
 	via := slices.Concat(l.Via, other.Via)
 	slices.Sort(via)
-	return FailedLink{Via: slices.Compact(via), For: max(l.For, other.For), DropsLarge: l.DropsLarge || other.DropsLarge}
+	return FailedLink{
+		Via:        slices.Compact(via),
+		For:        max(l.For, other.For),
+		DropsLarge: l.DropsLarge || other.DropsLarge,
+	}
 }
 
 // joins reports whether the link includes the one between two nodes.

@@ -39,7 +39,10 @@ func TestFailedLinksAreSummarizedAndOmitNodesThatAreDown(t *testing.T) {
 			text, large := strings.CutSuffix(text, "!")
 			from, text, _ := strings.Cut(text, ">")
 			peer, via, _ := strings.Cut(text, "/")
-			reports[from] = NodeReport{Uptime: time.Hour, Links: append(reports[from].Links, transport.FailedLink{Peer: peer, Via: via, For: time.Minute, DropsLarge: large})}
+			reports[from] = NodeReport{
+				Uptime: time.Hour,
+				Links:  append(reports[from].Links, transport.FailedLink{Peer: peer, Via: via, For: time.Minute, DropsLarge: large}),
+			}
 		}
 		if tt.started != "" {
 			reports[tt.started] = NodeReport{Uptime: time.Second}

@@ -36,7 +36,8 @@ func (m *Memory) Full() bool {
 	if limit == 0 {
 		return false
 	}
-	now, seen := time.Now().UnixNano(), m.measuredAt.Load()
+	now := time.Now().UnixNano()
+	seen := m.measuredAt.Load()
 	if now-seen < int64(memoryCacheTTL) || !m.measuredAt.CompareAndSwap(seen, now) {
 		return m.over.Load() // the cached result is fresh, or another goroutine is refreshing it
 	}
@@ -62,7 +63,8 @@ func (m *Memory) collect() {
 func (m *Memory) Used() redisproto.Memory {
 	now := redisproto.ReadMemory()
 	if live := m.injected(); live > 0 {
-		now.Heap, now.Live = live, live
+		now.Heap = live
+		now.Live = live
 	}
 	for {
 		peak := m.Peak.Load()

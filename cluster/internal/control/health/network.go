@@ -57,7 +57,10 @@ func (n Network) SoleRelays(state *system.State) (list []NeededNode) {
 	for _, link := range n.Links {
 		for _, via := range link.Via {
 			if n.dependsOn(state, link, via) {
-				list = append(list, NeededNode{via, fmt.Sprintf("only %s can relay the failed link between %v and %v", via, link.A, link.B)})
+				list = append(list, NeededNode{
+					Node: via,
+					Why:  fmt.Sprintf("only %s can relay the failed link between %v and %v", via, link.A, link.B),
+				})
 			}
 		}
 	}

@@ -106,7 +106,7 @@ type UnreadyNode struct {
 func UnreadyNodes(state *system.State, groups []GroupView, reports NodeReports) (list []UnreadyNode) {
 	for _, node := range state.Nodes {
 		if why := cmp.Or(whyUnready(node.ID, groups, reports[node.ID]), missingVote(state, groups, node)); why != "" {
-			list = append(list, UnreadyNode{node.ID, why, Down(groups, node.ID)})
+			list = append(list, UnreadyNode{Node: node.ID, Why: why, Down: Down(groups, node.ID)})
 		}
 	}
 	return list
@@ -150,7 +150,9 @@ func missingVote(state *system.State, groups []GroupView, node system.Node) stri
 		if spec == nil || !slices.Contains(spec.Voters, node.ID) || slices.Contains(g.Voters, node.ID) {
 			continue
 		}
-		waitsForOther := slices.ContainsFunc(spec.Voters, func(id string) bool { return slices.Contains(g.UnreachableNodes, id) })
+		waitsForOther := slices.ContainsFunc(spec.Voters, func(id string) bool {
+			return slices.Contains(g.UnreachableNodes, id)
+		})
 		if !waitsForOther {
 			return "does not vote yet (group " + g.Name + ")"
 		}

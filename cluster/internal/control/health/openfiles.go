@@ -32,7 +32,8 @@ func MaxClients(conf *config.Config, log *slog.Logger) (initial, highest int) {
 	if conf.Sentinel.Listen != config.Off {
 		ports = 2 // the Sentinel port accepts as many clients again
 	}
-	initial, highest = conf.RESP.MaxClients, max(max(open-own, open/4)/ports, 1)
+	initial = conf.RESP.MaxClients
+	highest = max(max(open-own, open/4)/ports, 1)
 	if initial > highest {
 		log.Warn("maxclients has been reduced to compensate for a low limit of open files: for more clients raise 'ulimit -n' (LimitNOFILE of a systemd service)",
 			"resp.max_clients", initial, "maxclients", highest, "open_files", open, "needed", ports*(initial-highest)+open)

@@ -15,7 +15,9 @@ func TestPasswordWarningsIgnoreNodesThatDoNotReport(t *testing.T) {
 		{"x", "y"}:     "no password is accepted by all nodes (a password is accepted by a, but not by b; a password is accepted by b, but not by a): give them the same resp.password",
 	} {
 		wire, err := json.Marshal(NodeReports{
-			"a": {Passwords: PasswordDigests("id", strings.Fields(passwords[0]))}, "b": {Passwords: PasswordDigests("id", strings.Fields(passwords[1]))}, "starting": {},
+			"a":        {Passwords: PasswordDigests("id", strings.Fields(passwords[0]))},
+			"b":        {Passwords: PasswordDigests("id", strings.Fields(passwords[1]))},
+			"starting": {},
 		})
 		var reports NodeReports
 		if err == nil {

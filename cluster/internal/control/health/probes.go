@@ -103,7 +103,8 @@ func (p *Probes) cachedReadiness() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.reset.Swap(false) {
-		p.readiness, p.checked = Readiness{}, time.Time{}
+		p.readiness = Readiness{}
+		p.checked = time.Time{}
 	}
 	if p.checked.IsZero() || time.Since(p.checked) >= readinessTTL {
 		p.result = p.readiness.Next(time.Now(), p.problems())
@@ -129,7 +130,7 @@ func (p *Probes) Run() {
 // the rest unready.
 func (p *Probes) problems() (list []Problem) {
 	if err := p.Complete(); err != nil {
-		list = append(list, Problem{Syncing, err.Error()})
+		list = append(list, Problem{Severity: Syncing, Why: err.Error()})
 	}
 	groups := p.Groups()
 	leaders := p.leaderStatuses(groups)

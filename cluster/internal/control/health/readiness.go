@@ -38,11 +38,14 @@ type Problem struct {
 // CheckLocal assesses a local replica. lead is the status of the group's leader, or nil if no leader responded.
 func CheckLocal(here, lead *status.Status) Problem {
 	if lead == nil {
-		return Problem{Unknown, fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group)}
+		return Problem{
+			Severity: Unknown,
+			Why:      fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group),
+		}
 	}
 	voter := slices.Contains(lead.Voters, here.Node)
 	r := evaluateReplica(&Report{Node: here.Node, Voter: voter, Reported: true, Status: *here}, lead)
-	f := Problem{Healthy, fmt.Sprintf("the replica of group %s %s", here.Group, r.Risk)}
+	f := Problem{Severity: Healthy, Why: fmt.Sprintf("the replica of group %s %s", here.Group, r.Risk)}
 	switch {
 	case r.Risk == "":
 		return Problem{}
@@ -94,7 +97,8 @@ func (r *Readiness) Next(now time.Time, problems []Problem) error {
 		}
 	}
 	if worst.Severity != r.worst {
-		r.worst, r.since = worst.Severity, now
+		r.worst = worst.Severity
+		r.since = now
 	}
 	lasted := now.Sub(r.since)
 	switch worst.Severity {

@@ -19,12 +19,20 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 		{"a voter lags", "b", func(s *scenario) { s.lags("b", 2300) }, Lagging, Lagging},
 		{"a learner lags", "learner", func(s *scenario) { s.lags("learner", 2300) }, Syncing, Syncing},
 		{"another node lags", "b", func(s *scenario) { s.lags("c", 2300) }, Healthy, Healthy},
-		{"the log is not executed yet", "b", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {}) }, Lagging, Lagging},
+		{"the log is not executed yet", "b", func(s *scenario) {
+			s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {})
+		}, Lagging, Lagging},
 		{"its disk is full", "b", func(s *scenario) { s.fills("b", status.SpaceFull) }, DiskImpaired, DiskImpaired},
 		{"the leader's own disk is full", "a", func(s *scenario) { s.fills("a", status.SpaceFull) }, DiskImpaired, DiskImpaired},
 		{"another node's disk is full", "c", func(s *scenario) { s.fills("b", status.SpaceFull) }, Healthy, Healthy},
-		{"its disk is full, and another node is down", "b", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, DiskImpaired, DiskImpaired},
-		{"most disks are full", "b", func(s *scenario) { s.fills("b", status.SpaceFull); s.fills("c", status.SpaceFull) }, Healthy, DiskImpaired},
+		{"its disk is full, and another node is down", "b", func(s *scenario) {
+			s.fills("b", status.SpaceFull)
+			s.dies("c")
+		}, DiskImpaired, DiskImpaired},
+		{"most disks are full", "b", func(s *scenario) {
+			s.fills("b", status.SpaceFull)
+			s.fills("c", status.SpaceFull)
+		}, Healthy, DiskImpaired},
 		{"its disk is slow", "b", func(s *scenario) { s.slows("b") }, DiskImpaired, DiskImpaired},
 		{"another node's disk is slow", "c", func(s *scenario) { s.slows("b") }, Healthy, Healthy},
 		{"most disks are slow", "b", func(s *scenario) { s.slows("b", "c") }, Healthy, DiskImpaired},

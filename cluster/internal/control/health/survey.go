@@ -76,7 +76,9 @@ func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, er
 		}
 	}
 	state := s.State.Load()
-	return slices.DeleteFunc(all, func(r status.Status) bool { return metadata.ReplicaOutdated(state, r.Group, r.Replica) }), nil
+	return slices.DeleteFunc(all, func(r status.Status) bool {
+		return metadata.ReplicaOutdated(state, r.Group, r.Replica)
+	}), nil
 }
 
 // Nodes returns the status of the replicas on every reachable node, by node id.
@@ -89,7 +91,10 @@ func (s *Survey) Groups() []GroupView { return s.groups(func() NodeReports { ret
 func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 	var wg sync.WaitGroup
 	wg.Go(func() { reports = s.reports() })
-	groups = s.groups(func() NodeReports { wg.Wait(); return reports })
+	groups = s.groups(func() NodeReports {
+		wg.Wait()
+		return reports
+	})
 	return groups, reports
 }
 
@@ -105,11 +110,21 @@ func (s *Survey) groups(reports func() NodeReports) []GroupView {
 
 func (s *Survey) assess(state *system.State, statuses map[string][]status.Status, reports NodeReports) (list []GroupView) {
 	gated := s.Gated()
-	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
+	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
+		_, up := statuses[id]
+		return up
+	})
 	running := s.running(unreachable, statuses)
 	states := nodeStates(state.NodeIDs(), unreachable, running, reports)
 	for _, spec := range state.Groups {
-		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable, Running: running, NodeStates: states, asker: s.Peers.Self}
+		g := GroupView{
+			Name:             spec.Name,
+			Home:             spec.Home,
+			UnreachableNodes: unreachable,
+			Running:          running,
+			NodeStates:       states,
+			asker:            s.Peers.Self,
+		}
 		latest := g.findVoters(&spec, statuses)
 		ids := spec.Replicas()
 		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
@@ -137,7 +152,12 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 // add adds a node's replica to the view.
 func (g *GroupView) add(state *system.State, id string, statuses map[string][]status.Status) {
 	all, up := statuses[id]
-	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), NodeState: cmp.Or(g.NodeStates[id], status.NodeUnreachable), Unreachable: !up}
+	r := Report{
+		Node:        id,
+		Voter:       slices.Contains(g.Voters, id),
+		NodeState:   cmp.Or(g.NodeStates[id], status.NodeUnreachable),
+		Unreachable: !up,
+	}
 	if node := state.Node(id); node != nil {
 		r.Region = node.Region
 	} else {
@@ -145,7 +165,8 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]st
 	}
 	for _, s := range all {
 		if s.Group == g.Name {
-			r.Status, r.Reported = s, true
+			r.Status = s
+			r.Reported = true
 		}
 	}
 	r.Opening = up && !r.Reported
@@ -153,7 +174,8 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]st
 	g.Epoch = max(g.Epoch, r.Epoch)
 	g.Token = max(g.Token, r.Token)
 	if r.State == "leader" && r.Term >= g.Term {
-		g.Leader, g.LastLog = id, r.LastLog
+		g.Leader = id
+		g.LastLog = r.LastLog
 	}
 	g.Term = max(g.Term, r.Term)
 }
@@ -244,7 +266,10 @@ func (s *Survey) CheckSetTime() error {
 		return struct{}{}, err
 	})
 	state := s.State.Load()
-	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok })
+	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
+		_, ok := know[id]
+		return ok
+	})
 	if len(missing) > 0 {
 		slices.Sort(missing)
 		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s", strings.Join(missing, ", "))

@@ -32,7 +32,9 @@ func (s *Survey) CheckMigration(arriving, leaving map[string]int64) error {
 func checkCapacity(nodes map[string][]status.Status, bytesByGroup, leaving map[string]int64) error {
 	var short []string
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
-		replicas, need, freed := nodes[node], int64(0), int64(0)
+		replicas := nodes[node]
+		need := int64(0)
+		freed := int64(0)
 		for _, r := range replicas {
 			need += max(bytesByGroup[r.Group], 0)
 			freed += leaving[r.Group]

@@ -24,7 +24,11 @@ func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 	} {
 		a, b, other := c.node, c.node, status.Status{Group: "c", Space: status.Space{Level: status.SpaceFull}}
 		a.Group, b.Group = "a", "b"
-		err := checkCapacity(map[string][]status.Status{"n1": {a, b}, "n2": {other}}, map[string]int64{"a": 10 * mib, "b": 20 * mib, "c": -1}, nil)
+		err := checkCapacity(map[string][]status.Status{"n1": {a, b}, "n2": {other}}, map[string]int64{
+			"a": 10 * mib,
+			"b": 20 * mib,
+			"c": -1,
+		}, nil)
 		if (err == nil) != (c.want == "") || err != nil && fmt.Sprint(err) != "not enough capacity: "+c.want {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}

@@ -67,14 +67,17 @@ func (g *GroupView) findHiddenLeader() {
 	for _, r := range g.Replicas {
 		leader := heardLeader(&r.Status)
 		if g.Leader == "" && slices.Contains(g.UnreachableNodes, leader) && (g.HiddenLeader == "" || leader == g.HiddenLeader) {
-			g.HiddenLeader, g.Followers = leader, append(g.Followers, r.Node)
+			g.HiddenLeader = leader
+			g.Followers = append(g.Followers, r.Node)
 		}
 	}
 }
 
 // hiddenVoters returns the voters that this node cannot reach, although they are running.
 func (g *GroupView) hiddenVoters() []string {
-	return slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool { return !slices.Contains(g.Running, id) })
+	return slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool {
+		return !slices.Contains(g.Running, id)
+	})
 }
 
 // Spare returns how many more voters can fail before no leader can be elected. It is negative only if quorum is lost
@@ -110,7 +113,9 @@ func (g *GroupView) WhyNoLeader(recovery string) string {
 	if len(g.Voters) == 1 {
 		why = "its only voter " + g.Voters[0] + " must be up; "
 	}
-	down := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool { return slices.Contains(g.Running, id) })
+	down := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool {
+		return slices.Contains(g.Running, id)
+	})
 	start := slices.DeleteFunc(slices.Clone(down), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
 	if len(down)-len(start) > (len(g.Voters)-1)/2 {
 		return why + "too many of them were removed from the cluster: " + recovery

@@ -47,7 +47,8 @@ func (m *Membership) admit(a *hello, h hello) bool {
 	}
 	level := state.Features
 	if level < system.FeatureMembers {
-		if level = min(h.Features, m.Supported(node.ID)); level < system.FeatureMembers {
+		level = min(h.Features, m.Supported(node.ID))
+		if level < system.FeatureMembers {
 			return false
 		}
 		if metadata.UpgradeHeld(state) {

@@ -147,7 +147,8 @@ func waitReasons(replies []hello) (waits []string) {
 
 // decide returns the bootstrap record of the cluster to join or create, or nil to repeat the handshakes.
 func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
-	nodes, features := map[string]system.Node{}, cmp.Or(m.Level, system.Features)
+	nodes := map[string]system.Node{}
+	features := cmp.Or(m.Level, system.Features)
 	for _, a := range replies {
 		if a.Rejected != "" {
 			return nil, fmt.Errorf("%w: %s", errRejected, a.Rejected)
@@ -164,7 +165,8 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		if other, ok := nodes[a.Node.ID]; ok && other != a.Node {
 			return nil, fmt.Errorf("%w: two nodes have the id %s", errRejected, a.Node.ID)
 		}
-		nodes[a.Node.ID], features = a.Node, min(features, a.Features)
+		nodes[a.Node.ID] = a.Node
+		features = min(features, a.Features)
 	}
 	if len(missing) > 0 || len(waitReasons(replies)) > 0 {
 		return nil, nil

@@ -85,7 +85,9 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 		}
 	}
 	regions := s.Homes()
-	if here := slices.DeleteFunc(conf.Homes(), func(r string) bool { return slices.Contains(s.Witnesses, r) }); !slices.Equal(here, intersect(regions, here)) {
+	if here := slices.DeleteFunc(conf.Homes(), func(r string) bool {
+		return slices.Contains(s.Witnesses, r)
+	}); !slices.Equal(here, intersect(regions, here)) {
 		compare("the list of names in regions", strings.Join(here, ", "), strings.Join(regions, ", "), "use phononctl region to change it. The addresses in regions are still used at every start to find the other nodes")
 	}
 	if len(conf.WitnessRegions) > 0 {

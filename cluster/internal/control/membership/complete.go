@@ -43,7 +43,10 @@ func (m *Membership) RaiseLevel() {
 	if level < system.FeatureMembers || level <= m.State.Load().Features {
 		return
 	}
-	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { metadata.RaiseFeatureLevel(s, level); return nil })
+	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
+		metadata.RaiseFeatureLevel(s, level)
+		return nil
+	})
 	switch {
 	case err != nil:
 		m.Log.Warn("failed to raise the feature level", "error", err)
@@ -88,7 +91,8 @@ func (b *rejoinWatcher) check(m *Membership) {
 	now := slices.Sorted(maps.Keys(replies))
 	steady := slices.Equal(now, b.up)
 	returned := slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) })
-	if b.up = now; !steady || !returned && !metadata.RecoveryComplete(s, now) {
+	b.up = now
+	if !steady || !returned && !metadata.RecoveryComplete(s, now) {
 		return
 	}
 	generations := map[string]uint64{} // the recovered groups that are serving again, each with its recovery generation

@@ -38,8 +38,13 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 	rand.Read(seed[:]) // never fails
 	g = &Genesis{
 		State: system.State{
-			Features: system.FeatureBase, Name: conf.Cluster.Name, ID: randomHex(16), Epoch: 1,
-			Goal: conf.SurvivalGoal, Witnesses: conf.WitnessRegions, Nodes: nodes,
+			Features:  system.FeatureBase,
+			Name:      conf.Cluster.Name,
+			ID:        randomHex(16),
+			Epoch:     1,
+			Goal:      conf.SurvivalGoal,
+			Witnesses: conf.WitnessRegions,
+			Nodes:     nodes,
 		},
 		Seed: [2]uint64{binary.BigEndian.Uint64(seed[:8]), binary.BigEndian.Uint64(seed[8:])},
 	}
@@ -48,10 +53,17 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 	}
 	placeKeys(&g.State, conf)
 	if len(users) > 0 {
-		g.State.Users, g.State.Features = users, max(g.State.Features, system.FeatureMembers)
+		g.State.Users = users
+		g.State.Features = max(g.State.Features, system.FeatureMembers)
 	}
 	for _, p := range plan.Groups {
-		g.State.Groups = append(g.State.Groups, system.Group{Name: p.Name, Home: p.Home, Voters: p.Voters, Learners: p.Learners, Leaders: p.Leaders})
+		g.State.Groups = append(g.State.Groups, system.Group{
+			Name:     p.Name,
+			Home:     p.Home,
+			Voters:   p.Voters,
+			Learners: p.Learners,
+			Leaders:  p.Leaders,
+		})
 	}
 	return g, plan.Warnings(), nil
 }
@@ -71,10 +83,12 @@ func placeKeys(s *system.State, conf *config.Config) {
 		}
 		s.Rules = append(s.Rules, system.Rule(r))
 		if r.Region == "" {
-			s.Spread, s.Features = metadata.SlotRanges(regions), max(s.Features, system.FeatureSpread)
+			s.Spread = metadata.SlotRanges(regions)
+			s.Features = max(s.Features, system.FeatureSpread)
 		}
 	}
-	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older releases reject read-everywhere rules in the configuration, so require a higher level
+	slices.Sort(s.Everywhere)
+	if len(s.Everywhere) > 0 { // older releases reject read-everywhere rules in the configuration, so require a higher level
 		s.Features = system.FeatureChunks
 	}
 }

@@ -87,7 +87,11 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 		"nothing set": {"", nil, system.FeatureBase, map[string]string{"foo": "east", "bar": "east"}},
 		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, system.FeatureBase, map[string]string{"foo": "east", "eu:1": "west"}},
 		"spread":      {config.PlacementSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
-		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{"foo": "west", "bar": "east", "queue:critical": "east"}},
+		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{
+			"foo":            "west",
+			"bar":            "east",
+			"queue:critical": "east",
+		}},
 	} {
 		n := newMembership(t, three[0])
 		n.Config.DefaultPlacement, n.Config.PlacementRules = tt.by, tt.rules

@@ -130,7 +130,13 @@ func (m *Membership) ServeHellos(ln net.Listener) {
 }
 
 func (m *Membership) hello() hello {
-	h := hello{Node: m.Self(), Plan: m.settingsHash(), Settings: m.bootstrapSettings(), Features: system.Features, Positions: m.Positions.all()}
+	h := hello{
+		Node:      m.Self(),
+		Plan:      m.settingsHash(),
+		Settings:  m.bootstrapSettings(),
+		Features:  system.Features,
+		Positions: m.Positions.all(),
+	}
 	if g := m.Genesis.Load(); g != nil {
 		h.Cluster = g.State.ID
 	}
@@ -175,7 +181,8 @@ func (m *Membership) reply(h hello) hello {
 		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was down: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
 	case member != nil && member.Identity == h.Node.Identity:
 		m.Learn(h.Node)
-		if a.Genesis = g.forNode(state, h.Node.ID); a.Genesis == nil {
+		a.Genesis = g.forNode(state, h.Node.ID)
+		if a.Genesis == nil {
 			a.Wait = "this node does not have the bootstrap configuration; ask another one"
 		}
 	case h.Cluster == "" && m.admit(&a, h):
@@ -210,7 +217,8 @@ func (m *Membership) Rediscover() {
 				if reason != "" && reason != refused[addr] {
 					m.Log.Error("another node rejected this node's handshake", "addr", addr, "reason", reason)
 				}
-				if refused[addr] = reason; reason == "" {
+				refused[addr] = reason
+				if reason == "" {
 					delete(refused, addr)
 				}
 				if err == nil && reason == "" && h.Cluster == m.Genesis.Load().State.ID {

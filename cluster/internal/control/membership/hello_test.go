@@ -202,18 +202,26 @@ func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
 		"mirrors":   func(c *config.Config) { c.Mirror = config.Mirrors{"west": {}} },
 	} {
 		n := newMembership(t, testNode("e1", "east"))
-		if change(n.Config); n.settingsHash() == same {
+		change(n.Config)
+		if n.settingsHash() == same {
 			t.Errorf("changing %s does not change the hash", name)
 		}
 	}
 	n := newMembership(t, testNode("e1", "east"))
-	if n.Config.DataDir = "/elsewhere"; n.settingsHash() != same {
+	n.Config.DataDir = "/elsewhere"
+	if n.settingsHash() != same {
 		t.Error("changing the data directory changes the hash")
 	}
 }
 
 func TestPeerHandshakeRoundTripsAndRejectsMalformedInput(t *testing.T) {
-	h := hello{Node: three[0], Plan: "p", Cluster: "c", Rejected: "r", Genesis: &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}}}
+	h := hello{
+		Node:     three[0],
+		Plan:     "p",
+		Cluster:  "c",
+		Rejected: "r",
+		Genesis:  &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}},
+	}
 	var b bytes.Buffer
 	if err := writeHello(&b, h); err != nil {
 		t.Fatal(err)
@@ -263,7 +271,8 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 			immediate := false
 			n.Fatal = func(err error) { immediate = immediate || errors.Is(err, ErrReplaced) }
 			a := peer.reply(n.hello())
-			if n.onHello(a); !a.Replaced || immediate != tc.immediate {
+			n.onHello(a)
+			if !a.Replaced || immediate != tc.immediate {
 				t.Errorf("exits immediately = %v after rejection %q, want %v", immediate, a.Rejected, tc.immediate)
 			}
 		})

@@ -64,7 +64,8 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	case err != nil:
 		return Identity{}, err
 	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet: adopt the configured id, which may correct one that the cluster rejected
-		id.Node, id.Region = cmp.Or(node, id.Node), region
+		id.Node = cmp.Or(node, id.Node)
+		id.Region = region
 	default:
 		if err := id.check(path, node, region); err != nil {
 			return Identity{}, err

@@ -86,8 +86,13 @@ func (m *Membership) Learn(s system.Node) {
 // GossipMember converts a node record for package gossip.
 func GossipMember(s system.Node) gossip.Member {
 	return gossip.Member{
-		ID: s.ID, Region: s.Region, ClusterAddr: s.ClusterAddr, RESPAddr: s.RESPAddr, GossipAddr: s.GossipAddr,
-		Version: s.Version, Incarnation: s.Incarnation,
+		ID:          s.ID,
+		Region:      s.Region,
+		ClusterAddr: s.ClusterAddr,
+		RESPAddr:    s.RESPAddr,
+		GossipAddr:  s.GossipAddr,
+		Version:     s.Version,
+		Incarnation: s.Incarnation,
 	}
 }
 
@@ -102,8 +107,11 @@ func (m *Membership) Nodes() []system.Node {
 	}
 	for _, known := range m.Book.All() {
 		if i, ok := heard[known.ID]; ok && known.Incarnation >= list[i].Incarnation {
-			list[i].ClusterAddr, list[i].RESPAddr, list[i].GossipAddr = known.ClusterAddr, known.RESPAddr, known.GossipAddr
-			list[i].Version, list[i].Incarnation = known.Version, known.Incarnation
+			list[i].ClusterAddr = known.ClusterAddr
+			list[i].RESPAddr = known.RESPAddr
+			list[i].GossipAddr = known.GossipAddr
+			list[i].Version = known.Version
+			list[i].Incarnation = known.Incarnation
 		}
 	}
 	if i, ok := heard[m.Self().ID]; ok {

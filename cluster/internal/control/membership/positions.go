@@ -38,7 +38,13 @@ type Positions struct {
 
 // OpenPositions loads the positions saved in a data directory.
 func OpenPositions(dir, identity string) (*Positions, error) {
-	p := &Positions{path: filepath.Join(dir, positionsFile), identity: identity, known: map[string]nodePosition{}, local: nodePosition{}, met: map[string]bool{}}
+	p := &Positions{
+		path:     filepath.Join(dir, positionsFile),
+		identity: identity,
+		known:    map[string]nodePosition{},
+		local:    nodePosition{},
+		met:      map[string]bool{},
+	}
 	b, err := atomicfile.Read(p.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil
@@ -119,7 +125,8 @@ func (p *Positions) add(identity string, r nodePosition) {
 	}
 	for name, at := range r {
 		if was := p.known[identity][name]; was.Behind(at) {
-			p.known[identity][name], p.unsaved = was.Max(at), true
+			p.known[identity][name] = was.Max(at)
+			p.unsaved = true
 		}
 	}
 }
@@ -149,7 +156,8 @@ var ErrStaleDirectory = errors.New("this is an old copy of the node's data direc
 // check returns an error if a local replica is behind the highest position that other nodes have on record for
 // it.
 func (p *Positions) check(name string) error {
-	here, known := p.local[name], p.known[p.identity][name]
+	here := p.local[name]
+	known := p.known[p.identity][name]
 	if !here.Behind(known) {
 		return nil
 	}

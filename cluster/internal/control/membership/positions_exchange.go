@@ -141,13 +141,15 @@ func (m *Membership) report(ctx context.Context, confirmed map[string]nodePositi
 	}
 	m.Positions.advanceLocal(now)
 	state := m.State.Load()
-	text, err := json.Marshal(positionReport{m.Self().Identity, now, state.Version()})
+	text, err := json.Marshal(positionReport{Identity: m.Self().Identity, Position: now, Version: state.Version()})
 	if err != nil {
 		panic(err) // this type always encodes
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
-	behind := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { return id == m.Self().ID || maps.Equal(confirmed[id], now) })
+	behind := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
+		return id == m.Self().ID || maps.Equal(confirmed[id], now)
+	})
 	errs := tasks.Map(behind, func(id string) error {
 		_, err := m.Peers.Call(ctx, id, "position", text)
 		return err

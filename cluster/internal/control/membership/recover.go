@@ -52,7 +52,7 @@ func (m *Membership) survivors(name string) (list []Survivor, unreachable []stri
 			unreachable = append(unreachable, node.ID)
 		case e.Position.Index == 0: // no replica, or an empty one
 		case !metadata.ReplicaOutdated(state, name, e.Replica):
-			list = append(list, Survivor{node.ID, e})
+			list = append(list, Survivor{Node: node.ID, logEnd: e})
 		}
 	}
 	if len(list) == 0 {
@@ -74,7 +74,7 @@ func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(logEnd{g.Replica(), at, wall})
+	return json.Marshal(logEnd{Replica: g.Replica(), Position: at, Wall: wall})
 }
 
 // checkRecoverable returns an error if a group needs no recovery. The result first names another group that
@@ -151,7 +151,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 		})
 		return err
 	}
-	in, err := json.Marshal(SystemRecovery{from.Replica, up})
+	in, err := json.Marshal(SystemRecovery{Replica: from.Replica, Up: up})
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,14 @@ import (
 // older metadata would remove healthy voters from the other groups.
 func TestSystemGroupRecoveryUsesNewestKnownMetadata(t *testing.T) {
 	at := func(epoch, generation uint64, voters ...string) *system.State {
-		s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: epoch, Goal: "node", LastNumber: 9}
+		s := &system.State{
+			Features:   system.FeatureMembers,
+			Name:       "test",
+			ID:         strings.Repeat("ab", 16),
+			Epoch:      epoch,
+			Goal:       "node",
+			LastNumber: 9,
+		}
 		for _, id := range []string{"a1", "a2", "a3"} {
 			s.Nodes = append(s.Nodes, system.Node{ID: id, Region: "a", Identity: "disk of " + id, Incarnation: 1})
 		}

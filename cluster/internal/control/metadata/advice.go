@@ -23,10 +23,20 @@ func (a *Advice) Unwrap() error { return ErrRejected }
 
 // AdviseLeave returns advice to let a node leave.
 func AdviseLeave(problem, remedy, id string, mirrors HasMirror) error {
-	return &Advice{problem, remedy, "phononctl node leave " + id, func(s *system.State) error { return StartLeave(s, id, mirrors) }}
+	return &Advice{
+		Problem: problem,
+		Remedy:  remedy,
+		Command: "phononctl node leave " + id,
+		Change:  func(s *system.State) error { return StartLeave(s, id, mirrors) },
+	}
 }
 
 // AdviseRemoval returns advice to remove a node.
 func AdviseRemoval(problem, remedy, id string, mirrors HasMirror) error {
-	return &Advice{problem, remedy, "phononctl node remove " + id, func(s *system.State) error { return RemoveNode(s, id, mirrors) }}
+	return &Advice{
+		Problem: problem,
+		Remedy:  remedy,
+		Command: "phononctl node remove " + id,
+		Change:  func(s *system.State) error { return RemoveNode(s, id, mirrors) },
+	}
 }

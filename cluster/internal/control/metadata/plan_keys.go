@@ -25,7 +25,8 @@ func IsReservedName(word string) bool {
 
 // SetReadScope sets where the keys with a prefix are read: [placement.Everywhere] or [Home].
 func SetReadScope(s *system.State, prefix, where string) error {
-	is, wanted := slices.Contains(s.Everywhere, prefix), where == placement.Everywhere
+	is := slices.Contains(s.Everywhere, prefix)
+	wanted := where == placement.Everywhere
 	switch {
 	case prefix == "":
 		return reject("an empty prefix matches every key: give the prefix of the keys to read in every region")
@@ -75,7 +76,8 @@ func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error
 		to.Spread = spreadSlots(s) // recompute the slot ranges, to include regions added since keys were last spread
 	default:
 		var err error
-		if rule.Region, err = groupAt(s, where, mirrors); err != nil {
+		rule.Region, err = groupAt(s, where, mirrors)
+		if err != nil {
 			return err
 		}
 	}
@@ -141,7 +143,8 @@ func CancelMigration(s *system.State, mirrors HasMirror) error {
 		return nil
 	}
 	s.StartMigration(s.KeyPlacement(), &system.Rollback{Step: system.RollbackHalt, Abandoned: s.Migration.KeyPlacement})
-	owner, primary := s.Group(DefaultOwner(s)), s.Group(placement.System).Home
+	owner := s.Group(DefaultOwner(s))
+	primary := s.Group(placement.System).Home
 	if owner == nil || owner.Home == primary {
 		return nil
 	}

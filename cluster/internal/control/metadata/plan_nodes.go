@@ -43,7 +43,9 @@ func ReplaceNode(s *system.State, n system.Node) error {
 		return reject("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
 	}
 	revoke(s, *old)
-	n.Incarnation, n.Leaving, n.Dead = firstIncarnation(s), old.Leaving, old.Dead
+	n.Incarnation = firstIncarnation(s)
+	n.Leaving = old.Leaving
+	n.Dead = old.Dead
 	*old = n
 	for i := range s.Groups {
 		g := &s.Groups[i]
@@ -116,7 +118,8 @@ func adopt(s *system.State, g *system.Group, now Members) {
 	g.Numbers = map[string]uint64{}
 	nodes := func(names []string) (list []string) {
 		for _, name := range names {
-			node, number := placement.ReplicaNode(name), placement.ReplicaNumber(name)
+			node := placement.ReplicaNode(name)
+			number := placement.ReplicaNumber(name)
 			if n := s.Node(node); n == nil || number < n.Incarnation>>incarnationBits {
 				continue
 			}
@@ -174,9 +177,14 @@ func number(s *system.State, g *system.Group, node string) {
 func plan(s *system.State, mirrors HasMirror, fromScratch ...string) error {
 	err := planGoal(s, mirrors, fromScratch...)
 	if errors.Is(err, placement.ErrImpossible) {
-		return &Advice{err.Error(), "or stop surviving the loss of a region", "phononctl survive node", func(s *system.State) error {
-			return SetSurvivalGoal(s, string(placement.GoalNode), mirrors)
-		}}
+		return &Advice{
+			Problem: err.Error(),
+			Remedy:  "or stop surviving the loss of a region",
+			Command: "phononctl survive node",
+			Change: func(s *system.State) error {
+				return SetSurvivalGoal(s, string(placement.GoalNode), mirrors)
+			},
+		}
 	}
 	return err
 }
@@ -236,7 +244,9 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 // assign sets the replicas of group g to those of next, and numbers the new ones.
 func assign(s *system.State, g *system.Group, next placement.Group) {
 	had := g.Replicas()
-	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
+	g.Voters = next.Voters
+	g.Learners = next.Learners
+	g.Leaders = next.Leaders
 	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(slices.Clone(g.Learners), first) // keep the replica that the group was recovered from: it may hold the only copy of the data
 	}
@@ -255,7 +265,9 @@ func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 	for _, g := range s.Groups {
 		p := placement.Group{Name: g.Name, Home: g.Home}
 		if !slices.Contains(fromScratch, g.Name) {
-			p.Voters, p.Learners, p.Leaders = g.Voters, g.Learners, g.Leaders
+			p.Voters = g.Voters
+			p.Learners = g.Learners
+			p.Leaders = g.Leaders
 		}
 		list = append(list, p)
 	}
@@ -265,7 +277,13 @@ func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 // PlacementNodes converts nodes for package placement.
 func PlacementNodes(nodes []system.Node, witnesses []string, mirrors HasMirror) (list []placement.Node) {
 	for _, n := range nodes {
-		list = append(list, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region), Dead: n.Dead})
+		list = append(list, placement.Node{
+			ID:      n.ID,
+			Region:  n.Region,
+			Witness: slices.Contains(witnesses, n.Region),
+			Mirror:  mirrors(n.Region),
+			Dead:    n.Dead,
+		})
 	}
 	return list
 }
@@ -281,7 +299,9 @@ func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []strin
 // ResilienceWarnings describes the failures that the cluster would not survive.
 func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
 	recovered, _ := recovering(s)
-	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool { return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name) })
+	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool {
+		return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name)
+	})
 	warnings := placement.Existing(PlacementNodes(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
 	if len(recovered) > 0 {
 		warnings = append(warnings, "these groups were recovered and have reduced fault tolerance until all nodes are up: "+strings.Join(recovered, ", "))
@@ -315,8 +335,10 @@ func DescribeChanges(before, after *system.State) (list []string) {
 			moves = append(moves, "its home becomes region "+now.Home)
 		}
 		for _, node := range slices.Compact(nodes) {
-			voted, votes := slices.Contains(was.Voters, node), slices.Contains(now.Voters, node)
-			learned, learns := slices.Contains(was.Learners, node), slices.Contains(now.Learners, node)
+			voted := slices.Contains(was.Voters, node)
+			votes := slices.Contains(now.Voters, node)
+			learned := slices.Contains(was.Learners, node)
+			learns := slices.Contains(now.Learners, node)
 			switch {
 			case votes && !voted:
 				moves = append(moves, node+" becomes a voter")

@@ -183,10 +183,18 @@ func TestReplicasMoveBackAsNodesReturnAfterQuorumLoss(t *testing.T) {
 		change        func() error
 		system, group string // the nodes of groups system and a after the change
 	}{
-		{"region a is lost", func() error { return RecoverGroup(s, "system", "b1", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "a1 a2 b2 / "},
-		{"and its group recovered", func() error { return RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "b1 b2 / "},
-		{"one node is back, another away", func() error { return ReplanRecovered(s, []string{"a2", "b1"}, noMirrors) }, "a2 b1 b2 / ", "a2 b1 b2 / "},
-		{"all are back", func() error { return ReplanRecovered(s, []string{"a1", "a2", "b1", "b2"}, noMirrors) }, "a1 a2 b1 / b2", "a1 a2 b2 / "},
+		{"region a is lost", func() error {
+			return RecoverGroup(s, "system", "b1", []string{"b1", "b2"}, noMirrors)
+		}, "b1 b2 / ", "a1 a2 b2 / "},
+		{"and its group recovered", func() error {
+			return RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors)
+		}, "b1 b2 / ", "b1 b2 / "},
+		{"one node is back, another away", func() error {
+			return ReplanRecovered(s, []string{"a2", "b1"}, noMirrors)
+		}, "a2 b1 b2 / ", "a2 b1 b2 / "},
+		{"all are back", func() error {
+			return ReplanRecovered(s, []string{"a1", "a2", "b1", "b2"}, noMirrors)
+		}, "a1 a2 b1 / b2", "a1 a2 b2 / "},
 	} {
 		if err := tt.change(); err != nil {
 			t.Fatalf("%s: %v", tt.what, err)

@@ -22,7 +22,9 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	}
 	clearMarks(s, up) // the group needs every node that runs
 	regions := nodeRegions(s)
-	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return !slices.Contains(up, n.ID) || !slices.Contains(regions, n.Region) })
+	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
+		return !slices.Contains(up, n.ID) || !slices.Contains(regions, n.Region)
+	})
 	p, err := placement.PlanFrom(groups(s, append(s.RegionNames(), placement.System)...), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
 		return reject("%v", err)
@@ -31,7 +33,10 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	if !ok {
 		return reject("no suitable nodes were found for the replicas of group %s", name)
 	}
-	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
+	g.Voters = next.Voters
+	g.Learners = next.Learners
+	g.Leaders = next.Leaders
+	g.Numbers = nil
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(g.Learners, first) // keep the replica that the group is recovered from: it holds the data
 	}
@@ -41,7 +46,8 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
-	g.RecoveryGen, g.RecoveredFrom = s.LastNumber+1, from
+	g.RecoveryGen = s.LastNumber + 1
+	g.RecoveredFrom = from
 	for _, node := range g.Replicas() {
 		number(s, g, node)
 	}
@@ -55,13 +61,16 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	recovered, members := recovering(s)
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
-	if clearMarks(s, up); RecoveryComplete(s, up) {
+	clearMarks(s, up)
+	if RecoveryComplete(s, up) {
 		for _, name := range recovered {
 			s.Group(name).RecoveredFrom = ""
 		}
 		return plan(s, mirrors, recovered...)
 	}
-	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return absent(n) && !slices.Contains(members, n.ID) || n.Leaving })
+	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
+		return absent(n) && !slices.Contains(members, n.ID) || n.Leaving
+	})
 	p, err := placement.PlanFrom(groups(s), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
 		return reject("%v", err)
@@ -101,7 +110,9 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 	if len(recovered) == 0 {
 		return ""
 	}
-	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return n.ID != node && !slices.Contains(members, n.ID) || n.Leaving })
+	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
+		return n.ID != node && !slices.Contains(members, n.ID) || n.Leaving
+	})
 	for i := range nodes {
 		nodes[i].Dead = false // as it will be when ReplanRecovered sees the node
 	}

@@ -38,7 +38,9 @@ func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 		{"a region is removed", func() error { return RemoveRegion(s, "b", noMirrors) }, "system in c, a in c, b in a, c in c"},
 		{"and comes back", func() error { return AddRegion(s, "b", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"one only votes", func() error { return MakeWitness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"it has a home again, but not for all keys", func() error { return AddRegion(s, "a", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"it has a home again, but not for all keys", func() error {
+			return AddRegion(s, "a", nil, noMirrors)
+		}, "system in c, a in c, b in b, c in c"},
 		{"and only votes again", func() error { return MakeWitness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"so does a new one", func() error { return MakeWitness(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"which is removed", func() error { return RemoveRegion(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
@@ -127,7 +129,9 @@ func TestPlacementRulesFollowRegionChanges(t *testing.T) {
 	}{
 		{"keys are spread", place("jobs:", Spread), "jobs:= over a,b,c"},
 		{"and spread again", place("jobs:", Spread), "refused: these keys are already in that region"},
-		{"a region is added", func() error { return AddRegion(s, "d", []string{"a1", "a2", "b1", "b2", "c1", "c2"}, noMirrors) }, "jobs:= over a,b,c"},
+		{"a region is added", func() error {
+			return AddRegion(s, "d", []string{"a1", "a2", "b1", "b2", "c1", "c2"}, noMirrors)
+		}, "jobs:= over a,b,c"},
 		{"they are spread over it, too", place("jobs:", Spread), "jobs:= over a,b,c,d"},
 		{"they go back", place("jobs:", Default), ""},
 		{"others go to a region", place("eu:", "b"), "eu:=b"},

@@ -154,7 +154,9 @@ func RepairOutlook(s *system.State, down []string, mirrors HasMirror) (helps boo
 
 // tolerance returns what the planned voters of a group tolerate while the given nodes are down.
 func tolerance(s *system.State, g *system.Group, down []string) placement.Tolerance {
-	return placement.ToleranceOf(g.Voters, func(id string) bool { return !slices.Contains(down, id) }, func(id string) string { return s.Node(id).Region })
+	return placement.ToleranceOf(g.Voters, func(id string) bool {
+		return !slices.Contains(down, id)
+	}, func(id string) string { return s.Node(id).Region })
 }
 
 // lostWithDead describes the failures that a change stops groups from surviving, given that the dead nodes stay
@@ -170,7 +172,8 @@ func lostWithDead(before, after *system.State) (list []string) {
 		if old == nil || RegionVacant(after, g.Name) {
 			continue
 		}
-		was, now := tolerance(before, old, down), tolerance(after, &g, down)
+		was := tolerance(before, old, down)
+		now := tolerance(after, &g, down)
 		loss := ""
 		switch {
 		case was.Nodes > 0 && now.Nodes <= 0:

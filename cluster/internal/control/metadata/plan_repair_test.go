@@ -114,7 +114,9 @@ func checkRepair(t *testing.T, name string, before, after *system.State, down []
 	for i := range before.Groups {
 		from, to := &before.Groups[i], &after.Groups[i]
 		blocker := converge(from, to, down, func(old, next []string) {
-			live := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(slices.Concat(old, next)))), func(id string) bool { return slices.Contains(down, id) })
+			live := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(slices.Concat(old, next)))), func(id string) bool {
+				return slices.Contains(down, id)
+			})
 			for failed := range 1 << len(live) {
 				survives := func(voters []string) bool {
 					left := 0
@@ -363,7 +365,8 @@ func TestLeaveThatReliesOnDeadNodeIsWarnedOf(t *testing.T) {
 	if got := strings.Join(AddedWarnings(before, after, noMirrors), "; "); !strings.Contains(got, "group system would not survive the loss of region") {
 		t.Errorf("warnings = %q, want one about the loss of a region", got)
 	}
-	if after = clone(before); RemoveNode(after, "c1", noMirrors) != nil || AddedWarnings(before, after, noMirrors) != nil {
+	after = clone(before)
+	if RemoveNode(after, "c1", noMirrors) != nil || AddedWarnings(before, after, noMirrors) != nil {
 		t.Errorf("removing the dead node is rejected, or warned of: %q", AddedWarnings(before, after, noMirrors))
 	}
 }

@@ -15,8 +15,12 @@ const UpgradeHeldSetting = "upgrade-held"
 
 // releases maps each feature level below the highest to the oldest release that supports it.
 var releases = map[int]string{
-	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureChunks: "0.2.1",
-	system.FeatureMerge: "0.3.0", system.FeatureJobs: "0.4.0",
+	system.FeatureBase:    "0.1.0",
+	system.FeatureSpread:  "0.2.0",
+	system.FeatureMembers: "0.2.0",
+	system.FeatureChunks:  "0.2.1",
+	system.FeatureMerge:   "0.3.0",
+	system.FeatureJobs:    "0.4.0",
 }
 
 // RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.

@@ -9,7 +9,11 @@ import (
 )
 
 func stateOf(level int, held string) *system.State {
-	return &system.State{Features: level, Settings: map[string]string{UpgradeHeldSetting: held}, Nodes: []system.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
+	return &system.State{
+		Features: level,
+		Settings: map[string]string{UpgradeHeldSetting: held},
+		Nodes:    []system.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}},
+	}
 }
 
 // Each case is one stage of an upgrade from an older release.
@@ -50,7 +54,8 @@ func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 			if err := tt.levels.CheckHold(s); (err == nil) != (tt.hold == "") || err != nil && !strings.Contains(err.Error(), tt.hold) {
 				t.Errorf("CheckHold = %v, want %q", err, tt.hold)
 			}
-			if RaiseFeatureLevel(s, tt.levels.Supported(s, "")); s.Features != tt.raised {
+			RaiseFeatureLevel(s, tt.levels.Supported(s, ""))
+			if s.Features != tt.raised {
 				t.Errorf("feature level = %d, want %d", s.Features, tt.raised)
 			}
 		})

@@ -19,7 +19,11 @@ type nodeActivity struct {
 }
 
 func (m *Migrator) localActivity() nodeActivity {
-	a := nodeActivity{Commands: m.KeyCommands(), Held: m.Table.Load().Progress().Held(), Estimates: map[string]estimate{}}
+	a := nodeActivity{
+		Commands:  m.KeyCommands(),
+		Held:      m.Table.Load().Progress().Held(),
+		Estimates: map[string]estimate{},
+	}
 	for group, e := range m.estimates.Range {
 		a.Estimates[group.(string)] = e.(estimate)
 	}
@@ -83,13 +87,15 @@ func (a *activity) record(node string, asked time.Time, now nodeActivity) {
 	if a.byNode == nil {
 		a.byNode = map[string]activityReport{}
 	}
-	last, next := a.byNode[node], activityReport{nodeActivity: now, asked: asked}
+	last := a.byNode[node]
+	next := activityReport{nodeActivity: now, asked: asked}
 	switch age := asked.Sub(last.asked); {
 	case age <= 0: // overtaken by a later poll
 		return
 	case age < activityAge:
 		remembered := last.rate * math.Exp2(-float64(age)/float64(activityHalfLife))
-		next.rate, next.measured = max(float64(now.Commands-last.Commands)/age.Seconds(), remembered), true
+		next.rate = max(float64(now.Commands-last.Commands)/age.Seconds(), remembered)
+		next.measured = true
 	}
 	a.byNode[node] = next
 }
@@ -110,7 +116,9 @@ func (a *activity) summary(move uint64) (sum clusterActivity) {
 			delete(a.byNode, node)
 			continue
 		}
-		sum.commands, sum.known, sum.held = sum.commands+r.rate, sum.known || r.measured, sum.held || r.Held
+		sum.commands += r.rate
+		sum.known = sum.known || r.measured
+		sum.held = sum.held || r.Held
 		for _, e := range r.Estimates {
 			if e.Move == move && e.Bytes > 0 {
 				sum.sources++

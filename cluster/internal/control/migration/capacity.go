@@ -27,7 +27,8 @@ func (m *Migrator) Check(ctx context.Context, s *system.State) error {
 		return err
 	}
 	var mu sync.Mutex
-	arriving, leaving := map[string]int64{}, map[string]int64{}
+	arriving := map[string]int64{}
+	leaving := map[string]int64{}
 	if err := forEach(before.Owners(s.RegionNames()), func(from string) error {
 		sizes, err := m.sizesFrom(ctx, s, from)
 		mu.Lock()
@@ -48,7 +49,8 @@ func (m *Migrator) Check(ctx context.Context, s *system.State) error {
 func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) (map[string]int64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes, q := s.NodeIDs(), sizesRequest{from, planOf(s)}
+	nodes := s.NodeIDs()
+	q := sizesRequest{Group: from, Places: planOf(s)}
 	answers := tasks.Race(nodes, func(node string) map[string]int64 {
 		sizes, _ := rpc.CallJSON[map[string]int64](ctx, m.Peers, node, "move-sizes", q)
 		return sizes

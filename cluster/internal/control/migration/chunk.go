@@ -53,7 +53,11 @@ func (s *step) wait() error {
 }
 
 func newSteps() *steps {
-	return &steps{step{done: make(chan struct{})}, step{done: make(chan struct{})}, step{done: make(chan struct{})}}
+	return &steps{
+		closed:  step{done: make(chan struct{})},
+		loaded:  step{done: make(chan struct{})},
+		cleared: step{done: make(chan struct{})},
+	}
 }
 
 // endAll ends the steps that are still pending.
@@ -118,7 +122,8 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	var all []fsm.KeyName
 	receivers := map[string]int64{}
 	for name, keys := range leaving {
-		all, receivers[name] = append(all, keys...), keyBytes
+		all = append(all, keys...)
+		receivers[name] = keyBytes
 	}
 	m.awaitOffsite(receivers)
 	began = time.Now()
@@ -150,7 +155,9 @@ func (m *migration) checkDestinations(c *chunk) error {
 // transfer stores a closed chunk's keys in their destinations, and opens its slots in all other groups. token is the
 // highest fencing token that the source has issued for them.
 func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm.KeyName, token int64) error {
-	state, loads, others := m.snapshot(), map[string]*load{}, m.others()
+	state := m.snapshot()
+	loads := map[string]*load{}
+	others := m.others()
 	for _, name := range others {
 		loads[name] = &load{m: m, state: state, to: name}
 	}
@@ -159,7 +166,9 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 	}
 	split, sent := false, int64(0)
 	for _, l := range loads {
-		c.delay, split, sent = max(c.delay, l.delay), split || l.versions != nil, sent+l.bytes
+		c.delay = max(c.delay, l.delay)
+		split = split || l.versions != nil
+		sent += l.bytes
 	}
 	c.excess = max(sent-c.size, 0)
 	if err := m.secureLoads(c, leaving); err != nil {
@@ -201,7 +210,9 @@ func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
 	if n := len(calls) - 1; n >= 0 {
 		calls, last = calls[:n], calls[n]
 	}
-	if _, err := inParallel(calls, maxRequests, func(args []string) error { return m.exec(m.from.Name(), args...) }); err != nil {
+	if _, err := inParallel(calls, maxRequests, func(args []string) error {
+		return m.exec(m.from.Name(), args...)
+	}); err != nil {
 		return err
 	}
 	if after != nil && after.wait() != nil {

@@ -40,7 +40,11 @@ func (m *Migrator) Remaining(move uint64, groups []string) (sum Remaining) {
 		e, ok := found[groups[0]]
 		switch {
 		case ok && e.Move == move && e.Rate > 0:
-			sum = Remaining{sum.Bytes + e.Bytes, sum.Rate + e.Rate, max(sum.Seconds, e.Bytes/e.Rate+1)}
+			sum = Remaining{
+				Bytes:   sum.Bytes + e.Bytes,
+				Rate:    sum.Rate + e.Rate,
+				Seconds: max(sum.Seconds, e.Bytes/e.Rate+1),
+			}
 			groups = groups[1:]
 		case waiting == 0:
 			return Remaining{}
@@ -67,9 +71,10 @@ type rateSample struct {
 }
 
 func (r *rateMeter) add(bytes int64) {
-	r.latest = rateSample{time.Now(), r.latest.bytes + bytes}
+	r.latest = rateSample{at: time.Now(), bytes: r.latest.bytes + bytes}
 	if r.latest.at.Sub(r.newer.at) >= ratePeriod {
-		r.older, r.newer = r.newer, r.latest
+		r.older = r.newer
+		r.newer = r.latest
 	}
 }
 
@@ -77,7 +82,7 @@ func (r *rateMeter) add(bytes int64) {
 func (r *rateMeter) rate(limit int64) int64 {
 	if limit != r.limit || r.older.at.IsZero() {
 		start := rateSample{at: time.Now()}
-		*r = rateMeter{start, start, start, limit}
+		*r = rateMeter{older: start, newer: start, latest: start, limit: limit}
 	}
 	took := r.latest.at.Sub(r.older.at)
 	if took <= 0 {

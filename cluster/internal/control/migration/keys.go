@@ -66,16 +66,19 @@ func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
 	o.mu.Lock()
 	o.changed, o.replaced = map[int]map[fsm.KeyName]string{}, false // before the snapshot, so that every change is in it or recorded afterwards
 	o.mu.Unlock()
-	o.bySlot, o.scanned, o.bytes = map[int][]outgoingKey{}, fsm.AllSlots, 0
+	o.bySlot = map[int][]outgoingKey{}
+	o.scanned = fsm.AllSlots
+	o.bytes = 0
 	total := 0
 	snapshot().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
 		if slot < from {
 			return true
 		}
-		if o.bytes += size + keyBytes; slot >= o.scanned {
+		o.bytes += size + keyBytes
+		if slot >= o.scanned {
 			return true
 		}
-		o.bySlot[slot] = append(o.bySlot[slot], outgoingKey{k, to, slot, size + keyBytes})
+		o.bySlot[slot] = append(o.bySlot[slot], outgoingKey{KeyName: k, to: to, slot: slot, size: size + keyBytes})
 		for total++; total > maxScannedKeys && o.scanned > from+1; {
 			o.scanned--
 			total -= len(o.bySlot[o.scanned])

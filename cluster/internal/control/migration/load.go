@@ -80,7 +80,9 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 			l.bytes += size
 		}
 		if i > first && bytes+size > l.m.Limits.Chunk {
-			list, first, bytes = append(list, keys[first:i]), i, 0
+			list = append(list, keys[first:i])
+			first = i
+			bytes = 0
 		}
 		bytes += size
 	}
@@ -92,8 +94,10 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 
 // sendKeys sends one batch, block by block.
 func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
-	size, first := partFactor*l.m.Limits.Chunk, batch[0]
-	args, inParts := []string{fsm.MoveLoad, l.m.attempt(l.to)}, l.state.Size(first) > size && l.m.State.Supports(system.FeatureJobs)
+	size := partFactor * l.m.Limits.Chunk
+	first := batch[0]
+	args := []string{fsm.MoveLoad, l.m.attempt(l.to)}
+	inParts := l.state.Size(first) > size && l.m.State.Supports(system.FeatureJobs)
 	if inParts {
 		args = []string{fsm.MovePart, l.m.attempt(l.to), strconv.Itoa(first.DB), first.Key}
 	}
@@ -106,7 +110,8 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 		if err != nil {
 			return requests, err
 		}
-		if requests++; inParts {
+		requests++
+		if inParts {
 			version = []string{strconv.FormatInt(reply.Int, 10)}
 		}
 	}
@@ -145,10 +150,13 @@ func (l *load) extendSession(id string) error {
 // inParallel calls f for each item, up to limit at a time, and starts no more calls after an error. It returns how
 // long the last call had to wait for its turn, and the first error.
 func inParallel[T any](items []T, limit int, f func(T) error) (queued time.Duration, err error) {
-	began, results, running := time.Now(), make(chan error), 0
+	began := time.Now()
+	results := make(chan error)
+	running := 0
 	for _, item := range items {
 		if running == limit {
-			if running, err = running-1, <-results; err != nil {
+			running, err = running-1, <-results
+			if err != nil {
 				break
 			}
 		}

@@ -73,13 +73,16 @@ const recheckInterval = 100 * time.Millisecond
 // returns only when none is in flight.
 func (m *migration) migrateChunks() (failure error) {
 	pace, meter := newPacer(m.Limits), rateMeter{}
-	last, stopped, done := finishedChunk(m.progress().Cleared), false, make(chan *chunk)
+	last := finishedChunk(m.progress().Cleared)
+	stopped := false
+	done := make(chan *chunk)
 	for {
 		wait, closed, now := recheckInterval, m.progress().Closed, m.conditions()
 		now.resuming = last.end < closed // an interrupted attempt has left slots closed to clients: finish those first
 		switch {
 		case stopped, last.end == fsm.AllSlots, !m.mayContinue(now.resuming):
-			if stopped = true; pace.chunks == 0 {
+			stopped = true
+			if pace.chunks == 0 {
 				return failure
 			}
 		case last.end >= m.keys.scanned:
@@ -105,7 +108,11 @@ func (m *migration) migrateChunks() (failure error) {
 			last = c
 			continue
 		}
-		m.estimates.Store(m.from.Name(), estimate{m.move, m.keys.bytes + pace.bytes, meter.rate(now.rate)})
+		m.estimates.Store(m.from.Name(), estimate{
+			Move:  m.move,
+			Bytes: m.keys.bytes + pace.bytes,
+			Rate:  meter.rate(now.rate),
+		})
 		select {
 		case <-time.After(wait):
 		case c := <-done:

@@ -115,7 +115,8 @@ func (m *Migrator) advance(s *system.State) (err error) {
 	}
 	ended := false
 	if _, err := m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
-		switch ended = false; {
+		ended = false
+		switch {
 		case now.Migration == nil || now.Migration.Number != s.Migration.Number:
 		case metadata.HasNewRecovery(s, now): // a group may have lost the progress that it has reported
 		case next != nil:

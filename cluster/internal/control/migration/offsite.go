@@ -45,7 +45,8 @@ func (m *migration) awaitOffsite(groups map[string]int64) {
 // The first attempt fails after a timeout. Later ones go on, because clients are waiting for the closed slots; their
 // load has just shown that the destination is up.
 func (m *migration) secureLoads(c *chunk, leaving map[string][]fsm.KeyName) error {
-	state, exposed := m.State.Load(), map[string]int64{}
+	state := m.State.Load()
+	exposed := map[string]int64{}
 	regionOf := func(id string) string { return cmp.Or(state.Node(id), &system.Node{}).Region }
 	for name := range leaving {
 		if spec := state.Group(name); spec != nil && placement.QuorumRegion(spec.Voters, regionOf) == spec.Home {
@@ -78,7 +79,8 @@ func (m *migration) waitOffsite(ctx context.Context, name string) error {
 	for len(away) > 0 {
 		logs := map[string]uint64{}
 		if m.queryReplicas(ctx, spec, func(node string, s status.Status) bool {
-			if logs[node] = s.LastLog; want == 0 && s.Serving {
+			logs[node] = s.LastLog
+			if want == 0 && s.Serving {
 				want = s.LastLog
 			}
 			return want > 0 && slices.ContainsFunc(away, func(id string) bool { return logs[id] >= want })
@@ -110,7 +112,7 @@ func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enoug
 	answers := tasks.Race(nodes, func(id string) answer {
 		all, _ := m.Survey.Node(ctx, id)
 		if i := slices.IndexFunc(all, func(s status.Status) bool { return s.Group == spec.Name }); i >= 0 {
-			return answer{id, all[i]}
+			return answer{node: id, Status: all[i]}
 		}
 		return answer{node: id}
 	})

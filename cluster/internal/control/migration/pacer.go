@@ -100,9 +100,12 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 
 // start records that a chunk of f.size bytes starts.
 func (p *pacer) start(f *flight) {
-	p.chunks, p.bytes = p.chunks+1, p.bytes+f.size
-	f.inFlight, f.began = p.bytes, time.Now()
-	p.started, p.excess = *f, 0
+	p.chunks++
+	p.bytes += f.size
+	f.inFlight = p.bytes
+	f.began = time.Now()
+	p.started = *f
+	p.excess = 0
 }
 
 // finish records the end of a chunk, and adapts the window to its delay.

@@ -37,7 +37,8 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 		done := 0
 		switch at := parseState(reply); {
 		case reply.IsError():
-			p.Idle, p.Unreachable = false, append(p.Unreachable, names[i])
+			p.Idle = false
+			p.Unreachable = append(p.Unreachable, names[i])
 		case at.Number == move:
 			done = at.Cleared
 			p.Idle = p.Idle && at.Closed == at.Cleared
@@ -45,7 +46,8 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 		if done < fsm.AllSlots {
 			p.Unfinished = append(p.Unfinished, names[i])
 		}
-		p.Slots, p.Least = p.Slots+done, min(p.Least, done)
+		p.Slots += done
+		p.Least = min(p.Least, done)
 	}
 	return p
 }
@@ -62,8 +64,11 @@ func parseState(reply resp.Value) (s groupState) {
 	for i := range min(len(reply.Elems), len(fields)) {
 		fields[i] = reply.Elems[i].Int
 	}
-	s.Number, s.Closed, s.Cleared = uint64(fields[0]), int(fields[1]), int(fields[2])
-	s.released, s.token = max(s.Cleared, int(fields[3])), uint64(fields[4])
+	s.Number = uint64(fields[0])
+	s.Closed = int(fields[1])
+	s.Cleared = int(fields[2])
+	s.released = max(s.Cleared, int(fields[3]))
+	s.token = uint64(fields[4])
 	return s
 }
 
@@ -137,7 +142,7 @@ func (m *Migrator) recordResult(group string, move uint64, err error) {
 		m.stalls.Delete(group)
 		return
 	}
-	now := stall{move, strings.ReplaceAll(err.Error(), "\n", "; ")}
+	now := stall{move: move, why: strings.ReplaceAll(err.Error(), "\n", "; ")}
 	if last, _ := m.stalls.Swap(group, now); last != now {
 		m.Log.Warn("migration is stalled", "group", group, "error", now.why)
 	}

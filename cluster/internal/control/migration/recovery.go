@@ -58,7 +58,8 @@ func (m *migration) attempt(to string) string {
 	a := fsm.Attempt{Number: m.move}
 	if m.generations != nil {
 		a.From = m.from.Name()
-		a.Source, a.Target = m.generations[a.From], m.generations[to]
+		a.Source = m.generations[a.From]
+		a.Target = m.generations[to]
 	}
 	return a.String()
 }
@@ -91,7 +92,7 @@ func (m *migration) beginAttempt() error {
 	opened := int64(0)
 	for _, a := range tasks.Map(m.others(), func(to string) answer {
 		reply, err := m.send(to, append([]string{fsm.MoveAttempt, m.attempt(to)}, options...)...)
-		return answer{reply.Int, err}
+		return answer{opened: reply.Int, err: err}
 	}) {
 		opened, err = max(opened, a.opened), errors.Join(err, a.err)
 	}
@@ -107,7 +108,8 @@ func (m *Migrator) accountForRecoveries(r *system.Rollback, groups []string) err
 	states := map[string]groupState{}
 	for _, name := range groups {
 		var err error
-		if states[name], err = m.stateOf(name); err != nil {
+		states[name], err = m.stateOf(name)
+		if err != nil {
 			return err
 		}
 		r.Token = max(r.Token, states[name].token)

@@ -18,7 +18,11 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 		return nil, err
 	}
 	var mu sync.Mutex
-	next := &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: map[string]map[string]int{}}
+	next := &system.Rollback{
+		Step:      system.RollbackSettle,
+		Abandoned: s.Migration.Rollback.Abandoned,
+		Moved:     map[string]map[string]int{},
+	}
 	owners := table.Owners(s.RegionNames())
 	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), encodePlan(s)}
 	err = forEach(owners, func(to string) error {
@@ -78,7 +82,8 @@ func (m *migration) resolve(options ...string) error {
 		return errDeposed
 	}
 	for {
-		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), 0
+		orphans := m.snapshot().OrphanedKeys(maxScannedKeys)
+		slot := 0
 		if len(orphans) < maxScannedKeys {
 			slot = fsm.AllSlots
 		}

@@ -77,15 +77,18 @@ type migrationPlan struct {
 func planOf(s *system.State) migrationPlan {
 	t := migrationPlan{Before: s.KeyPlacement(), After: s.Migration.Destination()}
 	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
-		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
+		t.Halted = map[string]map[string]int{}
+		t.Return = r.Step == system.RollbackReturn
 		maps.Copy(t.Halted, r.Moved) // copy instead of assigning: r.Moved is nil if no key had moved, but Halted must not be nil
 	}
 	return t
 }
 
 func (t migrationPlan) places(epoch uint64) (p route.Places, err error) {
-	p.Halted, p.Return = t.Halted, t.Return
-	if p.Before, err = newTable(epoch, t.Before); err == nil {
+	p.Halted = t.Halted
+	p.Return = t.Return
+	p.Before, err = newTable(epoch, t.Before)
+	if err == nil {
 		p.After, err = newTable(epoch, t.After)
 	}
 	return p, err

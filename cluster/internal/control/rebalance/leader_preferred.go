@@ -62,7 +62,8 @@ func (l *Leader) returnTo(g *group.Group, candidates []string, m *misplacement) 
 		}
 		return
 	}
-	if m.fit = time.Now(); m.fit.Before(m.notBefore) {
+	m.fit = time.Now()
+	if m.fit.Before(m.notBefore) {
 		return
 	}
 	if m.pinned != "" {

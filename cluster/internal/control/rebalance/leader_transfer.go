@@ -39,7 +39,8 @@ func (l *Leader) TransferGroup(name, to string) error {
 		return err
 	}
 	l.changePin(name, func(s *system.State, g *system.Group) {
-		if g.Pinned = ""; to != "" && !atHome(s, g, to) {
+		g.Pinned = ""
+		if to != "" && !atHome(s, g, to) {
 			g.Pinned = to
 		}
 	})
@@ -72,7 +73,7 @@ func (l *Leader) transferGroup(name, to string) error {
 	case leader == to:
 		return nil
 	}
-	if err := l.requestTransfer(leader, transferRequest{name, to}); err != nil {
+	if err := l.requestTransfer(leader, transferRequest{Group: name, To: to}); err != nil {
 		return fmt.Errorf("leadership was not transferred: %w", err)
 	}
 	switch next := l.leaderAfter(term, name, spec.Voters); {
@@ -108,7 +109,9 @@ func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 		go func() {
 			for ctx.Err() == nil {
 				all, _ := l.Survey.Node(ctx, id)
-				if slices.ContainsFunc(all, func(s status.Status) bool { return s.Group == name && s.Serving && s.Term > term }) {
+				if slices.ContainsFunc(all, func(s status.Status) bool {
+					return s.Group == name && s.Serving && s.Term > term
+				}) {
 					found <- id
 					return
 				}

@@ -39,7 +39,8 @@ func (l *Leader) TransferIfUnreachable() {
 			}
 		}
 		for i, tried := range tasks.Map(due, l.giveWay) {
-			if askAt[due[i].Name()] = time.Now().Add(checkInterval); tried {
+			askAt[due[i].Name()] = time.Now().Add(checkInterval)
+			if tried {
 				askAt[due[i].Name()] = time.Now().Add(transferBackoff)
 			}
 		}

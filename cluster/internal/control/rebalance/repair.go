@@ -59,7 +59,9 @@ func (r *Repairer) Run() {
 		}
 		term, leads := g.LeaderTerm()
 		if !leads || term != r.watch.term {
-			r.watch, r.pending, r.waits = watch{term: term}, time.Time{}, ""
+			r.watch = watch{term: term}
+			r.pending = time.Time{}
+			r.waits = ""
 		}
 		if !leads {
 			continue
@@ -92,11 +94,13 @@ func (r *Repairer) check(g *group.Group) error {
 			contact[p.Node] = p.Contact
 		}
 	}
-	silent, dead := r.watch.observe(s, contact, now), metadata.DeadNodes(s)
+	silent := r.watch.observe(s, contact, now)
+	dead := metadata.DeadNodes(s)
 	suspects := slices.DeleteFunc(slices.Clone(silent), func(id string) bool { return slices.Contains(dead, id) })
 	var held error
 	if back := r.returned(dead, now); len(back) > 0 {
-		if held = r.markAlive(s, back); held == nil {
+		held = r.markAlive(s, back)
+		if held == nil {
 			return nil
 		}
 	}
@@ -211,7 +215,9 @@ func (r *Repairer) substitute(s *system.State) (moved bool, err error) {
 	if err := r.awaitChanges(s, v); err != nil {
 		return false, err
 	}
-	moves, err := r.decide(v.health.Down, func(_, s *system.State) error { return metadata.Substitute(s, v.health, r.HasMirror) })
+	moves, err := r.decide(v.health.Down, func(_, s *system.State) error {
+		return metadata.Substitute(s, v.health, r.HasMirror)
+	})
 	if moves != "" {
 		r.Log.Info("moved the votes of nodes that are down", "moves", moves)
 		r.Record("", "repair moved the votes of nodes that are down, because another is demoted: "+moves)

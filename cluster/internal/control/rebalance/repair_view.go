@@ -23,13 +23,18 @@ type view struct {
 func (r *Repairer) survey(s *system.State) view {
 	v := view{nodes: r.Survey.Nodes(), full: map[string]string{}}
 	v.leaders = status.Leaders(v.nodes)
-	v.absent = slices.DeleteFunc(s.NodeIDs(), func(id string) bool { _, up := v.nodes[id]; return up })
+	v.absent = slices.DeleteFunc(s.NodeIDs(), func(id string) bool {
+		_, up := v.nodes[id]
+		return up
+	})
 	began := time.Now()
 	if len(v.absent) > 0 {
 		r.askPeers(v.absent) // the survey may have taken seconds
 	}
 	v.health = placement.Health{Voters: map[string][]string{}, Leaders: map[string]string{}, Fits: v.fits}
-	v.health.Down = slices.DeleteFunc(slices.Clone(v.absent), func(id string) bool { return began.Sub(r.watch.nodes[id].heard) < silenceThreshold })
+	v.health.Down = slices.DeleteFunc(slices.Clone(v.absent), func(id string) bool {
+		return began.Sub(r.watch.nodes[id].heard) < silenceThreshold
+	})
 	for name, lead := range v.leaders {
 		v.health.Voters[name], v.health.Leaders[name] = lead.Voters, lead.Node
 	}

@@ -43,7 +43,8 @@ func (w *watch) observe(s *system.State, contact map[string]time.Duration, now t
 		}
 		switch {
 		case !ok || age > silenceThreshold:
-			n.steady, silent = time.Time{}, append(silent, node.ID)
+			n.steady = time.Time{}
+			silent = append(silent, node.ID)
 		case n.steady.IsZero():
 			n.steady = now
 		}

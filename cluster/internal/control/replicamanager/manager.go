@@ -71,8 +71,14 @@ type replicaSet struct {
 
 // NewManager returns a manager without open replicas for the data directory that id was loaded from.
 func NewManager(cfg Config, id membership.Identity) *Manager {
-	m := &Manager{Config: cfg, node: id.Node, identity: id, priorGrant: time.Duration(id.LeaseGrant) * time.Millisecond, started: cfg.Uptime()}
-	m.set.Store(&replicaSet{map[string]*group.Group{}, map[string]*group.Group{}})
+	m := &Manager{
+		Config:     cfg,
+		node:       id.Node,
+		identity:   id,
+		priorGrant: time.Duration(id.LeaseGrant) * time.Millisecond,
+		started:    cfg.Uptime(),
+	}
+	m.set.Store(&replicaSet{active: map[string]*group.Group{}, retired: map[string]*group.Group{}})
 	return m
 }
 
@@ -83,8 +89,9 @@ func (m *Manager) Groups() map[string]*group.Group { return m.set.Load().active 
 func (m *Manager) update(change func(next *replicaSet)) {
 	for {
 		old := m.set.Load()
-		next := &replicaSet{maps.Clone(old.active), maps.Clone(old.retired)}
-		if change(next); m.set.CompareAndSwap(old, next) {
+		next := &replicaSet{active: maps.Clone(old.active), retired: maps.Clone(old.retired)}
+		change(next)
+		if m.set.CompareAndSwap(old, next) {
 			return
 		}
 	}
@@ -94,7 +101,13 @@ func (m *Manager) update(change func(next *replicaSet)) {
 // it was assigned later. After an error, [Manager.Close] closes whatever was opened.
 func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]) (err error) {
 	if target := m.MirrorTarget; target != nil {
-		m.Mirror, err = mirrortoredis.New(mirrortoredis.Config{Cluster: m.State.Load().ID, Node: m.node, Target: *target, Layout: mirrorLayout{m.State, table}, Log: m.Log})
+		m.Mirror, err = mirrortoredis.New(mirrortoredis.Config{
+			Cluster: m.State.Load().ID,
+			Node:    m.node,
+			Target:  *target,
+			Layout:  mirrorLayout{state: m.State, table: table},
+			Log:     m.Log,
+		})
 		if err != nil {
 			return err
 		}
@@ -110,7 +123,8 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 	for _, dir := range dirs {
 		name, number, err := placement.ParseReplicaDir(dir)
 		state := m.State.Load()
-		current, initial := state.Group(name), g.State.Group(name)
+		current := state.Group(name)
+		initial := g.State.Group(name)
 		switch replica := placement.ReplicaName(m.node, number); {
 		case err != nil || initial == nil && number == 0:
 			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.DamageAdvice)
@@ -142,11 +156,21 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	}
 	stream := newStream(m.Membership.Mux, m.Membership.ExchangePositions, m.node, spec.Name, name)
 	conf := group.Config{
-		Name: spec.Name, Node: m.node, Replica: name, OpenContext: m.Tasks.Ctx, Storage: store, Stream: stream, Servers: bootstrapServers(spec, name),
+		Name:          spec.Name,
+		Node:          m.node,
+		Replica:       name,
+		OpenContext:   m.Tasks.Ctx,
+		Storage:       store,
+		Stream:        stream,
+		Servers:       bootstrapServers(spec, name),
 		CheckPosition: func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
-		Timing:        m.Timing(spec.Home), Fatal: m.Fatal, Log: m.Log,
+		Timing:        m.Timing(spec.Home),
+		Fatal:         m.Fatal,
+		Log:           m.Log,
 	}
-	conf.Timing.LeaseGrant, conf.Timing.PriorLeaseGrant, conf.Clocks.Uptime = m.leaseGrant(), m.priorGrant, m.Uptime
+	conf.Timing.LeaseGrant = m.leaseGrant()
+	conf.Timing.PriorLeaseGrant = m.priorGrant
+	conf.Clocks.Uptime = m.Uptime
 	if m.Mirror != nil && spec.Name != placement.System {
 		conf.Machine.Changes = changefeed.New(m.Mirror.Wanted, maxMirrorBacklog)
 	}
@@ -156,7 +180,7 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 		return err
 	}
 	if changes := conf.Machine.Changes; changes != nil {
-		m.Mirror.Add(mirrorSource{opened, m, time.Now()}, changes)
+		m.Mirror.Add(mirrorSource{Group: opened, manager: m, opened: time.Now()}, changes)
 	}
 	m.update(func(next *replicaSet) { next.active[spec.Name] = opened })
 	return nil
@@ -167,7 +191,11 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 func bootstrapServers(spec system.Group, replica string) (servers []raft.Server) {
 	add := func(suffrage raft.ServerSuffrage, names []string) {
 		for _, name := range names {
-			servers = append(servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(name), Address: raft.ServerAddress(name)})
+			servers = append(servers, raft.Server{
+				Suffrage: suffrage,
+				ID:       raft.ServerID(name),
+				Address:  raft.ServerAddress(name),
+			})
 		}
 	}
 	switch {

@@ -41,7 +41,8 @@ func TestGrantedLeaderLeaseIsHonoredAcrossQuickRestarts(t *testing.T) {
 			t.Fatal(err)
 		}
 		now += tt.runFor
-		if m.Close(); m.priorGrant != tt.want {
+		m.Close()
+		if m.priorGrant != tt.want {
 			t.Errorf("start %d: node refuses to vote for %v, want %v", i+1, m.priorGrant, tt.want)
 		}
 	}

@@ -70,7 +70,9 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 		}
 	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
 		// The replica was deleted just before its removal was cancelled. An empty one must not reuse its name.
-		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.RenumberReplica(s, spec.Name, name) }); err != nil {
+		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
+			return metadata.RenumberReplica(s, spec.Name, name)
+		}); err != nil {
 			m.Log.Error("failed to assign a new replica number", "group", spec.Name, "error", err)
 		}
 	case local == nil && wanted:
@@ -193,7 +195,8 @@ func (m *Manager) deleteDropped() {
 // Learners on dead nodes do not count.
 func (m *Manager) fullyReplicated(name string) bool {
 	state := m.State.Load()
-	spec, dead := state.Group(name), metadata.DeadNodes(state)
+	spec := state.Group(name)
+	dead := metadata.DeadNodes(state)
 	if spec == nil || spec.RecoveredFrom != "" {
 		return spec == nil
 	}

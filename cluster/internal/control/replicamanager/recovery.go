@@ -33,7 +33,8 @@ func (m *Manager) RetireOutdated(s *system.State) {
 func (m *Manager) retire(g *group.Group) {
 	active := false
 	m.update(func(next *replicaSet) {
-		if active = next.active[g.Name()] == g; active {
+		active = next.active[g.Name()] == g
+		if active {
 			delete(next.active, g.Name())
 			next.retired[g.Name()] = g
 		}
@@ -93,10 +94,12 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Gr
 	facts, err := m.recoveryFacts(old.Name())
 	if err == nil {
 		err = old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
-			if spec, to.Calls, err = plan(machine); err != nil {
+			spec, to.Calls, err = plan(machine)
+			if err != nil {
 				return to, err
 			}
-			to.Replica, to.Facts = placement.ReplicaName(m.node, spec.Numbers[m.node]), facts
+			to.Replica = placement.ReplicaName(m.node, spec.Numbers[m.node])
+			to.Facts = facts
 			dir = placement.ReplicaDir(old.Name(), to.Replica)
 			to.Storage, err = m.openStorage(dir)
 			return to, err

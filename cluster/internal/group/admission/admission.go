@@ -54,7 +54,7 @@ func (c *Controller) NoteSpace(node string, now status.Space) {
 		c.byNode = map[string]reportedSpace{}
 	}
 	was := c.byNode[node].Level
-	c.byNode[node] = reportedSpace{node, now, time.Now()}
+	c.byNode[node] = reportedSpace{node: node, Space: now, at: time.Now()}
 	c.mu.Unlock()
 	if now.Level != was {
 		c.Update()

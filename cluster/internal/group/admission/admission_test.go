@@ -39,7 +39,8 @@ func TestSpaceLevelIsThatOfTheBestQuorum(t *testing.T) {
 		if got := l.Admission.SpaceError(); got == nil || *got != want || l.Admission.DisksFull() != nil {
 			t.Fatalf("SpaceError = %v, want %v", got, &want)
 		}
-		if time.Sleep(10 * time.Second); l.Admission.SpaceError() != nil {
+		time.Sleep(10 * time.Second)
+		if l.Admission.SpaceError() != nil {
 			t.Error("stale reports still reject writes")
 		}
 	})

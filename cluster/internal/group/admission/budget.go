@@ -74,7 +74,8 @@ func Charge(r *groupapi.Request) (c Class, bytes int64) {
 	case r.Wait != nil:
 		return Waiter, callBytes(r.Wait.Call.Call)
 	case r.Encoded == nil:
-		if bytes = callBytes(r.Calls...); bytes <= freeReadBytes {
+		bytes = callBytes(r.Calls...)
+		if bytes <= freeReadBytes {
 			bytes = 0
 		}
 		return Brief, bytes

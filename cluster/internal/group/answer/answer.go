@@ -87,7 +87,7 @@ type Confirmation struct {
 }
 
 // Confirm returns the confirmation for the result of such a check, which is nil if it succeeded.
-func Confirm(err error) Confirmation { return Confirmation{true, err} }
+func Confirm(err error) Confirmation { return Confirmation{decided: true, err: err} }
 
 // Decided reports whether the check has ended.
 func (c Confirmation) Decided() bool { return c.decided }

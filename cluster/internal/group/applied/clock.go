@@ -41,5 +41,11 @@ type Clock struct {
 func (s *State) Clock() Clock {
 	m := s.RLock()
 	defer s.RUnlock()
-	return Clock{m.Clock(), m.Clock() + time.Since(s.clockRef.arrived).Milliseconds(), m.Offset(), s.clockRef.index, m.Index()}
+	return Clock{
+		Logged:   m.Clock(),
+		Estimate: m.Clock() + time.Since(s.clockRef.arrived).Milliseconds(),
+		Offset:   m.Offset(),
+		Basis:    s.clockRef.index,
+		Applied:  m.Index(),
+	}
 }

@@ -22,7 +22,7 @@ func (s *State) WhenApplied(index uint64, f func(error)) {
 	p.mu.Lock()
 	err := p.ended
 	if err == nil && p.index < index {
-		p.waiting = append(p.waiting, waitIndex{index, f})
+		p.waiting = append(p.waiting, waitIndex{index: index, f: f})
 		p.mu.Unlock()
 		return
 	}

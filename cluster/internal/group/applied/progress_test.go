@@ -14,11 +14,13 @@ func TestCallbacksWaitForTheirIndexOrTheEnd(t *testing.T) {
 	for _, index := range []uint64{1, 3, 2} {
 		await(index)
 	}
-	if s.NoteApplied(2); !maps.Equal(got, map[uint64]error{1: nil, 2: nil}) {
+	s.NoteApplied(2)
+	if !maps.Equal(got, map[uint64]error{1: nil, 2: nil}) {
 		t.Fatalf("callbacks after entry 2 = %v, want 1 and 2 without an error", got)
 	}
 	s.End(io.EOF)
-	if await(0); got[3] != io.EOF || got[0] != io.EOF {
+	await(0)
+	if got[3] != io.EOF || got[0] != io.EOF {
 		t.Errorf("callbacks after End = %v, want the pending and the late one to fail", got)
 	}
 }

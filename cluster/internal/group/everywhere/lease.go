@@ -31,7 +31,8 @@ func (l *Lease) learn(a Announcement) {
 	case a.Leadership < l.last.Leadership, same && a.Seq <= l.last.Seq:
 		return
 	case !same:
-		l.until, l.minIndex[fsm.AllKeys] = 0, a.Index
+		l.until = 0
+		l.minIndex[fsm.AllKeys] = a.Index
 	case a.Seq > l.last.Seq+1: // missed an announcement, so any key may have been written in between
 		l.minIndex[fsm.AllKeys] = a.Index
 	default:
@@ -50,7 +51,9 @@ func (l *Lease) ApplyGrant(g Grant, asked time.Duration) {
 	defer l.mu.Unlock()
 	l.learn(g.Announcement)
 	if until := asked + g.LeaseDuration - g.LeaseDuration/drift; g.Leadership == l.last.Leadership && until > l.until {
-		l.requestedAt, l.until, l.clock = asked, until, g.Clock
+		l.requestedAt = asked
+		l.until = until
+		l.clock = g.Clock
 	}
 }
 

@@ -64,8 +64,13 @@ const forgetAfter = 5 * LeaseDuration
 // NewLedger returns the ledger for a new leadership. index is its first entry, which the leader has applied.
 func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 	return &Ledger{
-		uptime: uptime, wake: make(chan struct{}, 1), last: Announcement{Leadership: index, Term: term, Seq: 1, Index: index}, index: index,
-		buckets: map[fsm.Bucket]*bucket{}, holders: map[uint64]*holder{}, priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,
+		uptime:         uptime,
+		wake:           make(chan struct{}, 1),
+		last:           Announcement{Leadership: index, Term: term, Seq: 1, Index: index},
+		index:          index,
+		buckets:        map[fsm.Bucket]*bucket{},
+		holders:        map[uint64]*holder{},
+		priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,
 	}
 }
 
@@ -118,7 +123,8 @@ func (l *Ledger) Release(r Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.holder(r)
-	h.until, h.released = 0, true
+	h.until = 0
+	h.released = true
 	tasks.Wake(l.wake)
 }
 
@@ -147,7 +153,8 @@ func (l *Ledger) Step() (w Work) {
 	announced := l.announce(now)
 	w.Wait = l.prunePending(now)
 	if announced || len(l.pending) > 0 && now >= l.sent+resendAfter {
-		w.Announcement, l.sent = l.last, now
+		w.Announcement = l.last
+		l.sent = now
 		for _, h := range l.holders {
 			if !h.released && !slices.Contains(w.To, h.replica) {
 				w.To = append(w.To, h.replica)
@@ -186,7 +193,7 @@ func (l *Ledger) announce(now time.Duration) bool {
 	l.last.Seq++
 	l.last.Index, l.last.Open = l.index, slices.Sorted(maps.Keys(l.buckets))
 	if opens {
-		l.pending = append(l.pending, pendingAnnouncement{l.last.Seq, now})
+		l.pending = append(l.pending, pendingAnnouncement{seq: l.last.Seq, began: now})
 	}
 	return true
 }
@@ -224,7 +231,8 @@ func (l *Ledger) ready(seq uint64, now time.Duration) bool {
 func (l *Ledger) Close() {
 	l.mu.Lock()
 	waiting := l.waiting
-	l.waiting, l.closed = nil, true
+	l.waiting = nil
+	l.closed = true
 	l.mu.Unlock()
 	for _, i := range waiting {
 		i.done(i, false)

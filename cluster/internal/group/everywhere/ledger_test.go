@@ -89,7 +89,8 @@ func TestUnreachableLeaseholderDelaysWritesOnce(t *testing.T) {
 			t.Fatalf("write %d waited %v, local read allowed = %t; want 0, false", index, waited, r.allows(index, 2))
 		}
 	}
-	if r.renew(true); r.allows(38, 2) || !r.allows(39, 2) {
+	r.renew(true)
+	if r.allows(38, 2) || !r.allows(39, 2) {
 		t.Error("after reconnecting, local reads are not allowed from exactly the last write's index")
 	}
 }
@@ -114,7 +115,8 @@ func TestLocalReadsStayBlockedWhileWriteIsInFlight(t *testing.T) {
 	r.step(true)
 	r.ledger.Declare()
 	intent.Close()
-	if r.step(true); r.allows(100, 1) {
+	r.step(true)
+	if r.allows(100, 1) {
 		t.Error("bucket was closed while the outcome of its entry is unknown")
 	}
 }
@@ -200,7 +202,8 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 			case len(network) > 0:
 				at := rng.IntN(len(network))
 				f := network[at]
-				if network = slices.Delete(network, at, at+1); rng.IntN(400) > 0 || seed%2 == 0 {
+				network = slices.Delete(network, at, at+1)
+				if rng.IntN(400) > 0 || seed%2 == 0 {
 					f()
 				}
 			}
@@ -216,7 +219,8 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 					if lease.Allows(slow(), f) {
 						allowed++
 					}
-					if f.Index = at - 1; at > 0 && lease.Allows(slow(), f) {
+					f.Index = at - 1
+					if at > 0 && lease.Allows(slow(), f) {
 						t.Fatalf("seed %d at %v: %s may read bucket %d without committed entry %d", seed, now, name, b, at)
 					}
 				}

@@ -85,19 +85,22 @@ func Parse(b []byte) (message any, err error) {
 	switch kind {
 	case kindRequest, kindRelease:
 		holder := number()
-		message = Request{holder, string(b), kind == kindRelease}
+		message = Request{Holder: holder, Replica: string(b), Release: kind == kindRelease}
 	case kindAnnouncement:
-		a, valid := Announcement{Leadership: number(), Term: number(), Seq: number(), Index: number()}, false
+		a := Announcement{Leadership: number(), Term: number(), Seq: number(), Index: number()}
+		valid := false
 		a.Open, valid = fsm.ParseBuckets(b)
 		message, ok = a, ok && valid
 	case kindGrant:
 		length, clock := number(), number()
-		a, valid := Announcement{}, len(b) > 1 && b[1] == kindAnnouncement
+		a := Announcement{}
+		valid := len(b) > 1 && b[1] == kindAnnouncement
 		if valid {
 			inner, _ := Parse(b)
 			a, valid = inner.(Announcement)
 		}
-		message, ok = Grant{time.Duration(length), int64(clock), a}, ok && valid && length <= uint64(LeaseDuration)
+		message = Grant{LeaseDuration: time.Duration(length), Clock: int64(clock), Announcement: a}
+		ok = ok && valid && length <= uint64(LeaseDuration)
 	}
 	if message == nil || !ok {
 		return nil, errMessage

@@ -24,7 +24,8 @@ func TestEndOfEarlierPeriodLeavesCurrentOne(t *testing.T) {
 	lead.End(first)
 	<-changed
 	lead.Begin(second)
-	if lead.End(first); lead.Current() != second || !lead.Led(2) {
+	lead.End(first)
+	if lead.Current() != second || !lead.Led(2) {
 		t.Error("ending a period twice ended its successor")
 	}
 	lead.End(nil)
@@ -52,8 +53,13 @@ func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"first entry": encode(oplog.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
 		"tick":        encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
-		"request":     encode(oplog.Entry{Requests: []oplog.Request{{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("DEL", "k")}}}),
-		"corrupt":     []byte("x"),
+		"request": encode(oplog.Entry{Requests: []oplog.Request{{
+			Kind:       oplog.Run,
+			ProposerID: 1,
+			Seq:        1,
+			Calls:      fsm.Call("DEL", "k"),
+		}}}),
+		"corrupt": []byte("x"),
 	} {
 		if got, want := OpensTerm(data), name == "first entry"; got != want {
 			t.Errorf("OpensTerm(%s) = %v, want %v", name, got, want)

@@ -120,7 +120,13 @@ func (t *Terms) prepare() *Period {
 // the cluster clock, whose value is known only after all earlier entries are applied.
 func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok bool) {
 	m := t.State.RLock()
-	e := oplog.Entry{Term: term, Stamp: m.Clock(), Wall: t.Clocks.WallTime(m.Clock() + m.Offset()), Epoch: m.Epoch(), Requests: requests}
+	e := oplog.Entry{
+		Term:     term,
+		Stamp:    m.Clock(),
+		Wall:     t.Clocks.WallTime(m.Clock() + m.Offset()),
+		Epoch:    m.Epoch(),
+		Requests: requests,
+	}
 	t.State.RUnlock()
 	f := t.Raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
 	if f.Error() != nil {
@@ -145,7 +151,10 @@ func (t *Terms) raiseFirstToken(term uint64) bool {
 	if !unused || !t.CanRaiseTokens() {
 		return true
 	}
-	_, ok := t.commit(term, oplog.Request{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))})
+	_, ok := t.commit(term, oplog.Request{
+		Kind:  oplog.FromLeader,
+		Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10)),
+	})
 	return ok
 }
 

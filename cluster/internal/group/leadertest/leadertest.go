@@ -40,12 +40,17 @@ type Leader struct {
 func New(cfg fsm.Config) *Leader {
 	l := &Leader{Voters: []string{"a"}, Space: storage.UnlimitedSpace()}
 	l.Admission = admission.Controller{
-		Replica: "a", State: &l.State, Lead: &l.Lead, Log: slog.New(slog.DiscardHandler), Changed: func() {},
+		Replica:    "a",
+		State:      &l.State,
+		Lead:       &l.Lead,
+		Log:        slog.New(slog.DiscardHandler),
+		Changed:    func() {},
 		Voters:     func() []string { return l.Voters },
 		Space:      func() status.Space { return l.Space },
 		MemoryFull: func() bool { return l.MemoryFull },
 	}
-	cfg.Group, cfg.Table = "eu", Table
+	cfg.Group = "eu"
+	cfg.Table = Table
 	l.State.Replace(fsm.New(cfg))
 	l.Lead.Begin(&leadership.Period{Term: 1, Clock: 1, Start: time.Now()})
 	l.Apply((&oplog.Request{Kind: oplog.RegisterProposer, ProposerID: Proposer, Node: "a"}).Append(nil))

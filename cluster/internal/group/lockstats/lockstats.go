@@ -93,7 +93,10 @@ const maxTrackedKeyLen = 1024
 
 // New returns a tracker without events.
 func New() *Tracker {
-	return &Tracker{keyStats: map[applied.Key]*keyStats{}, listeners: eventListeners{all: map[*eventListener]struct{}{}}}
+	return &Tracker{
+		keyStats:  map[applied.Key]*keyStats{},
+		listeners: eventListeners{all: map[*eventListener]struct{}{}},
+	}
 }
 
 // Restored skips the events of a state that a snapshot has restored. The state's lock must be held for writing.

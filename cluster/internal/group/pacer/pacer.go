@@ -29,7 +29,10 @@ type Pacer struct {
 }
 
 // Start records that an operation has started.
-func (p *Pacer) Start() { p.inFlight, p.lastStart = p.inFlight+1, time.Now() }
+func (p *Pacer) Start() {
+	p.inFlight++
+	p.lastStart = time.Now()
+}
 
 // Done records that an operation has ended.
 func (p *Pacer) Done() { p.inFlight-- }
@@ -41,9 +44,11 @@ func (p *Pacer) InFlight() int { return p.inFlight }
 func (p *Pacer) Observe(latency time.Duration) {
 	switch now := time.Now(); {
 	case now.Sub(p.periodStart) >= 2*latencyPeriod: // the samples from before a pause are outdated
-		p.lowest, p.periodStart = [2]time.Duration{latency, latency}, now
+		p.lowest = [2]time.Duration{latency, latency}
+		p.periodStart = now
 	case now.Sub(p.periodStart) >= latencyPeriod:
-		p.lowest, p.periodStart = [2]time.Duration{latency, p.lowest[0]}, now
+		p.lowest = [2]time.Duration{latency, p.lowest[0]}
+		p.periodStart = now
 	}
 	p.lowest[0] = min(p.lowest[0], latency)
 }

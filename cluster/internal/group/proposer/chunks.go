@@ -83,7 +83,9 @@ func (q *Queue) nextChunk() *Proposal {
 	chunk := &Proposal{Request: oplog.AppendChunk(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
-		chunk.Calls, chunk.Done, chunk.complete = l.Calls, l.Done, l.Proposal
+		chunk.Calls = l.Calls
+		chunk.Done = l.Done
+		chunk.complete = l.Proposal
 		return chunk
 	}
 	chunk.Done = func(a answer.Answer) {

@@ -98,7 +98,8 @@ func (p *Proposer) takeScripts(next *NextEntry) ScriptBatch {
 		return nil
 	}
 	var err error
-	if next.Preview, err = p.previewState(next.Lead); next.Preview != nil {
+	next.Preview, err = p.previewState(next.Lead)
+	if next.Preview != nil {
 		next.InFlight = p.last.done
 	}
 	if err != nil && batch != nil {
@@ -182,7 +183,8 @@ func neededLevel(requests []*Proposal) (level int) {
 
 // encode returns a log entry that contains the given requests.
 func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
-	requests, bytes := make([][]byte, len(calls)), entryOverhead
+	requests := make([][]byte, len(calls))
+	bytes := entryOverhead
 	for i, c := range calls {
 		requests[i] = c.Request
 		bytes += len(c.Request)
@@ -197,7 +199,8 @@ func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
 // propose hands an entry to raft, and completes it in the background.
 func (p *Proposer) propose(e *proposed) {
 	sent, previous := time.Now(), p.last
-	p.sent, p.last = sent, e
+	p.sent = sent
+	p.last = e
 	p.Queue.entryProposed(len(e.data))
 	f := p.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
 	await := func() {

@@ -53,8 +53,12 @@ func (q *Queue) reserve() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := q.delay()
-	if q.flow.deferred = d > 0; d == 0 {
-		q.flow.reserved, q.flow.requested, q.flow.backlog, q.flow.linger = true, false, false, linger{}
+	q.flow.deferred = d > 0
+	if d == 0 {
+		q.flow.reserved = true
+		q.flow.requested = false
+		q.flow.backlog = false
+		q.flow.linger = linger{}
 	}
 	return d
 }
@@ -70,7 +74,8 @@ func (q *Queue) entryProposed(bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.flow.Start()
-	q.flow.reserved, q.flow.bytes = false, q.flow.bytes+bytes
+	q.flow.reserved = false
+	q.flow.bytes += bytes
 }
 
 // observeCommit records how long an entry took from its proposal until it was applied. Its requests must not have

@@ -21,7 +21,7 @@ func newLinger(answered, queued int, latency, lowest time.Duration) linger {
 	if answered < minLingerCalls {
 		return linger{}
 	}
-	return linger{queued + answered*2/3, time.Now().Add(min(latency-lowest, minEntrySpacing))}
+	return linger{calls: queued + answered*2/3, deadline: time.Now().Add(min(latency-lowest, minEntrySpacing))}
 }
 
 // delay returns how much longer the next entry waits.

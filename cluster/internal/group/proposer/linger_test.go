@@ -33,12 +33,14 @@ func TestNextEntryWaitsForReturningClientsOnlyOnBusyReplicas(t *testing.T) {
 				if got := q.reserve(); got != tt.want {
 					t.Fatalf("the next entry waits for %v, want %v", got, tt.want)
 				}
-				if time.Sleep(tt.want); tt.want > 0 && q.reserve() != 0 {
+				time.Sleep(tt.want)
+				if tt.want > 0 && q.reserve() != 0 {
 					t.Fatal("the entry still waits after its deadline")
 				}
 				q.take()
 				q.cancelReservation()
-				if q.add(lead, batch(1)); q.reserve() != 0 || q.queuedCalls != 1 {
+				q.add(lead, batch(1))
+				if q.reserve() != 0 || q.queuedCalls != 1 {
 					t.Errorf("the entry after it waits too, with %d queued calls; want no wait and 1", q.queuedCalls)
 				}
 			})

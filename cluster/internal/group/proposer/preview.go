@@ -36,7 +36,7 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	m := p.State.Lock()
 	done := m.Index()
 	if v := p.preview; done < last && (v.lead != lead || v.Index() < done) {
-		p.preview = preview{m.Preview(), lead, time.Now()}
+		p.preview = preview{Machine: m.Preview(), lead: lead, created: time.Now()}
 	}
 	p.State.Unlock()
 	if done >= last {

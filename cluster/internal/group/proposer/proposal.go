@@ -96,12 +96,15 @@ func (i *Intent) Widen(lead *leadership.Period, more fsm.Buckets, done *func(ans
 			inner(a)
 		}
 	}
-	if i.buckets, i.widened = i.buckets.Union(more), i.widened+1; i.widened > maxWidened {
+	i.buckets = i.buckets.Union(more)
+	i.widened++
+	if i.widened > maxWidened {
 		i.buckets = fsm.Buckets{fsm.AllKeys}
 	}
 	lead.Ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
 		i.open.Close()
-		if i.open = wider; ready {
+		i.open = wider
+		if ready {
 			next()
 		} else {
 			(*done)(answer.Failed(groupapi.ErrNotLeader))

@@ -133,7 +133,8 @@ func (p *Proposer) Fail(err error) {
 // step waits for one event and handles it. It returns false when the group stops.
 func (p *Proposer) step(timer *time.Timer) bool {
 	timeout := p.deferred
-	if p.deferred = 0; timeout == 0 {
+	p.deferred = 0
+	if timeout == 0 {
 		timeout = p.sleep()
 	}
 	if p.preview.Machine != nil {
@@ -163,7 +164,8 @@ func (p *Proposer) step(timer *time.Timer) bool {
 		}
 		return true
 	}
-	if p.deferred = p.Queue.reserve(); p.deferred == 0 && !p.send(due) {
+	p.deferred = p.Queue.reserve()
+	if p.deferred == 0 && !p.send(due) {
 		p.Queue.cancelReservation()
 	}
 	return true
@@ -172,7 +174,8 @@ func (p *Proposer) step(timer *time.Timer) bool {
 // sleep returns how long the proposer may sleep if nothing is queued: until a key expires, the clock must be
 // logged, or the start of a term should be retried.
 func (p *Proposer) sleep() time.Duration {
-	lead, next := p.Lead.Current(), p.State.NextDeadline()
+	lead := p.Lead.Current()
+	next := p.State.NextDeadline()
 	p.armedFor.Store(next)
 	switch {
 	case lead == nil && p.leads:
@@ -190,7 +193,8 @@ func (p *Proposer) sleep() time.Duration {
 
 // rearm wakes the proposer if an entry has set a deadline earlier than the one that its timer is armed for.
 func (p *Proposer) rearm() {
-	next, armed := p.State.NextDeadline(), p.armedFor.Load()
+	next := p.State.NextDeadline()
+	armed := p.armedFor.Load()
 	if next != 0 && (armed == 0 || next < armed) {
 		p.Queue.Wake()
 	}

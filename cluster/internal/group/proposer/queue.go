@@ -67,7 +67,8 @@ func (q *Queue) Submit(c *Proposal) {
 		return
 	}
 	if c.Clock {
-		done, inTx := c.Done, oplog.RequestKind(c.Request[0]) == oplog.Exec
+		done := c.Done
+		inTx := oplog.RequestKind(c.Request[0]) == oplog.Exec
 		exact := func(replies []resp.Value) []resp.Value { return q.cfg.Lead.ExactTimes(c.Calls, replies, inTx) }
 		c.Done = func(a answer.Answer) { done(a.Refine(exact)) }
 	}
@@ -107,7 +108,8 @@ func (q *Queue) add(lead *leadership.Period, c *Proposal) error {
 	if len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil && q.cfg.CanChunk() {
 		q.large = append(q.large, &largeRequest{Proposal: c})
 	} else {
-		q.calls, q.queuedCalls = append(q.calls, c), q.queuedCalls+len(c.Calls)
+		q.calls = append(q.calls, c)
+		q.queuedCalls += len(c.Calls)
 	}
 	q.signalIfWorthwhile()
 	return nil
@@ -134,7 +136,8 @@ func (q *Queue) AfterNextEntry(done func(error)) {
 func (q *Queue) RequestEntry(backlog bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.flow.requested, q.flow.backlog = true, q.flow.backlog || backlog
+	q.flow.requested = true
+	q.flow.backlog = q.flow.backlog || backlog
 	q.signalIfWorthwhile()
 }
 
@@ -156,7 +159,8 @@ func (q *Queue) take() ([]*Proposal, []func(error)) {
 		n++
 	}
 	calls, reads := q.calls[:n:n], q.reads
-	q.calls, q.reads = q.calls[n:], nil
+	q.calls = q.calls[n:]
+	q.reads = nil
 	q.bytes, q.queuedCalls = q.bytes-bytes, q.queuedCalls-countCalls(calls)
 	if len(q.large) > 0 {
 		calls = append(calls, q.nextChunk())
@@ -181,7 +185,11 @@ func countCalls(requests []*Proposal) (n int) {
 func (q *Queue) fail(err error) {
 	q.mu.Lock()
 	calls, large, reads := q.calls, q.large, q.reads
-	q.calls, q.large, q.reads, q.bytes, q.queuedCalls = nil, nil, nil, 0, 0
+	q.calls = nil
+	q.large = nil
+	q.reads = nil
+	q.bytes = 0
+	q.queuedCalls = 0
 	q.mu.Unlock()
 	for _, l := range large {
 		calls = append(calls, l.Proposal)

@@ -50,10 +50,12 @@ func TestRequestedEntryWakesProposerOnceItIsItsTurn(t *testing.T) {
 	q, _ := newQueue()
 	q.reserve()
 	q.entryProposed(1)
-	if q.RequestEntry(false); len(q.wake) > 0 {
+	q.RequestEntry(false)
+	if len(q.wake) > 0 {
 		t.Fatal("the proposer was woken while an entry is in flight")
 	}
-	if q.entryDone(1); len(q.wake) == 0 {
+	q.entryDone(1)
+	if len(q.wake) == 0 {
 		t.Error("the proposer was not woken after the entry")
 	}
 }
@@ -102,7 +104,8 @@ func TestChunkSizeIsBoundedByEntryAndMessageSize(t *testing.T) {
 		q, _ := newQueue()
 		q.NoteRoundTrip("near", trip)
 		q.NoteRoundTrip("far", time.Hour)
-		if q.SizeChunks([]string{"far", "near"}); q.chunkSize() != want {
+		q.SizeChunks([]string{"far", "near"})
+		if q.chunkSize() != want {
 			t.Errorf("chunk size at a round trip of %v = %d, want %d", trip, q.chunkSize(), want)
 		}
 	}

@@ -39,7 +39,10 @@ type exchanges struct {
 // newIdleFollowers chooses the silence so that the next notice, which raft offers within twice its CommitTimeout, is
 // answered with a fifth of the leader's lease to spare. No follower's election timeout is shorter than that lease.
 func newIdleFollowers(conf *raft.Config) *idleFollowers {
-	return &idleFollowers{silence: min(conf.LeaderLeaseTimeout*4/5-2*conf.CommitTimeout, maxSilence), byID: map[raft.ServerID]exchanges{}}
+	return &idleFollowers{
+		silence: min(conf.LeaderLeaseTimeout*4/5-2*conf.CommitTimeout, maxSilence),
+		byID:    map[raft.ServerID]exchanges{},
+	}
 }
 
 // note records the outcome of a request.

@@ -45,7 +45,11 @@ func TestUnchangedCommitNoticeIsSentOnlyForAReason(t *testing.T) {
 				trans := newLoopback(t)
 				trans.idle = newIdleFollowers(raft.DefaultConfig())
 				trans.members = func() raft.Configuration { return raft.Configuration{Servers: []raft.Server{{ID: "a"}}} }
-				s := &scene{trans: trans, pipeline: startPipeline(t, trans), notice: raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 9, PrevLogTerm: 7, LeaderCommitIndex: 8}}
+				s := &scene{
+					trans:    trans,
+					pipeline: startPipeline(t, trans),
+					notice:   raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 9, PrevLogTerm: 7, LeaderCommitIndex: 8},
+				}
 				s.heartbeat = func(response raft.AppendEntriesResponse, err error) {
 					go func() {
 						rpc := <-trans.network.rpcs
@@ -65,7 +69,8 @@ func TestUnchangedCommitNoticeIsSentOnlyForAReason(t *testing.T) {
 				if first, second := offer(), offer(); first != 1 || second != 0 {
 					t.Fatalf("a new notice was sent %d times and its repetition %d times, want 1 and 0", first, second)
 				}
-				if tc.change(t, s); offer() != tc.sent {
+				tc.change(t, s)
+				if offer() != tc.sent {
 					t.Errorf("want %d notices", tc.sent)
 				}
 			})

@@ -44,15 +44,24 @@ type entryID struct{ term, index uint64 }
 // newInbox returns an inbox that delivers nothing until run is called.
 func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, grants *leaseGrants) *inbox {
 	return &inbox{
-		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: grants,
-		response: make(chan raft.RPCResponse, 1), campaigns: make(chan struct{}, 1), notices: make(chan entryID, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+		in:        in,
+		out:       make(chan raft.RPC),
+		store:     store,
+		logs:      logs,
+		grants:    grants,
+		response:  make(chan raft.RPCResponse, 1),
+		campaigns: make(chan struct{}, 1),
+		notices:   make(chan entryID, 1),
+		stop:      make(chan struct{}),
+		stopped:   make(chan struct{}),
 	}
 }
 
 // run delivers RPCs until close is called.
 func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 	defer close(b.stopped)
-	b.raft, b.header = r, header
+	b.raft = r
+	b.header = header
 	for {
 		if b.pendingNotice != nil {
 			b.deliverNotice()
@@ -119,8 +128,15 @@ func (b *inbox) deliverNotice() {
 		return
 	}
 	header := b.header
-	header.ID, header.Addr = []byte(leader), []byte(leader)
-	b.deliver(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
+	header.ID = []byte(leader)
+	header.Addr = []byte(leader)
+	b.deliver(&raft.AppendEntriesRequest{
+		RPCHeader:         header,
+		Term:              n.term,
+		PrevLogEntry:      n.index,
+		PrevLogTerm:       n.term,
+		LeaderCommitIndex: n.index,
+	}, nil)
 }
 
 // campaign makes raft start an election immediately, as in a leadership transfer. An election is safe at any time.
@@ -261,7 +277,12 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	if leader == "" || string(leader) != string(req.ID) || b.raft.State() != raft.Follower || b.raft.CurrentTerm() != req.Term {
 		return false
 	}
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: b.header, Term: req.Term, LastLog: b.raft.LastIndex(), Success: true}, nil)
+	rpc.Respond(&raft.AppendEntriesResponse{
+		RPCHeader: b.header,
+		Term:      req.Term,
+		LastLog:   b.raft.LastIndex(),
+		Success:   true,
+	}, nil)
 	return true
 }
 
@@ -271,7 +292,11 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
 	response := b.deliver(heartbeatFor(req), nil)
 	if beat, ok := response.Response.(*raft.AppendEntriesResponse); ok {
-		response.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
+		response.Response = &raft.InstallSnapshotResponse{
+			RPCHeader: beat.RPCHeader,
+			Term:      beat.Term,
+			Success:   beat.Success,
+		}
 	}
 	// Discard the snapshot's data in the background, so that other RPCs do not wait. The goroutine exits at the
 	// latest when the connection closes.
@@ -286,7 +311,7 @@ func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 	if b.raft.AppliedIndex() < req.LastLogIndex {
 		return
 	}
-	b.restored = entryID{req.LastLogTerm, req.LastLogIndex}
+	b.restored = entryID{term: req.LastLogTerm, index: req.LastLogIndex}
 	if err := dropConflicting(b.logs, req.LastLogIndex, req.LastLogTerm); err != nil {
 		b.store.failOp("trimming the log", err)
 	}

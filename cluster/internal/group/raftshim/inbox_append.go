@@ -66,7 +66,7 @@ func mergeAppends(rpcs []raft.RPC) (merged *raft.AppendEntriesRequest, n int) {
 		if merged == nil {
 			merged = new(*next)
 			merged.Entries = slices.Clip(merged.Entries)
-		} else if next.Term == merged.Term && (entryID{next.PrevLogTerm, next.PrevLogEntry}) == entryAfter(merged, len(merged.Entries)) {
+		} else if next.Term == merged.Term && (entryID{term: next.PrevLogTerm, index: next.PrevLogEntry}) == entryAfter(merged, len(merged.Entries)) {
 			merged.Entries = append(merged.Entries, next.Entries...)
 			merged.LeaderCommitIndex = max(merged.LeaderCommitIndex, next.LeaderCommitIndex)
 		} else {
@@ -121,9 +121,9 @@ func (b *inbox) appliedTerm(index uint64) uint64 {
 // entryAfter returns the entry at which a follower's log ends after the first n entries of req.
 func entryAfter(req *raft.AppendEntriesRequest, n int) entryID {
 	if n == 0 {
-		return entryID{req.PrevLogTerm, req.PrevLogEntry}
+		return entryID{term: req.PrevLogTerm, index: req.PrevLogEntry}
 	}
-	return entryID{req.Entries[n-1].Term, req.Entries[n-1].Index}
+	return entryID{term: req.Entries[n-1].Term, index: req.Entries[n-1].Index}
 }
 
 // lastIndexOf returns the index up to which a follower's log matches the leader's once it accepts req. It is 0

@@ -41,9 +41,15 @@ func startVoter(t *testing.T) voter { return startReplica(t, threeVoters) }
 func startReplica(t *testing.T, servers []raft.Server) voter {
 	began := time.Now()
 	r := New(Config{
-		Storage: storage.Memory(), Stream: lonelyStream{make(pipeStream)}, Servers: servers, RPCTimeout: time.Second, DiskStall: time.Minute,
-		Space: func() status.Space { return status.Space{} }, Uptime: func() time.Duration { return time.Since(began) },
-		Fatal: func(err error) { t.Error(err) }, Log: slog.New(slog.DiscardHandler),
+		Storage:    storage.Memory(),
+		Stream:     lonelyStream{make(pipeStream)},
+		Servers:    servers,
+		RPCTimeout: time.Second,
+		DiskStall:  time.Minute,
+		Space:      func() status.Space { return status.Space{} },
+		Uptime:     func() time.Duration { return time.Since(began) },
+		Fatal:      func(err error) { t.Error(err) },
+		Log:        slog.New(slog.DiscardHandler),
 	})
 	conf := raft.DefaultConfig()
 	conf.LocalID = "self"
@@ -71,7 +77,12 @@ func (v voter) receive(message any) any {
 // grantsPreVote reports whether the voter would support the candidate "other", whose log is longer than its own.
 func (v voter) grantsPreVote() bool {
 	v.t.Helper()
-	request := &raft.RequestPreVoteRequest{RPCHeader: headerOf("other"), Term: v.CurrentTerm() + 1, LastLogIndex: 100, LastLogTerm: v.CurrentTerm()}
+	request := &raft.RequestPreVoteRequest{
+		RPCHeader:    headerOf("other"),
+		Term:         v.CurrentTerm() + 1,
+		LastLogIndex: 100,
+		LastLogTerm:  v.CurrentTerm(),
+	}
 	return v.receive(request).(*raft.RequestPreVoteResponse).Granted
 }
 
@@ -83,8 +94,13 @@ func TestCandidateThatReceivesSnapshotForgetsLostLeader(t *testing.T) {
 			t.Fatalf("the voter is a %v, want a candidate", v.State())
 		}
 		v.receive(&raft.InstallSnapshotRequest{
-			RPCHeader: headerOf("leader"), SnapshotVersion: raft.SnapshotVersionMax, Term: v.CurrentTerm(), LastLogIndex: 10, LastLogTerm: v.CurrentTerm(),
-			Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: threeVoters}), ConfigurationIndex: 1,
+			RPCHeader:          headerOf("leader"),
+			SnapshotVersion:    raft.SnapshotVersionMax,
+			Term:               v.CurrentTerm(),
+			LastLogIndex:       10,
+			LastLogTerm:        v.CurrentTerm(),
+			Configuration:      raft.EncodeConfiguration(raft.Configuration{Servers: threeVoters}),
+			ConfigurationIndex: 1,
 		})
 		if v.AppliedIndex() != 10 || v.grantsPreVote() {
 			t.Errorf("the voter has applied index %d, want 10, and must not support a candidate while its leader is up", v.AppliedIndex())

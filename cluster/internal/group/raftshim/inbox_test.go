@@ -9,7 +9,11 @@ import (
 func TestOnlyConsecutiveEntriesOfOneTermAreMerged(t *testing.T) {
 	entry := func(term, index uint64, bytes int) raft.RPC {
 		return raft.RPC{Command: &raft.AppendEntriesRequest{
-			Term: term, PrevLogEntry: index - 1, PrevLogTerm: 1, LeaderCommitIndex: index - 2, Entries: []*raft.Log{{Index: index, Term: term, Data: make([]byte, bytes)}},
+			Term:              term,
+			PrevLogEntry:      index - 1,
+			PrevLogTerm:       1,
+			LeaderCommitIndex: index - 2,
+			Entries:           []*raft.Log{{Index: index, Term: term, Data: make([]byte, bytes)}},
 		}}
 	}
 	vote := raft.RPC{Command: &raft.RequestVoteRequest{}}

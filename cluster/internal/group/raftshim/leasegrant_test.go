@@ -67,10 +67,13 @@ func TestVoterNeverGrantsLeaderLeaseWhileVoting(t *testing.T) {
 	}) {
 		t.Error("vote was blocked without a lease grant")
 	}
-	if d := p.grant(time.Second); d != time.Second || p.tryVote(func() { t.Error("voted while a lease grant was in force") }) || p.checkExpired() == nil {
+	if d := p.grant(time.Second); d != time.Second || p.tryVote(func() {
+		t.Error("voted while a lease grant was in force")
+	}) || p.checkExpired() == nil {
 		t.Errorf("grant = %v, want 1s during which voting is blocked", d)
 	}
-	if now = time.Second; p.checkExpired() != nil || !p.tryVote(func() {}) {
+	now = time.Second
+	if p.checkExpired() != nil || !p.tryVote(func() {}) {
 		t.Error("vote was blocked after the lease grant expired")
 	}
 }

@@ -45,7 +45,9 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	r := e.raft.Load()
 	// Only commands may be written asynchronously: they take effect in Apply, which waits for the disk. Raft's
 	// own entries, such as membership changes, take effect without Apply and are written synchronously.
-	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
+	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool {
+		return l.Type != raft.LogCommand
+	}) {
 		e.flush()
 		return e.disk.StoreLogs(ls)
 	}
@@ -57,7 +59,8 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	e.unwritten = append(e.unwritten, ls...)
 	e.last = ls[len(ls)-1].Index
 	if e.firstUnwritten == 0 {
-		e.firstUnwritten, e.written = ls[0].Index, make(chan struct{})
+		e.firstUnwritten = ls[0].Index
+		e.written = make(chan struct{})
 		if !e.writer.Try(e.write) {
 			go e.write()
 		}

@@ -45,7 +45,8 @@ func (t *logCache) StoreLogs(ls []*raft.Log) error {
 	for _, l := range ls {
 		if l.Index != t.end {
 			t.drop(t.first, t.end)
-			t.first, t.end = l.Index, l.Index
+			t.first = l.Index
+			t.end = l.Index
 		}
 		if t.end-t.first == cachedEntries {
 			t.drop(t.first, t.first+1)

@@ -33,8 +33,10 @@ type retentionLog struct {
 
 func newRetentionLog(logs raft.LogStore, space func() status.Space) *retentionLog {
 	return &retentionLog{
-		stubLog: newStubLog(&logCache{LogStore: logs}), space: space,
-		followers: map[raft.ServerID]followerState{}, lastContact: map[raft.ServerID]time.Time{},
+		stubLog:     newStubLog(&logCache{LogStore: logs}),
+		space:       space,
+		followers:   map[raft.ServerID]followerState{},
+		lastContact: map[raft.ServerID]time.Time{},
 	}
 }
 
@@ -62,7 +64,12 @@ func (r *retentionLog) noteSnapshotStart(follower raft.ServerID, last uint64) {
 
 // noteSnapshotFailure records that a follower did not install a snapshot. Raft will send it again.
 func (r *retentionLog) noteSnapshotFailure(follower raft.ServerID, last uint64) {
-	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), installing: true, match: r.progress(follower).Match})
+	r.note(follower, followerState{
+		last:       last,
+		until:      time.Now().Add(RetentionTime),
+		installing: true,
+		match:      r.progress(follower).Match,
+	})
 }
 
 func (r *retentionLog) note(follower raft.ServerID, n followerState) {
@@ -86,7 +93,8 @@ func (r *retentionLog) DeleteRange(from, to uint64) error {
 		return err
 	}
 	if to < last {
-		if to = r.compactionLimit(to); to < from {
+		to = r.compactionLimit(to)
+		if to < from {
 			return nil
 		}
 	}
@@ -103,7 +111,8 @@ func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 			r.lastCommand = *l
 		}
 	}
-	if r.end = logs[len(logs)-1].Index; r.appended != nil {
+	r.end = logs[len(logs)-1].Index
+	if r.appended != nil {
 		close(r.appended)
 		r.appended = nil
 	}

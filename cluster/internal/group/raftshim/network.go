@@ -55,7 +55,14 @@ const (
 
 func newNetwork(stream raft.StreamLayer, timeout time.Duration, hangups chan<- struct{}) *network {
 	open, cancel := context.WithCancel(context.Background())
-	n := &network{stream: stream, timeout: timeout, rpcs: make(chan raft.RPC), hangups: hangups, open: open, idle: map[raft.ServerID][]*conn{}}
+	n := &network{
+		stream:  stream,
+		timeout: timeout,
+		rpcs:    make(chan raft.RPC),
+		hangups: hangups,
+		open:    open,
+		idle:    map[raft.ServerID][]*conn{},
+	}
 	n.Close = sync.OnceValue(func() error {
 		cancel()
 		return stream.Close()
@@ -157,7 +164,12 @@ func oldTimeFormat() *codec.MsgpackHandle {
 }
 
 func (n *network) newConn(raw net.Conn) *conn {
-	c := &conn{Conn: raw, path: pathOf(raw), r: bufio.NewReaderSize(raw, bufferBytes), w: bufio.NewWriterSize(raw, bufferBytes)}
+	c := &conn{
+		Conn: raw,
+		path: pathOf(raw),
+		r:    bufio.NewReaderSize(raw, bufferBytes),
+		w:    bufio.NewWriterSize(raw, bufferBytes),
+	}
 	c.dec, c.enc = codec.NewDecoder(c.r, decoding), codec.NewEncoder(c.w, encoding)
 	unregister := context.AfterFunc(n.open, func() { raw.Close() })
 	c.close = func() {

@@ -32,8 +32,13 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 	must(t, err)
 	r := New(Config{Storage: storage.Memory(), Uptime: func() time.Duration { return 0 }})
 	ours := transport{
-		network: newNetwork(tcpStream{l}, time.Minute, nil), store: r.asyncLog, log: r.retentionLog, grants: &r.grants, failingWrites: new(sync.Map), idle: newIdleFollowers(new(raft.Config)),
-		space: func(string) status.Space { return status.Space{} },
+		network:       newNetwork(tcpStream{l}, time.Minute, nil),
+		store:         r.asyncLog,
+		log:           r.retentionLog,
+		grants:        &r.grants,
+		failingWrites: new(sync.Map),
+		idle:          newIdleFollowers(new(raft.Config)),
+		space:         func(string) status.Space { return status.Space{} },
 	}
 	defer ours.Close()
 	r.asyncLog.term.Store(3)
@@ -47,7 +52,8 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 		to   raft.ServerAddress
 		rpcs <-chan raft.RPC
 	}{{ours, library.LocalAddr(), library.Consumer()}, {library, ours.LocalAddr(), ours.network.rpcs}} {
-		id, header := raft.ServerID(c.to), raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a")}
+		id := raft.ServerID(c.to)
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a")}
 		// check answers one RPC with response or failure, and compares what both sides get.
 		check := func(request, response, got any, failure error, send func() error) {
 			t.Helper()
@@ -74,13 +80,21 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 		appendEntries := func() error { return c.from.AppendEntries(id, c.to, new(*entries), stored) }
 		check(entries, nil, nil, errors.New("disk failure"), appendEntries)
 		check(entries, &raft.AppendEntriesResponse{RPCHeader: header, Term: 3, LastLog: 4, Success: true}, stored, nil, appendEntries)
-		vote, voted := &raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 5}, new(raft.RequestVoteResponse)
-		check(vote, &raft.RequestVoteResponse{Term: 4, Granted: true}, voted, nil, func() error { return c.from.RequestVote(id, c.to, vote, voted) })
+		vote := &raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 5}
+		voted := new(raft.RequestVoteResponse)
+		check(vote, &raft.RequestVoteResponse{Term: 4, Granted: true}, voted, nil, func() error {
+			return c.from.RequestVote(id, c.to, vote, voted)
+		})
 		preVote, preVoted := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 4}, new(raft.RequestPreVoteResponse)
-		check(preVote, &raft.RequestPreVoteResponse{Term: 4, Granted: true}, preVoted, nil, func() error { return c.from.RequestPreVote(id, c.to, preVote, preVoted) })
+		check(preVote, &raft.RequestPreVoteResponse{Term: 4, Granted: true}, preVoted, nil, func() error {
+			return c.from.RequestPreVote(id, c.to, preVote, preVoted)
+		})
 		timeout, timedOut := &raft.TimeoutNowRequest{RPCHeader: header}, new(raft.TimeoutNowResponse)
-		check(timeout, &raft.TimeoutNowResponse{RPCHeader: header}, timedOut, nil, func() error { return c.from.TimeoutNow(id, c.to, timeout, timedOut) })
-		snapshot, installed := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 3, LastLogIndex: 9, Size: 5}, new(raft.InstallSnapshotResponse)
+		check(timeout, &raft.TimeoutNowResponse{RPCHeader: header}, timedOut, nil, func() error {
+			return c.from.TimeoutNow(id, c.to, timeout, timedOut)
+		})
+		snapshot := &raft.InstallSnapshotRequest{RPCHeader: header, Term: 3, LastLogIndex: 9, Size: 5}
+		installed := new(raft.InstallSnapshotResponse)
 		check(snapshot, &raft.InstallSnapshotResponse{Term: 3, Success: true}, installed, nil, func() error {
 			return c.from.InstallSnapshot(id, c.to, snapshot, installed, strings.NewReader("state"))
 		})

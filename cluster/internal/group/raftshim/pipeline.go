@@ -75,7 +75,13 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 		c.close()
 		return nil, err
 	}
-	p := &pipeline{transport: t, to: id, conn: c, responses: make(chan raft.AppendFuture, maxPipelinedMessages), acked: make(chan struct{}, 1)}
+	p := &pipeline{
+		transport: t,
+		to:        id,
+		conn:      c,
+		responses: make(chan raft.AppendFuture, maxPipelinedMessages),
+		acked:     make(chan struct{}, 1),
+	}
 	p.ctx, p.fail = context.WithCancelCause(t.network.open)
 	context.AfterFunc(p.ctx, c.close) // unblocks a read or write in progress
 	go func() { p.fail(p.receive()) }()
@@ -110,7 +116,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 		}
 		last := rest.Entries[n-1]
 		args.Entries = rest.Entries[n-1 : n]
-		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[n:]
+		rest.PrevLogEntry = last.Index
+		rest.PrevLogTerm = last.Term
+		rest.Entries = rest.Entries[n:]
 		if len(rest.Entries) == 0 && last.Index < end {
 			p.readBacklog(&rest, end)
 		}
@@ -158,15 +166,19 @@ func (p *pipeline) sendCommitIndex(args *raft.AppendEntriesRequest) error {
 // send waits for room in the pipeline, and sends as many of a request's entries as one message may carry. It
 // returns their number.
 func (p *pipeline) send(request raft.AppendEntriesRequest) (entries int, err error) {
-	if err := p.await(nil, func() bool { return len(p.inFlight) < p.limits.messages() && p.bytes < maxPipelinedBytes }); err != nil {
+	if err := p.await(nil, func() bool {
+		return len(p.inFlight) < p.limits.messages() && p.bytes < maxPipelinedBytes
+	}); err != nil {
 		return 0, err
 	}
 	m := &message{request: request, start: time.Now()}
-	if m.bytes, err = p.prepare(p.to, &m.request); err != nil {
+	m.bytes, err = p.prepare(p.to, &m.request)
+	if err != nil {
 		return 0, err
 	}
 	p.mu.Lock()
-	p.inFlight, p.bytes = append(p.inFlight, m), p.bytes+m.bytes
+	p.inFlight = append(p.inFlight, m)
+	p.bytes += m.bytes
 	if len(p.inFlight) == 1 {
 		err = p.resetDeadline()
 	}
@@ -240,7 +252,7 @@ func (p *pipeline) acknowledge(accepted bool) (*message, error) {
 	m := p.inFlight[0]
 	p.inFlight[0], p.inFlight, p.bytes = nil, p.inFlight[1:], p.bytes-m.bytes
 	if accepted && len(m.request.Entries) == 0 {
-		p.notice = notice{m.request.PrevLogEntry, m.request.LeaderCommitIndex, m.start}
+		p.notice = notice{last: m.request.PrevLogEntry, commit: m.request.LeaderCommitIndex, sent: m.start}
 	}
 	tasks.Wake(p.acked)
 	return m, p.resetDeadline()

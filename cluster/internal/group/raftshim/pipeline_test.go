@@ -75,7 +75,8 @@ func TestFullPipelineReleasesItsSender(t *testing.T) {
 						t.Fatalf("%d messages are in flight (failed: %v), want %d", len(rpcs), failed.Load(), limit)
 					}
 					end(trans, p, rpcs[0])
-					if synctest.Wait(); !failed.Load() {
+					synctest.Wait()
+					if !failed.Load() {
 						t.Error("the sender is still blocked")
 					}
 					if got := len(p.Consumer()); (got == 1) != (name == "rejection") {
@@ -110,7 +111,8 @@ func TestPipelineAppliesTheRulesOfAppendEntries(t *testing.T) {
 		}
 		time.Sleep(withholdDelay)
 		received(trans)
-		if must(t, <-done); lastIndexOf(args) != 12 {
+		must(t, <-done)
+		if lastIndexOf(args) != 12 {
 			t.Errorf("raft continues after entry %d, want the one before the withheld entry 13", lastIndexOf(args))
 		}
 		trans.store.disk.fail(errDisk)

@@ -21,7 +21,8 @@ func (p Position) Behind(q Position) bool { return p.Vote < q.Vote || p.compareL
 // Max returns the later vote and the later last entry of two positions.
 func (p Position) Max(q Position) Position {
 	if p.compareLog(q) < 0 {
-		p.Term, p.Index = q.Term, q.Index
+		p.Term = q.Term
+		p.Index = q.Index
 	}
 	p.Vote = max(p.Vote, q.Vote)
 	return p
@@ -39,7 +40,8 @@ const keyTerm = "CurrentTerm"
 // Position returns the last vote and the last entry on the disk. The entry may be uncommitted.
 func (r *Raft) Position() (p Position, err error) {
 	w := r.store
-	if p.Vote, err = w.GetUint64([]byte(keyTerm)); err != nil && err.Error() != errNotFound.Error() {
+	p.Vote, err = w.GetUint64([]byte(keyTerm))
+	if err != nil && err.Error() != errNotFound.Error() {
 		return p, err
 	}
 	last, err := w.LastIndex()
@@ -51,7 +53,8 @@ func (r *Raft) Position() (p Position, err error) {
 		if err := w.GetLog(last, &l); err != nil {
 			return p, err
 		}
-		p.Term, p.Index = l.Term, l.Index
+		p.Term = l.Term
+		p.Index = l.Index
 	}
 	snapshots, err := w.snapshots.List()
 	for _, s := range snapshots {

@@ -83,7 +83,8 @@ func New(cfg Config) *Raft {
 		r.grants.until = cfg.Uptime() + cfg.PriorGrant
 	}
 	r.store = newGuardedStore(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
-	r.store.essential, r.store.logWritten = cfg.Essential, cfg.LogWritten
+	r.store.essential = cfg.Essential
+	r.store.logWritten = cfg.LogWritten
 	r.asyncLog = &asyncLog{StableStore: r.store, disk: r.store, writer: tasks.NewStandby()}
 	r.retentionLog = newRetentionLog(r.asyncLog, cfg.Space)
 	return r
@@ -96,8 +97,17 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	path, logs, network := r.cfg.Storage.Path, r.retentionLog.stubLog, newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
-		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog, idle: newIdleFollowers(conf),
-		space: r.cfg.PeerSpace, members: r.members, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(), limits: r.cfg.Pipeline,
+		network:       network,
+		inbox:         r.inbox,
+		store:         r.asyncLog,
+		log:           r.retentionLog,
+		idle:          newIdleFollowers(conf),
+		space:         r.cfg.PeerSpace,
+		members:       r.members,
+		grants:        &r.grants,
+		failingWrites: new(sync.Map),
+		stopped:       ctx.Done(),
+		limits:        r.cfg.Pipeline,
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -108,7 +118,11 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 		}
 	}()
 	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), r.cfg.Pipeline.entries()
-	r.header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: []byte(conf.LocalID)}
+	r.header = raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(conf.LocalID),
+		Addr:            []byte(conf.LocalID),
+	}
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)
 	}
@@ -161,7 +175,7 @@ func (r *Raft) finishInstall(logs raft.LogStore) error {
 	}
 	for _, s := range list {
 		if s.Index == r.AppliedIndex() {
-			r.inbox.restored = entryID{s.Term, s.Index}
+			r.inbox.restored = entryID{term: s.Term, index: s.Index}
 			return dropConflicting(logs, s.Index, s.Term)
 		}
 	}
@@ -273,7 +287,7 @@ func (r *Raft) Campaign() bool {
 // NotifyCommitted tells raft that the leader has reported its entry at index as committed. The library alone
 // would learn that with the next entries, or up to 100 ms later.
 func (r *Raft) NotifyCommitted(term, index uint64) {
-	r.inbox.notifyCommitted(entryID{term, index})
+	r.inbox.notifyCommitted(entryID{term: term, index: index})
 }
 
 // SendTimeoutNow asks another voter to start an election.
@@ -293,7 +307,10 @@ func (r *Raft) Seed(to *storage.Storage, replica string, end Position, state io.
 	if err := to.Stable.SetUint64([]byte(keyTerm), max(end.Vote, end.Term)); err != nil {
 		return err
 	}
-	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(replica), Address: raft.ServerAddress(replica)}}}
+	alone := raft.Configuration{Servers: []raft.Server{{
+		ID:      raft.ServerID(replica),
+		Address: raft.ServerAddress(replica),
+	}}}
 	sink, err := to.Snapshots.Create(raft.SnapshotVersionMax, end.Index, end.Term, alone, end.Index, r.trans)
 	if err != nil {
 		return err

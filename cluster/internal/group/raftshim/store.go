@@ -69,7 +69,14 @@ type arrival struct {
 
 func newGuardedStore(s *storage.Storage, limit time.Duration, space func() status.Space, fatal func(error)) *guardedStore {
 	w := &guardedStore{
-		LogStore: s.Logs, stable: s.Stable, closer: s.Closer, path: s.Path, limit: limit, space: space, fatal: fatal, watchdogs: map[int]*time.Timer{},
+		LogStore:  s.Logs,
+		stable:    s.Stable,
+		closer:    s.Closer,
+		path:      s.Path,
+		limit:     limit,
+		space:     space,
+		fatal:     fatal,
+		watchdogs: map[int]*time.Timer{},
 	}
 	w.snapshots = newGuardedSnapshots(s, w)
 	return w
@@ -189,7 +196,7 @@ func (w *guardedStore) accept(ls []*raft.Log) error {
 	now := time.Now()
 	w.mu.Lock()
 	for _, l := range ls {
-		w.arrivals[l.Index%maxArrivals] = arrival{l.Index, now}
+		w.arrivals[l.Index%maxArrivals] = arrival{index: l.Index, at: now}
 	}
 	w.mu.Unlock()
 	return nil
@@ -225,7 +232,9 @@ func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
 	for _, l := range ls {
 		need += DiskUsage(len(l.Data))
 	}
-	return need <= space.Room && space.Level != status.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
+	return need <= space.Room && space.Level != status.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool {
+		return l.Type == raft.LogCommand && !w.essential(l.Data)
+	})
 }
 
 // arrivalTime returns when an entry reached this replica, or the current time if that is unknown.

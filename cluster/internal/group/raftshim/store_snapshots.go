@@ -32,7 +32,12 @@ type guardedSnapshots struct {
 }
 
 func newGuardedSnapshots(s *storage.Storage, w *guardedStore) *guardedSnapshots {
-	watched := &guardedSnapshots{SnapshotStore: s.Snapshots, w: w, lock: make(chan struct{}, 1), open: map[string]bool{}}
+	watched := &guardedSnapshots{
+		SnapshotStore: s.Snapshots,
+		w:             w,
+		lock:          make(chan struct{}, 1),
+		open:          map[string]bool{},
+	}
 	if _, files := s.Snapshots.(*raft.FileSnapshotStore); files {
 		watched.dir = filepath.Join(s.Path, storage.SnapshotDir)
 	}
@@ -181,7 +186,8 @@ type guardedSink struct {
 }
 
 func (k *guardedSink) Write(b []byte) (n int, err error) {
-	if k.written += len(b); k.written >= spaceCheckBytes {
+	k.written += len(b)
+	if k.written >= spaceCheckBytes {
 		k.written = 0
 		if space := k.s.w.space(); space.Level == status.SpaceFull || space.Room < k.spare {
 			return 0, ErrDiskFull
@@ -191,7 +197,8 @@ func (k *guardedSink) Write(b []byte) (n int, err error) {
 		n, err = k.SnapshotSink.Write(b)
 		return err
 	})
-	if k.dirty += n; err == nil && k.dirty >= syncBytes {
+	k.dirty += n
+	if err == nil && k.dirty >= syncBytes {
 		k.dirty = 0
 		began := time.Now()
 		err = k.s.sync(k.ID())
@@ -201,7 +208,9 @@ func (k *guardedSink) Write(b []byte) (n int, err error) {
 }
 
 func (k *guardedSink) Close() error {
-	err := k.s.write("closing a snapshot", func() error { return atomicfile.WithSpareDescriptors(k.SnapshotSink.Close) })
+	err := k.s.write("closing a snapshot", func() error {
+		return atomicfile.WithSpareDescriptors(k.SnapshotSink.Close)
+	})
 	return errors.Join(err, k.s.done(k.ID(), err != nil))
 }
 

@@ -79,7 +79,8 @@ func TestSimultaneousSnapshotsGetDistinctIDs(t *testing.T) {
 	for range 20 {
 		var sinks [2]raft.SnapshotSink
 		for i := range sinks {
-			if sinks[i], err = w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil); err != nil {
+			sinks[i], err = w.snapshots.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -43,7 +43,8 @@ func TestProcessSuspensionIsNotMistakenForHungDisk(t *testing.T) {
 	says := bufio.NewScanner(out)
 	expect := func(want string) {
 		t.Helper()
-		if says.Scan(); says.Text() != want {
+		says.Scan()
+		if says.Text() != want {
 			t.Errorf("child process printed %q, want %q", says.Text(), want)
 		}
 	}

@@ -44,7 +44,9 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 		{"sound", nil, ""},
 		{"not there", func(uint64, *raft.Log) error { return raft.ErrLogNotFound }, ""},
 		{"error", func(uint64, *raft.Log) error { return errDisk }, "reading entry 7 in test-disk failed: input/output error"},
-		{"panic", func(uint64, *raft.Log) error { panic("page 9 already freed") }, "reading entry 7 in test-disk failed: page 9 already freed"},
+		{"panic", func(uint64, *raft.Log) error {
+			panic("page 9 already freed")
+		}, "reading entry 7 in test-disk failed: page 9 already freed"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			d := newDisk()
@@ -121,7 +123,9 @@ func TestFullDiskRejectsOrdinaryEntriesButAcceptsStartOfTerm(t *testing.T) {
 
 // guard wraps s in a store whose free space is *space, and that fails the test on a fatal error.
 func guard(t *testing.T, s *storage.Storage, space *status.Space) *guardedStore {
-	w := newGuardedStore(s, time.Minute, func() status.Space { return *space }, func(err error) { t.Errorf("unexpected call of Fatal: %v", err) })
+	w := newGuardedStore(s, time.Minute, func() status.Space { return *space }, func(err error) {
+		t.Errorf("unexpected call of Fatal: %v", err)
+	})
 	w.essential = func(data []byte) bool { return string(data) == "essential" }
 	return w
 }

@@ -76,10 +76,12 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 	if err == nil {
 		err = t.network.call(id, rpcAppendEntries, args, resp, bytes)
 	}
-	if t.idle.note(id, sent, err == nil && resp.Success); err != nil {
+	t.idle.note(id, sent, err == nil && resp.Success)
+	if err != nil {
 		return err
 	}
-	if t.noteResponse(id, args, resp); resp.Success {
+	t.noteResponse(id, args, resp)
+	if resp.Success {
 		if len(args.Entries) > 0 {
 			t.failingWrites.Delete(id)
 		}
@@ -92,7 +94,8 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 	if !t.pause(resendDelay) { // raft outlives the stop signal; an error makes it back off instead of spinning
 		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
 	}
-	args.Entries, resp.Success = nil, true
+	args.Entries = nil
+	resp.Success = true
 	return nil
 }
 
@@ -163,7 +166,8 @@ func (t transport) expandEntries(args *raft.AppendEntriesRequest) (bytes int, er
 		if l, err = t.log.expand(l); err != nil {
 			return 0, err
 		}
-		expanded, bytes = append(expanded, l), bytes+len(l.Data)
+		expanded = append(expanded, l)
+		bytes += len(l.Data)
 	}
 	args.Entries = expanded
 	return bytes, nil
@@ -189,7 +193,8 @@ func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRe
 	if i < 0 {
 		return
 	}
-	if args.Entries = args.Entries[:i]; i == 0 {
+	args.Entries = args.Entries[:i]
+	if i == 0 {
 		t.pause(withholdDelay)
 	}
 }

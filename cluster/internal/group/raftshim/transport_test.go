@@ -76,7 +76,8 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 		args := &raft.AppendEntriesRequest{Term: c.term, LeaderCommitIndex: c.committed, Entries: []*raft.Log{
 			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
 		}}
-		if trans.withholdDemotion(c.to, args); len(args.Entries) != c.sent {
+		trans.withholdDemotion(c.to, args)
+		if len(args.Entries) != c.sent {
 			t.Errorf("%+v: unexpectedly sent %d entries", c, len(args.Entries))
 		}
 	}
@@ -128,7 +129,13 @@ func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.Appen
 
 func newLoopback(t *testing.T) transport {
 	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
-	trans := transport{network: newNetwork(make(pipeStream), time.Second, nil), store: r.asyncLog, log: r.retentionLog, failingWrites: new(sync.Map), idle: newIdleFollowers(new(raft.Config))}
+	trans := transport{
+		network:       newNetwork(make(pipeStream), time.Second, nil),
+		store:         r.asyncLog,
+		log:           r.retentionLog,
+		failingWrites: new(sync.Map),
+		idle:          newIdleFollowers(new(raft.Config)),
+	}
 	trans.store.term.Store(7)
 	t.Cleanup(func() { trans.Close() })
 	return trans

@@ -65,7 +65,8 @@ func (l *Lease) requestGrants(lead *leadership.Period) {
 	voters := l.Raft.OtherVoters()
 	l.mu.Lock()
 	if l.lead != lead {
-		l.lead, l.grants = lead, map[string]time.Duration{}
+		l.lead = lead
+		l.grants = map[string]time.Duration{}
 		l.until.Store(0)
 	}
 	if l.suspended || len(voters) == 0 { // a sole voter needs no lease
@@ -122,7 +123,8 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 	set := func(off bool) (wait time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.suspended = off; off {
+		l.suspended = off
+		if off {
 			l.until.Store(0)
 		}
 		return l.grantsEnd - l.Uptime()

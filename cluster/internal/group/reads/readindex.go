@@ -92,7 +92,8 @@ func (r *Reader) nextRound(update func(*rounds)) {
 	switch lead, delay := r.cfg.Lead.Current(), rs.pacer.Delay(); {
 	case len(rs.waiting) == 0:
 	case lead == nil:
-		orphans, rs.waiting = rs.waiting, nil
+		orphans = rs.waiting
+		rs.waiting = nil
 	case delay == 0:
 		rd = r.beginRound(lead)
 	case delay != pacer.Never && !rs.scheduled:
@@ -116,8 +117,10 @@ func (r *Reader) beginRound(lead *leadership.Period) *round {
 	r.rounds.number++
 	rd := &round{number: r.rounds.number, lead: lead, index: r.cfg.Raft.CommitIndex(), reads: r.rounds.waiting}
 	rd.voters = r.cfg.Raft.OtherVoters()
-	rd.need, rd.outstanding = (len(rd.voters)+1)/2, len(rd.voters)
-	if rd.initial = rd.need; rd.number%fullRoundInterval == 0 {
+	rd.need = (len(rd.voters) + 1) / 2
+	rd.outstanding = len(rd.voters)
+	rd.initial = rd.need
+	if rd.number%fullRoundInterval == 0 {
 		rd.initial = len(rd.voters)
 	}
 	slices.SortStableFunc(rd.voters, func(a, b string) int {
@@ -134,7 +137,8 @@ func (r *Reader) askVoters(rd *round, n int) {
 	r.rounds.mu.Lock()
 	var voters []string
 	if !rd.ended && n > rd.asked {
-		voters, rd.asked = rd.voters[rd.asked:n], n
+		voters = rd.voters[rd.asked:n]
+		rd.asked = n
 	}
 	r.rounds.mu.Unlock()
 	for _, v := range voters {
@@ -171,7 +175,8 @@ func (r *Reader) countResponse(rd *round, voter string, same bool) {
 		rd.need--
 		r.rounds.lastConfirmed[voter] = max(r.rounds.lastConfirmed[voter], rd.number)
 	}
-	confirmed, lost := rd.need == 0, rd.need > rd.outstanding
+	confirmed := rd.need == 0
+	lost := rd.need > rd.outstanding
 	r.rounds.mu.Unlock()
 	switch {
 	case confirmed || lost:
@@ -186,7 +191,9 @@ func (r *Reader) countResponse(rd *round, voter string, same bool) {
 func (r *Reader) endRound(rd *round, confirmed bool) {
 	first := false
 	r.nextRound(func(rs *rounds) {
-		if first, rd.ended = !rd.ended, true; first {
+		first = !rd.ended
+		rd.ended = true
+		if first {
 			rs.pacer.Done()
 		}
 		if first && confirmed {

@@ -46,7 +46,10 @@ type Reader struct {
 
 // NewReader returns a reader.
 func NewReader(cfg Config) *Reader {
-	return &Reader{cfg, rounds{pacer: pacer.Pacer{MinSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}}}
+	return &Reader{
+		cfg:    cfg,
+		rounds: rounds{pacer: pacer.Pacer{MinSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
+	}
 }
 
 // confirmedRead is permission to serve a linearizable read: see [Reader.Begin].
@@ -60,7 +63,8 @@ type confirmedRead struct {
 // Begin calls done with a deferred read once read-only calls can be served linearizably. Without a valid lease it
 // uses [Reader.ReadIndex]. clock is true if the replies depend on the time.
 func (r *Reader) Begin(clock bool, done func(groupapi.Result)) {
-	lead, next := r.cfg.Lead.Current(), r.cfg.State.NextDeadline()
+	lead := r.cfg.Lead.Current()
+	next := r.cfg.State.NextDeadline()
 	read := &confirmedRead{cfg: &r.cfg, clock: clock, done: done}
 	if lead != nil && !clock && r.cfg.Lease.Valid(lead) && (next == 0 || lead.Now() <= next) {
 		read.lead = lead

@@ -26,7 +26,8 @@ type rig struct {
 }
 
 func newRig(grant time.Duration) *rig {
-	r, began := &rig{Leader: leadertest.New(fsm.Config{}), polled: map[string][]func(groupapi.HeartbeatResponse, error){}}, time.Now()
+	r := &rig{Leader: leadertest.New(fsm.Config{}), polled: map[string][]func(groupapi.HeartbeatResponse, error){}}
+	began := time.Now()
 	r.reader = NewReader(Config{
 		Raft: r, Peers: r, State: &r.State, Lead: &r.Lead, Admission: &r.Admission, RoundTimeout: time.Second,
 		Lease:          &Lease{Raft: r, Peers: r, Lead: &r.Lead, Grant: grant, Uptime: func() time.Duration { return time.Since(began) }},
@@ -69,13 +70,16 @@ func TestReadWaitsForItsOwnRoundAndTheCommitIndex(t *testing.T) {
 		first := r.read()
 		r.commit = 2
 		second := r.read()
-		if r.respond("b", groupapi.HeartbeatResponse{Term: 1}); len(first) != 1 || len(second) != 0 {
+		r.respond("b", groupapi.HeartbeatResponse{Term: 1})
+		if len(first) != 1 || len(second) != 0 {
 			t.Fatalf("the first round confirmed %d earlier and %d later reads, want 1 and 0", len(first), len(second))
 		}
-		if r.respond("b", groupapi.HeartbeatResponse{Term: 1}); len(second) != 0 {
+		r.respond("b", groupapi.HeartbeatResponse{Term: 1})
+		if len(second) != 0 {
 			t.Fatal("a read proceeded before the commit index was applied")
 		}
-		if r.Do("SET k v"); (<-second).Deferred == nil {
+		r.Do("SET k v")
+		if (<-second).Deferred == nil {
 			t.Error("the read was not confirmed")
 		}
 	})
@@ -86,13 +90,15 @@ func TestRoundHedgesAndFallsBackToTheLog(t *testing.T) {
 		r := newRig(0)
 		hedged := r.read()
 		time.Sleep(hedgeDelay)
-		if r.respond("c", groupapi.HeartbeatResponse{Term: 1}); len(hedged) != 1 {
+		r.respond("c", groupapi.HeartbeatResponse{Term: 1})
+		if len(hedged) != 1 {
 			t.Fatal("the second voter did not confirm the read")
 		}
 		deposed := r.read()
 		r.respond("c", groupapi.HeartbeatResponse{Term: 2})
 		r.respond("b", groupapi.HeartbeatResponse{Term: 1}) // this answers the first round
-		if r.respond("b", groupapi.HeartbeatResponse{Term: 2}); len(deposed) != 0 || r.logged != 1 {
+		r.respond("b", groupapi.HeartbeatResponse{Term: 2})
+		if len(deposed) != 0 || r.logged != 1 {
 			t.Errorf("%d reads were answered and %d went through the log, want 0 and 1", len(deposed), r.logged)
 		}
 	})
@@ -108,7 +114,8 @@ func TestLeaseMustOutlastTheRead(t *testing.T) {
 		early, late := <-r.read(), <-r.read()
 		early.Resolve(nil)
 		time.Sleep(grant/2 - grant/driftDivisor) // the lease counts from the request, and allows for drift
-		if late.Resolve(nil); early.Err != nil || late.Err != groupapi.ErrNotLeader {
+		late.Resolve(nil)
+		if early.Err != nil || late.Err != groupapi.ErrNotLeader {
 			t.Errorf("reads before and after the lease's end = %v and %v, want nil and ErrNotLeader", early.Err, late.Err)
 		}
 	})

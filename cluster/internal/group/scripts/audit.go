@@ -35,8 +35,9 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	for i, a := range c.Args {
 		args[i] = bytes.Clone(a)
 	}
-	c.Args, c.Client = args, s.client
-	s.audited = append(s.audited, auditedCall{c, reply})
+	c.Args = args
+	c.Client = s.client
+	s.audited = append(s.audited, auditedCall{call: c, reply: reply})
 }
 
 // auditCalls writes the buffered calls to the audit log. outcome is that of the script's request.

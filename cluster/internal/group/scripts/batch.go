@@ -80,7 +80,8 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight}
 		t.run = speculation{runner: b.runner, fork: fork, clock: expired}
 		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
-			t.replies, t.replayed = out.Replies, true
+			t.replies = out.Replies
+			t.replayed = true
 		}
 		b.waiting = append(b.waiting, t)
 	}
@@ -109,7 +110,9 @@ func (r *Runner) work(b *scriptBatch) {
 // run runs the script requests of a batch in order, until their writes fill a log entry.
 func (r *Runner) run(b *scriptBatch) {
 	defer close(b.finished)
-	size, alone, began := 0, true, time.Now()
+	size := 0
+	alone := true
+	began := time.Now()
 	for t := b.next(); t != nil; t = b.next() {
 		t.pristine = alone
 		r.try(t)
@@ -117,7 +120,8 @@ func (r *Runner) run(b *scriptBatch) {
 			r.finishSlow(t)
 			return
 		}
-		size, alone = size+t.run.size+int(resp.Size(t.replies)), alone && len(t.run.effects) == 0
+		size = size + t.run.size + int(resp.Size(t.replies))
+		alone = alone && len(t.run.effects) == 0
 		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
 		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
 		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.

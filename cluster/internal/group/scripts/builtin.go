@@ -39,7 +39,11 @@ func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
 		return nil
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
-	return &builtinScript{r, e, command.Call{Spec: r.cfg.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client}}
+	return &builtinScript{
+		runner:     r,
+		evaluation: e,
+		call:       command.Call{Spec: r.cfg.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client},
+	}
 }
 
 // Cached returns the SHA1 and text of the script that a call runs. known is false unless the script is cached;
@@ -74,7 +78,8 @@ func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []comma
 	if m.Misrouted([]command.Call{n.call}) != nil || m.Fenced(n.call) {
 		return reply, false, false, nil // fall back to running the client's script, which produces the right error
 	}
-	if reply, changes = m.TryLockScript(n.call); reply.IsError() {
+	reply, changes = m.TryLockScript(n.call)
+	if reply.IsError() {
 		return reply, false, false, nil
 	}
 	keys, _ := n.call.Spec.Keys(nil, n.call.Args)
@@ -118,14 +123,19 @@ func (n *builtinScript) propose() {
 		return
 	}
 	r := n.Request
-	r.Calls, r.Reads = []command.Call{n.call}, reads
-	n.runner.cfg.Queue.Submit(&proposer.Proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(a answer.Answer) {
-		if a.Status() == fsm.Conflict {
-			n.evaluate()
-			return
-		}
-		n.Done(a)
-	}})
+	r.Calls = []command.Call{n.call}
+	r.Reads = reads
+	n.runner.cfg.Queue.Submit(&proposer.Proposal{
+		Request: r.Append(nil),
+		Calls:   r.Calls,
+		Done: func(a answer.Answer) {
+			if a.Status() == fsm.Conflict {
+				n.evaluate()
+				return
+			}
+			n.Done(a)
+		},
+	})
 }
 
 func (n *builtinScript) evaluate() {

@@ -155,7 +155,7 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 		if s.readOnly {
 			return errScriptReadOnly
 		}
-		m := Message{name == "spublish", string(args[1]), string(args[2])}
+		m := Message{Shard: name == "spublish", Channel: string(args[1]), Payload: string(args[2])}
 		s.messages = append(s.messages, m)
 		if s.runner.cfg.Host.Subscribers == nil {
 			return resp.Int(0)

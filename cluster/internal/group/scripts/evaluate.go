@@ -97,7 +97,9 @@ func (r *Runner) try(t *evaluated) {
 	t.tries++
 	r.runs.Add(1)
 	t.redirect = t.run.fork.WatchMigrated(&t.Request)
-	t.watched = t.redirect == nil && slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool { return !t.run.fork.Unchanged(v) })
+	t.watched = t.redirect == nil && slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool {
+		return !t.run.fork.Unchanged(v)
+	})
 	if !t.watched && t.redirect == nil {
 		t.redirect = t.run.fork.Misrouted(t.Request.Calls)
 	}
@@ -111,7 +113,9 @@ func (r *Runner) try(t *evaluated) {
 	}
 	ctx, running, end := r.running.begin(r.cfg.Tasks.Ctx)
 	defer end()
-	t.run.ctx, t.run.running, t.run.aborted = ctx, running, t.abortedEarlier
+	t.run.ctx = ctx
+	t.run.running = running
+	t.run.aborted = t.abortedEarlier
 	t.replies = t.run.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
 	t.abortedEarlier = t.run.aborted
 	if r.cfg.Tasks.Ctx.Err() != nil {
@@ -171,8 +175,11 @@ func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
 		t.Done(answer.Failed(t.err))
 	case t.needsEntry():
 		return &proposer.Proposal{
-			Request: t.run.request(&t.Request, t.replies), Calls: t.run.effects, Once: true,
-			Done: t.finishWrite, Rerun: func() { r.evaluateAgain(t.evaluation) },
+			Request: t.run.request(&t.Request, t.replies),
+			Calls:   t.run.effects,
+			Once:    true,
+			Done:    t.finishWrite,
+			Rerun:   func() { r.evaluateAgain(t.evaluation) },
 		}, false
 	default:
 		return nil, true

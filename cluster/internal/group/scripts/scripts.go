@@ -96,7 +96,7 @@ func NewRunner(cfg Config) *Runner {
 // Submit evaluates a request with scripts, unless an earlier attempt is still being evaluated, whose answer it then
 // shares. retry is true if an earlier attempt may have been applied. done is called once, and must not block.
 func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer)) {
-	id := requestID{r.cfg.Lead.Current(), req.ProposerID, req.Seq}
+	id := requestID{lead: r.cfg.Lead.Current(), proposerID: req.ProposerID, seq: req.Seq}
 	if id.lead == nil {
 		done(answer.Failed(groupapi.ErrNotLeader))
 		return
@@ -104,12 +104,18 @@ func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer))
 	if r.join(id, done) {
 		return
 	}
-	e := &evaluation{Request: req, Retry: retry, Done: func(a answer.Answer) {
-		r.answerRetries(id, a)
-		done(a)
-	}}
+	e := &evaluation{
+		Request: req,
+		Retry:   retry,
+		Done: func(a answer.Answer) {
+			r.answerRetries(id, a)
+			done(a)
+		},
+	}
 	// This only saves the run that would find out that it is exclusive.
-	e.holdsLog = slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec.Has(command.Write) && fsm.IsExclusive(c.Spec) })
+	e.holdsLog = slices.ContainsFunc(req.Calls, func(c command.Call) bool {
+		return c.Spec.Has(command.Write) && fsm.IsExclusive(c.Spec)
+	})
 	r.schedule(e)
 }
 
@@ -163,7 +169,8 @@ func (r *Runner) Take() proposer.ScriptBatch {
 	if i := slices.IndexFunc(r.queued[:n], func(e *evaluation) bool { return e.holdsLog }); i >= 0 {
 		n = max(i, 1)
 	}
-	batch, backlog := &scriptBatch{runner: r, requests: r.queued[:n:n]}, n < len(r.queued)
+	batch := &scriptBatch{runner: r, requests: r.queued[:n:n]}
+	backlog := n < len(r.queued)
 	r.queued = r.queued[n:]
 	r.mu.Unlock()
 	if backlog {

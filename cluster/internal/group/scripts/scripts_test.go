@@ -31,7 +31,8 @@ func (lines) Flags(text string) Flags             { return Flags{NoWrites: strin
 
 func (lines) Run(_ context.Context, _ string, call func([][]byte) resp.Value, _, text string, _, _ [][]byte) (reply resp.Value, _ bool) {
 	for line := range strings.Lines(strings.TrimPrefix(text, "#readonly\n")) {
-		if reply = call(leadertest.Call(line).Args); reply.IsError() {
+		reply = call(leadertest.Call(line).Args)
+		if reply.IsError() {
 			break
 		}
 	}
@@ -160,7 +161,8 @@ func TestExclusiveRequestIsBatchedAlone(t *testing.T) {
 			r.submit(req)
 		}
 		for i, want := range []int{2, 1, 1} {
-			if r.backlog = false; len(r.commit()) != want || r.backlog != (i < 2) {
+			r.backlog = false
+			if len(r.commit()) != want || r.backlog != (i < 2) {
 				t.Errorf("batch %d does not have %d requests, or wrongly reports backlog=%v", i, want, r.backlog)
 			}
 		}

@@ -56,7 +56,8 @@ var (
 // out. The remaining replies are empty, and the router resends those calls.
 func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 	replies := make([]resp.Value, len(calls))
-	t.replyBudget, t.inTx = maxScriptReply, inTx
+	t.replyBudget = maxScriptReply
+	t.inTx = inTx
 	t.fork.Track(&t.reads)
 	for i, c := range calls {
 		if !inTx {
@@ -66,7 +67,8 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 			t.timeMicros = 0
 		}
 		cmd := t.runner.cfg.Table.Lookup(c.Args)
-		c.Spec, t.index = cmd, i
+		c.Spec = cmd
+		t.index = i
 		switch {
 		case c.Spec.Scripting == command.RunFunction:
 			replies[i] = t.function(c)
@@ -77,7 +79,8 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 		}
 		size := replies[i].Size()
 		if size > t.replyBudget && !c.Spec.Has(command.Write) {
-			if replies[i] = errLongReplies; !inTx && i > 0 {
+			replies[i] = errLongReplies
+			if !inTx && i > 0 {
 				replies[i] = resp.Value{}
 				break
 			}
@@ -146,8 +149,13 @@ func (t *speculation) time(reply resp.Value) resp.Value {
 // request encodes the log request that applies the scripts' writes on every replica.
 func (t *speculation) request(of *oplog.Request, replies []resp.Value) []byte {
 	r := oplog.Request{
-		Kind: oplog.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
-		Reads: of.Reads, Calls: t.effects, Replies: replies,
+		Kind:       oplog.Effects,
+		ProposerID: of.ProposerID,
+		Seq:        of.Seq,
+		Acked:      of.Acked,
+		Reads:      of.Reads,
+		Calls:      t.effects,
+		Replies:    replies,
 	}
 	t.reads.Guard(&r)
 	return r.Append(nil)
@@ -163,7 +171,8 @@ func (t *speculation) script(c command.Call) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	sha, text := strings.ToLower(string(c.Args[1])), string(c.Args[1])
+	sha := strings.ToLower(string(c.Args[1]))
+	text := string(c.Args[1])
 	known := true
 	if bySHA {
 		text, known = t.fork.Script(c.Args[1])
@@ -193,8 +202,13 @@ func (t *speculation) execute(c command.Call, flags Flags, run func(context.Cont
 		return errScriptWrites
 	}
 	s := &scriptCalls{
-		speculation: t, db: c.DB, client: c.Client, user: c.User(), readOnly: only || flags.NoWrites,
-		noMemory: !flags.AllowOOM && t.runner.cfg.Admission.MemoryFull(), marked: c.TrackingID() != "",
+		speculation: t,
+		db:          c.DB,
+		client:      c.Client,
+		user:        c.User(),
+		readOnly:    only || flags.NoWrites,
+		noMemory:    !flags.AllowOOM && t.runner.cfg.Admission.MemoryFull(),
+		marked:      c.TrackingID() != "",
 	}
 	if s.noMemory && flags.Declared && !s.readOnly {
 		return resp.ErrNoMemory
@@ -211,7 +225,10 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
 	s.stop = stop
-	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
+	effects := len(t.effects)
+	messages := len(t.messages)
+	size := t.size
+	before := t.fork
 	audited := len(t.audited)
 	t.begun = effects
 	if t.inTx { // later calls in the transaction need a copy of the state without the script's changes
@@ -227,13 +244,18 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 		}
 		t.aborted[t.index] = reply
 	case reply.Size() > t.replyBudget:
-		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
+		reply = errLongReply
+		if !t.inTx && t.replyBudget < maxScriptReply {
 			reply = resp.Value{} // the router resends the call in a new request, whose replies may again use the full size limit
 		}
 	default:
 		return reply
 	}
-	t.effects, t.messages, t.size, t.fork, t.undone = t.effects[:effects], t.messages[:messages], size, before, true
+	t.effects = t.effects[:effects]
+	t.messages = t.messages[:messages]
+	t.size = size
+	t.fork = before
+	t.undone = true
 	t.audited = t.audited[:audited]
 	return reply
 }

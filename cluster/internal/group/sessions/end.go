@@ -66,7 +66,8 @@ func (e *Expirer) sessionsPerEntry(ids []string) (n int) {
 	m := e.cfg.State.RLock()
 	defer e.cfg.State.RUnlock()
 	for grants := 0; n < len(ids); n++ {
-		if grants += m.SessionKeys(ids[n], fsm.DrainLimit+1, nil); grants > fsm.DrainLimit {
+		grants += m.SessionKeys(ids[n], fsm.DrainLimit+1, nil)
+		if grants > fsm.DrainLimit {
 			break
 		}
 	}
@@ -111,13 +112,17 @@ func (e *Expirer) proposeForSessions(lead *leadership.Period, buckets fsm.Bucket
 		req.Calls = append(req.Calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
 	}
 	done := make(chan error, 1)
-	call := &proposer.Proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(a answer.Answer) {
-		replies, err := a.Unpack()
-		if at := slices.IndexFunc(replies, resp.Value.IsError); err == nil && at >= 0 {
-			err = errors.New(replies[at].Str)
-		}
-		done <- err
-	}}
+	call := &proposer.Proposal{
+		Request: req.Append(nil),
+		Calls:   req.Calls,
+		Done: func(a answer.Answer) {
+			replies, err := a.Unpack()
+			if at := slices.IndexFunc(replies, resp.Value.IsError); err == nil && at >= 0 {
+				err = errors.New(replies[at].Str)
+			}
+			done <- err
+		},
+	}
 	e.cfg.Propose(lead, call, buckets)
 	return <-done
 }

@@ -81,7 +81,10 @@ func (e *Expirer) Begin(lead *leadership.Period) {
 	defer e.cfg.State.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.lead, e.byID, e.due, e.slack = lead, map[string]*trackedSession{}, nil, 0
+	e.lead = lead
+	e.byID = map[string]*trackedSession{}
+	e.due = nil
+	e.slack = 0
 	m.Sessions(func(s fsm.Session) bool {
 		e.add(s)
 		return true
@@ -94,7 +97,9 @@ func (e *Expirer) End(lead *leadership.Period) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if lead == nil || e.lead == lead {
-		e.lead, e.byID, e.due = nil, nil, nil
+		e.lead = nil
+		e.byID = nil
+		e.due = nil
 	}
 }
 
@@ -119,7 +124,8 @@ func (e *Expirer) Changed(s fsm.Session, ended bool) {
 
 // add starts tracking a session. e.mu must be held.
 func (e *Expirer) add(s fsm.Session) {
-	now, ttl := time.Now(), time.Duration(s.TTL)*time.Millisecond
+	now := time.Now()
+	ttl := time.Duration(s.TTL) * time.Millisecond
 	added := &trackedSession{id: s.ID, ttl: ttl, lastKeepAlive: now, slack: e.slack, at: now.Add(ttl)}
 	e.byID[s.ID] = added
 	heap.Push(&e.due, added)
@@ -137,7 +143,8 @@ func (e *Expirer) Touch(id string) bool {
 	if s.ending {
 		return false
 	}
-	s.lastKeepAlive, s.slack = time.Now(), e.slack
+	s.lastKeepAlive = time.Now()
+	s.slack = e.slack
 	return true
 }
 

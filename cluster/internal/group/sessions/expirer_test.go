@@ -58,7 +58,8 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 		e = NewExpirer(Config{
 			State: &l.State, Lead: &l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
 			Propose: func(_ *leadership.Period, p *proposer.Proposal, _ fsm.Buckets) {
-				if proposed <- time.Since(began); len(proposed) == 1 {
+				proposed <- time.Since(began)
+				if len(proposed) == 1 {
 					p.Done(answer.Failed(groupapi.ErrNoSpace))
 				} else {
 					p.Done(answer.Logged(l.Apply(p.Request)[0]))

@@ -37,8 +37,9 @@ func OpenBolt(dir string, log *slog.Logger) (*Storage, error) {
 				BoltOptions: &bbolt.Options{
 					// The map freelist stays fast when much of the file is free. It is rebuilt at startup
 					// instead of being written with every entry.
-					FreelistType: bbolt.FreelistMapType, NoFreelistSync: true,
-					Timeout: fileLock,
+					FreelistType:   bbolt.FreelistMapType,
+					NoFreelistSync: true,
+					Timeout:        fileLock,
 				},
 			})
 		})
@@ -115,7 +116,8 @@ func boltSize(f io.ReaderAt) (page, pages int64, err error) {
 		if binary.NativeEndian.Uint32(b) != boltMagic || binary.NativeEndian.Uint64(b[boltSum:]) != sum.Sum64() {
 			continue // this meta page is invalid, so bbolt uses the other one
 		}
-		size, tx := int64(binary.NativeEndian.Uint32(b[boltPageSize:])), binary.NativeEndian.Uint64(b[boltTxID:])
+		size := int64(binary.NativeEndian.Uint32(b[boltPageSize:]))
+		tx := binary.NativeEndian.Uint64(b[boltTxID:])
 		if (at == 0 || at == size) && tx >= newest {
 			newest, page, pages = tx, size, int64(binary.NativeEndian.Uint64(b[boltPages:]))
 		}

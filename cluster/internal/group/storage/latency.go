@@ -40,7 +40,8 @@ func (w *WriteLatency) End(bytes int) {
 		w.average = took
 	}
 	w.average = max(w.average+(took-w.average)/averageWeight, 1)
-	w.began, w.ended = time.Time{}, now
+	w.began = time.Time{}
+	w.ended = now
 }
 
 // Recent returns the average write latency, or 0 if it is unknown. If the write in progress has already taken
@@ -85,7 +86,8 @@ func (w *WaitTracker) End() {
 	defer w.mu.Unlock()
 	w.sum = w.recent()
 	w.total += time.Since(w.began)
-	w.began, w.at = time.Time{}, time.Now()
+	w.began = time.Time{}
+	w.at = time.Now()
 }
 
 // Recent returns the decayed sum of the waits, including the one in progress.

@@ -35,7 +35,8 @@ func (d *SlowDiskDetector) Observe(seconds float64) {
 	defer d.mu.Unlock()
 	now := time.Now()
 	if now.Sub(d.last) > latencyMaxAge {
-		d.slow, d.streak = false, 0
+		d.slow = false
+		d.streak = 0
 	}
 	d.last = now
 	d.took += time.Duration(seconds * float64(time.Second))
@@ -44,7 +45,9 @@ func (d *SlowDiskDetector) Observe(seconds float64) {
 		return
 	}
 	d.update(d.took/time.Duration(d.writes) >= VerySlowWrite)
-	d.began, d.took, d.writes = now, 0, 0
+	d.began = now
+	d.took = 0
+	d.writes = 0
 }
 
 func (d *SlowDiskDetector) update(slow bool) {
@@ -54,7 +57,8 @@ func (d *SlowDiskDetector) update(slow bool) {
 	}
 	d.streak++
 	if slow && d.streak == windowsToSlow || !slow && d.streak == windowsToRecover {
-		d.slow, d.streak = slow, 0
+		d.slow = slow
+		d.streak = 0
 	}
 }
 

@@ -51,7 +51,12 @@ func (r *errorLimiter) allow(msg string, args []any) bool {
 }
 
 func NewLogger(ctx context.Context, l *slog.Logger) hclog.Logger {
-	return &raftLogger{Logger: hclog.NewNullLogger(), log: l.With("from", "raft"), ctx: ctx, errors: &errorLimiter{last: map[string]time.Time{}}}
+	return &raftLogger{
+		Logger: hclog.NewNullLogger(),
+		log:    l.With("from", "raft"),
+		ctx:    ctx,
+		errors: &errorLimiter{last: map[string]time.Time{}},
+	}
 }
 
 func (r *raftLogger) Log(level hclog.Level, msg string, args ...any) {

@@ -39,7 +39,15 @@ type SpaceMonitor struct {
 // NewSpaceMonitor returns a monitor that has checked the disk once. If stat is nil, monitoring is disabled and
 // space is unlimited.
 func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total uint64, err error), log *slog.Logger) *SpaceMonitor {
-	d := &SpaceMonitor{dir: dir, low: low, reserve: reserve, stat: stat, log: log, wake: make(chan struct{}, 1), start: time.Now()}
+	d := &SpaceMonitor{
+		dir:     dir,
+		low:     low,
+		reserve: reserve,
+		stat:    stat,
+		log:     log,
+		wake:    make(chan struct{}, 1),
+		start:   time.Now(),
+	}
 	d.now.Store(new(UnlimitedSpace()))
 	if stat == nil {
 		d.low = 0
@@ -71,7 +79,12 @@ const (
 func (d *SpaceMonitor) watermarks(total uint64) watermarks {
 	low := min(d.low, total/lowFraction)
 	// The reserve is at most half of the low watermark, so that deleting it does not make a full disk look OK.
-	return watermarks{full: low / fullFraction, low: low, recovered: low + low/hysteresisFraction, reserve: min(d.reserve, low/2)}
+	return watermarks{
+		full:      low / fullFraction,
+		low:       low,
+		recovered: low + low/hysteresisFraction,
+		reserve:   min(d.reserve, low/2),
+	}
 }
 
 // logFraction bounds the disk space used by Raft logs. 1/logFraction of the disk is divided equally among the

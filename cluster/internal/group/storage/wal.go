@@ -108,7 +108,7 @@ func NewWAL(c WALConfig) (_ *WAL, err error) {
 		}
 		return nil, fmt.Errorf("%s: %w", c.Dir, err)
 	}
-	return &WAL{w, k}, nil
+	return &WAL{WAL: w, repair: k}, nil
 }
 
 // StoreLogs appends entries. The library rotates segments in the background and only logs a failure to do so;

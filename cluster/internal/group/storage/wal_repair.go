@@ -130,8 +130,12 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 	newest.IndexStart = uint64(end.index)
 	newest.SealTime = time.Now()
 	s.Segments = append(s.Segments, types.SegmentInfo{
-		ID: s.NextSegmentID, BaseIndex: newest.MaxIndex + 1, MinIndex: newest.MaxIndex + 1,
-		SizeLimit: r.segmentBytes, Codec: newest.Codec, CreateTime: newest.SealTime,
+		ID:         s.NextSegmentID,
+		BaseIndex:  newest.MaxIndex + 1,
+		MinIndex:   newest.MaxIndex + 1,
+		SizeLimit:  r.segmentBytes,
+		Codec:      newest.Codec,
+		CreateTime: newest.SealTime,
 	})
 	s.NextSegmentID++
 	return s, r.CommitState(s)
@@ -291,7 +295,8 @@ func isBatch(b []byte, from, at int) bool {
 	sum, summed := uint32(0), from
 	for at+frameHeader <= len(b) {
 		kind, n, next := frameAt(b, at)
-		sum, summed = crc32.Update(sum, crcTable, b[summed:at]), at
+		sum = crc32.Update(sum, crcTable, b[summed:at])
+		summed = at
 		switch {
 		case at > from && sum == n:
 			return true

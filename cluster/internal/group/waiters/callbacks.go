@@ -43,7 +43,11 @@ func (s *Service) InQueue(db int, key string) (list []fsm.QueuedCall) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	for _, w := range s.table.queued[applied.Key{DB: db, Name: key}] {
-		list = append(list, fsm.QueuedCall{Call: *w.call, Age: time.Since(w.wait.Since).Milliseconds(), Ending: w.wait.Ended || w.failing})
+		list = append(list, fsm.QueuedCall{
+			Call:   *w.call,
+			Age:    time.Since(w.wait.Since).Milliseconds(),
+			Ending: w.wait.Ended || w.failing,
+		})
 	}
 	return list
 }
@@ -94,7 +98,7 @@ func (s *Service) Awaited(calls []command.Call) bool {
 func (s *Service) NoteServed(proposerID, seq uint64) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if w := s.table.byID[requestID{proposerID, seq}]; w != nil && w.entries > 0 {
+	if w := s.table.byID[requestID{proposerID: proposerID, seq: seq}]; w != nil && w.entries > 0 {
 		w.served = true
 	}
 }

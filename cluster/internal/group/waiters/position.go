@@ -31,7 +31,7 @@ func (t *table) takePosition(w *waiter) {
 	if w.call.Identity == "" {
 		return
 	}
-	id := positionID{w.keys[0], w.call.Identity}
+	id := positionID{key: w.keys[0], client: w.call.Identity}
 	p := t.positions[id]
 	if p == nil {
 		if t.positions == nil {

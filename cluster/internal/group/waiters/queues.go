@@ -136,7 +136,8 @@ func (t *table) markFailing(w *waiter) {
 func (t *table) takeFailing() (list []*waiter) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list, t.failing = t.failing, nil
+	list = t.failing
+	t.failing = nil
 	return list
 }
 

@@ -49,7 +49,8 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 			unused = append(unused, p)
 			continue
 		}
-		if proposals[w] = p; w.selectedIn != t.selections {
+		proposals[w] = p
+		if w.selectedIn != t.selections {
 			c.take(w)
 		}
 	}
@@ -70,7 +71,8 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 	}
 	requests := make([]*proposer.Proposal, len(c.waiters))
 	for i, w := range c.byAge() {
-		if requests[i] = proposals[w]; requests[i] == nil {
+		requests[i] = proposals[w]
+		if requests[i] == nil {
 			w.joinEntry()
 			requests[i] = s.proposal(w)
 		}
@@ -206,7 +208,8 @@ func (c *selection) addAhead(k applied.Key, w *waiter) {
 	}
 	queue := c.t.queued[k]
 	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
-		if c.add(queue[i:i+1], 1); !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
+		c.add(queue[i:i+1], 1)
+		if !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
 			return
 		}
 		c.passed[k] = max(c.passed[k], i+1)

@@ -44,7 +44,12 @@ func (s *Service) deliver(next followUp) {
 
 // proposal wraps a waiter's call for the next entry. The caller must have called [waiter.joinEntry].
 func (s *Service) proposal(w *waiter) *proposer.Proposal {
-	return &proposer.Proposal{Request: w.request, Once: true, Waiter: w, Done: func(a answer.Answer) { s.entryDone(w, a) }}
+	return &proposer.Proposal{
+		Request: w.request,
+		Once:    true,
+		Waiter:  w,
+		Done:    func(a answer.Answer) { s.entryDone(w, a) },
+	}
 }
 
 // proposeWaiterAfter queues a blocked call once replicas have stopped reading the given key buckets locally.
@@ -57,12 +62,17 @@ func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 		return
 	}
 	lead.Ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
-		c := &proposer.Proposal{Request: w.request, Once: true, Waiter: w, Done: func(a answer.Answer) {
-			if !unserved(a) || !s.awaitsOrdinaryKey(w) || !s.table.keepIntent(w, i) {
-				i.Close()
-			}
-			s.entryDone(w, a)
-		}}
+		c := &proposer.Proposal{
+			Request: w.request,
+			Once:    true,
+			Waiter:  w,
+			Done: func(a answer.Answer) {
+				if !unserved(a) || !s.awaitsOrdinaryKey(w) || !s.table.keepIntent(w, i) {
+					i.Close()
+				}
+				s.entryDone(w, a)
+			},
+		}
 		if ready {
 			s.Queue.Propose(lead, c, nil)
 		} else {

@@ -54,8 +54,20 @@ const (
 
 func newWaiter(w *attempt) *waiter {
 	c := w.Call
-	r := oplog.Request{Kind: oplog.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
-	added := &waiter{id: requestID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
+	r := oplog.Request{
+		Kind:       oplog.Wait,
+		ProposerID: w.ProposerID,
+		Seq:        w.Seq,
+		Done:       w.Done,
+		Calls:      []command.Call{c.Call},
+	}
+	added := &waiter{
+		id:      requestID{proposerID: w.ProposerID, seq: w.Seq},
+		call:    c,
+		request: r.Append(nil),
+		keys:    distinct(c.DB, c.Keys, nil),
+		wait:    w,
+	}
 	if !c.Queued {
 		all, _ := c.Spec.Keys(nil, c.Args)
 		added.targets = distinct(c.DB, all, added.keys)
@@ -131,8 +143,11 @@ func (t *table) addReady(w *waiter, is readiness) followUp {
 // enter inserts a new waiter. t.mu must be held.
 func (t *table) enter(w *waiter) {
 	if t.byID == nil {
-		t.byID, t.bySession = map[requestID]*waiter{}, map[string][]*waiter{}
-		t.pops, t.streams, t.queued = map[applied.Key][]*waiter{}, map[applied.Key][]*waiter{}, map[applied.Key][]*waiter{}
+		t.byID = map[requestID]*waiter{}
+		t.bySession = map[string][]*waiter{}
+		t.pops = map[applied.Key][]*waiter{}
+		t.streams = map[applied.Key][]*waiter{}
+		t.queued = map[applied.Key][]*waiter{}
 	}
 	t.byID[w.id] = w
 	t.enqueue(w)
@@ -142,10 +157,12 @@ func (t *table) enter(w *waiter) {
 func (t *table) replace(w *waiter, receiver *attempt, is readiness) followUp {
 	next := followUp{known: true}
 	if w.state == stateAnswered {
-		w.wait, w.state = receiver, stateInFlight
+		w.wait = receiver
+		w.state = stateInFlight
 		t.enqueue(w)
 	} else {
-		next.replaced, w.wait = w.wait, receiver
+		next.replaced = w.wait
+		w.wait = receiver
 		w.keepAge()
 	}
 	if receiver.Ended {
@@ -165,7 +182,8 @@ func (t *table) end(w *waiter, is readiness, next *followUp) {
 		next.propose = w
 	case !w.wait.confirmation.Decided():
 		if !w.wait.confirming {
-			w.wait.confirming, next.confirm = true, w.wait
+			w.wait.confirming = true
+			next.confirm = w.wait
 		}
 	case is == behindGrant:
 		if !w.deferred {
@@ -184,7 +202,8 @@ func (t *table) endWait(wait *groupapi.Wait, is readiness, c answer.Confirmation
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.waiterOf(wait); w != nil {
-		if wait.Ended = true; c.Decided() {
+		wait.Ended = true
+		if c.Decided() {
 			w.wait.confirmation = c
 		}
 		t.end(w, is, &next)
@@ -218,7 +237,7 @@ func (t *table) find(wait *groupapi.Wait) *waiter {
 
 // waiterOf returns the waiter whose current attempt is wait, or nil. t.mu must be held.
 func (t *table) waiterOf(wait *groupapi.Wait) *waiter {
-	w := t.byID[requestID{wait.ProposerID, wait.Seq}]
+	w := t.byID[requestID{proposerID: wait.ProposerID, seq: wait.Seq}]
 	if w == nil || w.wait.Wait != wait || w.state == stateAnswered {
 		return nil
 	}
@@ -271,7 +290,8 @@ func (t *table) remove(w *waiter) (receiver *attempt) {
 	if w.state != stateAnswered {
 		t.dequeue(w)
 		w.intent.Close()
-		receiver, w.state = w.wait, stateAnswered
+		receiver = w.wait
+		w.state = stateAnswered
 	}
 	if w.entries == 0 {
 		delete(t.byID, w.id)
@@ -305,8 +325,16 @@ func (t *table) clear() []*attempt {
 			left = append(left, w.wait)
 		}
 	}
-	t.byID, t.pops, t.streams, t.queued, t.bySession = nil, nil, nil, nil, nil
-	t.positions, t.marked, t.deferred, t.failing, t.urgent = nil, nil, nil, nil, 0
+	t.byID = nil
+	t.pops = nil
+	t.streams = nil
+	t.queued = nil
+	t.bySession = nil
+	t.positions = nil
+	t.marked = nil
+	t.deferred = nil
+	t.failing = nil
+	t.urgent = 0
 	t.count.Store(0)
 	return left
 }

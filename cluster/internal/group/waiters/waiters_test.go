@@ -63,7 +63,12 @@ type call struct {
 }
 
 func newCall(seq uint64, line string) *call {
-	return &call{Wait: &groupapi.Wait{ProposerID: leadertest.Proposer, Seq: seq, Call: fsm.ParseBlocking(leadertest.Call(line)), Since: time.Now()}}
+	return &call{Wait: &groupapi.Wait{
+		ProposerID: leadertest.Proposer,
+		Seq:        seq,
+		Call:       fsm.ParseBlocking(leadertest.Call(line)),
+		Since:      time.Now(),
+	}}
 }
 
 func (r *rig) submit(c *call) *call {
@@ -272,7 +277,8 @@ func TestLockWaiterThatEntersQueueAtItsHeadIsServed(t *testing.T) {
 func TestCallWithoutWaitStaysBehindWaiterThatItsEntryDoesNotServe(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.Do("LOCK.ACQUIRE k holder 60000")
-		reader, writer := r.submit(newCall(1, "LOCK.ACQUIRE k reader 60000 SHARED WAIT 0")), r.submit(newCall(2, "LOCK.ACQUIRE k writer 60000 WAIT 0"))
+		reader := r.submit(newCall(1, "LOCK.ACQUIRE k reader 60000 SHARED WAIT 0"))
+		writer := r.submit(newCall(2, "LOCK.ACQUIRE k writer 60000 WAIT 0"))
 		r.Do("DEL k") // the key is marked, but the next entry is built before the mark is seen
 		entry := r.build("LOCK.ACQUIRE k late 60000 SHARED")
 		entry[len(entry)-1].Done = func(a answer.Answer) {

@@ -14,7 +14,7 @@ import (
 // waitToRead serves an XREAD call, immediately or once it is ready.
 func (s *Service) waitToRead(wait *attempt) {
 	if wait.Ended {
-		s.followUp(s.table.dropReader(requestID{wait.ProposerID, wait.Seq}))
+		s.followUp(s.table.dropReader(requestID{proposerID: wait.ProposerID, seq: wait.Seq}))
 		s.Confirm(func(c answer.Confirmation) { wait.reply(s.readBlocking(c, wait.Call, true)) })
 		return
 	}

@@ -37,7 +37,7 @@ var outcomeParams = []string{"done", "class", "at", "signature"}
 
 // outcomeOf says that nothing was changed only if that is certain.
 func outcomeOf(done string, err error) outcome {
-	o := outcome{"good", done, time.Now().UnixMilli()}
+	o := outcome{Class: "good", Text: done, AtMs: time.Now().UnixMilli()}
 	_, refused := errors.AsType[notApplied](err)
 	switch {
 	case err == nil:
@@ -66,7 +66,7 @@ func (s *server) outcomeIn(q url.Values) *outcome {
 		return nil
 	}
 	at, _ := strconv.ParseInt(q.Get("at"), 10, 64)
-	return &outcome{q.Get("class"), q.Get("done"), at}
+	return &outcome{Class: q.Get("class"), Text: q.Get("done"), AtMs: at}
 }
 
 // serveAction returns the handler of a form. It redirects back to the form's page, which shows the outcome.

@@ -46,7 +46,11 @@ type chartQuery struct {
 
 // chartQuery returns the selection in the request's address. The history has at most an hour.
 func (r *request) chartQuery() chartQuery {
-	return chartQuery{r.query.Get("node"), r.query.Get("section"), int64(min(cmp.Or(r.offset("minutes"), 60), 60))}
+	return chartQuery{
+		Node:    r.query.Get("node"),
+		Section: r.query.Get("section"),
+		Minutes: int64(min(cmp.Or(r.offset("minutes"), 60), 60)),
+	}
 }
 
 // charts is the data that assets/charts.js draws.
@@ -99,7 +103,8 @@ func chartsOf(all []client.NodeHistory, q chartQuery) charts {
 	for _, section := range sections {
 		for _, m := range section.metrics {
 			next := t.chart(m, q.Node, nodes, groups)
-			if next.Section = section.title; next.Lines != nil && (q.Section == "" || q.Section == section.title) {
+			next.Section = section.title
+			if next.Lines != nil && (q.Section == "" || q.Section == section.title) {
 				c.Charts = append(c.Charts, next)
 			}
 		}
@@ -109,9 +114,11 @@ func chartsOf(all []client.NodeHistory, q chartQuery) charts {
 
 // chart returns the chart of a metric on one node, or on all if node is "".
 func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
-	c, names := chart{Title: m.title, Unit: m.unit, By: "node"}, nodes
+	c := chart{Title: m.title, Unit: m.unit, By: "node"}
+	names := nodes
 	if m.byGroup {
-		c.By, names = "group", groups
+		c.By = "group"
+		names = groups
 	}
 	for style, name := range names {
 		values := t.line(func(n client.NodeHistory, s client.Measure) bool {
@@ -119,7 +126,7 @@ func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
 		}, largest)
 		switch {
 		case values != nil && (name != "system" || slices.Max(values) > 0): // that group has no clients' data
-			c.Lines = append(c.Lines, line{name, style, values})
+			c.Lines = append(c.Lines, line{Name: name, Style: style, Values: values})
 		case (m.what == "cpu" || m.what == "disk-free") && node == "" && name != "":
 			c.Missing = append(c.Missing, name)
 		}

@@ -40,12 +40,12 @@ type server struct {
 type tab struct{ Path, Text string }
 
 var (
-	clusterTab    = tab{"/", "Overview"}
-	locksTab      = tab{"/locks", "Locks"}
-	sessionsTab   = tab{"/sessions", "Sessions"}
-	referencesTab = tab{"/references", "References"}
-	recordsTab    = tab{"/records", "Records"}
-	metricsTab    = tab{"/hour", "Metrics"}
+	clusterTab    = tab{Path: "/", Text: "Overview"}
+	locksTab      = tab{Path: "/locks", Text: "Locks"}
+	sessionsTab   = tab{Path: "/sessions", Text: "Sessions"}
+	referencesTab = tab{Path: "/references", Text: "References"}
+	recordsTab    = tab{Path: "/records", Text: "Records"}
+	metricsTab    = tab{Path: "/hour", Text: "Metrics"}
 	tabs          = []tab{clusterTab, locksTab, sessionsTab, referencesTab, recordsTab, metricsTab}
 )
 

@@ -155,8 +155,11 @@ func post(c Console, path, site string, form url.Values) *httptest.ResponseRecor
 
 func TestActionsReportTheirOutcome(t *testing.T) {
 	c := open(t, map[string]any{
-		"LOCK.FORCE k 7 REASON stuck": 1, "LOCK.FORCE k 8 REASON stuck": 0, "PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK"),
-		"PHONON.TRANSFER-LEADER a a-3": clienttest.Error("TIMEOUT no reply"), "PHONON.TRANSFER-LEADER a a-4": clienttest.Error("ERR node a-5 was elected"),
+		"LOCK.FORCE k 7 REASON stuck":  1,
+		"LOCK.FORCE k 8 REASON stuck":  0,
+		"PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK"),
+		"PHONON.TRANSFER-LEADER a a-3": clienttest.Error("TIMEOUT no reply"),
+		"PHONON.TRANSFER-LEADER a a-4": clienttest.Error("ERR node a-5 was elected"),
 		"PHONON.TRANSFER-LEADER a a-6": clienttest.Error("CLUSTERDOWN no leader"),
 	}, clienttest.Drop("PHONON.NODE", 1))
 	for _, tt := range []struct{ path, form, says string }{
@@ -229,7 +232,13 @@ func TestRecordsAreUnknownBeforeTheUpgrade(t *testing.T) {
 func TestVerdictReflectsGroupHealth(t *testing.T) {
 	group := func(name string, readable, writable bool, spare int) client.GroupHealth {
 		voter := client.ReplicaHealth{Voter: true}
-		return client.GroupHealth{Group: name, Readable: readable, Writable: writable, Spare: spare, Replicas: []client.ReplicaHealth{voter, voter, voter}}
+		return client.GroupHealth{
+			Group:    name,
+			Readable: readable,
+			Writable: writable,
+			Spare:    spare,
+			Replicas: []client.ReplicaHealth{voter, voter, voter},
+		}
 	}
 	for want, health := range map[verdict][2]client.GroupHealth{
 		{"good", "Healthy", "All 2 nodes are up."}:                        {group("a", true, true, 1), group("b", true, true, 1)},
@@ -238,7 +247,8 @@ func TestVerdictReflectsGroupHealth(t *testing.T) {
 		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
 		o := overview{Deadlocks: new(result[[]client.Deadlock]), Stats: new(result[client.Stats])}
-		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{ID: "a"}, {ID: "b"}}
+		o.Status = client.Status{Healthy: want.Class != "bad", Health: health[:]}
+		o.Members = []client.Member{{ID: "a"}, {ID: "b"}}
 		o.Status.NodeStates = []client.NodeState{{Node: "a", State: "up"}, {Node: "b", State: "up"}}
 		if got := o.Verdict(); got != want {
 			t.Errorf("verdict = %v, want %v", got, want)

@@ -92,7 +92,9 @@ func (o overview) Figures() []figure {
 		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
 		counted("Pending completions", "/references", "completions", completions),
 		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 { return d.OldestRecordMs }),
-		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 { return d.OldestCompletionMs }),
+		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 {
+			return d.OldestCompletionMs
+		}),
 		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d client.DatabaseStats) int64 { return d.Failing }),
 		counted("Dead letters", recordsLink(client.RecordDead, ""), "dead-letters", deadLetters),
 	)
@@ -170,7 +172,8 @@ func newFigure(label, link string, values []int64) figure {
 		if v < 0 {
 			continue
 		}
-		x, y := float64(i*sparkWidth)/float64(len(points)-1), (sparkHeight-1)-float64(v)/peak*sparkHeight*0.7
+		x := float64(i*sparkWidth) / float64(len(points)-1)
+		y := (sparkHeight - 1) - float64(v)/peak*sparkHeight*0.7
 		if i == 0 || points[i-1] < 0 {
 			fmt.Fprintf(&line, "M%.1f %.1f", x, y)
 			fmt.Fprintf(&area, "M%.1f %d", x, sparkHeight)

@@ -21,9 +21,21 @@ import (
 
 // formats are the functions of the templates.
 var formats = template.FuncMap{
-	"ms": millis, "at": clockTime, "count": count, "clip": clip, "sentence": sentence, "reason": reason, "denied": denied,
-	"lockLink": lockLink, "resourceLink": resourceLink, "link": link, "andList": andList, "plural": plural,
-	"recordLink": recordLink, "recordsLink": recordsLink, "recordBadge": recordBadge,
+	"ms":           millis,
+	"at":           clockTime,
+	"count":        count,
+	"clip":         clip,
+	"sentence":     sentence,
+	"reason":       reason,
+	"denied":       denied,
+	"lockLink":     lockLink,
+	"resourceLink": resourceLink,
+	"link":         link,
+	"andList":      andList,
+	"plural":       plural,
+	"recordLink":   recordLink,
+	"recordsLink":  recordsLink,
+	"recordBadge":  recordBadge,
 	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
 	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {
@@ -77,7 +89,8 @@ func micros(us int64) string {
 }
 
 func clockTime(unixMs int64) string {
-	at, layout := time.UnixMilli(unixMs).UTC(), "15:04:05 UTC"
+	at := time.UnixMilli(unixMs).UTC()
+	layout := "15:04:05 UTC"
 	if time.Since(at) > 12*time.Hour {
 		layout = "2006-01-02 " + layout
 	}

@@ -28,7 +28,10 @@ func readHour(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := hour{chartQuery: r.chartQuery(), Nodes: slices.DeleteFunc(slices.Clone(all), func(n client.NodeHistory) bool { return n.Node == "" })}
+	h := hour{
+		chartQuery: r.chartQuery(),
+		Nodes:      slices.DeleteFunc(slices.Clone(all), func(n client.NodeHistory) bool { return n.Node == "" }),
+	}
 	if h.Node != "" && !slices.ContainsFunc(h.Nodes, func(n client.NodeHistory) bool { return n.Node == h.Node }) {
 		return nil, fmt.Errorf("no history of node %q is known", h.Node)
 	}
@@ -38,7 +41,13 @@ func readHour(r *request) (any, error) {
 		for _, l := range chart.Lines {
 			peak := slices.Max(l.Values)
 			at := c.From + c.Step*int64(slices.Index(l.Values, peak))
-			h.Measures = append(h.Measures, metricRow{chart.Title, chart.By + " " + l.Name, formatSample(chart.Unit, l.Values[len(l.Values)-1]), formatSample(chart.Unit, peak), at * 1000})
+			h.Measures = append(h.Measures, metricRow{
+				Metric:   chart.Title,
+				Of:       chart.By + " " + l.Name,
+				Now:      formatSample(chart.Unit, l.Values[len(l.Values)-1]),
+				Peak:     formatSample(chart.Unit, peak),
+				PeakAtMs: at * 1000,
+			})
 		}
 	}
 	return h, nil

@@ -100,7 +100,12 @@ func (l locks) search(r *request) (any, error) {
 	if !strings.ContainsAny(pattern, `*?[\`) {
 		pattern = "*" + pattern + "*"
 		l.OfClients = fetch(r, func(ctx context.Context) (table[lockRow], error) {
-			rows, err := r.topLocks(ctx, client.TopQuery{By: client.LongestHeld, Count: r.wanted("clients"), Client: l.Match, MaxClients: 1})
+			rows, err := r.topLocks(ctx, client.TopQuery{
+				By:         client.LongestHeld,
+				Count:      r.wanted("clients"),
+				Client:     l.Match,
+				MaxClients: 1,
+			})
 			return pageOfTop(r, "clients", rows), err
 		})
 	}
@@ -160,11 +165,14 @@ func readLock(r *request) (any, error) {
 	key := r.query.Get("key")
 	l := lock{Audits: fetch(r, func(ctx context.Context) (table[client.Audit], error) {
 		all, err := r.Audits(ctx)
-		return pageOf(r, "audit", slices.DeleteFunc(all, func(a client.Audit) bool { return a.Key != key || a.DB != db.DB() })), err
+		return pageOf(r, "audit", slices.DeleteFunc(all, func(a client.Audit) bool {
+			return a.Key != key || a.DB != db.DB()
+		})), err
 	})}
 	defer r.parts.Wait()
 	clients := min(max(r.offset("holders"), r.offset("waiters")), math.MaxInt32) + r.rows + 1
-	switch l.LockInfo, err = describeLock(r.ctx, db, key, clients); {
+	l.LockInfo, err = describeLock(r.ctx, db, key, clients)
+	switch {
 	case holdsData(err), errors.Is(err, redis.Nil):
 		l.Data = holdsData(err)
 		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
@@ -179,7 +187,9 @@ func readLock(r *request) (any, error) {
 	l.Grants.Total, l.Waiters.Total = max(l.Grants.Total, l.HolderCount), max(l.Waiters.Total, l.WaiterCount)
 	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
 	token := r.query.Get("token")
-	if i := slices.IndexFunc(l.Holders, func(h client.Holder) bool { return strconv.FormatUint(h.Token, 10) == token }); i >= 0 && l.Forcible() {
+	if i := slices.IndexFunc(l.Holders, func(h client.Holder) bool {
+		return strconv.FormatUint(h.Token, 10) == token
+	}); i >= 0 && l.Forcible() {
 		l.Chosen = &l.Holders[i]
 	}
 	return l, err
@@ -191,7 +201,8 @@ func forceLock(r *request) (string, error) {
 	if err != nil {
 		return "", notApplied{err}
 	}
-	key, why := r.query.Get("key"), r.query.Get("reason")
+	key := r.query.Get("key")
+	why := r.query.Get("reason")
 	token, err := strconv.ParseUint(r.query.Get("token"), 10, 64)
 	if err != nil {
 		return "", refuse("this holder has no token: delete the key instead")

@@ -19,8 +19,10 @@ func readMoves(r *request) (any, error) {
 		return nil, err
 	}
 	status, err := r.Status(r.ctx)
-	blocked := slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return g.Group == "system" && !g.Writable })
-	return moves{places, status.MembersPaused, blocked}, err
+	blocked := slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool {
+		return g.Group == "system" && !g.Writable
+	})
+	return moves{Places: places, ReplicasPaused: status.MembersPaused, Blocked: blocked}, err
 }
 
 // controlMoves pauses or resumes key migration or replica changes.

@@ -23,7 +23,8 @@ func (g group) Quorum() int { return g.Voters/2 + 1 }
 func readGroup(r *request) (any, error) {
 	states := fetch(r, r.Status) // without it, a node that does not respond is unreachable
 	groups, err := r.Groups(r.ctx)
-	if r.parts.Wait(); err != nil {
+	r.parts.Wait()
+	if err != nil {
 		return nil, err
 	}
 	t := topology{Status: states.value, Groups: groups}
@@ -37,7 +38,8 @@ func readGroup(r *request) (any, error) {
 		v := t.replicaView(g.Group, replica)
 		g.Members = append(g.Members, v)
 		if v.Suffrage == "voter" {
-			if g.Voters++; !v.Lost {
+			g.Voters++
+			if !v.Lost {
 				g.VotersUp++
 			}
 		}
@@ -89,23 +91,32 @@ func readNode(r *request) (any, error) {
 		return nil, fmt.Errorf("there is no node %q", r.query.Get("name"))
 	}
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
-	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
-	n.Charts = chartQuery{m.ID, resources, r.chartQuery().Minutes}
+	n.Log = &result[eventLog]{value: r.eventLog(t.History.value, m.ID), Err: t.History.Err}
+	n.Charts = chartQuery{Node: m.ID, Section: resources, Minutes: r.chartQuery().Minutes}
 	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool { return h.Node != m.ID })
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
 	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
 	case t.starting(m.ID) != "":
 		n.Restart = finding{Class: "bad", Text: t.starting(m.ID)}
 	case t.state(m.ID) == status.NodeUnreachable:
-		n.Restart = finding{Class: "bad", Text: "The node is unreachable, but may be running. Check the network between it and " + t.Status.Node}
+		n.Restart = finding{
+			Class: "bad",
+			Text:  "The node is unreachable, but may be running. Check the network between it and " + t.Status.Node,
+		}
 	case t.state(m.ID) == status.NodeDown:
-		n.Restart = finding{Class: "bad", Text: "The node is down. Start it, or check the network between it and " + t.Status.Node}
+		n.Restart = finding{
+			Class: "bad",
+			Text:  "The node is down. Start it, or check the network between it and " + t.Status.Node,
+		}
 	case n.Unavailable:
 		n.Restart = finding{Class: "bad", Text: "Keep this node running until all groups are available"}
 	case len(needed) > 0:
 		n.Restart = finding{Class: "warn", Text: "Do not restart it: " + strings.Join(needed, "; ")}
 	case !t.Status.Healthy:
-		n.Restart = finding{Class: "warn", Text: "Not all groups accept writes. Resolve that before you restart this node"}
+		n.Restart = finding{
+			Class: "warn",
+			Text:  "Not all groups accept writes. Resolve that before you restart this node",
+		}
 	case hint != "":
 		n.Restart = finding{Class: "warn", Text: "No group would lose quorum in a restart." + hint}
 	default:

@@ -31,7 +31,9 @@ func readOverview(r *request) (any, error) {
 	var o overview
 	o.Regions, o.Places = fetch(r, r.Regions), fetch(r, r.Places)
 	o.Stats, o.Deadlocks = fetch(r, r.Stats), fetch(r, r.Deadlocks)
-	o.Resources = fetch(r, func(ctx context.Context) ([]client.Resource, error) { return r.topResources(ctx, overviewRows+1) })
+	o.Resources = fetch(r, func(ctx context.Context) ([]client.Resource, error) {
+		return r.topResources(ctx, overviewRows+1)
+	})
 	o.Unclaimed = fetch(r, func(ctx context.Context) ([]unclaimed, error) { return r.unclaimed(ctx, overviewRows+1) })
 	o.Mirrors = fetch(r, func(ctx context.Context) ([]client.MirrorStatus, error) {
 		list, err := r.Mirror(ctx, "")
@@ -86,17 +88,25 @@ func (o overview) Verdict() verdict {
 	groups := func(names []string) string { return pick(names, "group ", "groups ") + andList(names) }
 	switch {
 	case len(unavailable) > 0:
-		return verdict{"bad", "Unavailable", nodes + "Reads and writes fail in " + groups(unavailable) + "."}
+		return verdict{
+			Class:  "bad",
+			State:  "Unavailable",
+			Detail: nodes + "Reads and writes fail in " + groups(unavailable) + ".",
+		}
 	case len(readOnly) > 0:
-		return verdict{"bad", "Read-only", nodes + "Writes fail in " + groups(readOnly) + "."}
+		return verdict{Class: "bad", State: "Read-only", Detail: nodes + "Writes fail in " + groups(readOnly) + "."}
 	case !o.Status.Healthy:
-		return verdict{"bad", "Unhealthy", nodes + "Not all groups accept writes."}
+		return verdict{Class: "bad", State: "Unhealthy", Detail: nodes + "Not all groups accept writes."}
 	case len(degraded) > 0:
-		return verdict{"warn", "Degraded", nodes + "One more failure loses quorum in " + groups(degraded) + "."}
+		return verdict{
+			Class:  "warn",
+			State:  "Degraded",
+			Detail: nodes + "One more failure loses quorum in " + groups(degraded) + ".",
+		}
 	case o.Status.GoalUnmet && len(o.Members) > 2: // a smaller cluster can meet no goal, and a finding says so
-		return verdict{"warn", "Degraded", nodes + "The survival goal is not met."}
+		return verdict{Class: "warn", State: "Degraded", Detail: nodes + "The survival goal is not met."}
 	case nodes != "":
-		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
+		return verdict{Class: "warn", State: "Degraded", Detail: nodes + "All groups accept writes."}
 	}
 	up := pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))
 	var stuck []string
@@ -107,9 +117,9 @@ func (o overview) Verdict() verdict {
 		stuck = append(stuck, plural(n, "dead letter"))
 	}
 	if len(stuck) > 0 {
-		return verdict{"warn", "Healthy, with " + andList(stuck), up}
+		return verdict{Class: "warn", State: "Healthy, with " + andList(stuck), Detail: up}
 	}
-	return verdict{"good", "Healthy", up}
+	return verdict{Class: "good", State: "Healthy", Detail: up}
 }
 
 // failedLinks names a single failed link, or counts several. The text ends with a space unless it is empty.
@@ -147,31 +157,50 @@ func (o overview) Findings() (list []finding) {
 		case kind == "degraded:" && len(o.nodesIn(status.NodeUp)) < len(o.Members):
 			continue
 		case strings.Contains(text, `"phononctl records --state dead"`):
-			f.Link, f.LinkText = recordsLink(client.RecordDead, ""), "View dead letters"
+			f.Link = recordsLink(client.RecordDead, "")
+			f.LinkText = "View dead letters"
 		case strings.Contains(text, `"phononctl records --failing"`):
-			f.Link, f.LinkText = recordsLink(failingView, ""), "View records"
+			f.Link = recordsLink(failingView, "")
+			f.LinkText = "View records"
 		case strings.Contains(text, `"phononctl records"`):
-			f.Link, f.LinkText = recordsTab.Path, "View records"
+			f.Link = recordsTab.Path
+			f.LinkText = "View records"
 		case kind == "node" && o.member(name) != nil:
-			f.Link, f.LinkText = link("/node", name), "View node"
+			f.Link = link("/node", name)
+			f.LinkText = "View node"
 		case kind == "group" && o.group(name) != nil:
-			f.Link, f.LinkText = link("/group", name), "View group"
+			f.Link = link("/group", name)
+			f.LinkText = "View group"
 			if strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be ") {
-				f.Class, explained[name] = "bad", true
+				f.Class = "bad"
+				explained[name] = true
 			}
 		}
 		list = append(list, f)
 	}
 	for _, g := range o.Status.Health {
 		if !g.Writable && !explained[g.Group] {
-			list = append(list, finding{"bad", fmt.Sprintf("group %s: %s", g.Group, g.Why), link("/group", g.Group), "View group"})
+			list = append(list, finding{
+				Class:    "bad",
+				Text:     fmt.Sprintf("group %s: %s", g.Group, g.Why),
+				Link:     link("/group", g.Group),
+				LinkText: "View group",
+			})
 		}
 	}
 	if o.inMinority() {
-		list = slices.Insert(list, 0, finding{Class: "bad", Text: "this node may be partitioned from a healthy cluster. Look at another node's console before you act"})
+		list = slices.Insert(list, 0, finding{
+			Class: "bad",
+			Text:  "this node may be partitioned from a healthy cluster. Look at another node's console before you act",
+		})
 	}
 	for _, n := range o.Slow {
-		list = append(list, finding{"warn", n.Text, "/hour?node=" + url.QueryEscape(n.Node), "View metrics"})
+		list = append(list, finding{
+			Class:    "warn",
+			Text:     n.Text,
+			Link:     "/hour?node=" + url.QueryEscape(n.Node),
+			LinkText: "View metrics",
+		})
 	}
 	slices.SortStableFunc(list, func(a, b finding) int { return strings.Compare(a.Class, b.Class) })
 	return list
@@ -180,7 +209,9 @@ func (o overview) Findings() (list []finding) {
 // Restarts says which nodes may be restarted.
 func (o overview) Restarts() string {
 	up := o.nodesIn(status.NodeUp)
-	free := slices.DeleteFunc(slices.Clone(up), func(id string) bool { return len(o.Status.RestartObstacles(id, 1)) > 0 })
+	free := slices.DeleteFunc(slices.Clone(up), func(id string) bool {
+		return len(o.Status.RestartObstacles(id, 1)) > 0
+	})
 	switch {
 	case !o.Status.Healthy:
 		return "Resolve the failure before you restart a running node."

@@ -44,17 +44,21 @@ func readRecords(r *request) (any, error) {
 		if v.Name == r.query.Get("state") {
 			page.View = v
 		}
-		page.Views = append(page.Views, tab{recordsLink(v.Name, page.Prefix), v.Text})
+		page.Views = append(page.Views, tab{Path: recordsLink(v.Name, page.Prefix), Text: v.Text})
 	}
 	filter := client.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
 	if _, err := r.Stats(r.ctx); denied(err) { // LOCK.STATS needs all keys
-		page.Restricted, filter.Count = true, restrictedScan
+		page.Restricted = true
+		filter.Count = restrictedScan
 	}
 	read := client.Admin.Records
 	if page.View.Name == failingView {
-		filter.State, read = "", client.Admin.FailingRecords
+		filter.State = ""
+		read = client.Admin.FailingRecords
 	}
-	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.RecordInfo, error) { return read(a, r.ctx, filter) })
+	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.RecordInfo, error) {
+		return read(a, r.ctx, filter)
+	})
 	slices.SortFunc(list, client.CompareRecords)
 	page.Records = pageOfTop(r, "from", list)
 	return page, err
@@ -85,7 +89,10 @@ func readRecord(r *request) (any, error) {
 	name := r.query.Get("name")
 	info, err := db.Record(r.ctx, name, generation)
 	if errors.Is(err, redis.Nil) {
-		return record{RecordInfo: client.RecordInfo{Resource: name, DB: db.DB(), Generation: generation}, Gone: true}, nil
+		return record{
+			RecordInfo: client.RecordInfo{Resource: name, DB: db.DB(), Generation: generation},
+			Gone:       true,
+		}, nil
 	}
 	shown := min(len(info.Payload), shownPayloadBytes)
 	// The template would replace NUL before the page is made visible.
@@ -102,11 +109,11 @@ func readRecord(r *request) (any, error) {
 func recordBadge(r client.RecordInfo) badge {
 	switch r.State {
 	case client.RecordDead:
-		return badge{"bad", "Dead letter"}
+		return badge{Class: "bad", Text: "Dead letter"}
 	case client.RecordBackoff:
-		return badge{"warn", "Backoff"}
+		return badge{Class: "warn", Text: "Backoff"}
 	case client.RecordExecuting:
-		return badge{"info", "Executing"}
+		return badge{Class: "info", Text: "Executing"}
 	}
-	return badge{"", capitalized(r.State)}
+	return badge{Class: "", Text: capitalized(r.State)}
 }

@@ -16,7 +16,9 @@ type unclaimed struct {
 
 // topResources returns the count resources with the most references, in all databases.
 func (r *request) topResources(ctx context.Context, count int) ([]client.Resource, error) {
-	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.Resource, error) { return a.Resources(ctx, count) })
+	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.Resource, error) {
+		return a.Resources(ctx, count)
+	})
 	slices.SortStableFunc(list, func(a, b client.Resource) int { return cmp.Compare(b.References, a.References) })
 	return list[:min(count, len(list))], err
 }
@@ -25,7 +27,7 @@ func (r *request) unclaimed(ctx context.Context, count int) ([]unclaimed, error)
 	list, err := inAllDatabases(ctx, r, func(a client.Admin) (list []unclaimed, err error) {
 		names, err := a.SomePending(ctx, count)
 		for _, name := range names {
-			list = append(list, unclaimed{a.DB(), name})
+			list = append(list, unclaimed{DB: a.DB(), Resource: name})
 		}
 		return list, err
 	})
@@ -45,7 +47,7 @@ func readReferences(r *request) (any, error) {
 	})
 	defer r.parts.Wait()
 	list, err := r.topResources(r.ctx, r.wanted("from"))
-	return references{pageOfTop(r, "from", list), pending}, err
+	return references{Resources: pageOfTop(r, "from", list), Unclaimed: pending}, err
 }
 
 // resource is the data of the resource page.
@@ -66,5 +68,11 @@ func readResource(r *request) (any, error) {
 	slices.SortFunc(info.Processes, func(a, b client.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(b.HeldMs, a.HeldMs), cmp.Compare(a.Process, b.Process))
 	})
-	return resource{info, r.query.Get("name"), db.DB(), pageOf(r, "holders", info.Processes), pageOf(r, "completions", info.Completions)}, err
+	return resource{
+		ReferenceInfo: info,
+		Name:          r.query.Get("name"),
+		DB:            db.DB(),
+		Holders:       pageOf(r, "holders", info.Processes),
+		Pending:       pageOf(r, "completions", info.Completions),
+	}, err
 }

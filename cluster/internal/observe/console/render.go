@@ -62,7 +62,8 @@ func (p cachedPage) write(w http.ResponseWriter) {
 func (s *server) servePage(p page) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		user, _, _ := r.BasicAuth()
-		address, began := user+" "+r.URL.String(), time.Now()
+		address := user + " " + r.URL.String()
+		began := time.Now()
 		s.mu.Lock()
 		cached := s.cache[address]
 		s.mu.Unlock()
@@ -79,7 +80,11 @@ func (s *server) servePage(p page) http.HandlerFunc {
 			return
 		}
 		now := time.Now()
-		cached = cachedPage{began, now.Add(min(max(minCacheTTL, cacheTTLFactor*now.Sub(began)), maxCacheTTL)), body}
+		cached = cachedPage{
+			read:  began,
+			until: now.Add(min(max(minCacheTTL, cacheTTLFactor*now.Sub(began)), maxCacheTTL)),
+			body:  body,
+		}
 		if r.Context().Err() == nil { // otherwise the page may show only that this browser has gone
 			s.mu.Lock()
 			maps.DeleteFunc(s.cache, func(_ string, p cachedPage) bool { return now.After(p.until) })
@@ -95,16 +100,25 @@ func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	q := hr.URL.Query()
 	user, _, _ := hr.BasicAuth()
 	v := view{
-		User: user, Tabs: tabs, Tab: p.tab, Kind: p.kind, Name: cmp.Or(q.Get("key"), q.Get("name")), Search: q.Get("match"),
-		ReadAt: time.Now().UTC(), Outcome: s.outcomeIn(q), Charts: p.tab == metricsTab || p.template == "node",
+		User:    user,
+		Tabs:    tabs,
+		Tab:     p.tab,
+		Kind:    p.kind,
+		Name:    cmp.Or(q.Get("key"), q.Get("name")),
+		Search:  q.Get("match"),
+		ReadAt:  time.Now().UTC(),
+		Outcome: s.outcomeIn(q),
+		Charts:  p.tab == metricsTab || p.template == "node",
 	}
 	data, notice, err := s.read(hr, rows, p.read)
 	var b bytes.Buffer
-	if v.Err = err; err == nil {
+	v.Err = err
+	if err == nil {
 		if err := templates.ExecuteTemplate(&b, p.template, data); err != nil {
 			return nil, err
 		}
-		v.Content, v.Notice = template.HTML(b.String()), notice
+		v.Content = template.HTML(b.String())
+		v.Notice = notice
 		b.Reset()
 	}
 	if err := templates.ExecuteTemplate(&b, "page", v); err != nil {

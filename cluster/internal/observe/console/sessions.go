@@ -51,7 +51,12 @@ func readHolder(r *request) (any, error) {
 		return pageOfTop(r, "references", list), err
 	})
 	defer r.parts.Wait()
-	awaited, err := r.topLocks(r.ctx, client.TopQuery{By: client.LongestWaited, Count: maxListed + 1, Holder: h.Name, MaxClients: r.wanted("waits")})
+	awaited, err := r.topLocks(r.ctx, client.TopQuery{
+		By:         client.LongestWaited,
+		Count:      maxListed + 1,
+		Holder:     h.Name,
+		MaxClients: r.wanted("waits"),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +64,7 @@ func readHolder(r *request) (any, error) {
 	onlyAwaited := 0
 	for _, l := range awaited {
 		for _, w := range l.Queue {
-			waits = append(waits, wait{l, w})
+			waits = append(waits, wait{Lock: l, InLine: w})
 		}
 		if len(l.Holders) == 0 {
 			onlyAwaited++
@@ -67,11 +72,16 @@ func readHolder(r *request) (any, error) {
 	}
 	slices.SortStableFunc(waits, func(a, b wait) int { return int(b.AgeMs - a.AgeMs) })
 	// The list by hold time also has the locks that the client only waits for.
-	held, err := r.topLocks(r.ctx, client.TopQuery{By: client.LongestHeld, Count: r.wanted("held") + onlyAwaited, Holder: h.Name, MaxClients: r.wanted("held")})
+	held, err := r.topLocks(r.ctx, client.TopQuery{
+		By:         client.LongestHeld,
+		Count:      r.wanted("held") + onlyAwaited,
+		Holder:     h.Name,
+		MaxClients: r.wanted("held"),
+	})
 	var grants []grant
 	for _, l := range held {
 		for _, g := range l.Holders {
-			grants = append(grants, grant{l, g})
+			grants = append(grants, grant{Lock: l, Holder: g})
 		}
 	}
 	h.Held, h.Awaited, h.Cut = pageOfTop(r, "held", grants), pageOfTop(r, "waits", waits), len(awaited) > maxListed

@@ -52,7 +52,15 @@ func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
 					counts += " in group " + group
 				}
 				for _, r := range runs(values, max(slowFactor*baseline, w.least)) {
-					list = append(list, slowPeriod{n.Node, counts, n.From + int64(r.first)*n.Step, n.From + int64(r.last)*n.Step, r.ongoing, r.most, baseline})
+					list = append(list, slowPeriod{
+						node:     n.Node,
+						counts:   counts,
+						from:     n.From + int64(r.first)*n.Step,
+						to:       n.From + int64(r.last)*n.Step,
+						ongoing:  r.ongoing,
+						most:     r.most,
+						baseline: baseline,
+					})
 				}
 			}
 		}
@@ -97,7 +105,8 @@ func baseline(all []client.NodeHistory, n client.NodeHistory, what string, value
 			others = append(others, seriesOf(other, what)[""]...)
 		}
 	}
-	if others = sorted(others); len(others) >= minBaselineSamples && (baseline < 0 || others[len(others)/2] < baseline) {
+	others = sorted(others)
+	if len(others) >= minBaselineSamples && (baseline < 0 || others[len(others)/2] < baseline) {
 		baseline = others[len(others)/2]
 	}
 	return baseline
@@ -127,10 +136,12 @@ func runs(values []int64, limit int64) (list []run) {
 			if above == 0 {
 				r = run{first: i}
 			}
-			r.last, r.most = i, max(r.most, v)
+			r.last = i
+			r.most = max(r.most, v)
 			above, below = above+1, 0
 		case v >= 0 && above > 0:
-			if below++; below == minNormalSamples {
+			below++
+			if below == minNormalSamples {
 				if above >= minSlowSamples {
 					list = append(list, r)
 				}
@@ -138,7 +149,8 @@ func runs(values []int64, limit int64) (list []run) {
 			}
 		}
 	}
-	if r.ongoing = true; above >= minSlowSamples {
+	r.ongoing = true
+	if above >= minSlowSamples {
 		list = append(list, r)
 	}
 	return list
@@ -167,7 +179,10 @@ func slowNow(all []client.NodeHistory) (list []slowNode) {
 		}
 		if len(why) > 0 {
 			at := time.Unix(since, 0).UTC().Format("15:04:05 UTC")
-			list = append(list, slowNode{n.Node, fmt.Sprintf("node %s has been slow since %s: %s.", n.Node, at, strings.Join(why, "; "))})
+			list = append(list, slowNode{
+				Node: n.Node,
+				Text: fmt.Sprintf("node %s has been slow since %s: %s.", n.Node, at, strings.Join(why, "; ")),
+			})
 		}
 	}
 	return list
@@ -183,7 +198,11 @@ func slowEvents(all []client.NodeHistory) (list []client.Event) {
 	for _, t := range slowPeriods(all) {
 		list = append(list, client.Event{At: t.from * 1000, Node: t.node, What: "the node became slow: " + t.String()})
 		if !t.ongoing {
-			list = append(list, client.Event{At: t.to * 1000, Node: t.node, What: "the node recovered: latency of " + t.counts + " is back to normal"})
+			list = append(list, client.Event{
+				At:   t.to * 1000,
+				Node: t.node,
+				What: "the node recovered: latency of " + t.counts + " is back to normal",
+			})
 		}
 	}
 	return list

@@ -17,7 +17,13 @@ func history(what, group string, nodes int, minutes int, f func(node, minute int
 			values[at] = f(i, at/6)
 		}
 		id := string(rune('a' + i))
-		all = append(all, client.NodeHistory{Node: id, Region: "r", From: 60, Step: 10, Series: []client.Measure{{What: what, Group: group, Values: values}}})
+		all = append(all, client.NodeHistory{
+			Node:   id,
+			Region: "r",
+			From:   60,
+			Step:   10,
+			Series: []client.Measure{{What: what, Group: group, Values: values}},
+		})
 	}
 	return all
 }
@@ -48,9 +54,13 @@ func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 		{"one disk, since the beginning", history("sync-p99", "g", 3, 60, slowFrom(0)), []string{"b"}},
 		{"commands, for 40 of 60 minutes", history("command-p99", "", 3, 60, slowFrom(20)), []string{"b"}},
 		{"commands that always take long there", history("command-p99", "", 3, 60, slowFrom(0)), nil},
-		{"the only node, for a while", history("sync-p99", "g", 1, 60, func(_, m int) int64 { return 1000 + 99_000*int64(m/50) }), []string{"a"}},
+		{"the only node, for a while", history("sync-p99", "g", 1, 60, func(_, m int) int64 {
+			return 1000 + 99_000*int64(m/50)
+		}), []string{"a"}},
 		{"ups and downs below 20 ms", history("sync-p99", "g", 3, 60, func(node, m int) int64 { return 100 + 15_000*int64(m%2) }), nil},
-		{"it was slow, and is not", history("sync-p99", "g", 3, 60, func(node, m int) int64 { return 1000 + 99_000*int64(max(m/50-m/55, 0)) }), nil},
+		{"it was slow, and is not", history("sync-p99", "g", 3, 60, func(node, m int) int64 {
+			return 1000 + 99_000*int64(max(m/50-m/55, 0))
+		}), nil},
 		{"nothing measured", history("sync-p99", "g", 3, 60, func(int, int) int64 { return -1 }), nil},
 	} {
 		if got := slowNodes(tt.all); !slices.Equal(got, tt.want) {

@@ -59,7 +59,8 @@ func pageOfSize[T any](r *request, param string, all []T, rows int) table[T] {
 func pageOfTop[T any](r *request, param string, top []T) table[T] {
 	t := pageOf(r, param, top[:min(len(top), maxListed)])
 	if len(top) >= r.wanted(param) {
-		t.Total, t.Cut = 0, t.Next == ""
+		t.Total = 0
+		t.Cut = t.Next == ""
 	}
 	return t
 }

@@ -21,7 +21,9 @@ func timelineOf(nodes []client.NodeHistory, seconds int64) timeline {
 	for _, n := range nodes {
 		for _, s := range n.Series {
 			if i := slices.IndexFunc(s.Values, func(v int64) bool { return v >= 0 }); i >= 0 && n.Step > 0 {
-				t.step, first, last = n.Step, min(first, n.From+int64(i)*n.Step), max(last, n.From+int64(len(s.Values)-1)*n.Step)
+				t.step = n.Step
+				first = min(first, n.From+int64(i)*n.Step)
+				last = max(last, n.From+int64(len(s.Values)-1)*n.Step)
 			}
 		}
 	}
@@ -70,7 +72,9 @@ func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 
 // total combines a metric of the groups' leaders. It is missing wherever one of the groups lacks a sample.
 func (t timeline) total(what string, groups []client.Group, combine func(a, b int64) int64) (sums []int64) {
 	for _, g := range groups {
-		line := t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what && s.Group == g.Group }, largest)
+		line := t.line(func(_ client.NodeHistory, s client.Measure) bool {
+			return s.What == what && s.Group == g.Group
+		}, largest)
 		if sums == nil {
 			sums = line
 			continue

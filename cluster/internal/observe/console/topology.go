@@ -92,7 +92,7 @@ type replicaView struct {
 }
 
 func (t topology) replicaView(g client.Group, r client.Replica) replicaView {
-	v := replicaView{r, g.Group, r.Suffrage, r.State == status.NodeUnreachable}
+	v := replicaView{Replica: r, Group: g.Group, Role: r.Suffrage, Lost: r.State == status.NodeUnreachable}
 	switch {
 	case v.Lost && t.state(r.Node) == status.NodeUp: // it has not opened this replica yet
 		v.Role = status.NodeStarting
@@ -105,14 +105,14 @@ func (t topology) replicaView(g client.Group, r client.Replica) replicaView {
 }
 
 func (t topology) nodeView(m client.Member) nodeView {
-	n := nodeView{Member: m, State: badge{"good", capitalized(t.state(m.ID))}}
+	n := nodeView{Member: m, State: badge{Class: "good", Text: capitalized(t.state(m.ID))}}
 	switch {
 	case t.state(m.ID) != status.NodeUp:
 		n.State.Class = "bad"
 	case m.Demoted:
-		n.State = badge{"warn", "Up, demoted"}
+		n.State = badge{Class: "warn", Text: "Up, demoted"}
 	case len(slowOn(t.Slow, m.ID)) > 0:
-		n.State = badge{"warn", "Up, slow"}
+		n.State = badge{Class: "warn", Text: "Up, slow"}
 	}
 	for _, g := range t.Groups {
 		if i := slices.IndexFunc(g.Replicas, func(r client.Replica) bool { return r.Node == m.ID }); i >= 0 {
@@ -133,7 +133,8 @@ func (o overview) Map() (all []regionView) {
 	for _, m := range o.Members {
 		i := slices.IndexFunc(all, func(r regionView) bool { return r.Name == m.Region })
 		if i < 0 {
-			i, all = len(all), append(all, regionView{Region: client.Region{Name: m.Region}})
+			i = len(all)
+			all = append(all, regionView{Region: client.Region{Name: m.Region}})
 		}
 		all[i].Members = append(all[i].Members, o.nodeView(m))
 	}
@@ -174,7 +175,11 @@ func (o overview) RoundTrips() (list []roundTrip) {
 	regions := o.Map()
 	for i, a := range regions {
 		for _, b := range regions[i+1:] {
-			list = append(list, roundTrip{a.Name, b.Name, cmp.Or(times[[2]string{a.Name, b.Name}], times[[2]string{b.Name, a.Name}])})
+			list = append(list, roundTrip{
+				From: a.Name,
+				To:   b.Name,
+				Time: cmp.Or(times[[2]string{a.Name, b.Name}], times[[2]string{b.Name, a.Name}]),
+			})
 		}
 	}
 	return list

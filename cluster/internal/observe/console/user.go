@@ -50,8 +50,10 @@ func (s *server) user(r *http.Request) (*user, error) {
 // connect creates a client that runs as the named user.
 func (s *server) connect(name, addr string) (*user, error) {
 	c, err := client.New(client.Config{
-		Addrs: []string{"node:0"}, Timeout: actionTimeout, PoolSize: 12, // the reads of the front page run concurrently
-		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
+		Addrs:    []string{"node:0"},
+		Timeout:  actionTimeout,
+		PoolSize: 12, // the reads of the front page run concurrently
+		Dial:     func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
 	})
 	if err != nil {
 		return nil, err
@@ -79,16 +81,23 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 		audits, _ = u.Audits(ctx)
 	})
 	all, err := u.History(ctx, since.Unix())
-	if reading.Wait(); err != nil || len(all) == 0 {
+	reading.Wait()
+	if err != nil || len(all) == 0 {
 		return nil, err
 	}
-	forced := client.NodeHistory{From: all[0].From, Step: all[0].Step, Series: []client.Measure{}, Events: []client.Event{}}
+	forced := client.NodeHistory{
+		From:   all[0].From,
+		Step:   all[0].Step,
+		Series: []client.Measure{},
+		Events: []client.Event{},
+	}
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
 			what := fmt.Sprintf(`lock "%s" of "%s" was released by force: %s`, clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}
-	u.hour, u.fetchedAt = slices.Concat(all, []client.NodeHistory{forced}), time.Now()
+	u.hour = slices.Concat(all, []client.NodeHistory{forced})
+	u.fetchedAt = time.Now()
 	return u.hour, nil
 }

@@ -48,7 +48,8 @@ func (a *Archive) add(latest map[string]History, now time.Time) {
 // Since returns the history of all nodes after a Unix time in seconds, and which of them have responded.
 func (a *Archive) Since(after int64) (all map[string]History, responded map[string]bool) {
 	latest := a.Fetch(after)
-	all, responded = map[string]History{}, map[string]bool{}
+	all = map[string]History{}
+	responded = map[string]bool{}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for node, h := range a.nodes {
@@ -100,15 +101,19 @@ func merge(old, latest History, after int64) History {
 		}
 	}
 	for name, values := range series {
-		merged.Series = append(merged.Series, Series{name, values})
+		merged.Series = append(merged.Series, Series{Name: name, Values: values})
 	}
 	sortSeries(merged.Series)
 	earlier := old.Events
 	if len(latest.Events) > 0 {
-		i, _ := slices.BinarySearchFunc(earlier, latest.Events[0].At, func(e Event, at int64) int { return cmp.Compare(e.At, at) })
+		i, _ := slices.BinarySearchFunc(earlier, latest.Events[0].At, func(e Event, at int64) int {
+			return cmp.Compare(e.At, at)
+		})
 		earlier = earlier[:i]
 	}
-	events := slices.DeleteFunc(slices.Concat(earlier, latest.Events), func(e Event) bool { return e.At <= max(after, end-3600)*1000 })
+	events := slices.DeleteFunc(slices.Concat(earlier, latest.Events), func(e Event) bool {
+		return e.At <= max(after, end-3600)*1000
+	})
 	merged.Events = events[max(len(events)-2*MaxEvents, 0):]
 	return merged
 }

@@ -74,14 +74,16 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 	defer r.mu.Unlock()
 	slot := int64(r.Uptime() / SampleInterval)
 	if r.series == nil {
-		r.series, r.slot = map[Name]*[kept]int64{}, slot-1
+		r.series = map[Name]*[kept]int64{}
+		r.slot = slot - 1
 	}
 	for gap := max(r.slot+1, slot-int64(kept)+1); gap <= slot; gap++ {
 		for _, s := range r.series {
 			s[gap%int64(kept)] = Missing
 		}
 	}
-	r.slot, r.at = slot, now
+	r.slot = slot
+	r.at = now
 	for name, v := range values {
 		s := r.series[name]
 		if s == nil {
@@ -123,7 +125,7 @@ func (r *Recorder) Since(after int64) (h History) {
 		for i := range values {
 			values[i] = s[(r.slot-int64(n-1-i)+int64(kept))%int64(kept)]
 		}
-		h.Series = append(h.Series, Series{name, values})
+		h.Series = append(h.Series, Series{Name: name, Values: values})
 	}
 	sortSeries(h.Series)
 	for _, e := range slices.Concat(r.events, r.audit) {
@@ -136,7 +138,9 @@ func (r *Recorder) Since(after int64) (h History) {
 }
 
 func sortSeries(list []Series) {
-	slices.SortFunc(list, func(a, b Series) int { return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group)) })
+	slices.SortFunc(list, func(a, b Series) int {
+		return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group))
+	})
 }
 
 // AddAudit adds an audit entry to the history. A full history evicts the oldest entry of the busiest user's
@@ -154,9 +158,11 @@ func (r *Recorder) AddAudit(e Event) {
 		user   string
 		denied bool
 	}
-	sourceOf := func(e *Event) source { return source{e.Who, e.Outcome == redisproto.AuditDenied} }
+	sourceOf := func(e *Event) source { return source{user: e.Who, denied: e.Outcome == redisproto.AuditDenied} }
 	busiest := sourceOf(&r.audit[firstOfLargest(r.audit, func(e *Event) (source, bool) { return sourceOf(e), true })])
-	i := firstOfLargest(r.audit, func(e *Event) ([2]string, bool) { return [2]string{e.Command, e.Outcome}, sourceOf(e) == busiest })
+	i := firstOfLargest(r.audit, func(e *Event) ([2]string, bool) {
+		return [2]string{e.Command, e.Outcome}, sourceOf(e) == busiest
+	})
 	r.audit = slices.Delete(r.audit, i, i+1)
 }
 
@@ -166,7 +172,8 @@ func firstOfLargest[K comparable](events []Event, class func(*Event) (K, bool)) 
 	sizes, largest := map[K]int{}, 0
 	for i := len(events) - 1; i >= 0; i-- {
 		if k, ok := class(&events[i]); ok {
-			if sizes[k]++; sizes[k] >= largest {
+			sizes[k]++
+			if sizes[k] >= largest {
 				first, largest = i, sizes[k]
 			}
 		}

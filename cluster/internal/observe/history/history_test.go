@@ -91,7 +91,8 @@ func TestLatencyPercentileErrorIsAtMostOneEighth(t *testing.T) {
 		}
 	}
 	s.Observe(1e6)
-	if _, p50, _ = s.Take(); p50 < 1800e6 {
+	_, p50, _ = s.Take()
+	if p50 < 1800e6 {
 		t.Errorf("p50 of a very long duration = %d µs, want at least half an hour", p50)
 	}
 }

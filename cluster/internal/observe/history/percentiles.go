@@ -59,7 +59,8 @@ func percentile(counts []int64, top func(bucket int) int64, percent int64) int64
 	}
 	need := (total*percent + 99) / 100
 	for i, n := range counts {
-		if need -= n; need <= 0 {
+		need -= n
+		if need <= 0 {
 			return top(i)
 		}
 	}

@@ -49,7 +49,12 @@ type Sampler struct {
 
 // NewSampler returns a sampler. Call [Sampler.Run] to start it.
 func NewSampler(s Source, uptime func() time.Duration) *Sampler {
-	return &Sampler{Source: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Percentiles{}, syncs: map[string]*Percentiles{}}
+	return &Sampler{
+		Source:   s,
+		Recorder: Recorder{Uptime: uptime},
+		commits:  map[string]*Percentiles{},
+		syncs:    map[string]*Percentiles{},
+	}
 }
 
 // Timers returns the observers of a group's commit latency and log sync latency.
@@ -64,7 +69,9 @@ func (s *Sampler) Timers(name string) (commits, syncs *Percentiles) {
 
 // Run samples until ctx is done.
 func (s *Sampler) Run(ctx context.Context) {
-	s.waits, s.entries, s.elected = map[string]lockstats.Histogram{}, map[string]int64{}, map[string]int64{}
+	s.waits = map[string]lockstats.Histogram{}
+	s.entries = map[string]int64{}
+	s.elected = map[string]int64{}
 	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
 	s.values() // sets the baseline for the first deltas
 	last := s.Uptime() / SampleInterval
@@ -82,7 +89,11 @@ func (s *Sampler) elections(now time.Time) {
 	for name, g := range s.Groups() {
 		elected, term := g.Elections()
 		if elected > s.elected[name] {
-			s.AddEvent(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node became leader of group %s in term %d", name, term)})
+			s.AddEvent(Event{
+				At:    now.UnixMilli(),
+				Group: name,
+				What:  fmt.Sprintf("the node became leader of group %s in term %d", name, term),
+			})
 		}
 		s.elected[name] = elected
 	}
@@ -110,28 +121,33 @@ func (s *Sampler) values() map[Name]int64 {
 	}
 	for name, g := range s.Groups() {
 		commits, syncs := s.Timers(name)
-		_, _, v[Name{"sync-p99", name}] = syncs.Take()
+		_, _, v[Name{What: "sync-p99", Group: name}] = syncs.Take()
 		_, _, commit := commits.Take()
 		entries := g.Entries()
 		if g.IsLeader() {
-			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
+			v[Name{What: "commits", Group: name}], v[Name{What: "commit-p99", Group: name}] = max(entries-s.entries[name], 0)/seconds, commit
 			c, sessions := g.Counts()
 			for what, n := range map[string]int{
-				"sessions": sessions, "waiting": g.Waiters(), "locks": c.Locks, "lock-waiters": c.Waiters, "references": c.References, "completions": c.Completions,
+				"sessions":     sessions,
+				"waiting":      g.Waiters(),
+				"locks":        c.Locks,
+				"lock-waiters": c.Waiters,
+				"references":   c.References,
+				"completions":  c.Completions,
 			} {
-				v[Name{what, name}] = int64(n)
+				v[Name{What: what, Group: name}] = int64(n)
 			}
 			if s.TracksRecords() {
-				v[Name{"dead-letters", name}], v[Name{"failing", name}] = int64(c.DeadLetters), int64(c.Failing)
-				v[Name{"oldest-record", name}], v[Name{"oldest-completion", name}] = c.OldestRecord*1000, c.OldestCompletion*1000
+				v[Name{What: "dead-letters", Group: name}], v[Name{What: "failing", Group: name}] = int64(c.DeadLetters), int64(c.Failing)
+				v[Name{What: "oldest-record", Group: name}], v[Name{What: "oldest-completion", Group: name}] = c.OldestRecord*1000, c.OldestCompletion*1000
 			}
-			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.LockStats().Wait)
+			v[Name{What: "lock-wait-p99", Group: name}] = s.lockWait(name, g.LockStats().Wait)
 		}
 		s.entries[name] = entries
 	}
 	for _, m := range s.Mirrors() {
 		if m.Role == "writer" {
-			v[Name{"mirror-lag", m.Group}] = m.LagMs * 1000
+			v[Name{What: "mirror-lag", Group: m.Group}] = m.LagMs * 1000
 		}
 	}
 	return v
@@ -150,7 +166,8 @@ func (s *Sampler) resources() map[Name]int64 {
 		return v
 	}
 	if p := health.ReadProcess(); p.Resident > 0 {
-		cores, used := int64(runtime.GOMAXPROCS(0)), p.System+p.User-s.cpu
+		cores := int64(runtime.GOMAXPROCS(0))
+		used := p.System + p.User - s.cpu
 		s.cpu += used
 		v[Name{What: "cpu"}] = int64(used) / cores / int64(SampleInterval/10_000) // in hundredths of a percent of all cores
 		v[Name{What: "cores"}], v[Name{What: "memory-resident"}] = cores, p.Resident
@@ -160,7 +177,8 @@ func (s *Sampler) resources() map[Name]int64 {
 
 // lockWait returns the p99 lock wait time since the last call, in µs.
 func (s *Sampler) lockWait(name string, now lockstats.Histogram) int64 {
-	since, last := make([]int64, len(now.Counts)), s.waits[name]
+	since := make([]int64, len(now.Counts))
+	last := s.waits[name]
 	for i, n := range now.Counts {
 		since[i] = n - last.Counts[i]
 	}

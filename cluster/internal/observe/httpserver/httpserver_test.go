@@ -70,7 +70,10 @@ func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 		{"/readyz?group=wets", "there is no such group\n", 404},
 	} {
 		// Remote supervisors and load balancers send no password.
-		code, body := get(t, s, want.path, func(r *http.Request) { r.RemoteAddr, r.Host = "10.1.2.3:1234", "node.example" })
+		code, body := get(t, s, want.path, func(r *http.Request) {
+			r.RemoteAddr = "10.1.2.3:1234"
+			r.Host = "node.example"
+		})
 		if code != want.code || body != want.body {
 			t.Errorf("%s: %d %q, want %d %q", want.path, code, body, want.code, want.body)
 		}

@@ -71,7 +71,7 @@ func (s *connSet) admit(c net.Conn) (wait time.Duration) {
 		s.open = slices.Delete(s.open, i, i+1)
 	}
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // addresses without a port count as one host
-	s.open = append(s.open, trackedConn{c, host, time.Now()})
+	s.open = append(s.open, trackedConn{Conn: c, host: host, accepted: time.Now()})
 	return 0
 }
 

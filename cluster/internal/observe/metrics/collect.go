@@ -110,7 +110,8 @@ func (s sink) set(r *Definition, value float64, labels ...string) {
 
 // histogram sends a histogram. counts has one more element than bounds, for the values above the last bound.
 func (s sink) histogram(r *Definition, sum time.Duration, bounds []time.Duration, counts []int64, labels ...string) {
-	total, below := uint64(0), make(map[float64]uint64, len(bounds))
+	total := uint64(0)
+	below := make(map[float64]uint64, len(bounds))
 	for i, n := range counts {
 		total += uint64(n)
 		if i < len(bounds) {
@@ -141,8 +142,12 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(connections, float64(n.Connections.Load()), "accepted")
 	s.set(connections, float64(n.Rejected.Load()), "refused")
 	for limit, count := range map[string]int64{
-		"idle_timeout": n.IdleTimeouts.Load(), "write_timeout": n.WriteTimeouts.Load(), "output_buffer": n.OutputLimit.Load(),
-		"max_buffers": n.Evicted.Load(), "protocol": n.ProtocolErrors.Load(), "outage": n.Outages.Load(),
+		"idle_timeout":  n.IdleTimeouts.Load(),
+		"write_timeout": n.WriteTimeouts.Load(),
+		"output_buffer": n.OutputLimit.Load(),
+		"max_buffers":   n.Evicted.Load(),
+		"protocol":      n.ProtocolErrors.Load(),
+		"outage":        n.Outages.Load(),
 	} {
 		s.set(disconnected, float64(count), limit)
 	}

@@ -21,7 +21,13 @@ var definitions []*Definition
 func Definitions() []*Definition { return definitions }
 
 func define(kind, name, help string, labels []string) *Definition {
-	r := &Definition{"phonond_" + name, kind, help, labels, prometheus.NewDesc("phonond_"+name, help, labels, nil)}
+	r := &Definition{
+		Name:   "phonond_" + name,
+		Kind:   kind,
+		Help:   help,
+		Labels: labels,
+		desc:   prometheus.NewDesc("phonond_"+name, help, labels, nil),
+	}
 	definitions = append(definitions, r)
 	return r
 }
@@ -44,7 +50,9 @@ const (
 
 func (r *Definition) vec() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: r.Name, Help: r.Help, Buckets: prometheus.ExponentialBuckets(shortestStep, 2, stepBuckets),
+		Name:    r.Name,
+		Help:    r.Help,
+		Buckets: prometheus.ExponentialBuckets(shortestStep, 2, stepBuckets),
 	}, r.Labels)
 }
 

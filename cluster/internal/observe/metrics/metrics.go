@@ -60,7 +60,10 @@ type Metrics struct {
 // New returns the metrics of a node.
 func New(s Source) *Metrics {
 	m := &Metrics{
-		registry: prometheus.NewRegistry(), logWrite: logWrite.vec(), apply: apply.vec(), commit: commit.vec(),
+		registry: prometheus.NewRegistry(),
+		logWrite: logWrite.vec(),
+		apply:    apply.vec(),
+		commit:   commit.vec(),
 	}
 	m.registry.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -71,12 +74,18 @@ func New(s Source) *Metrics {
 
 // Timers returns the histograms for the stages of a group's writes.
 func (m *Metrics) Timers(name string) group.Timers {
-	return group.Timers{LogWrite: m.logWrite.WithLabelValues(name), Apply: m.apply.WithLabelValues(name), Commit: m.commit.WithLabelValues(name)}
+	return group.Timers{
+		LogWrite: m.logWrite.WithLabelValues(name),
+		Apply:    m.apply.WithLabelValues(name),
+		Commit:   m.commit.WithLabelValues(name),
+	}
 }
 
 // Handler returns the HTTP handler for scrapes.
 func (m *Metrics) Handler(log *slog.Logger) http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), ErrorHandling: promhttp.ContinueOnError, EnableOpenMetrics: true,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorHandling:     promhttp.ContinueOnError,
+		EnableOpenMetrics: true,
 	})
 }

@@ -112,7 +112,7 @@ func (b *AddressBook) save() {
 	if b.path == "" {
 		return
 	}
-	data, err := json.MarshalIndent(bookFile{bookVersion, b.sorted()}, "", "  ")
+	data, err := json.MarshalIndent(bookFile{Version: bookVersion, Members: b.sorted()}, "", "  ")
 	if err == nil {
 		err = atomicfile.Replace(b.path, append(data, '\n'))
 	}

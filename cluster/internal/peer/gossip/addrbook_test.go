@@ -50,7 +50,8 @@ func TestAddressBookPrefersHigherIncarnation(t *testing.T) {
 	if addr, ok := b.Addr("b"); ok {
 		t.Errorf("Addr of an unknown node = %q, want none", addr)
 	}
-	if b.Learn(Member{ID: "c", Region: "us"}); len(b.All()) != 2 {
+	b.Learn(Member{ID: "c", Region: "us"})
+	if len(b.All()) != 2 {
 		t.Errorf("All() = %v, want 2 members", b.All())
 	}
 	if _, ok := b.Addr("c"); ok {

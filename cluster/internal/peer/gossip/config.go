@@ -125,7 +125,8 @@ func (c *Config) resolve(ctx context.Context, addr string) ([]netip.AddrPort, er
 		host = "127.0.0.1"
 	}
 	ips := make([]netip.Addr, 1)
-	if ips[0], err = netip.ParseAddr(host); err != nil {
+	ips[0], err = netip.ParseAddr(host)
+	if err != nil {
 		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
 		if ips, err = c.Lookup(ctx, host); err != nil {
@@ -162,9 +163,14 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	conf.DeadNodeReclaimTime = reclaim
 	// The library gossips each change to a few random nodes, and in a small cluster may miss one every time.
 	// That node learns of the change in the next full state exchange, which is cheap at this size.
-	conf.RetransmitMult, conf.PushPullInterval = retransmit, pushPullInterval
-	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
-	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = t, t, t, t
+	conf.RetransmitMult = retransmit
+	conf.PushPullInterval = pushPullInterval
+	conf.GossipVerifyIncoming = true
+	conf.GossipVerifyOutgoing = true
+	conf.Delegate = t
+	conf.Events = t
+	conf.Alive = t
+	conf.Conflict = t
 	conf.Logger = logger
 	if len(c.Keys) > 0 {
 		keyring, err := memberlist.NewKeyring(c.Keys, c.Keys[0])

@@ -65,7 +65,8 @@ func start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	if g.list, err = memberlist.Create(conf); err != nil {
+	g.list, err = memberlist.Create(conf)
+	if err != nil {
 		_ = conf.Transport.Shutdown()
 		return nil, fmt.Errorf("gossip: %w", err)
 	}

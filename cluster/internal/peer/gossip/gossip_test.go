@@ -23,7 +23,14 @@ type simNode struct {
 }
 
 func self(id, region string, incarnation uint64) gossip.Member {
-	return gossip.Member{ID: id, Region: region, ClusterAddr: id + ":7379", RESPAddr: id + ":6379", Version: "1.0", Incarnation: incarnation}
+	return gossip.Member{
+		ID:          id,
+		Region:      region,
+		ClusterAddr: id + ":7379",
+		RESPAddr:    id + ":6379",
+		Version:     "1.0",
+		Incarnation: incarnation,
+	}
 }
 
 // startSim starts a member whose seed is host us-1.
@@ -53,7 +60,8 @@ func startSim(t *testing.T, n *simnet.Network, host string, me gossip.Member, ad
 	if adjust != nil {
 		adjust(&cfg)
 	}
-	if node.Gossip, err = gossip.Start(cfg); err != nil {
+	node.Gossip, err = gossip.Start(cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return node
@@ -139,7 +147,8 @@ func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
 		looked := 0
 		g := startSim(t, simnet.New(), "us-1", self("us-1", "us", 1), func(c *gossip.Config) {
 			c.Seeds = func() []string {
-				if looked++; looked > most {
+				looked++
+				if looked > most {
 					time.Sleep(time.Hour) // would hang if the join loop spun, because virtual time would not advance
 				}
 				return nil

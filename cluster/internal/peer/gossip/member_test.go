@@ -12,7 +12,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-var sample = Member{ID: "node-1", Region: "us-east-1", ClusterAddr: "10.0.0.1:7379", RESPAddr: "[::1]:6379", Version: "1.2.3", Incarnation: 1<<40 + 5}
+var sample = Member{
+	ID:          "node-1",
+	Region:      "us-east-1",
+	ClusterAddr: "10.0.0.1:7379",
+	RESPAddr:    "[::1]:6379",
+	Version:     "1.2.3",
+	Incarnation: 1<<40 + 5,
+}
 
 func TestMetadataEncodingMatchesGoldenBytes(t *testing.T) {
 	const want = "\x01\x00\x00\x00\x01\x00\x00\x00\x00\x05" + "\x06node-1" + "\x09us-east-1" + "\x0d10.0.0.1:7379" + "\x0a[::1]:6379" + "\x051.2.3"

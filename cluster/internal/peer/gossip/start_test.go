@@ -19,14 +19,19 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 		want  error
 		text  string
 	}{
-		"no key off loopback":    {func(c *gossip.Config) { c.BindAddr = "0.0.0.0:0" }, gossip.ErrKeyRequired, "0.0.0.0"},
-		"advertised elsewhere":   {func(c *gossip.Config) { c.AdvertiseAddr = "192.0.2.1:7946" }, gossip.ErrKeyRequired, "192.0.2.1"},
-		"a key of 15 bytes":      {func(c *gossip.Config) { c.Keys = [][]byte{make([]byte, 32), make([]byte, 15)} }, gossip.ErrKey, "key 2 has 15"},
+		"no key off loopback":  {func(c *gossip.Config) { c.BindAddr = "0.0.0.0:0" }, gossip.ErrKeyRequired, "0.0.0.0"},
+		"advertised elsewhere": {func(c *gossip.Config) { c.AdvertiseAddr = "192.0.2.1:7946" }, gossip.ErrKeyRequired, "192.0.2.1"},
+		"a key of 15 bytes": {func(c *gossip.Config) {
+			c.Keys = [][]byte{make([]byte, 32), make([]byte, 15)}
+		}, gossip.ErrKey, "key 2 has 15"},
 		"no id":                  {func(c *gossip.Config) { c.Self.ID = "" }, nil, "missing id"},
 		"an address too long":    {func(c *gossip.Config) { c.Self.RESPAddr = strings.Repeat("x", 600) + ":1" }, nil, "host:port"},
 		"address without a port": {func(c *gossip.Config) { c.Self.ClusterAddr = "host" }, nil, "host:port"},
 		"no cluster name":        {func(c *gossip.Config) { c.ClusterName = "" }, nil, "cluster name"},
-		"invalid bind address":   {func(c *gossip.Config) { c.BindAddr, c.Keys = "7946", [][]byte{make([]byte, 16)} }, nil, "bind address"},
+		"invalid bind address": {func(c *gossip.Config) {
+			c.BindAddr = "7946"
+			c.Keys = [][]byte{make([]byte, 16)}
+		}, nil, "bind address"},
 	} {
 		cfg := gossip.Config{Self: self("a", "us", 1), ClusterName: "test", BindAddr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)}
 		test.spoil(&cfg)

@@ -106,7 +106,7 @@ func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 	for _, m := range t.live {
 		best := t.known[m.ID].Member
 		if _, alive := t.live[best.name()]; alive && best.Incarnation > m.Incarnation {
-			t.noteConflict(Conflict{m.ID, [2]string{best.GossipAddr, m.GossipAddr}}, now)
+			t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{best.GossipAddr, m.GossipAddr}}, now)
 		}
 	}
 	var lasting []Conflict
@@ -190,7 +190,7 @@ func (t *table) NotifyConflict(existing, other *memberlist.Node) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.noteConflict(Conflict{m.ID, [2]string{existing.Address(), other.Address()}}, time.Now())
+	t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{existing.Address(), other.Address()}}, time.Now())
 }
 
 // NodeMeta returns this node's metadata, whose size encodeMeta has already checked.

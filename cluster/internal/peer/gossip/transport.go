@@ -34,7 +34,9 @@ func newTransport(host string, port int, log *log.Logger) (*transport, error) {
 	var err error
 	for range attempts {
 		inner, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{host}, BindPort: port, Logger: log,
+			BindAddrs: []string{host},
+			BindPort:  port,
+			Logger:    log,
 		})
 		if err == nil {
 			break
@@ -65,7 +67,7 @@ func (t *transport) DialAddressTimeout(addr memberlist.Address, timeout time.Dur
 		return nil, net.ErrClosed
 	}
 	t.conns[c] = struct{}{}
-	return &dialled{c, t}, nil
+	return &dialled{Conn: c, transport: t}, nil
 }
 
 func (t *transport) Shutdown() error {

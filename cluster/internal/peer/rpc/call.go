@@ -104,7 +104,9 @@ func (p *Peers) CallOnce(ctx context.Context, node, method string, in []byte) ([
 		return p.dispatch(method, in)
 	}
 	got := make(chan Reply, 1)
-	p.Peer(node).send(frameCall, func(b []byte) []byte { return append(AppendString(b, method), in...) }, func(r Reply) { got <- r })
+	p.Peer(node).send(frameCall, func(b []byte) []byte {
+		return append(AppendString(b, method), in...)
+	}, func(r Reply) { got <- r })
 	select {
 	case r := <-got:
 		return r.data, r.Err
@@ -167,5 +169,7 @@ func CallAll[A any](p *Peers, call func(ctx context.Context, node string) (A, er
 
 // CallAllJSON runs [CallJSON] on every node, as [CallAll] does.
 func CallAllJSON[A any](p *Peers, method string, arg any) map[string]A {
-	return CallAll(p, func(ctx context.Context, node string) (A, error) { return CallJSON[A](ctx, p, node, method, arg) })
+	return CallAll(p, func(ctx context.Context, node string) (A, error) {
+		return CallJSON[A](ctx, p, node, method, arg)
+	})
 }

@@ -16,10 +16,12 @@ type Decoder struct {
 // take consumes n bytes, or fails if ok is false.
 func (d *Decoder) take(n int, ok bool) (b []byte) {
 	if !ok {
-		d.Rest, d.Err = nil, errFrame
+		d.Rest = nil
+		d.Err = errFrame
 		return nil
 	}
-	b, d.Rest = d.Rest[:n], d.Rest[n:]
+	b = d.Rest[:n]
+	d.Rest = d.Rest[n:]
 	return b
 }
 

@@ -50,7 +50,8 @@ func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 			}
 			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
 		}
-		if b = AppendString(b, address); kind == frameRead {
+		b = AppendString(b, address)
+		if kind == frameRead {
 			return oplog.AppendCalls(b, r.Calls)
 		}
 		if w := r.Wait; w != nil && w.Term != 0 { // a wait has no use for Acked, and releases that lack the term ignore it
@@ -140,7 +141,7 @@ func (p *Peers) cutAddress(payload []byte) (name string, g Replica, body []byte,
 		}
 	}
 	g, ok := p.Replica(name)
-	if !ok || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{name, generation}) {
+	if !ok || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{Group: name, Replica: generation}) {
 		return "", nil, nil, ErrNoReplica
 	}
 	return name, g, body, nil

@@ -85,8 +85,16 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		done(failed(groupapi.ErrUncertain))
 		return
 	}
-	w := &groupapi.Wait{ProposerID: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended, Term: req.Acked}
-	ws.add(f.id, remoteWait{g, w})
+	w := &groupapi.Wait{
+		ProposerID: req.ProposerID,
+		Seq:        req.Seq,
+		Done:       req.Done,
+		Call:       fsm.ParseBlocking(req.Calls[0]),
+		Since:      since,
+		Ended:      ended,
+		Term:       req.Acked,
+	}
+	ws.add(f.id, remoteWait{group: g, wait: w})
 	g.Submit(groupapi.Request{Wait: w}, func(res groupapi.Result) {
 		ws.remove(f.id)
 		done(withLeader(g, res))
@@ -141,6 +149,6 @@ func (wc *waitSources) admit(req *oplog.Request, conn *remoteWaits, frame uint64
 		}
 		seq, began = req.Seq, since
 	}
-	wc.byProposer[req.ProposerID] = waitSource{conn, frame, now, seq, began}
+	wc.byProposer[req.ProposerID] = waitSource{conn: conn, last: frame, at: now, seq: seq, since: began}
 	return since, true
 }

@@ -129,7 +129,13 @@ func FuzzCutString(f *testing.F) {
 func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 	for _, grant := range []time.Duration{0, time.Second} {
 		for _, slow := range []bool{false, true} {
-			p := groupapi.HeartbeatResponse{Term: 3, Index: 99, Clock: 7, Space: status.Space{Free: 5, Room: 4, Slow: slow}, LeaseGrant: grant}
+			p := groupapi.HeartbeatResponse{
+				Term:       3,
+				Index:      99,
+				Clock:      7,
+				Space:      status.Space{Free: 5, Room: 4, Slow: slow},
+				LeaseGrant: grant,
+			}
 			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
 				t.Errorf("%+v decodes as %+v, %v", p, got, err)
 			}
@@ -138,7 +144,12 @@ func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 }
 
 func FuzzDecodeHeartbeat(f *testing.F) {
-	f.Add(appendHeartbeat(nil, groupapi.HeartbeatResponse{Term: 3, Index: 99, Clock: 1 << 40, Space: status.Space{Level: status.SpaceLow, Free: 1 << 30, Room: 7}}))
+	f.Add(appendHeartbeat(nil, groupapi.HeartbeatResponse{
+		Term:  3,
+		Index: 99,
+		Clock: 1 << 40,
+		Space: status.Space{Level: status.SpaceLow, Free: 1 << 30, Room: 7},
+	}))
 	f.Add([]byte{0x80, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodeHeartbeat(b)

@@ -71,11 +71,13 @@ func (p *Peers) serveNotify(origin Origin, f frame) Reply {
 	p.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	runID, body := binary.BigEndian.Uint64(body), body[8:]
+	runID := binary.BigEndian.Uint64(body)
+	body = body[8:]
 	if runID == s.runID && f.id <= s.last {
 		return failed(ErrRejected)
 	}
-	s.runID, s.last = runID, f.id
+	s.runID = runID
+	s.last = f.id
 	ack, err := p.OnNotify(body)
 	if err != nil {
 		p.Log.Warn("dropped a malformed notification from a peer", "from", node, "error", err)

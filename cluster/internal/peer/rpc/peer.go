@@ -104,7 +104,7 @@ func (l *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte,
 	}
 	start := l.queued
 	l.add(kind, id, fill)
-	l.pending[id] = pendingFrame{done, kind, start, l.queued}
+	l.pending[id] = pendingFrame{done: done, kind: kind, start: start, end: l.queued}
 	switch c := l.conn; {
 	case c == nil:
 	case l.queued-l.consumed <= inlineWriteLimit && !c.sending:
@@ -127,9 +127,11 @@ func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
 
 // flushLocked writes the queued frames. The caller holds l.mu, which is released during the write.
 func (l *Peer) flushLocked(c *clientConn) {
-	c.sending, l.spoke = true, time.Now()
+	c.sending = true
+	l.spoke = time.Now()
 	err := l.flush(&l.mu, c, c.noteActivity)
-	c.sending, c.broken = err != nil, err != nil
+	c.sending = err != nil
+	c.broken = err != nil
 	if c.broken || len(l.out) > 0 {
 		c.wakeWriter()
 	}
@@ -193,8 +195,13 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 		l.expectReply() // the peer still counts as silent, although its pending frames are dropped
 	}
 	pending, written := l.pending, l.written
-	l.pending, l.out, l.queued, l.written, l.consumed = map[uint64]pendingFrame{}, nil, 0, 0, 0
-	l.announced, l.origin = nil, Origin{}
+	l.pending = map[uint64]pendingFrame{}
+	l.out = nil
+	l.queued = 0
+	l.written = 0
+	l.consumed = 0
+	l.announced = nil
+	l.origin = Origin{}
 	return func() {
 		for _, q := range pending {
 			if q.end > written {
@@ -211,7 +218,8 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 
 // write is the writer goroutine of c. It writes the queued frames in batches, pings, and detects a dead peer.
 func (l *Peer) write(c *clientConn) {
-	check, ping := time.NewTicker(pingInterval), time.NewTimer(pingInterval)
+	check := time.NewTicker(pingInterval)
+	ping := time.NewTimer(pingInterval)
 	defer check.Stop()
 	defer ping.Stop()
 	for {
@@ -306,7 +314,8 @@ const maxSpare = 1 << 20
 // flush writes the frames to c. The caller holds mu, which is released during the write.
 func (o *outbox) flush(mu *sync.Mutex, c net.Conn, progressed func()) error {
 	buf := o.out
-	o.out, o.spare = o.spare[:0], nil
+	o.out = o.spare[:0]
+	o.spare = nil
 	mu.Unlock()
 	err := sendAll(c, buf, progressed)
 	mu.Lock()
@@ -338,7 +347,8 @@ func (c *clientConn) noteActivity() {
 	c.peer.mu.Lock()
 	defer c.peer.mu.Unlock()
 	c.seen = time.Now()
-	c.peer.heard, c.peer.silent = c.seen, time.Time{}
+	c.peer.heard = c.seen
+	c.peer.silent = time.Time{}
 }
 
 // Read reads from the connection. Any data proves the peer alive, even part of a frame.

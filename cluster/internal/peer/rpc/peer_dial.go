@@ -57,8 +57,13 @@ func (l *Peer) refuses() bool {
 // use makes conn the peer's connection. The caller holds l.mu.
 func (l *Peer) use(conn net.Conn) {
 	c := &clientConn{
-		Conn: conn, peer: l, seen: time.Now(),
-		wake: make(chan struct{}, 1), gone: make(chan struct{}), readEnded: make(chan struct{}), successor: make(chan net.Conn),
+		Conn:      conn,
+		peer:      l,
+		seen:      time.Now(),
+		wake:      make(chan struct{}, 1),
+		gone:      make(chan struct{}),
+		readEnded: make(chan struct{}),
+		successor: make(chan net.Conn),
 	}
 	l.conn = c
 	c.wakeWriter()

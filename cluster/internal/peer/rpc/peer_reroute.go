@@ -79,15 +79,24 @@ func (l *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
 	l.next++
 	last, start := l.next, l.queued
 	l.add(framePing, last, noPayload)
-	l.pending[last] = pendingFrame{func(r Reply) { handled <- r.Err }, framePing, start, l.queued}
+	l.pending[last] = pendingFrame{
+		done:  func(r Reply) { handled <- r.Err },
+		kind:  framePing,
+		start: start,
+		end:   l.queued,
+	}
 	queued := l.out
-	l.out, l.announced, l.origin, c.sending = nil, nil, Origin{}, true
+	l.out = nil
+	l.announced = nil
+	l.origin = Origin{}
+	c.sending = true
 	l.addGreeting()
 	l.mu.Unlock()
 	for alive := sendAll(c, queued, c.noteActivity) == nil; alive; {
 		select {
 		case err := <-handled:
-			if alive = false; err == nil {
+			alive = false
+			if err == nil {
 				return last, true
 			}
 		case <-time.After(deadTimeout):

@@ -200,7 +200,8 @@ func TestPingsAreSentUnlessFramesFlowBothWays(t *testing.T) {
 				sendCall(r.x, "p", traffic)
 			}
 			for range steps {
-				switch time.Sleep(pingInterval / 5); traffic {
+				time.Sleep(pingInterval / 5)
+				switch traffic {
 				case "requests", "both":
 					sendCall(r.x, "p", traffic)
 				case "replies":

@@ -87,8 +87,12 @@ type Peers struct {
 // New returns the RPC endpoint of a node. It connects to each peer on first use.
 func New(cfg Config) *Peers {
 	p := &Peers{
-		Config: cfg, runID: rand.Uint64(), handlers: map[string]Handler{},
-		byNode: map[string]*Peer{}, conns: map[*serverConn]struct{}{}, senders: map[string]*notifySender{},
+		Config:   cfg,
+		runID:    rand.Uint64(),
+		handlers: map[string]Handler{},
+		byNode:   map[string]*Peer{},
+		conns:    map[*serverConn]struct{}{},
+		senders:  map[string]*notifySender{},
 	}
 	p.dialCtx, p.stopDialing = context.WithCancel(context.Background())
 	return p
@@ -110,7 +114,8 @@ func (p *Peers) Peer(node string) *Peer {
 func (p *Peers) Close() {
 	p.mu.Lock()
 	p.closed = true
-	conns, peers := slices.Collect(maps.Keys(p.conns)), slices.Collect(maps.Values(p.byNode))
+	conns := slices.Collect(maps.Keys(p.conns))
+	peers := slices.Collect(maps.Values(p.byNode))
 	p.mu.Unlock()
 	for _, c := range conns {
 		c.fail(net.ErrClosed)

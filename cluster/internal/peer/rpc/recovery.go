@@ -76,7 +76,8 @@ func (s *serverConn) control(payload []byte) {
 	case controlRecovery:
 		s.peers.OnRecovery(d.Rest)
 	case controlOrigin:
-		if s.origin = (Origin{string(d.Bytes()), d.Uvarint()}); d.Err != nil {
+		s.origin = (Origin{Group: string(d.Bytes()), Replica: d.Uvarint()})
+		if d.Err != nil {
 			s.fail(errFrame)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // ForGroup returns the client with which the local replica of a group reaches the other replicas.
-func (p *Peers) ForGroup(name string) groupapi.Peers { return groupPeers{p, name} }
+func (p *Peers) ForGroup(name string) groupapi.Peers { return groupPeers{peers: p, group: name} }
 
 type groupPeers struct {
 	peers *Peers

@@ -119,12 +119,15 @@ const scriptedMark = 1
 
 func decodeReply(b []byte) Reply {
 	d := Decoder{Rest: b}
-	code, a := d.Byte(), Reply{Leader: string(d.Bytes())}
-	if b = d.Rest; d.Err != nil {
+	code := d.Byte()
+	a := Reply{Leader: string(d.Bytes())}
+	b = d.Rest
+	if d.Err != nil {
 		return failed(groupapi.ErrUncertain)
 	}
 	if code != 0 {
-		switch a.Err = wireErrors[code]; {
+		a.Err = wireErrors[code]
+		switch {
 		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
 			a.Err = groupapi.ErrUncertain
 		case code == codeNotLeader:
@@ -152,8 +155,10 @@ func decodeReply(b []byte) Reply {
 		if err != nil {
 			return failed(groupapi.ErrUncertain)
 		}
-		a.Replies, b = append(a.Replies, v), rest
+		a.Replies = append(a.Replies, v)
+		b = rest
 	}
-	a.data, a.Scripted = b, n > 0 && len(b) > 0
+	a.data = b
+	a.Scripted = n > 0 && len(b) > 0
 	return a
 }

@@ -33,7 +33,7 @@ type largeReply struct {
 }
 
 func (l *largeReplies) add(id uint64, a Reply, size int64) {
-	l.waiting = append(l.waiting, largeReply{id, size, a})
+	l.waiting = append(l.waiting, largeReply{id: id, size: size, Reply: a})
 	l.size += size
 }
 
@@ -47,7 +47,9 @@ func (l *largeReplies) append(b []byte, chunks bool) []byte {
 	}
 	if l.next == nil {
 		l.next, l.stop = iter.Pull(first.chunks)
-		return appendFrame(b, frameChunk, first.id, func(b []byte) []byte { return binary.BigEndian.AppendUint64(b, uint64(first.size)) })
+		return appendFrame(b, frameChunk, first.id, func(b []byte) []byte {
+			return binary.BigEndian.AppendUint64(b, uint64(first.size))
+		})
 	}
 	if chunk, more := l.next(); more {
 		return appendFrame(b, frameChunk, first.id, func(b []byte) []byte { return append(b, chunk...) })
@@ -68,7 +70,8 @@ func (l *largeReplies) pop() {
 func (l *largeReplies) end() {
 	if l.next != nil {
 		l.stop()
-		l.next, l.stop = nil, nil
+		l.next = nil
+		l.stop = nil
 	}
 }
 

@@ -62,7 +62,8 @@ func TestReplyWithManySmallValuesIsSentInChunks(t *testing.T) {
 		a.Replies = append(a.Replies, resp.Str(strings.Repeat("x", 60_000)))
 	}
 	for p := range a.chunks {
-		if chunks++; len(p) > 2*chunkSize {
+		chunks++
+		if len(p) > 2*chunkSize {
 			t.Errorf("chunk has %d bytes, want at most 2*chunkSize", len(p))
 		}
 	}
@@ -99,7 +100,8 @@ func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 			}
 			continue
 		}
-		if shorts++; shorts > 1000 {
+		shorts++
+		if shorts > 1000 {
 			t.Fatal("large reply is still incomplete after 1000 small ones")
 		}
 		s.reply(read(f.id), short)

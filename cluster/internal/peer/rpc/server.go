@@ -250,7 +250,8 @@ func (s *serverConn) send() {
 	s.sending = true
 	s.cond.Broadcast() // the reader goroutine may be waiting for room in the reply queue
 	err := s.flush(&s.mu, s.Conn, s.noteProgress)
-	s.err, s.sending = cmp.Or(s.err, err), false
+	s.err = cmp.Or(s.err, err)
+	s.sending = false
 	s.cond.Broadcast()
 }
 

@@ -42,7 +42,8 @@ func (m *Mux) forget(c *conn) {
 	defer m.mu.Unlock()
 	delete(m.open, c.raw)
 	if c.counted {
-		if m.peers[c.peer.From]--; m.peers[c.peer.From] == 0 {
+		m.peers[c.peer.From]--
+		if m.peers[c.peer.From] == 0 {
 			delete(m.peers, c.peer.From)
 		}
 	}
@@ -70,13 +71,13 @@ func (m *Mux) Handle(s Service, group string) net.Listener {
 	if s == Raft {
 		return m.HandleReplica(group, m.cfg.Self.Node)
 	}
-	return m.handle(service{s, group, ""})
+	return m.handle(service{Service: s, group: group, replica: ""})
 }
 
 // HandleReplica is like Handle for Raft, for a replica whose name may differ from the node id. Connections for
 // any other replica are rejected, including this node's former replicas.
 func (m *Mux) HandleReplica(group, name string) net.Listener {
-	return m.handle(service{Raft, group, name})
+	return m.handle(service{Service: Raft, group: group, replica: name})
 }
 
 func (m *Mux) handle(key service) net.Listener {

@@ -13,7 +13,7 @@ import (
 // regions. A dialled connection is delayed by oneWay(addr) in each direction, and dialling takes a round trip.
 // Accepted connections are not wrapped, because the dialler already adds the delay.
 func Delay(n Network, oneWay func(addr string) time.Duration) Network {
-	return delayNetwork{n, oneWay}
+	return delayNetwork{Network: n, oneWay: oneWay}
 }
 
 type delayNetwork struct {
@@ -36,7 +36,7 @@ func (n delayNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	near, far := net.Pipe()
 	go copyDelayed(far, conn, delay)
 	go copyDelayed(conn, far, delay)
-	return delayed{near, conn}, nil
+	return delayed{Conn: near, real: conn}, nil
 }
 
 // delayed is the caller's end of a delayed connection. It reports the real connection's addresses.
@@ -79,7 +79,7 @@ func copyDelayed(from, to net.Conn, delay time.Duration) {
 	defer close(inFlight)
 	for buf := make([]byte, chunkBytes); ; {
 		n, err := from.Read(buf)
-		inFlight <- chunk{time.Now().Add(delay), slices.Clone(buf[:n])}
+		inFlight <- chunk{at: time.Now().Add(delay), bytes: slices.Clone(buf[:n])}
 		if err != nil {
 			return
 		}

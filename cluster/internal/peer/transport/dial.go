@@ -62,7 +62,9 @@ func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, gro
 		c, err = m.connect(ctx, addr, "", m.newFlow(), p)
 	}
 	for errors.Is(err, errRerouted) {
-		c, err = l.dial(ctx, true, func(ctx context.Context, f *flow) (*conn, error) { return m.connect(ctx, addr, l.peer, f, p) })
+		c, err = l.dial(ctx, true, func(ctx context.Context, f *flow) (*conn, error) {
+			return m.connect(ctx, addr, l.peer, f, p)
+		})
 	}
 	if err != nil {
 		return nil, m.dialError(to, addr, err)

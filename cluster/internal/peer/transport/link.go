@@ -85,7 +85,9 @@ func (l *link) beginDial(routed bool, abort func()) (*flow, error) {
 		return nil, ErrDropsLarge
 	}
 	f := l.mux.newFlow()
-	f.link, f.dialling, f.abort = l, true, abort
+	f.link = l
+	f.dialling = true
+	f.abort = abort
 	if routed {
 		f.via = r.via
 	}
@@ -178,12 +180,14 @@ func (l *link) onTick() {
 	r := l.route.Load()
 	l.abandonLocked(func(f *flow) bool { return f.via != direct && f.via != r.via && f.unused() })
 	if !l.checking && l.checkIsDue(r) {
-		l.checking, l.requested = true, false
+		l.checking = true
+		l.requested = false
 		l.mux.work.Go(func() {
 			l.check(r)
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.checking, l.checkedAt = false, time.Now()
+			l.checking = false
+			l.checkedAt = time.Now()
 		})
 	}
 	if r.via != direct && !l.retrying && time.Since(l.retriedAt) >= retryGap {
@@ -192,7 +196,8 @@ func (l *link) onTick() {
 			l.retryDirect(r)
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.retrying, l.retriedAt = false, time.Now()
+			l.retrying = false
+			l.retriedAt = time.Now()
 		})
 	}
 }

@@ -39,11 +39,13 @@ func (l *link) check(r *route) {
 		others := l.newProbes()
 		defer others.close()
 		others.start(l.otherPaths(r.via)...)
-		if other = others.first(current); other != nil {
+		other = others.first(current)
+		if other != nil {
 			current.start(r.via) // the first probe may have failed just before the peer came back
 			current.succeedWithin(max(minLead, other.took))
 		} else if current.first(nil) == nil {
-			next.via, next.down = direct, true
+			next.via = direct
+			next.down = true
 			next.dropsLarge = (r.via != direct || current.hung()) && l.dropsLarge()
 			if r.via != direct && l.heardWithin(r.via, minLead) {
 				return // the relay is slow to open tunnels, or at its limit, but no path is better
@@ -57,7 +59,8 @@ func (l *link) check(r *route) {
 		// Something gets through: the path is congested, drops new connections, or carries only small packets.
 		end := time.Now().Add(slowLead)
 		if r.via == direct && current.hung() && l.dropsLarge() {
-			next.dropsLarge, dead = true, true
+			next.dropsLarge = true
+			dead = true
 		} else {
 			current.succeedWithin(time.Until(end))
 			dead = !l.heardWithin(r.via, slowLead)
@@ -72,7 +75,9 @@ func (l *link) check(r *route) {
 	if dead && !l.connectedVia(other.via) { // the peer would close those connections too, if they are idle
 		other.reportAbandoned()
 	}
-	if next.via, next.down = other.via, false; other.via == direct {
+	next.via = other.via
+	next.down = false
+	if other.via == direct {
 		next = route{}
 	}
 	l.reroute(r, next, dead)
@@ -91,7 +96,8 @@ func (l *link) retryDirect(r *route) {
 		return
 	}
 	next := *r
-	if next.dropsLarge = p.hung() && l.dropsLarge(); next != *r {
+	next.dropsLarge = p.hung() && l.dropsLarge()
+	if next != *r {
 		l.reroute(r, next, false)
 	}
 	if next.dropsLarge || !l.heardWithin(direct, minLead) { // connections that outlived the change of route
@@ -120,7 +126,8 @@ func (l *link) otherPaths(except string) (paths []string) {
 	slices.SortStableFunc(relays, func(a, b *link) int { return rank[a] - rank[b] })
 	l.searches++
 	for _, r := range relays[:min(len(relays), maxCandidates)] {
-		paths, l.triedIn[r.peer] = append(paths, r.peer), l.searches
+		paths = append(paths, r.peer)
+		l.triedIn[r.peer] = l.searches
 	}
 	return paths
 }

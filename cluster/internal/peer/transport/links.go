@@ -31,7 +31,13 @@ func (m *Mux) FailedLinks() (failed []FailedLink) {
 	for _, l := range m.allLinks() {
 		if r := l.route.Load(); r.failed() {
 			oneWay := r.down && r.oneWay && !r.dropsLarge && m.DialledBy(l.peer, InboundWindow)
-			failed = append(failed, FailedLink{Peer: l.peer, Via: r.via, For: time.Since(r.since), DropsLarge: r.dropsLarge, OneWay: oneWay})
+			failed = append(failed, FailedLink{
+				Peer:       l.peer,
+				Via:        r.via,
+				For:        time.Since(r.since),
+				DropsLarge: r.dropsLarge,
+				OneWay:     oneWay,
+			})
 		}
 	}
 	return failed
@@ -86,7 +92,9 @@ func (m *Mux) allLinks() []*link { return *m.links.Load() }
 // link returns the link to a node, or nil if that is no other member.
 func (m *Mux) link(node string) *link {
 	links := m.allLinks()
-	if i, ok := slices.BinarySearchFunc(links, node, func(l *link, node string) int { return cmp.Compare(l.peer, node) }); ok {
+	if i, ok := slices.BinarySearchFunc(links, node, func(l *link, node string) int {
+		return cmp.Compare(l.peer, node)
+	}); ok {
 		return links[i]
 	}
 	return nil

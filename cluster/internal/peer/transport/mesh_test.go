@@ -37,7 +37,8 @@ type testHost struct {
 }
 
 func (h *testHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	if h.dials.Add(1); h.blocked.Load() == addr {
+	h.dials.Add(1)
+	if h.blocked.Load() == addr {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -89,7 +90,8 @@ func withMesh(t *testing.T, adjust func(*transport.Config), test func(t *testing
 				for node := range meshNodes {
 					m.hosts[node] = &testHost{Host: m.Host(node, "us")}
 					m.mux[node] = start(t, m.Network, node, func(c *transport.Config) {
-						if c.Network, c.Relay, c.Self.ClusterName = m.hosts[node], true, "prod"; mode == "tls" {
+						c.Network, c.Relay, c.Self.ClusterName = m.hosts[node], true, "prod"
+						if mode == "tls" {
 							c.TLS = ca.config(t, c.Self.URI().String())
 						}
 						if adjust != nil {

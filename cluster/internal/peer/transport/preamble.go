@@ -109,7 +109,8 @@ func readPreamble(r io.Reader) (Preamble, error) {
 	var head [preambleHead]byte
 	// Check the magic first, so that another protocol is rejected even if its first message is shorter than a
 	// preamble.
-	magic, rest := head[:len(preambleMagic)], head[len(preambleMagic):]
+	magic := head[:len(preambleMagic)]
+	rest := head[len(preambleMagic):]
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return p, err
 	}

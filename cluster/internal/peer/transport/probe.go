@@ -45,7 +45,9 @@ func (a *answer) reportAbandoned() {
 
 // probe opens a new connection to the peer over the given path, and has probeBytes echoed.
 func (l *link) probe(ctx context.Context, via string, timeout time.Duration) answer {
-	m, a, began := l.mux, answer{via: via}, time.Now()
+	m := l.mux
+	a := answer{via: via}
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	addr, ok := m.resolve(l.peer)
@@ -54,10 +56,12 @@ func (l *link) probe(ctx context.Context, via string, timeout time.Duration) ans
 		return a
 	}
 	raw, err := m.openPath(ctx, addr, l.peer, via)
-	if a.err = err; err != nil {
+	a.err = err
+	if err != nil {
 		return a
 	}
-	if a.conn, a.err = m.greet(ctx, raw, m.newFlow(), m.preamble(Probe, l.peer)); a.err == nil {
+	a.conn, a.err = m.greet(ctx, raw, m.newFlow(), m.preamble(Probe, l.peer))
+	if a.err == nil {
 		a.err = interruptible(ctx, raw, func() error { return requestEcho(a.conn) })
 	} else if errors.Is(a.err, ErrBadPreamble) || errors.Is(a.err, ErrBusy) {
 		a.err = nil // the peer has answered; older releases do so with ErrBadPreamble

@@ -81,7 +81,8 @@ func startRaft(t *testing.T, n *simnet.Network, name string, servers []raft.Serv
 		t.Fatal(err)
 	}
 	var err error
-	if node.Raft, err = raft.NewRaft(conf, node.journal, store, store, snapshots, node.trans); err != nil {
+	node.Raft, err = raft.NewRaft(conf, node.journal, store, store, snapshots, node.trans)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return node

@@ -28,10 +28,22 @@ func TestHandshakeChecksClusterNodeAndService(t *testing.T) {
 		dial   dial
 		want   error // expected dial error; nil if node b accepts
 	}{
-		"nothing wrong":                {dial: good},
-		"wrong cluster":                {caller: func(c *transport.Config) { c.Self.Cluster[0]++ }, dial: good, want: transport.ErrWrongCluster},
-		"caller has no cluster":        {caller: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
-		"callee has no cluster":        {callee: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
+		"nothing wrong": {dial: good},
+		"wrong cluster": {
+			caller: func(c *transport.Config) { c.Self.Cluster[0]++ },
+			dial:   good,
+			want:   transport.ErrWrongCluster,
+		},
+		"caller has no cluster": {
+			caller: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} },
+			dial:   good,
+			want:   transport.ErrWrongCluster,
+		},
+		"callee has no cluster": {
+			callee: func(c *transport.Config) { c.Self.Cluster = identity.ClusterID{} },
+			dial:   good,
+			want:   transport.ErrWrongCluster,
+		},
 		"neither has a cluster":        {caller: noCluster, callee: noCluster, dial: good, want: transport.ErrWrongCluster},
 		"hello, caller has no cluster": {caller: noCluster, dial: dial{"", transport.Hello, ""}},
 		"hello, callee has no cluster": {callee: noCluster, dial: dial{"b", transport.Hello, ""}},

@@ -44,12 +44,17 @@ func (m *Mux) openTunnel(ctx context.Context, relay, to string) (net.Conn, error
 	}
 	p := m.preamble(Relay, relay)
 	p.Group = to
-	c, err := l.dial(ctx, false, func(ctx context.Context, f *flow) (*conn, error) { return m.connect(ctx, addr, relay, f, p) })
+	c, err := l.dial(ctx, false, func(ctx context.Context, f *flow) (*conn, error) {
+		return m.connect(ctx, addr, relay, f, p)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("relay %s: %v", relay, err) // not wrapped: the relay's refusal says nothing about the destination
 	}
 	t, reply := tunnel{c}, make([]byte, 1)
-	err = interruptible(ctx, c, func() error { _, err := io.ReadFull(c, reply); return err })
+	err = interruptible(ctx, c, func() error {
+		_, err := io.ReadFull(c, reply)
+		return err
+	})
 	switch {
 	case err != nil:
 	case reply[0] == tunnelOpen:
@@ -71,7 +76,8 @@ func (m *Mux) serveRelay(c *conn) {
 	reply, l := tunnelDenied, m.link(c.peer.Group)
 	var onward *conn
 	if room := m.tunnels.Add(1) <= int64(m.limits.Tunnels); room && l != nil && l.peer != c.peer.From && m.link(c.peer.From) != nil {
-		if onward, reply = m.dialOnward(l); onward != nil {
+		onward, reply = m.dialOnward(l)
+		if onward != nil {
 			defer onward.Close()
 		}
 	}

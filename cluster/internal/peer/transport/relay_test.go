@@ -224,7 +224,10 @@ func TestRelayIsRefused(t *testing.T) {
 }
 
 func TestTunnelsAreLimitedAndReleased(t *testing.T) {
-	withMesh(t, func(c *transport.Config) { c.Limits.Tunnels, c.Relay = 3, c.Self.Node != "far" }, func(t *testing.T, m *mesh) {
+	withMesh(t, func(c *transport.Config) {
+		c.Limits.Tunnels = 3
+		c.Relay = c.Self.Node != "far"
+	}, func(t *testing.T, m *mesh) {
 		m.Cut("a", "b")
 		if c, err := m.dial(); err == nil {
 			c.Close()

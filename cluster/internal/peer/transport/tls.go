@@ -64,7 +64,7 @@ func newTLSConfigs(base *tls.Config) (*tlsConfigs, error) {
 		})
 		return pki.NameInvalidIssuer(err)
 	}
-	return &tlsConfigs{accept, dial}, nil
+	return &tlsConfigs{accept: accept, dial: dial}, nil
 }
 
 // Renew replaces the certificates and CAs for new connections. A Mux created without TLS stays without it.

@@ -191,7 +191,11 @@ func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
 		}
 		for name, config := range map[string]*tls.Config{
 			"no certificate": {InsecureSkipVerify: true},
-			"TLS 1.2":        {InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, Certificates: ca.config(t, "phonond://prod/us/e").Certificates},
+			"TLS 1.2": {
+				InsecureSkipVerify: true,
+				MaxVersion:         tls.VersionTLS12,
+				Certificates:       ca.config(t, "phonond://prod/us/e").Certificates,
+			},
 		} {
 			raw, err := n.Host("e", "us").Dial(t.Context(), "b:7379")
 			if err != nil {

@@ -346,7 +346,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 	case placement.ReplicaNode(p.To) != self.Node && p.To != "":
 		return nil, reject(ErrWrongNode, "this is node %s", self.Node)
 	}
-	want := service{p.Service, p.Group, ""}
+	want := service{Service: p.Service, group: p.Group, replica: ""}
 	switch p.Service {
 	case Raft:
 		want.replica = p.To

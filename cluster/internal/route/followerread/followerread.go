@@ -96,7 +96,7 @@ func (r *Reads) requiredMigration() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m := &r.move; underWay || m.underWay || m.number != number {
-		*m = lastMigration{number, underWay, now}
+		*m = lastMigration{number: number, underWay: underWay, seen: now}
 	}
 	if now-r.move.seen > r.MaxAge {
 		return 0
@@ -128,7 +128,7 @@ type Client struct {
 // Begin returns the state of a client that has just sent READONLY, and may already have seen replies from any
 // group.
 func (r *Reads) Begin() *Client {
-	return &Client{r, r.Uptime(), map[string]position{}}
+	return &Client{reads: r, since: r.Uptime(), seen: map[string]position{}}
 }
 
 // SawLatest records that the client got a reply from the leader. Its later local reads must not be older.
@@ -199,7 +199,8 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 		if !ok {
 			return nil, false
 		}
-		replies, calls = append(replies, more...), calls[n:]
+		replies = append(replies, more...)
+		calls = calls[n:]
 	}
 	if r.invalidatedAt.Load() != barrier || !r.Enabled() { // a restore may have started during the read
 		return nil, false
@@ -250,11 +251,12 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 // readLatest serves linearizable local reads of read-everywhere keys, from a state no older than position seen.
 func (r *Reads) readLatest(ctx context.Context, name string, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
 	if g := r.Replica(name); g == nil {
-		replies, p, ok = r.readFromNeighbor(ctx, readRequest{name, seen, true, calls})
+		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, latest: true, calls: calls})
 	} else {
 		replies, p, ok = readLatestLocal(g, seen, calls)
 	}
-	if p.asked = 0; ok {
+	p.asked = 0
+	if ok {
 		r.latest.Add(int64(len(calls)))
 	}
 	return replies, p, ok
@@ -283,7 +285,7 @@ func (c *Client) accepts(seen, p position) bool {
 func (c *Client) saw(name string, p position) {
 	s := c.seen[name]
 	if s.epoch == p.epoch {
-		p = position{max(s.asked, p.asked), p.epoch, max(s.index, p.index)}
+		p = position{asked: max(s.asked, p.asked), epoch: p.epoch, index: max(s.index, p.index)}
 	}
 	c.seen[name] = p
 }
@@ -314,7 +316,8 @@ func (r *Reads) readFromLeader(ctx context.Context, name string, calls ...comman
 	if err != nil || len(replies) != len(calls)+1 || len(replies[0].Elems) != 2 {
 		return nil, p, false
 	}
-	p.epoch, p.index = uint64(replies[0].Elems[0].Int), uint64(replies[0].Elems[1].Int)
+	p.epoch = uint64(replies[0].Elems[0].Int)
+	p.index = uint64(replies[0].Elems[1].Int)
 	r.learn(name, p)
 	return replies[1:], p, true
 }

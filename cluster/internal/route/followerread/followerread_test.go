@@ -65,7 +65,8 @@ func newHarness() *harness {
 		Everywhere: func(*command.Call) bool { return w.leased > 0 },
 		Move:       func() (uint64, bool) { return w.move, w.moving },
 		Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
-			if w.asked++; w.partitioned {
+			w.asked++
+			if w.partitioned {
 				return nil, errors.New("no leader")
 			}
 			w.now += trip

@@ -61,7 +61,8 @@ func (r *Reads) recordOutcome(node string, answered bool) {
 		r.failing = map[string]neighborHealth{}
 	}
 	s := r.failing[node]
-	if s.failures++; s.failures >= maxFailures {
+	s.failures++
+	if s.failures >= maxFailures {
 		s = neighborHealth{until: r.Uptime() + neighborBackoff}
 	}
 	r.failing[node] = s
@@ -87,7 +88,8 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	for i := range q.calls {
-		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
+		q.calls[i].Spec = r.Spec(q.calls[i].Args)
+		if q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
 		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
@@ -155,7 +157,7 @@ func parseRequest(b []byte) (q readRequest, err error) {
 // parseReply decodes the reply to a [readRequest] that was sent at uptime asked.
 func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
 	d := rpc.Decoder{Rest: b}
-	p = position{asked - time.Duration(d.Uvarint()), d.Uvarint(), d.Uvarint()}
+	p = position{asked: asked - time.Duration(d.Uvarint()), epoch: d.Uvarint(), index: d.Uvarint()}
 	b = d.Rest
 	for range calls {
 		v, rest, err := resp.DecodeBinary(b)

@@ -36,8 +36,10 @@ const pollInterval = time.Second
 // New returns the local reads of a node and registers their RPC handler.
 func New(n Node) *Reads {
 	r := &Reads{
-		MaxAge: n.MaxAge, Uptime: n.Uptime, Position: n.Peers.Commands.Call("position"),
-		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
+		MaxAge:   n.MaxAge,
+		Uptime:   n.Uptime,
+		Position: n.Peers.Commands.Call("position"),
+		Enabled:  func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
 		Replica: func(group string) Replica {
 			if g := n.Groups()[group]; g != nil {
 				return g

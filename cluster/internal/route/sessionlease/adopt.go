@@ -31,7 +31,9 @@ var errConnUnknown = resp.Err("TRYAGAIN the session's own connection is on a nod
 
 // Handlers returns the RPC handlers that [Sessions.Adopt] calls on other nodes.
 func (s *Sessions) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{methodConnState: rpc.JSON(func(q connQuery) (connState, error) { return s.localConnState(q), nil })}
+	return map[string]rpc.Handler{methodConnState: rpc.JSON(func(q connQuery) (connState, error) {
+		return s.localConnState(q), nil
+	})}
 }
 
 // Adopt binds a session to c if its own connection has closed, or its node has stopped. A library that reconnects and
@@ -50,7 +52,7 @@ func (s *Sessions) Adopt(c Conn, id string) (settled bool, errReply resp.Value) 
 	case bound.Str == "", bound.Str == s.connName(c):
 		return true, errReply
 	}
-	switch s.findConnState(ctx, connQuery{id, bound.Str}) {
+	switch s.findConnState(ctx, connQuery{Session: id, Conn: bound.Str}) {
 	case connOpen:
 		return false, errReply
 	case connUnknown: // if it is open, adopting would end its locks when c closes

@@ -66,12 +66,14 @@ func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string
 // the other groups in which it is open, and left reports whether locks remain to be released.
 func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
 	if !s.canDrain() {
-		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
+		reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
+		if reply.Kind != resp.Array {
 			return reply, nil, false
 		}
 		return resp.Int(1), reply.Elems, false
 	}
-	if reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...); len(reply.Elems) < 2 {
+	reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...)
+	if len(reply.Elems) < 2 {
 		return reply, nil, false
 	}
 	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1

@@ -12,7 +12,15 @@ import (
 func Commands(sessions func() *Sessions) []redisproto.Command {
 	row := func(name string, arity int, complexity, syntax, summary string, run func(s *Sessions, c Conn, args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
-			Spec: command.Spec{Name: "session." + name, Arity: arity, Flags: command.Local | command.NoScript, Group: "session", Complexity: complexity, Syntax: syntax, Summary: summary},
+			Spec: command.Spec{
+				Name:       "session." + name,
+				Arity:      arity,
+				Flags:      command.Local | command.NoScript,
+				Group:      "session",
+				Complexity: complexity,
+				Syntax:     syntax,
+				Summary:    summary,
+			},
 			Run: func(c *redisproto.Client, args [][]byte) resp.Value {
 				return run(sessions(), c, args)
 			},

@@ -51,7 +51,7 @@ type binding struct {
 func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 	c.SetPeerTimeout(time.Duration(ttl) * time.Millisecond)
 	ctx, cancel := context.WithCancel(s.cfg.Detached)
-	b := &binding{bound, c.Context(), cancel}
+	b := &binding{to: bound, conn: c.Context(), cancel: cancel}
 	s.mu.Lock()
 	old := s.bindings[id]
 	s.bindings[id] = b
@@ -75,7 +75,8 @@ func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 		if s.bindings[id] == b {
 			delete(s.bindings, id)
 		}
-		if s.bound[bound]--; s.bound[bound] == 0 {
+		s.bound[bound]--
+		if s.bound[bound] == 0 {
 			delete(s.bound, bound)
 		}
 	})

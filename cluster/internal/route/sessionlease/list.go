@@ -20,7 +20,8 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
-	list, subsessions := []resp.Value{}, map[string][]resp.Value{}
+	list := []resp.Value{}
+	subsessions := map[string][]resp.Value{}
 	for _, g := range s.cfg.Groups() {
 		var v resp.Value
 		if len(args) > 1 {
@@ -42,7 +43,9 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 		}
 	}
 	if len(args) > 1 {
-		slices.SortStableFunc(list, func(a, b resp.Value) int { return cmp.Compare(b.Field("open-ms").Int, a.Field("open-ms").Int) })
+		slices.SortStableFunc(list, func(a, b resp.Value) int {
+			return cmp.Compare(b.Field("open-ms").Int, a.Field("open-ms").Int)
+		})
 		list = list[:min(count, len(list))]
 	}
 	for _, shown := range list {
@@ -80,7 +83,8 @@ func (s *Sessions) listAll(ctx context.Context, group string) resp.Value {
 			return v
 		}
 		all = append(all, v.Elems[1:]...)
-		if cursor = v.Elems[0].Str; cursor == "0" {
+		cursor = v.Elems[0].Str
+		if cursor == "0" {
 			return resp.List(all...)
 		}
 	}

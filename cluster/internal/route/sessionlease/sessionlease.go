@@ -60,7 +60,13 @@ type Sessions struct {
 }
 
 func New(cfg Config) *Sessions {
-	return &Sessions{cfg: cfg, run: randomName(), subsessions: map[subsessionKey]struct{}{}, bindings: map[string]*binding{}, bound: map[string]int{}}
+	return &Sessions{
+		cfg:         cfg,
+		run:         randomName(),
+		subsessions: map[subsessionKey]struct{}{},
+		bindings:    map[string]*binding{},
+		bound:       map[string]int{},
+	}
 }
 
 // Close waits for the background goroutines. Config.Detached must have been canceled.
@@ -127,21 +133,25 @@ func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 			o.conn = true
 			continue
 		}
-		if i++; i == len(args) {
+		i++
+		if i == len(args) {
 			return o, resp.ErrSyntax
 		}
 		arg := string(args[i])
 		switch name {
 		case "ID":
-			if o.id = arg; !fsm.ValidSessionName(arg) {
+			o.id = arg
+			if !fsm.ValidSessionName(arg) {
 				return o, resp.Err("ERR invalid session ID: must be 1 to 64 letters, digits, hyphens or underscores")
 			}
 		case "NAME":
-			if o.name = arg; len(arg) > maxName {
+			o.name = arg
+			if len(arg) > maxName {
 				return o, resp.Err("ERR NAME is too long (limit " + strconv.Itoa(maxName) + " bytes)")
 			}
 		case "META":
-			if o.meta = arg; len(arg) > maxMeta {
+			o.meta = arg
+			if len(arg) > maxMeta {
 				return o, resp.Err("ERR META is too long (limit " + strconv.Itoa(maxMeta) + " bytes)")
 			}
 		case "GRACE":
@@ -170,7 +180,8 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	}
 	id, bound := o.id+"@"+s.cfg.Home, ""
 	if o.conn {
-		if bound = s.connName(c); s.full(bound, id) {
+		bound = s.connName(c)
+		if s.full(bound, id) {
 			return errBound
 		}
 	}
@@ -179,7 +190,8 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	put := []string{id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
 	reply := s.put(ctx, s.cfg.Home, put...)
 	for reply.Kind == resp.Integer { // the session exists: keep it alive, or reopen it if it has just expired
-		if reply = s.keepAlive(ctx, id); !Lost(reply) {
+		reply = s.keepAlive(ctx, id)
+		if !Lost(reply) {
 			break
 		}
 		reply = s.put(ctx, s.cfg.Home, put...)
@@ -228,8 +240,12 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	if reply.IsError() || len(reply.Elems) < 2 {
 		return reply
 	}
-	ttl, losses, subsessions := reply.Elems[0], reply.Elems[1].Int, reply.Elems[2:]
-	replies := tasks.Map(subsessions, func(p resp.Value) resp.Value { return s.do(ctx, p.Elems[0].Str, "session.alive", id) })
+	ttl := reply.Elems[0]
+	losses := reply.Elems[1].Int
+	subsessions := reply.Elems[2:]
+	replies := tasks.Map(subsessions, func(p resp.Value) resp.Value {
+		return s.do(ctx, p.Elems[0].Str, "session.alive", id)
+	})
 	for i, v := range replies {
 		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
 			continue // the session is still being opened in this group

@@ -49,7 +49,7 @@ func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, open = s.subsessions[subsessionKey{id, group}]
+	_, open = s.subsessions[subsessionKey{session: id, group: group}]
 	return home, group, open
 }
 
@@ -71,7 +71,8 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply 
 		case open:
 			continue
 		}
-		if errReply = s.extend(ctx, id, home, group); errReply.IsError() {
+		errReply = s.extend(ctx, id, home, group)
+		if errReply.IsError() {
 			break
 		}
 	}
@@ -98,7 +99,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 		case state.IsError():
 			return unprepared(state, group)
 		case state.Kind == resp.Integer:
-			s.remember(subsessionKey{id, group})
+			s.remember(subsessionKey{session: id, group: group})
 			return errReply
 		case len(state.Elems) == 5:
 			return s.open(ctx, id, home, group, state.Elems)
@@ -153,7 +154,7 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 		reply := s.do(ctx, home, "session.part", id, group, created)
 		switch {
 		case !reply.IsError():
-			s.remember(subsessionKey{id, group})
+			s.remember(subsessionKey{session: id, group: group})
 			return errReply
 		case Lost(reply):
 			return reply
@@ -194,7 +195,7 @@ func (s *Sessions) Forget(c command.Call) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.subsessions, subsessionKey{id, group})
+	delete(s.subsessions, subsessionKey{session: id, group: group})
 	return true
 }
 
@@ -204,7 +205,7 @@ func (s *Sessions) forgetSubsessions(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.cfg.Groups() {
-		delete(s.subsessions, subsessionKey{id, g})
+		delete(s.subsessions, subsessionKey{session: id, group: g})
 	}
 }
 

@@ -17,7 +17,8 @@ func (w *Workload) Reader(rng *rand.Rand, source string) func(Do) error {
 		defer w.mu.Unlock()
 		if position == unknown || rng.IntN(30) == 0 { // the client has died, or has been told of another reader
 			v, _, ok, err := w.send(do, "AGG.POSITION", Name, source)
-			if position = unknown; ok {
+			position = unknown
+			if ok {
 				position = positionOf(v)
 			}
 			return err
@@ -26,8 +27,9 @@ func (w *Workload) Reader(rng *rand.Rand, source string) func(Do) error {
 		if !ok {
 			return err // the next step sends events from the same position again
 		}
-		if position = positionOf(v.Elems[1]); position > w.sources[source].position {
-			w.sources[source] = acknowledgement{position, w.now()}
+		position = positionOf(v.Elems[1])
+		if position > w.sources[source].position {
+			w.sources[source] = acknowledgement{position: position, at: w.now()}
 		}
 		if v.Elems[0].Int == 0 && rng.IntN(2) == 0 {
 			position = unknown
@@ -56,8 +58,15 @@ func (w *Workload) Writer(rng *rand.Rand, origin string) func(Do) error {
 			current, ids, previous = nil, ids+1, ""
 		}
 		if current == nil {
-			current = &batch{origin: origin, from: events, to: events + 1 + rng.IntN(20), sent: w.now(), acknowledged: history.Never}
-			events, w.batches = current.to, append(w.batches, current)
+			current = &batch{
+				origin:       origin,
+				from:         events,
+				to:           events + 1 + rng.IntN(20),
+				sent:         w.now(),
+				acknowledged: history.Never,
+			}
+			events = current.to
+			w.batches = append(w.batches, current)
 		}
 		b := current
 		v, outcome, ok, err := w.send(do, addCall("WRITER", fmt.Sprint(origin, "-", ids), origin, previous, b.from, b.to)...)
@@ -68,7 +77,8 @@ func (w *Workload) Writer(rng *rand.Rand, origin string) func(Do) error {
 		case positionOf(v.Elems[1]) == b.to:
 			b.acknowledged, current, previous = w.now(), nil, formatPosition(b.to)
 		default: // the cluster has lost the writer's position
-			if ids, previous = ids+1, ""; b.doubtful > 0 {
+			ids, previous = ids+1, ""
+			if b.doubtful > 0 {
 				current = nil
 			}
 		}

@@ -54,7 +54,13 @@ type acknowledgement struct {
 
 // New returns a workload that reports its findings to violation.
 func New(now func() time.Duration, violation func(format string, args ...any)) *Workload {
-	return &Workload{now: now, violation: violation, db: database{rows: map[string]row{}}, sources: map[string]acknowledgement{}, rejected: map[string]time.Duration{}}
+	return &Workload{
+		now:       now,
+		violation: violation,
+		db:        database{rows: map[string]row{}},
+		sources:   map[string]acknowledgement{},
+		rejected:  map[string]time.Duration{},
+	}
 }
 
 // Lose records a recovery, or a deletion of the aggregator.
@@ -85,7 +91,8 @@ func (w *Workload) send(do Do, args ...string) (v resp.Value, outcome history.Ou
 	w.mu.Unlock()
 	v, err = do(args...)
 	w.mu.Lock()
-	if outcome = history.Classify(v, err); outcome != history.Answered || !v.IsError() {
+	outcome = history.Classify(v, err)
+	if outcome != history.Answered || !v.IsError() {
 		return v, outcome, outcome == history.Answered, err
 	}
 	if !slices.ContainsFunc(expectedErrors, func(prefix string) bool { return strings.HasPrefix(v.Str, prefix) }) {

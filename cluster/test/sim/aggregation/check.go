@@ -103,12 +103,13 @@ func (w *Workload) mayBeLost(sent, acknowledged time.Duration) bool {
 // checkOperators checks the fields that hold the lowest, the highest and the latest event of each key of a source.
 func (w *Workload) checkOperators(source string, position int) {
 	for first := 1; first <= position; first += eventsPerKey {
-		key, last := keyOf(source, first), int64(min(first+eventsPerKey-1, position))
+		key := keyOf(source, first)
+		last := int64(min(first+eventsPerKey-1, position))
 		if at, ok := w.rejected[key]; ok && w.mayBeLost(at, history.Never) {
 			continue
 		}
 		got := w.db.rows[key]
-		if want := (row{got.n, int64(first), last, last}); got != want {
+		if want := (row{n: got.n, low: int64(first), high: last, latest: last}); got != want {
 			w.violation("the row %s is %+v, want %+v", key, got, want)
 		}
 	}

@@ -27,7 +27,7 @@ type row struct{ n, low, high, latest int64 }
 
 func (db *database) upsert(key string, r row) {
 	if old, ok := db.rows[key]; ok {
-		r = row{old.n + r.n, min(old.low, r.low), max(old.high, r.high), r.latest}
+		r = row{n: old.n + r.n, low: min(old.low, r.low), high: max(old.high, r.high), latest: r.latest}
 	}
 	db.rows[key] = r
 }
@@ -162,7 +162,8 @@ func (s *storer) read(do Do) error {
 		s.endAttempt()
 		return err
 	}
-	if a.cursor = v.Elems[0].Str; a.cursor == "0" {
+	a.cursor = v.Elems[0].Str
+	if a.cursor == "0" {
 		a.cursor = ""
 	}
 	for cells := range slices.Chunk(v.Elems[1].Elems, 5) {
@@ -173,7 +174,7 @@ func (s *storer) read(do Do) error {
 		if key := cells[0].Str; strings.HasSuffix(key, "3") && s.unlucky(2) {
 			a.rejected = append(a.rejected, key)
 		} else {
-			a.rows[key] = row{n[0], n[1], n[2], n[3]}
+			a.rows[key] = row{n: n[0], low: n[1], high: n[2], latest: n[3]}
 		}
 	}
 	return err
@@ -186,7 +187,8 @@ func (s *storer) reject(do Do) error {
 		s.rejected[key] = s.now()
 	}
 	_, _, ok, err := s.send(do, "AGG.REJECT", Name, a.token, key, "rejected")
-	if a.rejected = a.rejected[1:]; !ok {
+	a.rejected = a.rejected[1:]
+	if !ok {
 		s.endAttempt()
 	}
 	return err
@@ -200,7 +202,8 @@ func (s *storer) commit() {
 	if positions := a.claim[4]; positions.Kind == resp.Bulk {
 		db.positions = positions.Str
 	}
-	db.generation, db.lockedBy = a.claim[5].Int, nil
+	db.generation = a.claim[5].Int
+	db.lockedBy = nil
 	a.done = []string{"AGG.DONE", Name, a.token, db.positions}
 }
 

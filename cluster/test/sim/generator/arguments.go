@@ -87,13 +87,16 @@ func (c *Client) expand(spec *command.Spec) []string {
 			return pick(c.rng, strings.Split(strings.ReplaceAll(part[1:len(part)-1], "...", ""), "|"))
 		})
 	}
-	args, words := strings.Split(spec.Name, "|"), strings.Fields(syntax)
+	args := strings.Split(spec.Name, "|")
+	words := strings.Fields(syntax)
 	for _, word := range words {
-		if word = pick(c.rng, strings.Split(word, "|")); word == "numkeys" {
+		word = pick(c.rng, strings.Split(word, "|"))
+		if word == "numkeys" {
 			word = strconv.Itoa(strings.Count(syntax, " key"))
 		} else if word != strings.ToUpper(word) {
 			script := word == "script" // a node rejects an invalid one itself, which the witness does not model
-			if word = c.argument(spec, word); word < "a" && c.sometimes("bad numbers", 0.02) && !script {
+			word = c.argument(spec, word)
+			if word < "a" && c.sometimes("bad numbers", 0.02) && !script {
 				word = "bad"
 			}
 		}
@@ -104,7 +107,8 @@ func (c *Client) expand(spec *command.Spec) []string {
 
 // argument returns a value for a placeholder. It panics if it has none.
 func (c *Client) argument(spec *command.Spec, word string) string {
-	if c.serial++; (word == "value" || word == "element") && spec.Group != "bitmap" && c.sometimes("unique values", 1) {
+	c.serial++
+	if (word == "value" || word == "element") && spec.Group != "bitmap" && c.sometimes("unique values", 1) {
 		if spec.Group != "string" && c.sometimes("large values", 0.05) {
 			return fmt.Sprintf("%*d", c.rng.IntN(1<<c.rng.IntN(17)), c.serial)
 		}

@@ -87,7 +87,12 @@ type Generator struct {
 func New(seed uint64, shared bool) *Generator {
 	exempt := map[string]bool{"flushall": shared, "pfselftest": true} // the latter computes for seconds, and reads no state
 	rng := suite.Rand(seed, "generator")
-	g := &Generator{seed: seed, keys: pick(rng, []int{1, 1, 2, 4}), owners: 2 << rng.IntN(6), learned: map[string][]string{}}
+	g := &Generator{
+		seed:    seed,
+		keys:    pick(rng, []int{1, 1, 2, 4}),
+		owners:  2 << rng.IntN(6),
+		learned: map[string][]string{},
+	}
 	sizes := map[string]float64{}
 	for _, top := range fsm.DataCommands().Specs() {
 		for _, s := range append([]*command.Spec{top}, top.Subcommands...) {
@@ -97,7 +102,8 @@ func New(seed uint64, shared bool) *Generator {
 		}
 	}
 	// With a high focus, nearly all calls use a few commands of one kind.
-	kindFocus, commandFocus := pick(rng, []float64{2, 8, 30, 200}), pick(rng, []float64{1, 4, 10})
+	kindFocus := pick(rng, []float64{2, 8, 30, 200})
+	commandFocus := pick(rng, []float64{1, 4, 10})
 	top := slices.MaxFunc(g.specs, func(a, b *command.Spec) int {
 		return cmp.Compare(g.share("kind "+kindOf(a)), g.share("kind "+kindOf(b)))
 	})
@@ -148,7 +154,8 @@ func (c *Client) command(allowed func(*command.Spec) bool) (spec *command.Spec) 
 	sum := 0.0
 	for i, s := range c.specs {
 		if allowed(s) {
-			if sum += c.weights[i]; c.rng.Float64()*sum <= c.weights[i] {
+			sum += c.weights[i]
+			if c.rng.Float64()*sum <= c.weights[i] {
 				spec = s
 			}
 		}
@@ -163,12 +170,16 @@ func (c *Client) call(spec *command.Spec) []string {
 	}
 	readOnly := spec.Has(command.ReadOnlyScript)
 	c.serial++
-	text, keys, argv := interpreter, []string{c.key(c.command(typed))}, []string{strconv.Itoa(c.serial)}
+	text := interpreter
+	keys := []string{c.key(c.command(typed))}
+	argv := []string{strconv.Itoa(c.serial)}
 	if !readOnly && spec.Scripting != command.RunFunction && c.sometimes("lock scripts", 0.5) {
 		text, argv = pick(c.rng, texts[1:]), []string{c.argument(spec, "owner"), c.argument(spec, "ms"), c.argument(spec, "bit")}
 	}
 	for n := c.rng.IntN(5); n >= 0 && text == interpreter; n-- {
-		inner := c.command(func(s *command.Spec) bool { return !s.Has(command.NoScript) && !(readOnly && s.Has(command.Write)) })
+		inner := c.command(func(s *command.Spec) bool {
+			return !s.Has(command.NoScript) && !(readOnly && s.Has(command.Write))
+		})
 		args := c.expand(inner)
 		switch {
 		case slices.Contains(args, "BLOCK"), !inner.ArityOK(len(args)):
@@ -188,7 +199,8 @@ func (c *Client) call(spec *command.Spec) []string {
 
 // Connect sets the options of a new connection.
 func (c *Client) Connect(conn *witness.Client) error {
-	if conn.DB, conn.Rand, conn.ReadOnly = 1, c.rng, c.sometimes("READONLY", 0.5); c.sometimes("two databases", 0.3) {
+	conn.DB, conn.Rand, conn.ReadOnly = 1, c.rng, c.sometimes("READONLY", 0.5)
+	if c.sometimes("two databases", 0.3) {
 		conn.DB = 2
 	}
 	c.reader = c.sometimes("readers", 0.2) || conn.ReadOnly && c.rng.IntN(4) > 0
@@ -207,7 +219,9 @@ func (c *Client) Step(conn *witness.Client, hangUp func()) (err error) {
 		replies, err = conn.Pipe(commands)
 		c.Learn(commands, replies)
 	case exec:
-		replies, err = conn.Transaction(watched, func() { time.Sleep(time.Duration(len(watched)) * time.Microsecond << c.rng.IntN(19)) }, commands)
+		replies, err = conn.Transaction(watched, func() {
+			time.Sleep(time.Duration(len(watched)) * time.Microsecond << c.rng.IntN(19))
+		}, commands)
 		c.Learn(commands, replies)
 	default:
 		commands, replies, err = conn.Pipeline(commands)
@@ -220,7 +234,8 @@ func (c *Client) Step(conn *witness.Client, hangUp func()) (err error) {
 func (c *Client) Draw() (commands [][]string, watched []string, exec bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tag = Tags[0]; c.sometimes("second tag", 0.6) {
+	c.tag = Tags[0]
+	if c.sometimes("second tag", 0.6) {
 		c.tag = Tags[1]
 	}
 	if c.reader && !c.sometimes("writing readers", 0.2) {
@@ -240,7 +255,8 @@ func (c *Client) Draw() (commands [][]string, watched []string, exec bool) {
 		if c.sometimes("scripts", 0.7) {
 			spec = fsm.Call(pick(c.rng, []string{"eval", "eval", "eval", "evalsha", "evalsha", "fcall", "eval_ro"}))[0].Spec
 		}
-		if commands = append(commands, c.call(spec)); c.rng.IntN(2) == 0 { // the transaction need not use a watched key
+		commands = append(commands, c.call(spec))
+		if c.rng.IntN(2) == 0 { // the transaction need not use a watched key
 			c.key(c.command(typed))
 		}
 		if exec && strings.Contains(c.lastKey, c.tag) && c.sometimes("WATCH", 0.6) {

@@ -92,7 +92,8 @@ func overlay(t *testing.T, exact bool) string {
 	}
 	if exact {
 		runtime, err := replay.Overlay("../../../..")
-		if maps.Copy(files, runtime); err != nil {
+		maps.Copy(files, runtime)
+		if err != nil {
 			t.Log("running without exact replay:", err)
 		}
 	}

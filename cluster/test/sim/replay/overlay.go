@@ -85,7 +85,11 @@ func Overlay(top string) (map[string]string, error) {
 		return nil, fmt.Errorf("the go command allows no overlay for a toolchain in the module cache: copy %s elsewhere, and use that", root)
 	}
 	root += "/src/"
-	files := map[string]string{self: bindings, root + "runtime/replay.go": schedulerSource, root + "internal/runtime/maps/replay.go": mapsSource}
+	files := map[string]string{
+		self:                                     bindings,
+		root + "runtime/replay.go":               schedulerSource,
+		root + "internal/runtime/maps/replay.go": mapsSource,
+	}
 	for _, e := range edits {
 		path := root + e.file
 		if files[path] == "" {

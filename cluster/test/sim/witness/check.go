@@ -48,7 +48,8 @@ func (o *op) applied() []execution {
 // executed checks that a write is applied at most once, and not after its reply.
 func (w *Witness) executed(o *op, x execution) {
 	earlier := o.applied()
-	switch o.executions = append(o.executions, x); {
+	o.executions = append(o.executions, x)
+	switch {
 	case len(o.applied()) == len(earlier), w.Migrates && strings.HasPrefix(o.calls[0].Spec.Name, "flush"): // a migration repeats a flush
 	case len(earlier) > 0 && earlier[0].shadow == x.shadow && !x.descendsFrom(earlier[0].state):
 		// A recovery applies the survivor's uncommitted entries, which the lost replicas may have replaced and repeated.
@@ -117,7 +118,8 @@ func (w *Witness) check(o *op) (how string) {
 func (o *op) got(reply resp.Value) bool {
 	got, want := o.reply.Elems, reply.Elems
 	if !o.exec {
-		got, want = []resp.Value{o.reply}, []resp.Value{reply}
+		got = []resp.Value{o.reply}
+		want = []resp.Value{reply}
 	}
 	for i, want := range want[:min(len(got), len(want))] {
 		if c := o.calls[i]; c.Spec.ShowsOwners {
@@ -155,7 +157,7 @@ func (w *Witness) candidates(o *op) iter.Seq[execution] {
 				replies = append(slices.DeleteFunc(replies, isNil), w.unserved(o, s)...)
 			}
 			for _, reply := range replies {
-				if !yield(execution{position{s, afterEntry}, s, wire(reply)}) {
+				if !yield(execution{position: position{state: s, order: afterEntry}, before: s, reply: wire(reply)}) {
 					return
 				}
 			}
@@ -209,7 +211,8 @@ func (w *Witness) unlogged(o *op, s *state) (replies []resp.Value) {
 			reply = resp.Status("a log entry")
 		}
 		replies = append(replies, reply)
-		if clock = max(clock, s.NextDeadline()) + 1; !o.early || s.next == nil || s.NextDeadline() == 0 || clock > s.next.Clock() || o.got(wire(reply)) {
+		clock = max(clock, s.NextDeadline()) + 1
+		if !o.early || s.next == nil || s.NextDeadline() == 0 || clock > s.next.Clock() || o.got(wire(reply)) {
 			return replies
 		}
 	}
@@ -221,7 +224,8 @@ func (w *Witness) joins(o *op, chosen []resp.Value) bool {
 		var last resp.Value
 		for x := range w.candidates(o.parts[len(chosen)]) {
 			if !x.precedes(o.parts[len(chosen)].follows(x.shadow)) && !equal(last, x.reply) {
-				if last = x.reply; w.joins(o, append(chosen, x.reply)) {
+				last = x.reply
+				if w.joins(o, append(chosen, x.reply)) {
 					if x.order != afterEntry {
 						w.tookEffect(o.parts[len(chosen)], x.position)
 					}
@@ -234,12 +238,15 @@ func (w *Witness) joins(o *op, chosen []resp.Value) bool {
 	rest := o.reply
 	rest.Elems = slices.Clone(rest.Elems)
 	for i, v := range chosen {
-		if rest.Int -= v.Int; v.Kind != rest.Kind || v.Str != rest.Str {
+		rest.Int -= v.Int
+		if v.Kind != rest.Kind || v.Str != rest.Str {
 			return false
 		}
 		for n, e := range v.Elems {
 			at := slices.IndexFunc(rest.Elems, func(x resp.Value) bool { return equal(x, e) })
-			if at < 0 || o.parts[i].group == "" && !equal(e, o.reply.Elems[slices.IndexFunc(o.calls[0].Args[1:], func(key []byte) bool { return bytes.Equal(key, o.parts[i].calls[0].Args[n+1]) })]) {
+			if at < 0 || o.parts[i].group == "" && !equal(e, o.reply.Elems[slices.IndexFunc(o.calls[0].Args[1:], func(key []byte) bool {
+				return bytes.Equal(key, o.parts[i].calls[0].Args[n+1])
+			})]) {
 				return false
 			}
 			rest.Elems = slices.Delete(rest.Elems, at, at+1)

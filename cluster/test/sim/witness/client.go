@@ -75,9 +75,11 @@ func identity(group string, calls ...command.Call) (id string) {
 		case c.Spec.Scatter == command.AllGroups:
 			id += group
 		case c.Spec.Strict != nil && c.Spec.Strict(true) != "":
-			id, c.Args = id+c.Spec.Strict(true)+" ", c.Args[1:]
+			id = id + c.Spec.Strict(true) + " "
+			c.Args = c.Args[1:]
 		case c.Spec.ReadOnlyVariant != "":
-			id, c.Args = id+c.Spec.ReadOnlyVariant+" ", c.Args[1:]
+			id = id + c.Spec.ReadOnlyVariant + " "
+			c.Args = c.Args[1:]
 		}
 		id += fmt.Sprintln(string(bytes.Join(c.Args, []byte(" "))), c.DB)
 	}
@@ -97,7 +99,8 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 			args[0] = strings.Map(func(r rune) rune { return unicode.To(c.Rand.IntN(2), r) }, args[0])
 		}
 		call := table.Call(args...)
-		if call.DB = c.DB; call.Spec.Rewrite != nil {
+		call.DB = c.DB
+		if call.Spec.Rewrite != nil {
 			call.Args = call.Spec.Rewrite(call.Args)
 		}
 		o.calls = append(o.calls, call)
@@ -105,7 +108,8 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 	o.routes = w.routesOf(o)
 	ids := map[string]*op{"MULTI " + identity("", o.calls...): o}
 	if !exec {
-		o.parts, ids = w.split(o), map[string]*op{}
+		o.parts = w.split(o)
+		ids = map[string]*op{}
 		for _, p := range append(o.parts, o) {
 			ids[identity(p.group, p.calls...)], p.routes = p, w.routesOf(p)
 		}
@@ -127,7 +131,8 @@ func (w *Witness) split(o *op) (parts []*op) {
 	part := func(name string, args [][]byte) *op {
 		if byName[name] == nil {
 			byName[name] = new(*o)
-			byName[name].calls, parts = []command.Call{{Spec: c.Spec, DB: c.DB, Args: args}}, append(parts, byName[name])
+			byName[name].calls = []command.Call{{Spec: c.Spec, DB: c.DB, Args: args}}
+			parts = append(parts, byName[name])
 		}
 		return byName[name]
 	}
@@ -176,7 +181,9 @@ func (c *Client) Transaction(watched []string, between func(), commands [][]stri
 		_, err = c.Pipe([][]string{{"UNWATCH"}})
 		return nil, err
 	}
-	o.watched, o.watchSent, o.watchReply = watched, watchSent, watchReply
+	o.watched = watched
+	o.watchSent = watchSent
+	o.watchReply = watchReply
 	replies, err = c.Pipe(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}}))
 	c.finish([]*op{o}, replies[min(len(replies), len(commands)+1):])
 	return o.reply.Elems, err
@@ -191,7 +198,9 @@ func (c *Client) finish(ops []*op, replies []resp.Value) {
 		c.seen = map[*shadow]position{}
 	}
 	early := slices.ContainsFunc(ops, func(o *op) bool {
-		return slices.ContainsFunc(o.calls, func(c command.Call) bool { return c.Spec.RunsScript() || c.Spec.Has(command.Random) })
+		return slices.ContainsFunc(o.calls, func(c command.Call) bool {
+			return c.Spec.RunsScript() || c.Spec.Has(command.Random)
+		})
 	})
 	for i, o := range ops {
 		if i >= len(replies) || replies[i].IsError() && strings.HasPrefix(replies[i].Str, "TIMEOUT") {
@@ -199,7 +208,8 @@ func (c *Client) finish(ops []*op, replies []resp.Value) {
 			continue
 		}
 		for _, p := range append(o.parts, o) {
-			p.reply, p.early = replies[i], early
+			p.reply = replies[i]
+			p.early = early
 		}
 		w.counts[w.check(o)]++
 	}

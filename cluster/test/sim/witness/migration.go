@@ -28,7 +28,7 @@ func (r *Replica) checkHandoffs(s *state, e *oplog.Entry) {
 		return
 	}
 	for tag := range r.Owners {
-		id := handoff{tag, s.Migration().Text}
+		id := handoff{tag: tag, plan: s.Migration().Text}
 		source := r.closed[id]
 		switch had, has := r.owns(s.parent, tag), r.owns(s, tag); {
 		case had && !has && (source == nil || source.shadow != s.shadow || source.generation <= s.generation):
@@ -45,7 +45,9 @@ func mayWriteTag(e *oplog.Entry, tag string) bool {
 		return q.Kind == oplog.Chunk || slices.ContainsFunc(q.Calls, func(c command.Call) bool {
 			spec := table.Lookup(c.Args)
 			keys, _ := spec.Keys(nil, c.Args)
-			return spec.Has(command.Write|command.EveryKey) || slices.ContainsFunc(keys, func(key []byte) bool { return hasTag(string(key), tag) })
+			return spec.Has(command.Write|command.EveryKey) || slices.ContainsFunc(keys, func(key []byte) bool {
+				return hasTag(string(key), tag)
+			})
 		})
 	})
 }
@@ -54,7 +56,8 @@ func hasTag(key, tag string) bool { return bytes.Equal(route.Tag([]byte(key)), [
 
 func (w *Witness) compareHandoff(tag string, source, target *state) {
 	w.counts["handoffs"]++
-	closed, opened := keysWithTag(source, tag), keysWithTag(target, tag)
+	closed := keysWithTag(source, tag)
+	opened := keysWithTag(target, tag)
 	all := maps.Clone(opened)
 	maps.Copy(all, closed)
 	for k, image := range all {
@@ -117,7 +120,8 @@ func (w *Witness) everMigrated() bool {
 
 // atRest reports whether each key has been in exactly one group for as long as o can have run.
 func (w *Witness) atRest(o *op) bool {
-	states, ownership := w.readable(&op{lost: o.lost}, o.sent-w.Staleness), map[*shadow]string{}
+	states := w.readable(&op{lost: o.lost}, o.sent-w.Staleness)
+	ownership := map[*shadow]string{}
 	for _, s := range states {
 		at := s.Migration()
 		if known, ok := ownership[s.shadow]; ok && known != s.Ownership() || at.Number != states[0].Migration().Number || at.Closed != at.Cleared {
@@ -157,7 +161,9 @@ func (w *Witness) checkAllGroups(o *op) (how string) {
 func (w *Witness) checkReachedAllKeys(o *op) {
 	for tag := range w.Owners {
 		if !slices.ContainsFunc(o.parts, func(p *op) bool {
-			return slices.ContainsFunc(p.executions, func(x execution) bool { return w.owns(x.parent, tag) || w.owns(x.state, tag) })
+			return slices.ContainsFunc(p.executions, func(x execution) bool {
+				return w.owns(x.parent, tag) || w.owns(x.state, tag)
+			})
 		}) {
 			w.Report("partly applied: %v got %s, but no group applied it while it served {%s}", o, show(o.reply), tag)
 		}
@@ -192,7 +198,8 @@ func (w *Witness) checkListing(o *op) {
 
 // changedGroups reports whether a group has begun or ceased to serve a key since the given time.
 func (w *Witness) changedGroups(key string, since time.Duration) bool {
-	tag, serves := string(route.Tag([]byte(key))), map[*shadow]bool{}
+	tag := string(route.Tag([]byte(key)))
+	serves := map[*shadow]bool{}
 	for _, s := range w.readable(&op{lost: true}, since) {
 		if served, ok := serves[s.shadow]; ok && served != w.owns(s, tag) {
 			return true

@@ -34,7 +34,7 @@ func (o *op) sharesTag(other *op) bool {
 // rest of its pipeline only on the same tags, because a pipeline is not ordered across groups.
 func (w *Witness) tookEffect(o *op, at position) {
 	if w.Migrates && o.followedKey(at) {
-		o.client.late = append(o.client.late, effect{o, at})
+		o.client.late = append(o.client.late, effect{op: o, position: at})
 	} else {
 		o.client.seen[at.shadow] = at
 	}

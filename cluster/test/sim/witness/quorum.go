@@ -16,7 +16,9 @@ type confirmation struct {
 }
 
 // Observe returns peers that report each response to a heartbeat to the witness.
-func (r *Replica) Observe(peers groupapi.Peers) groupapi.Peers { return observedPeers{peers, r} }
+func (r *Replica) Observe(peers groupapi.Peers) groupapi.Peers {
+	return observedPeers{Peers: peers, replica: r}
+}
 
 type observedPeers struct {
 	groupapi.Peers
@@ -27,7 +29,7 @@ func (p observedPeers) Heartbeat(voter string, lease bool, done func(groupapi.He
 	sent := p.replica.Now()
 	p.Peers.Heartbeat(voter, lease, func(response groupapi.HeartbeatResponse, err error) {
 		if err == nil {
-			p.replica.confirm(voter, confirmation{response.Term, sent + response.LeaseGrant})
+			p.replica.confirm(voter, confirmation{term: response.Term, until: sent + response.LeaseGrant})
 		}
 		done(response, err)
 	})

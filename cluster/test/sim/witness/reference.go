@@ -47,7 +47,8 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 	case c.Spec.RunsScript():
 		return r.script(c, got)
 	case r.early && strings.Contains(c.Spec.Name, "expire") && len(c.Args) == 4 && c.Args[3][1] == 'T' && got.Kind == resp.Integer:
-		if c.Args = c.Args[:3]; got.Int == 0 { // GT and LT compare at the fork's time
+		c.Args = c.Args[:3]
+		if got.Int == 0 { // GT and LT compare at the fork's time
 			return got
 		}
 	case c.Spec.Name == "spop", c.Spec.Name == "xadd" && r.early && slices.ContainsFunc(c.Args, func(a []byte) bool { return string(a) == "*" }):
@@ -124,9 +125,12 @@ func (*host) Log(int, string)                        {}
 
 // checkOriginal checks that a logged transaction or script has the replies and the effects of the original request.
 func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Value) bool {
-	calls, logged := q.Calls[:len(replies)], at.logged.Calls
+	calls := q.Calls[:len(replies)]
+	logged := at.logged.Calls
 	if at.logged.Kind == oplog.Run {
-		calls, logged, replies = calls[at.call:][:1], logged[at.call:][:1], replies[at.call:]
+		calls = calls[at.call:][:1]
+		logged = logged[at.call:][:1]
+		replies = replies[at.call:]
 	}
 	r := reference{Witness: w, state: at.before.Copy(), since: q.sent, early: at.logged.Kind == oplog.Effects}
 	for i, c := range calls {

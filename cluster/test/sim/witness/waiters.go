@@ -74,7 +74,9 @@ func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
 			}
 		}
 	}
-	for _, call := range slices.CompactFunc(calls, func(a, b command.Call) bool { return slices.EqualFunc(a.Args, b.Args, bytes.Equal) }) {
+	for _, call := range slices.CompactFunc(calls, func(a, b command.Call) bool {
+		return slices.EqualFunc(a.Args, b.Args, bytes.Equal)
+	}) {
 		c := fsm.ParseBlocking(call)
 		for _, arrives := range []bool{true, false} {
 			if reply, ok := s.ReadNow(c, arrives); ok {
@@ -98,7 +100,8 @@ func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); r.Migrates || slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
 			leases = leasesEndWithin
 		}
-		if a.entries++; a.entries == 2 {
+		a.entries++
+		if a.entries == 2 {
 			a.term = s.Term()
 		}
 		switch {
@@ -107,10 +110,11 @@ func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 		case a.rounds == 0:
 			a.rounds, a.index, a.ready = 1, s.Index(), r.Now()
 		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q oplog.Request) bool { // not just the backlog ahead of the call
-			later := r.requests[requestID{r.shadow.name, q.ProposerID, q.Seq}]
+			later := r.requests[requestID{group: r.shadow.name, proposer: q.ProposerID, seq: q.Seq}]
 			return q.Kind == oplog.Run && later != nil && later.sent > a.ready+leases
 		}):
-			if a.rounds, a.index = a.rounds+1, s.Index(); a.rounds > wakeRounds && r.Now() > a.ready+wakeWithin {
+			a.rounds, a.index = a.rounds+1, s.Index()
+			if a.rounds > wakeRounds && r.Now() > a.ready+wakeWithin {
 				r.Report("lost wakeup: leader %s could have served %s since %v, and has not by %v", r.name, showCalls(a.Calls), a.ready, s)
 			}
 		}
@@ -131,7 +135,9 @@ func (w *Witness) checkOrder(o *op, x execution) {
 			a.ops[0].sent+timeoutOf(a.Calls[0]) <= w.Now() || x.parent.Holds(c) || x.parent.Holds(a.call) || x.parent.ErrorReply(a.call).IsError() {
 			continue
 		}
-		if !slices.ContainsFunc(w.rivals(c, a.since-positionGrace), func(b *attempt) bool { return b.ops[0] != o && b.call.Identity == c.Identity }) {
+		if !slices.ContainsFunc(w.rivals(c, a.since-positionGrace), func(b *attempt) bool {
+			return b.ops[0] != o && b.call.Identity == c.Identity
+		}) {
 			w.Report("not in FIFO order: %v was granted in %v, ahead of %v", o, x.state, a.ops[0])
 		}
 	}

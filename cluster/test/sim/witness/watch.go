@@ -44,7 +44,8 @@ func (s *state) mayHaveWritten(db int, key []byte) bool {
 	if s.parent == nil || s.StateVersion() == s.parent.StateVersion() {
 		return false
 	}
-	before, after := s.parent.Version(db, key), s.Version(db, key)
+	before := s.parent.Version(db, key)
+	after := s.Version(db, key)
 	switch {
 	case s.parent.Serves(key) && before != 0:
 		return before != after || s.named.swaps
@@ -87,14 +88,17 @@ func (w *Witness) mayAbort(o *op) bool {
 	db, recent := o.client.DB, w.statesSince(o.watchSent)
 	recovered := slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
 	for _, name := range o.watched {
-		key, owners := []byte(name), w.readable(&op{calls: fsm.Call("GET", name), lost: true}, o.watchSent)
+		key := []byte(name)
+		owners := w.readable(&op{calls: fsm.Call("GET", name), lost: true}, o.watchSent)
 		for _, s := range owners {
 			missing := s.Version(db, key) == 0
 			if s.generation > 0 || missing && w.HoldsUpgrade || missing != (owners[0].Version(db, key) == 0) {
 				return true
 			}
 		}
-		if slices.ContainsFunc(recent, func(s *state) bool { return s.since >= o.watchSent && s.mayHaveWritten(db, key) }) {
+		if slices.ContainsFunc(recent, func(s *state) bool {
+			return s.since >= o.watchSent && s.mayHaveWritten(db, key)
+		}) {
 			return true
 		}
 		if (recovered || w.HoldsUpgrade) && w.changedGroups(name, o.watchSent) {

@@ -102,9 +102,14 @@ type request struct {
 // New returns a witness for a cluster that has not started yet.
 func New(c Config) *Witness {
 	return &Witness{
-		Config: c, lua: lua.New(lua.Limits{Steps: c.Steps, Time: time.Hour}),
-		groups: map[string]*shadow{}, requests: map[requestID]*request{}, ops: map[string]*op{}, messages: map[string]int{}, counts: map[string]int{},
-		closed: map[handoff]*state{},
+		Config:   c,
+		lua:      lua.New(lua.Limits{Steps: c.Steps, Time: time.Hour}),
+		groups:   map[string]*shadow{},
+		requests: map[requestID]*request{},
+		ops:      map[string]*op{},
+		messages: map[string]int{},
+		counts:   map[string]int{},
+		closed:   map[handoff]*state{},
 	}
 }
 
@@ -134,13 +139,28 @@ func (w *Witness) Replica(c *group.Config, isQuorum func(agrees func(voter strin
 		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}, keptAlive: map[string]time.Duration{}}
 	}
 	g, m := w.groups[c.Name], c.Machine
-	r := &Replica{Witness: w, shadow: g, name: c.Replica, chunks: c.Limits.EntryBytes > 0, isQuorum: isQuorum, heard: map[string]confirmation{}}
+	r := &Replica{
+		Witness:  w,
+		shadow:   g,
+		name:     c.Replica,
+		chunks:   c.Limits.EntryBytes > 0,
+		isQuorum: isQuorum,
+		heard:    map[string]confirmation{},
+	}
 	r.machine = fsm.Config{
-		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
-		ProposerIdle: m.ProposerIdle, ReceiptTTL: m.ReceiptTTL, MinBackoff: m.MinBackoff,
+		Group:          m.Group,
+		Seed:           m.Seed,
+		Table:          m.Table,
+		ParsePlan:      m.ParsePlan,
+		Tag:            m.Tag,
+		Expiries:       m.Expiries,
+		ReadReplyBytes: m.ReadReplyBytes,
+		ProposerIdle:   m.ProposerIdle,
+		ReceiptTTL:     m.ReceiptTTL,
+		MinBackoff:     m.MinBackoff,
 		Executing: func(r *oplog.Request, i int, s fsm.Fork) {
 			if r.Kind == oplog.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == oplog.Exec || r.Kind == oplog.Effects) {
-				g.steps = append(g.steps, step{r, i, s.Copy()})
+				g.steps = append(g.steps, step{logged: r, call: i, before: s.Copy()})
 			}
 		},
 	}
@@ -152,7 +172,7 @@ func (w *Witness) Replica(c *group.Config, isQuorum func(agrees func(voter strin
 
 func (r *Replica) add(s *state) {
 	s.shadow, s.since = r.shadow, r.Now()
-	r.shadow.states, r.shadow.byDigest[Digest{s.Epoch(), s.Digest()}] = append(r.shadow.states, s), s
+	r.shadow.states, r.shadow.byDigest[Digest{Epoch: s.Epoch(), Sum: s.Digest()}] = append(r.shadow.states, s), s
 }
 
 // Recovered implements [group.Tracer].
@@ -178,7 +198,7 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 		original = oplog.Request{Kind: oplog.Wait, ProposerID: q.Wait.ProposerID, Seq: q.Wait.Seq}
 		original.Calls, _, _ = oplog.DecodeCalls(oplog.AppendCalls(nil, []command.Call{q.Wait.Call.Call}))
 	}
-	id := requestID{r.shadow.name, original.ProposerID, original.Seq}
+	id := requestID{group: r.shadow.name, proposer: original.ProposerID, seq: original.Seq}
 	if r.requests[id] == nil && len(original.Calls) > 0 {
 		ops := make([]*op, len(original.Calls))
 		for i := range original.Calls {
@@ -190,7 +210,7 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 		if original.Kind == oplog.Exec {
 			ops[0] = r.ops["MULTI "+identity("", original.Calls...)]
 		}
-		r.requests[id] = &request{original, r.Now(), false, ops}
+		r.requests[id] = &request{Request: original, sent: r.Now(), logged: false, ops: ops}
 	}
 	a, from := &attempt{request: r.requests[id], replica: r}, r.Now()
 	if q.Wait != nil {
@@ -206,7 +226,8 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 	return func(err error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if a.answered = r.Now(); q.Wait != nil && a.ops[0] != nil && !a.logged && err == groupapi.ErrCancelled {
+		a.answered = r.Now()
+		if q.Wait != nil && a.ops[0] != nil && !a.logged && err == groupapi.ErrCancelled {
 			a.ops[0].staleTimeout = r.staleness(max(from, a.ops[0].sent+timeoutOf(a.Calls[0])))
 		}
 		for _, id := range sessions {
@@ -229,13 +250,14 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 func (r *Replica) Applied(before Digest, e *oplog.Entry, m fsm.Position, leads bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	after := Digest{m.Epoch(), m.Digest()}
+	after := Digest{Epoch: m.Epoch(), Sum: m.Digest()}
 	r.appliedAt = r.Now()
 	if parent := r.shadow.byDigest[before]; parent != nil && r.shadow.byDigest[after] == nil {
 		r.apply(parent, e, m)
 	}
 	s := r.shadow.byDigest[after]
-	if r.latest = s; s == nil {
+	r.latest = s
+	if s == nil {
 		r.Report("group %s diverged at index %d: the digest of replica %s is not the shadow's", r.shadow.name, m.Index(), r.name)
 	} else if leads {
 		for old := s.parent; old != nil && old.until == 0; old = old.parent {
@@ -248,7 +270,8 @@ func (r *Replica) Applied(before Digest, e *oplog.Entry, m fsm.Position, leads b
 // apply applies an entry to the shadow, and credits its replies to the clients' operations.
 func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 	s := &state{Machine: parent.Preview(), parent: parent, generation: parent.generation, named: namedBy(e)}
-	r.shadow.steps, parent.next = nil, s
+	r.shadow.steps = nil
+	parent.next = s
 	outcomes, err := s.Apply(at.Index(), at.Term(), e)
 	if err != nil {
 		return
@@ -256,7 +279,9 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 	r.add(s)
 	r.checkHandoffs(s, e)
 	// A script can have read from an earlier one that is rejected, or runs again for its size. All other versions are the log's.
-	if i := slices.IndexFunc(outcomes, func(out fsm.Outcome) bool { return out.Status != fsm.Applied }); i >= 0 && !r.chunks && outcomes[i].Status != fsm.Void {
+	if i := slices.IndexFunc(outcomes, func(out fsm.Outcome) bool {
+		return out.Status != fsm.Applied
+	}); i >= 0 && !r.chunks && outcomes[i].Status != fsm.Void {
 		for _, read := range e.Requests[i].Reads {
 			if s.StateVersion() < read.Version && read.Version < fsm.Outdated {
 				r.Report("dirty read: %v validates version %d of %s, which the log has not assigned", s, read.Version, read.Key)
@@ -264,21 +289,23 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 		}
 	}
 	for i, out := range outcomes {
-		q := r.requests[requestID{r.shadow.name, e.Requests[i].ProposerID, e.Requests[i].Seq}]
-		if r.checkExpiry(s, e.Requests[i]); q != nil {
+		q := r.requests[requestID{group: r.shadow.name, proposer: e.Requests[i].ProposerID, seq: e.Requests[i].Seq}]
+		r.checkExpiry(s, e.Requests[i])
+		if q != nil {
 			q.logged = true
 		}
 		if q == nil || out.Status != fsm.Applied {
 			continue
 		}
 		replies, _ := fsm.CompletedReplies(out.Replies, false)
-		x := execution{position: position{s, i << 16}, before: parent}
+		x := execution{position: position{state: s, order: i << 16}, before: parent}
 		for _, step := range r.shadow.steps {
 			if step.logged.ProposerID == q.ProposerID && step.logged.Seq == q.Seq && step.call < len(replies) {
 				if watched := step.logged.Reads[max(0, len(step.logged.Reads)-len(q.Reads)):]; len(q.Reads) > 0 && !reflect.DeepEqual(watched, q.Reads) {
 					r.Report("not serializable: %v applies %s without validating its watched keys", s, showCalls(q.Calls))
 				}
-				if x.before = step.before; !r.checkOriginal(s, q, step, replies) {
+				x.before = step.before
+				if !r.checkOriginal(s, q, step, replies) {
 					return
 				}
 			}
@@ -287,7 +314,8 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 			replies = []resp.Value{resp.List(replies...)}
 		}
 		for n, reply := range replies {
-			if x.order, x.reply = x.order+1, wire(reply); q.ops[n] != nil {
+			x.order, x.reply = x.order+1, wire(reply)
+			if q.ops[n] != nil {
 				r.executed(q.ops[n], x)
 			}
 		}
@@ -298,7 +326,8 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 func (r *Replica) checkExpiry(s *state, q oplog.Request) {
 	for _, c := range q.Calls {
 		if q.Kind == oplog.FromLeader && string(c.Args[0]) == fsm.SessionStop && r.shadow.generation == 0 {
-			info, kept := s.parent.Read(table.Call("session.show", string(c.Args[1]))), r.shadow.keptAlive[string(c.Args[1])]
+			info := s.parent.Read(table.Call("session.show", string(c.Args[1])))
+			kept := r.shadow.keptAlive[string(c.Args[1])]
 			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
 				r.Report("session expired early: %s was kept alive at %v, and ends in %v", c.Args[1], kept, s)
 			}
@@ -310,7 +339,8 @@ func (r *Replica) checkExpiry(s *state, q oplog.Request) {
 func (w *Witness) Received(node, message string, times int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.counts["messages"]++; times > w.messages[message] {
+	w.counts["messages"]++
+	if times > w.messages[message] {
 		w.Report("message not in the log: node %s delivered %q %d times, but scripts published it %d times", node, message, times, w.messages[message])
 	}
 }

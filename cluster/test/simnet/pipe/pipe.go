@@ -207,7 +207,8 @@ func (p *Pipe) take(b []byte, now time.Time) int {
 	for len(p.chunks) > 0 && n < len(b) && !p.chunks[0].at.After(now) {
 		c := copy(b[n:], p.chunks[0].bytes)
 		n += c
-		if p.chunks[0].bytes = p.chunks[0].bytes[c:]; len(p.chunks[0].bytes) == 0 {
+		p.chunks[0].bytes = p.chunks[0].bytes[c:]
+		if len(p.chunks[0].bytes) == 0 {
 			p.chunks[0] = chunk{}
 			p.chunks = p.chunks[1:]
 		}
@@ -227,7 +228,8 @@ func (p *Pipe) put(b []byte, at time.Time) {
 // because the writer cannot have learned of the close.
 func (p *Pipe) dropUnread() {
 	if p.readErr != nil && !p.held {
-		p.chunks, p.size = nil, 0
+		p.chunks = nil
+		p.size = 0
 	}
 }
 
@@ -250,7 +252,8 @@ func (p *Pipe) awaitArrival(now time.Time) {
 // sooner stays set, because resetting a timer for every deadline would slow down all cluster tests.
 func (p *Pipe) waitUntil(at, now time.Time) {
 	if pending := p.alarmAt.After(now); !at.IsZero() && (!pending || at.Before(p.alarmAt)) {
-		if p.alarmAt = at; p.alarm == nil {
+		p.alarmAt = at
+		if p.alarm == nil {
 			p.alarm = time.AfterFunc(at.Sub(now), p.broadcast)
 		} else {
 			p.wake.Broadcast() // the reset may cancel an alarm that is due and has not fired yet

@@ -69,12 +69,13 @@ func (d *decoder) defect(format string, args ...any) error {
 	if d.entry != nil {
 		reason += fmt.Sprintf(" (database %d, key %.80q)", d.db, d.entry.Key)
 	}
-	return &Error{d.mark, reason}
+	return &Error{Offset: d.mark, Reason: reason}
 }
 
 // advance accounts for a read of n bytes.
 func (d *decoder) advance(n int, err error) {
-	if d.offset += int64(n); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	d.offset += int64(n)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		d.mark = d.offset
 		d.fail(cutShort)
 	} else if err != nil {
@@ -152,7 +153,8 @@ func (d *decoder) lengthOrEncoding() (n uint64, encoded bool) {
 	const longest = 9
 	next, err := d.in.Peek(longest)
 	r := rdb.Reader{B: next}
-	if n, encoded = r.Length(); !r.Bad {
+	n, encoded = r.Length()
+	if !r.Bad {
 		d.advance(d.in.Discard(len(next) - len(r.B)))
 		return n, encoded
 	}
@@ -190,13 +192,13 @@ type text struct {
 	n int64
 }
 
-func textOf(s string) text { return text{s, int64(len(s))} }
+func textOf(s string) text { return text{s: s, n: int64(len(s))} }
 
 func (d *decoder) Text() string { return d.textUpTo(math.MaxInt64).s }
 
 func (d *decoder) textUpTo(limit int64) text {
 	b, n := d.bytesUpTo(limit)
-	return text{string(b), n}
+	return text{s: string(b), n: n}
 }
 
 // blob reads a string that holds an encoded value.
@@ -224,7 +226,8 @@ func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 		packed, whole := d.Count(), d.Number()
 		var r rdb.Reader
 		var b []byte
-		if d.mark = start; whole > uint64(limit) {
+		d.mark = start
+		if whole > uint64(limit) {
 			r.Bad = d.skipLZF(packed) != whole
 		} else {
 			d.checkStreamed(whole)

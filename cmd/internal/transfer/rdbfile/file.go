@@ -127,7 +127,7 @@ func Open(ctx context.Context, r io.ReaderAt, size int64, o Observer) (*File, er
 		if db.Keys == 0 {
 			db.Start = d.selected
 		}
-		f.Databases[e.DB] = Database{db.Keys + 1, db.Start, e.End}
+		f.Databases[e.DB] = Database{Keys: db.Keys + 1, Start: db.Start, End: e.End}
 		finished, d.err = e.End, o.Entry(e)
 	}
 	if err := cmp.Or(ctx.Err(), d.err); err != nil {
@@ -161,22 +161,27 @@ func (f *File) readHeader() error {
 	header := string(b[:n])
 	for _, other := range otherFormats {
 		if slices.ContainsFunc(other.prefixes, func(p string) bool { return strings.HasPrefix(header, p) }) {
-			return &Error{0, other.advice}
+			return &Error{Offset: 0, Reason: other.advice}
 		}
 	}
 	magic, newest := "REDIS", newestRedis
-	if f.valkey = strings.HasPrefix(header, "V"); f.valkey {
+	f.valkey = strings.HasPrefix(header, "V")
+	if f.valkey {
 		magic, newest = "VALKEY", newestValkey
 	}
 	digits, ok := strings.CutPrefix(header, magic)
 	version, err := strconv.ParseUint(digits, 10, 16)
-	switch f.version = int(version); {
+	f.version = int(version)
+	switch {
 	case len(header) < headerLen && (ok || strings.HasPrefix(magic, header)):
-		return &Error{int64(n), cutShort}
+		return &Error{Offset: int64(n), Reason: cutShort}
 	case !ok || err != nil || version == 0:
-		return &Error{0, fmt.Sprintf("it is not an RDB file: it begins with %q", header)}
+		return &Error{Offset: 0, Reason: fmt.Sprintf("it is not an RDB file: it begins with %q", header)}
 	case f.version > newest:
-		return &Error{int64(len(magic)), fmt.Sprintf("RDB version %d is newer than %d, the last that this phononctl reads: upgrade it, or import from the running server", version, newest)}
+		return &Error{
+			Offset: int64(len(magic)),
+			Reason: fmt.Sprintf("RDB version %d is newer than %d, the last that this phononctl reads: upgrade it, or import from the running server", version, newest),
+		}
 	}
 	return nil
 }
@@ -185,7 +190,8 @@ func (f *File) readHeader() error {
 func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 	end, stored := d.offset, uint64(0)
 	if f.version >= checksumSince {
-		if stored = d.Uint(8); d.err != nil {
+		stored = d.Uint(8)
+		if d.err != nil {
 			return d.err
 		}
 	}
@@ -197,8 +203,12 @@ func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 		}
 		f.Checksum = rdb.Checksum(f.Checksum, buf)
 	}
-	if f.Unverified = stored == 0; !f.Unverified && stored != f.Checksum {
-		return &Error{end, fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged", stored, f.Checksum)}
+	f.Unverified = stored == 0
+	if !f.Unverified && stored != f.Checksum {
+		return &Error{
+			Offset: end,
+			Reason: fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged", stored, f.Checksum),
+		}
 	}
 	f.End = d.offset
 	rest, err := io.ReadAll(io.LimitReader(d.in, maxPadding+1))
@@ -214,7 +224,8 @@ func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
 	end := f.Databases[db].End
 	d := f.decoder(from, end)
-	d.db, d.asOf = db, asOf
+	d.db = db
+	d.asOf = asOf
 	for d.offset < end {
 		if e, ok := d.next(); !ok || e.DB == db && !visit(e) {
 			break
@@ -228,7 +239,10 @@ func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
 // each entry. Other types have none.
 func (f *File) Walk(e *Entry, visit func(string) error) error {
 	d := f.decoder(e.value, e.End)
-	d.entry, d.db, d.asOf, d.visit = &Entry{Key: e.Key}, e.DB, e.asOf, visit
+	d.entry = &Entry{Key: e.Key}
+	d.db = e.DB
+	d.asOf = e.asOf
+	d.visit = visit
 	d.readValue(e.rdbType)
 	return d.err
 }
@@ -278,7 +292,8 @@ func (d *decoder) next() (*Entry, bool) {
 		case op == opSelectDB:
 			d.selected = d.mark
 			db := d.Number()
-			if d.db = int(db); db > math.MaxInt32 {
+			d.db = int(db)
+			if db > math.MaxInt32 {
 				d.fail("invalid database number %d", db)
 			}
 		case op >= opTemplate:
@@ -297,7 +312,8 @@ func (d *decoder) readRecord(op byte) {
 	case opResizeDB:
 		d.skipLengths(2)
 	case opSlotInfo:
-		if d.skipLengths(3); d.checking {
+		d.skipLengths(3)
+		if d.checking {
 			d.f.Shard = true
 		}
 	case opIdle:

@@ -59,7 +59,8 @@ func le64(n int64) string { return string(binary.LittleEndian.AppendUint64(nil, 
 func zip(elems ...string) string {
 	b, last, previous := make([]byte, 10), 10, 0
 	for _, e := range elems {
-		if last = len(b); previous < zipLong {
+		last = len(b)
+		if previous < zipLong {
 			b = append(b, byte(previous))
 		} else {
 			b = binary.LittleEndian.AppendUint32(append(b, zipLong), uint32(previous))
@@ -95,7 +96,8 @@ func goldenFiles(t testing.TB) map[string][]byte {
 	}
 	files := map[string][]byte{}
 	for _, path := range paths {
-		if files[path], err = os.ReadFile(path); err != nil {
+		files[path], err = os.ReadFile(path)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -125,7 +127,11 @@ func TestOldEncodingsAreReadAsByRedis(t *testing.T) {
 		t.Fatal(f, err)
 	}
 	for _, e := range entries(t, f, 0, 0) {
-		read := map[string][]string{"list": {"lrange", e.Key, "0", "-1"}, "hash": {"hgetall", e.Key}, "zset": {"zrange", e.Key, "0", "-1", "withscores"}}
+		read := map[string][]string{
+			"list": {"lrange", e.Key, "0", "-1"},
+			"hash": {"hgetall", e.Key},
+			"zset": {"zrange", e.Key, "0", "-1", "withscores"},
+		}
 		reply, err := proctest.Call(redis, read[e.Type]...)
 		expires, err2 := proctest.Call(redis, "pexpiretime", e.Key)
 		var want []string

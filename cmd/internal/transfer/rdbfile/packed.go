@@ -16,17 +16,18 @@ type packing struct {
 }
 
 var (
-	intset   = packing{"intset", walkIntset}
-	listpack = packing{"listpack", walkListpack}
-	ziplist  = packing{"ziplist", walkZiplist}
-	zipmap   = packing{"zipmap", walkZipmap}
+	intset   = packing{name: "intset", walk: walkIntset}
+	listpack = packing{name: "listpack", walk: walkListpack}
+	ziplist  = packing{name: "ziplist", walk: walkZiplist}
+	zipmap   = packing{name: "zipmap", walk: walkZipmap}
 )
 
 // unpack reads a packed string, and calls visit for each group of n elements. It reuses the slice.
 func (d *decoder) unpack(p packing, n int, visit func([]string)) {
 	group := make([]string, 0, n)
 	valid := p.walk(d.blob(), func(s string) {
-		if group = append(group, s); len(group) == n {
+		group = append(group, s)
+		if len(group) == n {
 			visit(group)
 			group = group[:0]
 		}

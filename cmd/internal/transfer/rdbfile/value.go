@@ -38,10 +38,13 @@ const (
 func (d *decoder) readEntry(rdbType byte, expires int64) *Entry {
 	start := d.mark
 	e := &Entry{Key: d.Text(), Expires: expires, DB: d.db, rdbType: rdbType, asOf: d.asOf}
-	e.Size, e.value = keyOverhead+int64(len(e.Key)), d.offset
-	d.entry, d.mark = e, start
+	e.Size = keyOverhead + int64(len(e.Key))
+	e.value = d.offset
+	d.entry = e
+	d.mark = start
 	d.readValue(rdbType)
-	if e.End = d.offset; d.checking {
+	e.End = d.offset
+	if d.checking {
 		d.mark = start
 		d.checkDistinct(e)
 	}
@@ -78,7 +81,8 @@ func (d *decoder) element() text {
 // emit passes on an element of the current entry.
 func (d *decoder) emit(t text) {
 	e := d.entry
-	switch e.Size += t.n + elementOverhead; {
+	e.Size += t.n + elementOverhead
+	switch {
 	case d.err != nil:
 	case d.visit != nil:
 		d.err = d.visit(t.s)
@@ -115,7 +119,9 @@ func (d *decoder) readValue(rdbType byte) {
 	switch rdbType {
 	case rdb.String:
 		t := d.element()
-		e.Type, e.Length, e.Content = "string", t.n, t.n
+		e.Type = "string"
+		e.Length = t.n
+		e.Content = t.n
 		d.emit(t)
 	case rdb.List, typeListZiplist, typeQuicklistZiplist, rdb.Quicklist:
 		e.Type = "list"

@@ -20,8 +20,14 @@ type cjsonSettings struct {
 }
 
 var cjsonDefaults = cjsonSettings{
-	ratio: 2, safe: 10, encodeDepth: 1000, decodeDepth: 1000, precision: 14,
-	encodeInvalid: "off", decodeInvalid: true, keepBuffer: true,
+	ratio:         2,
+	safe:          10,
+	encodeDepth:   1000,
+	decodeDepth:   1000,
+	precision:     14,
+	encodeInvalid: "off",
+	decodeInvalid: true,
+	keepBuffer:    true,
 }
 
 // null is cjson.null, the Lua value of JSON's null.
@@ -140,7 +146,7 @@ func jsonEncode(st *vm.State, args []vm.Value) []vm.Value {
 	if len(args) != 1 {
 		st.ArgError(1, "expected 1 argument")
 	}
-	e := jsonEncoder{buffer{st: st}, &settings(st).cjson}
+	e := jsonEncoder{buffer: buffer{st: st}, cjsonSettings: &settings(st).cjson}
 	e.encode(args[0], 0)
 	return st.Return(e.value())
 }
@@ -162,7 +168,8 @@ func (e *jsonEncoder) encode(v vm.Value, depth int) {
 	case "nil":
 		e.add("null")
 	case "table":
-		if depth++; depth > min(e.encodeDepth, maxJSONDepth) {
+		depth++
+		if depth > min(e.encodeDepth, maxJSONDepth) {
 			e.st.Errorf("Cannot serialise, excessive nesting (%d)", depth)
 		}
 		if n := e.arrayLen(v); n > 0 {

@@ -58,7 +58,13 @@ func (d *jsonDecoder) byteAt(i int) byte {
 }
 
 var jsonPunctuation = map[byte]string{
-	'{': "T_OBJ_BEGIN", '}': "T_OBJ_END", '[': "T_ARR_BEGIN", ']': "T_ARR_END", ',': "T_COMMA", ':': "T_COLON", 0: "T_END",
+	'{': "T_OBJ_BEGIN",
+	'}': "T_OBJ_END",
+	'[': "T_ARR_BEGIN",
+	']': "T_ARR_END",
+	',': "T_COMMA",
+	':': "T_COLON",
+	0:   "T_END",
 }
 
 func (d *jsonDecoder) next() {
@@ -99,7 +105,8 @@ func (d *jsonDecoder) next() {
 }
 
 func (d *jsonDecoder) word(kind string, v vm.Value, size int) {
-	d.tok.kind, d.tok.value = kind, v
+	d.tok.kind = kind
+	d.tok.value = v
 	d.at += size
 }
 
@@ -243,7 +250,8 @@ func (d *jsonDecoder) array() vm.Value {
 // table parses a JSON array or object up to its closing token, and calls element for each element. The strings
 // comma and more say in syntax errors what was expected: in place of a missing comma, and after a comma.
 func (d *jsonDecoder) table(end, comma, more string, element func(t *vm.Table, i int)) vm.Value {
-	if d.depth++; d.depth > min(d.decodeDepth, maxJSONDepth) {
+	d.depth++
+	if d.depth > min(d.decodeDepth, maxJSONDepth) {
 		d.st.Errorf("Found too many nested data structures (%d) at character %d", d.depth, d.at)
 	}
 	t := d.st.NewTable(0, 0)
@@ -258,7 +266,8 @@ func (d *jsonDecoder) table(end, comma, more string, element func(t *vm.Table, i
 		if d.tok.kind != "T_COMMA" {
 			d.expected(comma)
 		}
-		if d.next(); d.tok.kind == end {
+		d.next()
+		if d.tok.kind == end {
 			d.expected(more)
 		}
 	}

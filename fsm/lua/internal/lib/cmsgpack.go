@@ -267,7 +267,8 @@ func (d *msgpackDecoder) text(n int) vm.Value { return d.st.NewString(d.take(n))
 
 // open creates a table that counts as reachable until done is called.
 func (d *msgpackDecoder) open() (t *vm.Table, done func()) {
-	if d.depth++; d.depth > maxUnpackDepth {
+	d.depth++
+	if d.depth > maxUnpackDepth {
 		d.st.Errorf("stack overflow (in function mp_decode_to_lua_type)")
 	}
 	t = d.st.NewTable(0, 0)

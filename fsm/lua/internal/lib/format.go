@@ -39,7 +39,8 @@ func stringFormat(st *vm.State, args []vm.Value) []vm.Value {
 			i++
 			continue
 		}
-		if n++; n > len(args) {
+		n++
+		if n > len(args) {
 			st.ArgError(n, "no value")
 		}
 		var sp spec

@@ -26,7 +26,8 @@ type matcher struct {
 
 // match returns the end of a match that begins at s, or -1. p is the position in the pattern.
 func (m *matcher) match(s, p int) int {
-	if m.depth++; m.depth > maxMatchDepth {
+	m.depth++
+	if m.depth > maxMatchDepth {
 		m.st.Errorf("pattern too complex")
 	}
 	defer func() { m.depth-- }()
@@ -49,7 +50,8 @@ func (m *matcher) match(s, p int) int {
 			}
 			return -1
 		case c == '%' && p+1 < len(m.pat) && m.pat[p+1] == 'b':
-			if s = m.balance(s, p+2); s < 0 {
+			s = m.balance(s, p+2)
+			if s < 0 {
 				return -1
 			}
 			p += 4
@@ -66,7 +68,8 @@ func (m *matcher) match(s, p int) int {
 			p = end
 			continue
 		case c == '%' && p+1 < len(m.pat) && m.pat[p+1] >= '0' && m.pat[p+1] <= '9':
-			if s = m.backReference(s, m.pat[p+1]); s < 0 {
+			s = m.backReference(s, m.pat[p+1])
+			if s < 0 {
 				return -1
 			}
 			p += 2
@@ -243,7 +246,8 @@ func (m *matcher) open(s, p, what int) int {
 	if m.level >= maxCaptures {
 		m.st.Errorf("too many captures")
 	}
-	m.captures[m.level].start, m.captures[m.level].size = s, what
+	m.captures[m.level].start = s
+	m.captures[m.level].size = what
 	m.level++
 	r := m.match(s, p)
 	if r < 0 {
@@ -279,7 +283,8 @@ func (m *matcher) balance(s, p int) int {
 		m.st.Spend(1)
 		switch m.src[s] {
 		case closing:
-			if open--; open == 0 {
+			open--
+			if open == 0 {
 				return s + 1
 			}
 		case opening:
@@ -358,7 +363,8 @@ func findOrMatch(st *vm.State, args []vm.Value, find bool) []vm.Value {
 			}
 			return st.Return(m.all(start, end, true)...)
 		}
-		if start++; anchor || start > len(s) {
+		start++
+		if anchor || start > len(s) {
 			return st.Return(vm.Nil)
 		}
 	}
@@ -382,7 +388,8 @@ func gmatch(st *vm.State, args []vm.Value) []vm.Value {
 			m.level = 0
 			if end := m.match(at, 0); end >= 0 {
 				start := at
-				if at = end; end == start {
+				at = end
+				if end == start {
 					at++
 				}
 				return st.Return(m.all(start, end, true)...)

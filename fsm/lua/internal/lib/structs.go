@@ -69,7 +69,8 @@ func (l *layout) next(total int) (opt byte, size, padding int) {
 	case 'c':
 		size = l.number(1)
 	case 'i', 'I':
-		if size = l.number(4); size > maxIntSize {
+		size = l.number(4)
+		if size > maxIntSize {
 			l.st.Errorf("integral size %d is larger than limit of %d", size, maxIntSize)
 		}
 	}

@@ -9,10 +9,12 @@ func Table() *vm.Table {
 		"concat":   tableConcat,
 		"foreach":  forEach,
 		"foreachi": forEachIndex,
-		"getn":     func(st *vm.State, args []vm.Value) []vm.Value { return st.Return(vm.Int(table(st, args, 1).Len())) },
-		"insert":   insert,
-		"maxn":     maxn,
-		"remove":   remove,
+		"getn": func(st *vm.State, args []vm.Value) []vm.Value {
+			return st.Return(vm.Int(table(st, args, 1).Len()))
+		},
+		"insert": insert,
+		"maxn":   maxn,
+		"remove": remove,
 		"setn": func(st *vm.State, args []vm.Value) []vm.Value {
 			table(st, args, 1)
 			st.Errorf("'setn' is obsolete")
@@ -185,7 +187,8 @@ func (s *sorter) sort(l, u int) {
 		for {
 			var a, b vm.Value
 			for i++; ; i++ {
-				if a = s.t.GetInt(i); !s.before(a, pivot) {
+				a = s.t.GetInt(i)
+				if !s.before(a, pivot) {
 					break
 				}
 				if i > u {
@@ -193,7 +196,8 @@ func (s *sorter) sort(l, u int) {
 				}
 			}
 			for j--; ; j-- {
-				if b = s.t.GetInt(j); !s.before(pivot, b) {
+				b = s.t.GetInt(j)
+				if !s.before(pivot, b) {
 					break
 				}
 				if j < l {

@@ -100,7 +100,8 @@ func (st *State) nest() {
 
 func (st *State) callNative(fn *Native, args []Value) []Value {
 	fr := st.push(nil, nativeWeight)
-	fr.regs, fr.varargs = nil, nil
+	fr.regs = nil
+	fr.varargs = nil
 	st.Spend(2)
 	rets := fn.fn(st, args)
 	st.pop(nativeWeight)
@@ -133,7 +134,8 @@ func (st *State) callLua(fn *Closure, args []Value) []Value {
 			st.weight += more
 			weight += more
 		}
-		fr.fn, fr.site = fn, nil
+		fr.fn = fn
+		fr.site = nil
 		fr.tails++
 	}
 }
@@ -142,7 +144,8 @@ func (st *State) callLua(fn *Closure, args []Value) []Value {
 func (st *State) enter(fr *frame, p *Proto, args []Value) {
 	st.Spend(2)
 	regs := st.alloc(p.slots)
-	fr.regs, fr.varargs = regs, nil
+	fr.regs = regs
+	fr.varargs = nil
 	copy(regs[:p.params], args)
 	if p.vararg && len(args) > p.params {
 		fr.varargs = args[p.params:]
@@ -164,7 +167,10 @@ func (st *State) enter(fr *frame, p *Proto, args []Value) {
 
 var constN = Const("n")
 
-func isCell(v Value) bool { _, ok := v.ref.(*cell); return ok }
+func isCell(v Value) bool {
+	_, ok := v.ref.(*cell)
+	return ok
+}
 
 func (st *State) newCell(v Value) Value {
 	st.Charge(cellBytes)
@@ -182,7 +188,10 @@ func (st *State) PCall(f Value, args []Value) (rets []Value, caught *Error) {
 			if !ok {
 				panic(r)
 			}
-			st.depth, st.weight, st.nested, st.pinned = depth, weight, nested, pinned
+			st.depth = depth
+			st.weight = weight
+			st.nested = nested
+			st.pinned = pinned
 			st.stack.release(m)
 			caught = e
 		}

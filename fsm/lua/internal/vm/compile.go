@@ -20,7 +20,8 @@ type block struct {
 
 func (b *block) run(fr *frame) signal {
 	st := fr.st
-	if st.fuel -= b.cost; st.fuel < 0 {
+	st.fuel -= b.cost
+	if st.fuel < 0 {
 		st.refuel()
 	}
 	for _, s := range b.stmts {
@@ -69,7 +70,14 @@ type compiler struct {
 
 func compile(source string, f *function) *Proto {
 	c := &compiler{source: source}
-	p := &Proto{source: source, params: len(f.params), vararg: f.vararg, argTable: -1, upvalues: f.upvalues, slots: f.slots}
+	p := &Proto{
+		source:   source,
+		params:   len(f.params),
+		vararg:   f.vararg,
+		argTable: -1,
+		upvalues: f.upvalues,
+		slots:    f.slots,
+	}
 	for _, v := range f.params {
 		if v.captured {
 			p.captured = append(p.captured, v.slot)
@@ -82,14 +90,16 @@ func compile(source string, f *function) *Proto {
 		}
 	}
 	b := c.block(f.body)
-	p.body, p.weight = *b, c.most+2
+	p.body = *b
+	p.weight = c.most + 2
 	return p
 }
 
 // down descends one level in the syntax tree, and updates the block's cost and the maximum depth.
 func (c *compiler) down() {
 	c.cost++
-	if c.depth++; c.depth > c.most {
+	c.depth++
+	if c.depth > c.most {
 		c.most = c.depth
 	}
 }
@@ -203,7 +213,8 @@ func (c *compiler) local(s *localStmt) exec {
 // instead of in evals.
 func (c *compiler) split(list []expression) (evals []eval, last evalMulti) {
 	if len(list) > 0 {
-		if last = c.multi(list[len(list)-1]); last != nil {
+		last = c.multi(list[len(list)-1])
+		if last != nil {
 			list = list[:len(list)-1]
 		}
 	}

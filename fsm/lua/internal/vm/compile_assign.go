@@ -13,10 +13,14 @@ func (c *compiler) assign(s *assignStmt) exec {
 	for i, e := range s.targets {
 		if x, ok := e.(*indexExpr); ok {
 			at := describe(x.object, s.line)
-			targets[i] = target{c.expr(x.object), c.expr(x.key), func(fr *frame, table, key, val Value) {
-				fr.site = at
-				fr.st.setIndex(table, key, val, at)
-			}}
+			targets[i] = target{
+				table: c.expr(x.object),
+				key:   c.expr(x.key),
+				set: func(fr *frame, table, key, val Value) {
+					fr.site = at
+					fr.st.setIndex(table, key, val, at)
+				},
+			}
 			continue
 		}
 		set := c.setVariable(e, s.line)
@@ -56,7 +60,9 @@ func (c *compiler) assignOne(s *assignStmt) exec {
 	at := describe(x.object, lineOf(s.values[0], x.line))
 	if plain(x.object) && plain(x.key) && plain(s.values[0]) {
 		return func(fr *frame) signal {
-			t, k, v := table(fr), key(fr), value(fr)
+			t := table(fr)
+			k := key(fr)
+			v := value(fr)
 			fr.site = at
 			fr.st.setIndex(t, k, v, at)
 			return proceed
@@ -135,13 +141,17 @@ func describe(e expression, line int) *site {
 	}
 	switch e := e.(type) {
 	case *localExpr:
-		at.kind, at.name = "local", e.v.name
+		at.kind = "local"
+		at.name = e.v.name
 	case *upvalExpr:
-		at.kind, at.name = "upvalue", e.name
+		at.kind = "upvalue"
+		at.name = e.name
 	case *globalExpr:
-		at.kind, at.name = "global", e.name
+		at.kind = "global"
+		at.name = e.name
 	case *indexExpr:
-		at.kind, at.name = "field", "?"
+		at.kind = "field"
+		at.name = "?"
 		if key, ok := e.key.(*constExpr); ok {
 			if s, ok := key.v.Text(); ok {
 				at.name = s

@@ -124,7 +124,7 @@ func (c *compiler) callee(e *callExpr) (callee func(fr *frame, places []Value), 
 		vs[1] = object(fr)
 		fr.site = self
 		vs[0] = fr.st.index(vs[1], name, self)
-	}, 2, &site{e.line, "method", e.method}
+	}, 2, &site{line: e.line, kind: "method", name: e.method}
 }
 
 func (c *compiler) call(e *callExpr) evalMulti {
@@ -179,7 +179,8 @@ func (c *compiler) arguments(e *callExpr) *arguments {
 	a.callee, a.first, a.at = c.callee(e)
 	single := e.args
 	if n := len(e.args); n > 0 {
-		if a.rest = c.multi(e.args[n-1]); a.rest != nil {
+		a.rest = c.multi(e.args[n-1])
+		if a.rest != nil {
 			single = e.args[:n-1]
 		}
 	}
@@ -233,7 +234,8 @@ func (c *compiler) table(e *tableExpr) eval {
 	items := e.items
 	var rest evalMulti
 	if n := len(e.order); n > 0 && e.order[n-1] {
-		if rest = c.multi(items[len(items)-1]); rest != nil {
+		rest = c.multi(items[len(items)-1])
+		if rest != nil {
 			items = items[:len(items)-1]
 		}
 	}

@@ -45,7 +45,9 @@ func (c *compiler) ifElse(s *ifStmt) exec {
 	}
 	other := c.block(s.other)
 	if len(conds) == 1 {
-		cond, then, hasOther := conds[0], thens[0], len(s.other) > 0
+		cond := conds[0]
+		then := thens[0]
+		hasOther := len(s.other) > 0
 		return func(fr *frame) signal {
 			if cond(fr).Truth() {
 				return then.run(fr)

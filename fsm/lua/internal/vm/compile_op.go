@@ -97,7 +97,8 @@ func (c *compiler) operands(e *binaryExpr) func(fr *frame) (a, b Value) {
 }
 
 func arithmetic(e *binaryExpr, both func(fr *frame) (a, b Value)) eval {
-	left, right := describe(e.left, e.line), describe(e.right, e.line)
+	left := describe(e.left, e.line)
+	right := describe(e.right, e.line)
 	op := foldable[e.op]
 	slow := func(fr *frame, a, b Value) Value {
 		fr.site = left

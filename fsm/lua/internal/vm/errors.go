@@ -33,7 +33,7 @@ type Abort struct {
 }
 
 // abort terminates the run with an [*Abort].
-func (st *State) abort(reason string) { panic(&Abort{reason, st.raised()}) }
+func (st *State) abort(reason string) { panic(&Abort{Reason: reason, At: st.raised()}) }
 
 func (a *Abort) Error() string { return a.Reason }
 
@@ -59,10 +59,12 @@ func (st *State) where(level int) Position {
 			if fr.fn == nil || fr.site == nil {
 				return Position{}
 			}
-			return Position{fr.fn.proto.source, fr.site.line}
+			return Position{Source: fr.fn.proto.source, Line: fr.site.line}
 		}
-		if level--; fr.tails > 0 {
-			if level -= fr.tails; level < 0 {
+		level--
+		if fr.tails > 0 {
+			level -= fr.tails
+			if level < 0 {
 				return Position{}
 			}
 		}
@@ -89,7 +91,7 @@ func (st *State) prefix(level int) string {
 }
 
 // Throw raises v as an error, without a position.
-func (st *State) Throw(v Value) { panic(&Error{v, st.raised()}) }
+func (st *State) Throw(v Value) { panic(&Error{Value: v, At: st.raised()}) }
 
 // ThrowAt raises v like Lua's error(v, level): a string is prefixed with the source position at that call stack
 // level.
@@ -117,7 +119,8 @@ func (st *State) ArgError(n int, msg string) {
 		if caller := st.frames[st.depth-2]; caller.fn != nil && caller.site != nil && caller.site.kind != "" {
 			name = caller.site.name
 			if caller.site.kind == "method" {
-				if n--; n == 0 {
+				n--
+				if n == 0 {
 					st.Errorf("calling '%s' on bad self (%s)", name, msg)
 				}
 			}

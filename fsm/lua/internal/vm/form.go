@@ -48,16 +48,18 @@ type analyzer struct{ steps, work int }
 
 // spend counts n units of work, and aborts the analysis if they exceed the limit.
 func (f *analyzer) spend(n int) {
-	if f.work += n; f.work > formWork {
+	f.work += n
+	if f.work > formWork {
 		panic(unsupported{})
 	}
 }
 
 func (f *analyzer) step(what string, next, no *step) *step {
-	if f.steps++; f.steps > formSteps {
+	f.steps++
+	if f.steps > formSteps {
 		panic(unsupported{})
 	}
-	return &step{what, next, no}
+	return &step{what: what, next: next, no: no}
 }
 
 // The analysis follows every path through a script, in continuation-passing style. The type "then" is the

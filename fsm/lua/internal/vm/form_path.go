@@ -32,7 +32,10 @@ type path struct {
 
 func (p *path) clone() *path {
 	return &path{
-		vars: copied(p.vars), decided: copied(p.decided), from: copied(p.from), there: copied(p.there),
+		vars:    copied(p.vars),
+		decided: copied(p.decided),
+		from:    copied(p.from),
+		there:   copied(p.there),
 	}
 }
 

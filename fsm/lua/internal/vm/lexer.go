@@ -87,11 +87,11 @@ func (l *lexer) next() token {
 			}
 			start := l.at
 			text := l.long(level, "string")
-			return token{tokenString, text, l.src[start:l.at], 0, l.line}
+			return token{kind: tokenString, text: text, raw: l.src[start:l.at], num: 0, line: l.line}
 		case c == '"' || c == '\'':
 			start := l.at
 			text := l.quoted(c)
-			return token{tokenString, text, l.src[start:l.at], 0, l.line}
+			return token{kind: tokenString, text: text, raw: l.src[start:l.at], num: 0, line: l.line}
 		case isDigit(c) || c == '.' && isDigit(l.peek(1)):
 			return l.numeral()
 		case isAlpha(c) || c == '_':
@@ -101,14 +101,14 @@ func (l *lexer) next() token {
 			}
 			word := l.src[start:l.at]
 			if reserved[word] {
-				return token{tokenWord, word, word, 0, l.line}
+				return token{kind: tokenWord, text: word, raw: word, num: 0, line: l.line}
 			}
-			return token{tokenName, word, word, 0, l.line}
+			return token{kind: tokenName, text: word, raw: word, num: 0, line: l.line}
 		default:
 			return l.symbol()
 		}
 	}
-	return token{tokenEOF, "<eof>", "<eof>", 0, l.line}
+	return token{kind: tokenEOF, text: "<eof>", raw: "<eof>", num: 0, line: l.line}
 }
 
 func (l *lexer) symbol() token {
@@ -129,7 +129,7 @@ func (l *lexer) symbol() token {
 	case n == 1 && (c < ' ' || c == 127):
 		raw = fmt.Sprintf("char(%d)", c)
 	}
-	return token{tokenSymbol, text, raw, 0, l.line}
+	return token{kind: tokenSymbol, text: text, raw: raw, num: 0, line: l.line}
 }
 
 func (l *lexer) comment() {
@@ -260,5 +260,5 @@ func (l *lexer) numeral() token {
 	if !ok {
 		l.fail(text, "malformed number")
 	}
-	return token{tokenNumber, text, text, f, l.line}
+	return token{kind: tokenNumber, text: text, raw: text, num: f, line: l.line}
 }

@@ -17,11 +17,16 @@ const (
 	cellBytes    = 32
 )
 
-func (m *memory) reset(limit int) { m.limit, m.used, m.pinned = limit, 0, 0 }
+func (m *memory) reset(limit int) {
+	m.limit = limit
+	m.used = 0
+	m.pinned = 0
+}
 
 // Charge accounts for n bytes about to be allocated, and aborts the run if they exceed the limit.
 func (st *State) Charge(n int) {
-	if st.used += n; st.used > st.limit {
+	st.used += n
+	if st.used > st.limit {
 		st.measure(n)
 	}
 }

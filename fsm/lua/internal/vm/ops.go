@@ -65,7 +65,8 @@ func (st *State) index(v, key Value, at *site) Value {
 			if r := t.Get(key); !r.IsNil() || t.meta == nil {
 				return r
 			}
-			if meta = t.meta.getString(metaIndex); meta.IsNil() {
+			meta = t.meta.getString(metaIndex)
+			if meta.IsNil() {
 				return Nil
 			}
 		} else if meta = st.metafield(v, metaIndex); meta.IsNil() {
@@ -92,7 +93,8 @@ func (st *State) setIndex(v, key, val Value, at *site) {
 				st.store(t, key, val, p)
 				return
 			}
-			if meta = t.meta.getString(metaNewIndex); meta.IsNil() {
+			meta = t.meta.getString(metaNewIndex)
+			if meta.IsNil() {
 				st.store(t, key, val, p)
 				return
 			}
@@ -152,12 +154,12 @@ type arithOp struct {
 }
 
 var (
-	opAdd = &arithOp{constant("__add"), func(a, b float64) float64 { return a + b }}
-	opSub = &arithOp{constant("__sub"), func(a, b float64) float64 { return a - b }}
-	opMul = &arithOp{constant("__mul"), func(a, b float64) float64 { return a * b }}
-	opDiv = &arithOp{constant("__div"), divide}
-	opMod = &arithOp{constant("__mod"), modulo}
-	opPow = &arithOp{constant("__pow"), math.Pow}
+	opAdd = &arithOp{meta: constant("__add"), fn: func(a, b float64) float64 { return a + b }}
+	opSub = &arithOp{meta: constant("__sub"), fn: func(a, b float64) float64 { return a - b }}
+	opMul = &arithOp{meta: constant("__mul"), fn: func(a, b float64) float64 { return a * b }}
+	opDiv = &arithOp{meta: constant("__div"), fn: divide}
+	opMod = &arithOp{meta: constant("__mod"), fn: modulo}
+	opPow = &arithOp{meta: constant("__pow"), fn: math.Pow}
 )
 
 // divide returns a / b. 0/0 yields a negative NaN on every CPU, as on amd64.

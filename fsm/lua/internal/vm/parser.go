@@ -33,7 +33,8 @@ func parse(chunk, src string) *function {
 func (p *parser) advance() {
 	p.lastLine = p.tok.line
 	if p.hasAhead {
-		p.tok, p.hasAhead = p.ahead, false
+		p.tok = p.ahead
+		p.hasAhead = false
 		return
 	}
 	p.tok = p.lexer.next()
@@ -41,7 +42,8 @@ func (p *parser) advance() {
 
 func (p *parser) lookahead() token {
 	if !p.hasAhead {
-		p.ahead, p.hasAhead = p.lexer.next(), true
+		p.ahead = p.lexer.next()
+		p.hasAhead = true
 	}
 	return p.ahead
 }
@@ -91,7 +93,8 @@ func (p *parser) name() string {
 }
 
 func (p *parser) enter() {
-	if p.levels++; p.levels > maxLevels {
+	p.levels++
+	if p.levels > maxLevels {
 		p.fail("", "chunk has too many syntax levels")
 	}
 }
@@ -130,9 +133,9 @@ func (p *parser) resolve(name string, line int) expression {
 		return &localExpr{v}
 	}
 	if i := p.upvalue(p.fn, name); i >= 0 {
-		return &upvalExpr{i, name}
+		return &upvalExpr{index: i, name: name}
 	}
-	return &globalExpr{name, line}
+	return &globalExpr{name: name, line: line}
 }
 
 func (f *function) local(name string) *variable {
@@ -153,7 +156,8 @@ func (p *parser) upvalue(f *function, name string) int {
 	up := upvalue{name: name}
 	if v := f.parent.local(name); v != nil {
 		v.captured = true
-		up.local, up.index = true, v.slot
+		up.local = true
+		up.index = v.slot
 	} else if up.index = p.upvalue(f.parent, name); up.index < 0 {
 		return -1
 	}
@@ -179,8 +183,13 @@ func (p *parser) scope() []statement {
 
 // open begins a scope. The function that it returns ends the scope.
 func (p *parser) open() (end func()) {
-	f, n, next := p.fn, len(p.fn.active), p.fn.next
-	return func() { f.active, f.next = f.active[:n], next }
+	f := p.fn
+	n := len(p.fn.active)
+	next := p.fn.next
+	return func() {
+		f.active = f.active[:n]
+		f.next = next
+	}
 }
 
 func (p *parser) blockEnds() bool {
@@ -215,7 +224,7 @@ func (p *parser) statement() statement {
 		p.expect("do")
 		body := p.loopBody(p.scope)
 		p.match("end", "while", line)
-		return &whileStmt{cond, body}
+		return &whileStmt{cond: cond, body: body}
 	case "do":
 		p.advance()
 		body := p.scope()
@@ -230,14 +239,14 @@ func (p *parser) statement() statement {
 		p.match("until", "repeat", line)
 		cond := p.expr()
 		end()
-		return &repeatStmt{body, cond}
+		return &repeatStmt{body: body, cond: cond}
 	case "function":
 		return p.functionStatement(line)
 	case "local":
 		p.advance()
 		if p.accept("function") {
 			v := p.declare(p.name())
-			return &localFunction{v, p.functionBody(false, line)}
+			return &localFunction{v: v, f: p.functionBody(false, line)}
 		}
 		return p.localStatement(line)
 	case "return":
@@ -334,7 +343,7 @@ func (p *parser) functionStatement(line int) statement {
 		}
 	}
 	f := p.functionBody(method, line)
-	return &assignStmt{[]expression{target}, []expression{f}, line}
+	return &assignStmt{targets: []expression{target}, values: []expression{f}, line: line}
 }
 
 func (p *parser) localStatement(line int) statement {
@@ -383,5 +392,5 @@ func (p *parser) exprStatement() statement {
 		targets = append(targets, p.suffixed())
 	}
 	p.expect("=")
-	return &assignStmt{targets, p.exprList(), line}
+	return &assignStmt{targets: targets, values: p.exprList(), line: line}
 }

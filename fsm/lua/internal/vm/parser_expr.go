@@ -51,7 +51,7 @@ func (p *parser) unary(op string, operand expression) expression {
 			return &constExpr{Num(-f)}
 		}
 	}
-	return &unaryExpr{op, operand, p.lastLine, p.deeper(operand)}
+	return &unaryExpr{op: op, operand: operand, line: p.lastLine, depth: p.deeper(operand)}
 }
 
 // binary builds a binary expression, folding constant operands like C Lua's compiler. It does not fold a
@@ -68,7 +68,7 @@ func (p *parser) binary(op string, left, right expression) expression {
 			}
 		}
 	}
-	return &binaryExpr{op, left, right, p.lastLine, p.deeper(left, right)}
+	return &binaryExpr{op: op, left: left, right: right, line: p.lastLine, depth: p.deeper(left, right)}
 }
 
 var foldable = map[string]*arithOp{"+": opAdd, "-": opSub, "*": opMul, "/": opDiv, "%": opMod, "^": opPow}
@@ -115,7 +115,7 @@ func (p *parser) primary() expression {
 		p.advance()
 		e := p.expr()
 		p.match(")", "(", line)
-		return &parenExpr{e, p.deeper(e)}
+		return &parenExpr{inner: e, depth: p.deeper(e)}
 	case p.tok.kind == tokenName:
 		name := p.name()
 		return p.resolve(name, p.lastLine)
@@ -169,7 +169,7 @@ func (p *parser) call(fn expression, method string) expression {
 	default:
 		p.syntax("function arguments expected")
 	}
-	return &callExpr{fn, method, args, line, max(p.deeper(fn), p.deeper(args...))}
+	return &callExpr{fn: fn, method: method, args: args, line: line, depth: max(p.deeper(fn), p.deeper(args...))}
 }
 
 func (p *parser) table() expression {
@@ -241,11 +241,11 @@ func (p *parser) functionBody(method bool, line int) *functionExpr {
 		f.argTable = nil
 	}
 	p.fn = f.parent
-	return &functionExpr{f, p.lastLine}
+	return &functionExpr{f: f, line: p.lastLine}
 }
 
 func (p *parser) index(object, key expression) expression {
-	return &indexExpr{object, key, p.lastLine, p.deeper(object, key)}
+	return &indexExpr{object: object, key: key, line: p.lastLine, depth: p.deeper(object, key)}
 }
 
 // deeper returns the depth of an expression with these parts, and limits it, because later passes

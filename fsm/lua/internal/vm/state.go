@@ -68,9 +68,11 @@ func NewState() *State {
 
 // Begin starts a run with these limits. When ctx is done, the run is aborted with the context's cause.
 func (st *State) Begin(ctx context.Context, limits Limits) {
-	st.limits, st.ctx = limits, ctx
+	st.limits = limits
+	st.ctx = ctx
 	st.deadline = time.Now().Add(limits.Time)
-	st.left, st.fuel = limits.Steps, 0
+	st.left = limits.Steps
+	st.fuel = 0
 	st.memory.reset(limits.Memory)
 }
 
@@ -107,22 +109,29 @@ func (st *State) Reset() {
 	if len(st.frames) > 64 {
 		st.frames = st.frames[:64:64]
 	}
-	st.depth, st.weight, st.nested, st.lastID = 0, 0, 0, 0
+	st.depth = 0
+	st.weight = 0
+	st.nested = 0
+	st.lastID = 0
 	clear(st.ret[:cap(st.ret)])
 	clear(st.tailArgs[:cap(st.tailArgs)])
-	st.ret, st.tailArgs, st.tailFn = st.ret[:0], st.tailArgs[:0], nil
+	st.ret = st.ret[:0]
+	st.tailArgs = st.tailArgs[:0]
+	st.tailFn = nil
 	if cap(st.ret) > 1024 {
 		st.ret = nil
 	}
 	if cap(st.tailArgs) > 1024 {
 		st.tailArgs = nil
 	}
-	st.ctx, st.Host = nil, nil
+	st.ctx = nil
+	st.Host = nil
 }
 
 // Spend charges n steps for a library's work, and aborts the run if the step or time limit is exceeded.
 func (st *State) Spend(n int) {
-	if st.fuel -= int64(n); st.fuel < 0 {
+	st.fuel -= int64(n)
+	if st.fuel < 0 {
 		st.refuel()
 	}
 }
@@ -204,7 +213,9 @@ func (st *State) push(fn *Closure, weight int) *frame {
 	fr := st.frames[st.depth]
 	st.depth++
 	st.weight += weight
-	fr.fn, fr.tails, fr.site = fn, 0, nil
+	fr.fn = fn
+	fr.tails = 0
+	fr.site = nil
 	return fr
 }
 
@@ -256,11 +267,15 @@ func (st *State) allocNext(n int) []Value {
 	return st.alloc(n)
 }
 
-func (s *stack) mark() mark     { return mark{s.at, s.top} }
-func (s *stack) release(m mark) { s.at, s.top = m.at, m.top }
+func (s *stack) mark() mark { return mark{at: s.at, top: s.top} }
+func (s *stack) release(m mark) {
+	s.at = m.at
+	s.top = m.top
+}
 
 func (s *stack) reset() {
-	s.at, s.top = 0, 0
+	s.at = 0
+	s.top = 0
 	s.segments = s.segments[:1:1]
 	clear(s.segments[0])
 }

@@ -47,7 +47,8 @@ func (t *Table) Share() {
 	if t.shared {
 		return
 	}
-	t.locked, t.shared = true, true
+	t.locked = true
+	t.shared = true
 	for _, n := range t.nodes {
 		if inner := n.val.Table(); inner != nil {
 			inner.Share()
@@ -215,7 +216,8 @@ func (t *Table) insert(st *State, key, val Value) {
 			at = free
 		}
 	}
-	t.nodes[at].key, t.nodes[at].val = key, val
+	t.nodes[at].key = key
+	t.nodes[at].val = val
 }
 
 // maxArrayBits is log2 of the maximum length of the array part.
@@ -283,9 +285,11 @@ func (t *Table) resize(st *State, arraySize, hashSize int) {
 		st.Spend(grown / 64)
 	}
 	oldArray, oldNodes := t.array, t.nodes
-	t.nodes, t.free = nil, 0
+	t.nodes = nil
+	t.free = 0
 	if hashCap > 0 {
-		t.nodes, t.free = make([]node, hashCap), hashCap
+		t.nodes = make([]node, hashCap)
+		t.free = hashCap
 	}
 	if arraySize > len(oldArray) {
 		t.array = make([]Value, arraySize)

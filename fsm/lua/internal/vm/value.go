@@ -35,10 +35,10 @@ type Userdata struct{ Name string }
 var Nil Value
 
 // Num returns f as a Lua number.
-func Num(f float64) Value { return Value{number{}, f} }
+func Num(f float64) Value { return Value{ref: number{}, num: f} }
 
 // Int returns n as a Lua number.
-func Int(n int) Value { return Value{number{}, float64(n)} }
+func Int(n int) Value { return Value{ref: number{}, num: float64(n)} }
 
 // Bool returns b as a Lua boolean.
 func Bool(b bool) Value { return Value{ref: boolean(b)} }
@@ -169,7 +169,8 @@ func (v Value) ToText() (string, bool) {
 
 func (s *String) hashing() uint32 {
 	if !s.hashed {
-		s.hash, s.hashed = hashOf(s.s), true
+		s.hash = hashOf(s.s)
+		s.hashed = true
 	}
 	return s.hash
 }

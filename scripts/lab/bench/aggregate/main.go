@@ -54,7 +54,11 @@ func main() {
 	db, err := sql.Open("pgx", *database)
 	check(err)
 	counter := map[string]func(context.Context, *sql.DB) (count func(first int, keys []string), finish func()){
-		"aggregator": viaAggregator, "add": viaAggregator, "store": viaAggregator, "upserts": viaUpserts, "redis": viaRedis,
+		"aggregator": viaAggregator,
+		"add":        viaAggregator,
+		"store":      viaAggregator,
+		"upserts":    viaUpserts,
+		"redis":      viaRedis,
 	}[*mode]
 	input := zipfInput()
 	fmt.Println("ready")
@@ -103,7 +107,8 @@ func viaAggregator(ctx context.Context, db *sql.DB) (func(int, []string), func()
 	o := client.AggregatorOptions[string, views]{Every: interval(), OnError: check}
 	if *mode != "add" {
 		o.DB, o.Store = db, func(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) error {
-			keys, counts := make([]string, len(rows)), make([]int64, len(rows))
+			keys := make([]string, len(rows))
+			counts := make([]int64, len(rows))
 			for i, r := range rows {
 				keys[i], counts[i] = r.Key, r.Values.N
 			}
@@ -165,7 +170,8 @@ func viaRedis(ctx context.Context, db *sql.DB) (func(int, []string), func()) {
 		}
 		due := p.SetNX(ctx, *name+".flushed", "", interval())
 		_, err := p.Exec(ctx)
-		if check(err); due.Val() {
+		check(err)
+		if due.Val() {
 			flush()
 		}
 	}, flush

@@ -37,12 +37,15 @@ func Run(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	one := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Host: func(node, _ string) (h proctest.Host, err error) {
-		if node == newcomer { // exclude the joining node, which would have its own CPUs in production
-			h.Enter = []string{"nice", "-n", "19"}
-		}
-		return h, nil
-	}}
+	one := proctest.Options{
+		Regions: []proctest.Region{{Name: "a", Nodes: 3}},
+		Host: func(node, _ string) (h proctest.Host, err error) {
+			if node == newcomer { // exclude the joining node, which would have its own CPUs in production
+				h.Enter = []string{"nice", "-n", "19"}
+			}
+			return h, nil
+		},
+	}
 	return proctest.With(ctx, one, func(from *proctest.Cluster) error {
 		return proctest.With(ctx, proctest.Options{Regions: []proctest.Region{{Name: "b", Nodes: 1}}}, func(to *proctest.Cluster) error {
 			return measure(ctx, o, from, to)
@@ -63,10 +66,12 @@ type run struct {
 func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err error) {
 	dir := from.Dir()
 	r := run{options: o, from: from, first: proctest.Addrs(from.Nodes()), file: filepath.Join(dir, "backup")}
-	if r.phononctl, err = proctest.BuildPhononctl(ctx, dir); err != nil {
+	r.phononctl, err = proctest.BuildPhononctl(ctx, dir)
+	if err != nil {
 		return err
 	}
-	if r.redis, err = proctest.StartRedis(ctx, dir); err != nil {
+	r.redis, err = proctest.StartRedis(ctx, dir)
+	if err != nil {
 		return err
 	}
 	defer r.redis.Kill()
@@ -91,7 +96,8 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 		fmt.Printf("BGSAVE %v; backup %v, phononctl peaked at %d MiB, the nodes grew by at most %d MiB\n",
 			took.Round(time.Millisecond), u.took.Round(time.Millisecond), u.phononctl>>20, u.nodes>>20)
 	}
-	save, backup := proctest.Quantile(saves, 0.5), proctest.Quantile(backups, 0.5)
+	save := proctest.Quantile(saves, 0.5)
+	backup := proctest.Quantile(backups, 0.5)
 	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n", save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
 	if err := r.measureInterference(ctx); err != nil {
 		return err
@@ -176,7 +182,10 @@ func (r *run) measureInterference(ctx context.Context) error {
 	var alone, busy []float64
 	var pause time.Duration
 	for range r.rounds {
-		rate, longest, err := r.write(func() error { time.Sleep(r.each); return nil })
+		rate, longest, err := r.write(func() error {
+			time.Sleep(r.each)
+			return nil
+		})
 		if err != nil {
 			return err
 		}
@@ -193,7 +202,8 @@ func (r *run) measureInterference(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		busy, pause = append(busy, rate), max(pause, longest)
+		busy = append(busy, rate)
+		pause = max(pause, longest)
 		fmt.Printf("during backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
 	fmt.Printf("median: %.2f of the write rate without backups, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
@@ -202,7 +212,8 @@ func (r *run) measureInterference(ctx context.Context) error {
 
 // write runs the writing clients until f returns. It returns the writes per second and the highest latency.
 func (r *run) write(f func() error) (rate float64, longest time.Duration, err error) {
-	began, value := time.Now(), strings.Repeat("w", r.value)
+	began := time.Now()
+	value := strings.Repeat("w", r.value)
 	took, err := proctest.MeasureDuring(r.first, r.clients, func(client, i int) []string {
 		return []string{"SET", fmt.Sprintf("key:%012d", (client*7919+i*104729)%r.keys), value}
 	}, f)
@@ -214,7 +225,10 @@ const newcomer = "a-4"
 
 // measureJoin measures write throughput while an additional node joins and copies all keys.
 func (r *run) measureJoin(ctx context.Context) error {
-	alone, _, err := r.write(func() error { time.Sleep(r.each); return nil })
+	alone, _, err := r.write(func() error {
+		time.Sleep(r.each)
+		return nil
+	})
 	if err != nil {
 		return err
 	}

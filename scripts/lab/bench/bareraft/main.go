@@ -67,7 +67,10 @@ func startRaft(dir, self string, all []string) (*raft.Raft, error) {
 	}
 	var members raft.Configuration
 	for _, addr := range all {
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(addr), Address: raft.ServerAddress(addr)})
+		members.Servers = append(members.Servers, raft.Server{
+			ID:      raft.ServerID(addr),
+			Address: raft.ServerAddress(addr),
+		})
 	}
 	snapshots := raft.NewDiscardSnapshotStore()
 	if err := raft.BootstrapCluster(conf, logs, store, snapshots, transport, members); err != nil {

@@ -37,18 +37,22 @@ func main() {
 	p, err := c.OpenProcess(ctx, client.ProcessOptions{})
 	check(err)
 	defer p.Close(ctx)
-	u, o := client.Update[int64]{Merge: func(a, b int64) int64 { return a + b }}, client.CacheOptions{Prefix: *collection + "."}
+	u := client.Update[int64]{Merge: func(a, b int64) int64 { return a + b }}
+	o := client.CacheOptions{Prefix: *collection + "."}
 	configure(&u, &o)
 	cache, err := client.NewCache(p, u, o)
 	check(err)
 	check(cache.Set(ctx, "connect", 0))
 	check(cache.ExpireAll(ctx))
 
-	began, events, burst := time.Now(), 0, 0.0
+	began := time.Now()
+	events := 0
+	burst := 0.0
 	rate := func() float64 { return float64(events) / time.Since(began).Seconds() }
 	for time.Since(began).Seconds() < *seconds {
 		check(cache.Set(ctx, strconv.Itoa(events), 1))
-		if events++; events <= client.DefaultCacheSize {
+		events++
+		if events <= client.DefaultCacheSize {
 			burst = rate()
 		}
 	}

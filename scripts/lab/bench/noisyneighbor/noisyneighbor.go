@@ -72,7 +72,8 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 				continue
 			}
 			var err error
-			if found[i], err = o.measure(ctx, addr, w); err != nil {
+			found[i], err = o.measure(ctx, addr, w)
+			if err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}
 		}
@@ -99,7 +100,9 @@ func (o options) load(ctx context.Context, addr string) error {
 		return err
 	}
 	defer w.Close()
-	if err := w.Bulk(o.keys, func(i int) []string { return []string{"SET", "key:" + strconv.Itoa(i), "value"} }); err != nil {
+	if err := w.Bulk(o.keys, func(i int) []string {
+		return []string{"SET", "key:" + strconv.Itoa(i), "value"}
+	}); err != nil {
 		return err
 	}
 	for _, fill := range [][]string{{"SADD", "{big}set"}, {"SADD", "{big}other"}, {"HSET", "{big}hash"}, {"RPUSH", "{big}list"}} {
@@ -136,7 +139,7 @@ func (o options) measure(ctx context.Context, addr string, w work) (found waits,
 		time.Sleep(o.least - worked)
 		return err
 	})
-	return waits{proctest.Quantile(took, 0.99), proctest.Quantile(took, 1), worked}, err
+	return waits{p99: proctest.Quantile(took, 0.99), longest: proctest.Quantile(took, 1), work: worked}, err
 }
 
 // worker is the client that runs the expensive workload.
@@ -149,7 +152,7 @@ type worker struct {
 
 func newWorker(ctx context.Context, addr string, o options) (*worker, error) {
 	c, err := proctest.Dial(addr)
-	return &worker{c, ctx, addr, o}, err
+	return &worker{Conn: c, ctx: ctx, addr: addr, o: o}, err
 }
 
 // run sends a command, and waits for its reply without a timeout.

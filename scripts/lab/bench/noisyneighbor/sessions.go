@@ -52,24 +52,29 @@ func sessionEnd(how endKind, sessions, n int) work {
 		}
 		return err
 	}
-	return work{name: name, phonondOnly: true, prepare: prepare, do: func(w *worker) error {
-		for _, id := range ids {
-			if how != byClose {
-				break
+	return work{
+		name:        name,
+		phonondOnly: true,
+		prepare:     prepare,
+		do: func(w *worker) error {
+			for _, id := range ids {
+				if how != byClose {
+					break
+				}
+				// On a slow machine SESSION.CLOSE times out, while the cluster keeps releasing the references.
+				if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session ") {
+					return err
+				}
 			}
-			// On a slow machine SESSION.CLOSE times out, while the cluster keeps releasing the references.
-			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session ") {
-				return err
+			owner.Close()
+			for session := range ids {
+				if err := awaitUnreferenced(w.Conn, resource(session, n-1)); err != nil { // references are released in the order of their names
+					return err
+				}
 			}
-		}
-		owner.Close()
-		for session := range ids {
-			if err := awaitUnreferenced(w.Conn, resource(session, n-1)); err != nil { // references are released in the order of their names
-				return err
-			}
-		}
-		return nil
-	}}
+			return nil
+		},
+	}
 }
 
 func awaitUnreferenced(c *proctest.Conn, resource string) error {

@@ -23,7 +23,8 @@ func command(args ...string) work {
 
 // named returns w with a name and a setup function.
 func (w work) named(name string, prepare func(w *worker) error) work {
-	w.name, w.prepare = name, prepare
+	w.name = name
+	w.prepare = prepare
 	return w
 }
 
@@ -56,22 +57,28 @@ var workloads = []work{
 	command("DEL", "{big}copy").named("DEL of a large set", copySet),
 	command("RENAME", "{big}copy", "{big}renamed").named("RENAME of a large set", copySet),
 	command("SUNIONSTORE", "{big}union", "{big}set", "{big}other"),
-	{name: "ZADD with 100,000 members", do: func(w *worker) error {
-		args := []string{"ZADD", "{big}zset"}
-		for i := range manyCalls {
-			args = append(args, strconv.Itoa(i), "member:"+strconv.Itoa(i))
-		}
-		return w.run(args...)
-	}},
+	{
+		name: "ZADD with 100,000 members",
+		do: func(w *worker) error {
+			args := []string{"ZADD", "{big}zset"}
+			for i := range manyCalls {
+				args = append(args, strconv.Itoa(i), "member:"+strconv.Itoa(i))
+			}
+			return w.run(args...)
+		},
+	},
 	{name: "MULTI with 100,000 commands", do: transaction},
 	command("EVAL", "for i = 1, 10000 do redis.call('INCR', KEYS[1] .. i) end", "1", "{big}n").named("a script that changes 10,000 keys", nil),
-	{name: "LRANGE for a client that reads late", do: func(w *worker) error {
-		if err := w.Send("LRANGE", "{big}list", "0", "-1"); err != nil {
-			return err
-		}
-		time.Sleep(2 * time.Second)
-		return failure(w.Wait(w.ctx))
-	}},
+	{
+		name: "LRANGE for a client that reads late",
+		do: func(w *worker) error {
+			if err := w.Send("LRANGE", "{big}list", "0", "-1"); err != nil {
+				return err
+			}
+			time.Sleep(2 * time.Second)
+			return failure(w.Wait(w.ctx))
+		},
+	},
 	sessionEnd(byClose, 1, 10_000),
 	sessionEnd(byClose, 1, 100_000),
 	sessionEnd(byConnection, 1, 100_000),
@@ -86,7 +93,9 @@ func transaction(w *worker) error {
 	if err := w.run("MULTI"); err != nil {
 		return err
 	}
-	if err := w.Bulk(manyCalls, func(i int) []string { return []string{"SET", "{big}call:" + strconv.Itoa(i), "x"} }); err != nil {
+	if err := w.Bulk(manyCalls, func(i int) []string {
+		return []string{"SET", "{big}call:" + strconv.Itoa(i), "x"}
+	}); err != nil {
 		return err
 	}
 	return w.run("EXEC")

@@ -138,7 +138,9 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 		return err
 	}
 	defer servers.stop()
-	r.nodes, r.program, r.dir = servers.nodes, servers.program, dir
+	r.nodes = servers.nodes
+	r.program = servers.program
+	r.dir = dir
 	var failed []string
 	for _, s := range list {
 		r := r

@@ -94,7 +94,7 @@ type phononLocker struct {
 
 func newPhononLocker(_ context.Context, h *hungNode, addrs []string, key string) (locker, error) {
 	s, err := startSubprocess(phononProgram(h.phononPython, "locker.py", key, strings.Join(addrs, ",")))
-	return phononLocker{plainPython{s}, h.healthy, key}, err
+	return phononLocker{plainPython: plainPython{s}, healthy: h.healthy, key: key}, err
 }
 
 func (p phononLocker) waiting() bool { return hasWaiters(p.healthy, p.key) }

@@ -73,7 +73,12 @@ func (t *testbed) startClients(ctx context.Context, seeds []string) (list counte
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		key := fmt.Sprintf("%s:%d", l.name, t.starts)
-		c := &counter{library: l, target: target{t.mode, key, t.secrets.Password, seeds, t.programs}, cancel: cancel, done: make(chan struct{})}
+		c := &counter{
+			library: l,
+			target:  target{mode: t.mode, key: key, password: t.secrets.Password, seeds: seeds, programs: t.programs},
+			cancel:  cancel,
+			done:    make(chan struct{}),
+		}
 		go func() {
 			defer close(c.done)
 			c.err = c.run(ctx, c.target, c.record)

@@ -114,9 +114,17 @@ func count(ctx context.Context, t target, record func(int64, error), incr func()
 func countWithGoRedis(ctx context.Context, t target, record func(int64, error)) error {
 	var c redis.UniversalClient
 	if t.mode == sentinelMode {
-		c = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: masterName, SentinelAddrs: slices.Clone(t.seeds), Password: t.password})
+		c = redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName:    masterName,
+			SentinelAddrs: slices.Clone(t.seeds),
+			Password:      t.password,
+		})
 	} else {
-		c = redis.NewClusterClient(&redis.ClusterOptions{Addrs: slices.Clone(t.seeds), Password: t.password, ReadOnly: true})
+		c = redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs:    slices.Clone(t.seeds),
+			Password: t.password,
+			ReadOnly: true,
+		})
 	}
 	defer c.Close()
 	return count(ctx, t, record,

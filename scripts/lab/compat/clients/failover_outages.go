@@ -24,7 +24,13 @@ type outages []outage
 func (list *outages) addPauses(f masterFault, clients counters, began time.Time) {
 	for _, c := range clients {
 		pause, errs := c.history().LongestPause(began)
-		*list = append(*list, outage{c.name, f.name, pause, f.limit + c.allowance[f.name], errs})
+		*list = append(*list, outage{
+			library: c.name,
+			fault:   f.name,
+			took:    pause,
+			limit:   f.limit + c.allowance[f.name],
+			errors:  errs,
+		})
 	}
 }
 
@@ -38,7 +44,13 @@ func (list *outages) addRecovery(ctx context.Context, fault string, clients coun
 		h := c.history()
 		steady, _ := h.SteadyFrom(began)
 		_, errs := h.LongestPause(began)
-		*list = append(*list, outage{c.name, fault, steady.Sub(began), clusterLimit, errs})
+		*list = append(*list, outage{
+			library: c.name,
+			fault:   fault,
+			took:    steady.Sub(began),
+			limit:   clusterLimit,
+			errors:  errs,
+		})
 	}
 	return nil
 }

@@ -46,16 +46,20 @@ func withTestbedOf(ctx context.Context, r *report, o proctest.Options, mode stri
 	if err != nil {
 		return err
 	}
-	if t.secrets, err = netns.NewSecrets(dir); err != nil {
+	t.secrets, err = netns.NewSecrets(dir)
+	if err != nil {
 		return err
 	}
 	if namespaces {
-		if t.network, err = netns.New(); err != nil {
+		t.network, err = netns.New()
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, t.network.Close()) }()
 	}
-	o.Program, o.Host, o.Password = r.program, t.host, t.secrets.Password
+	o.Program = r.program
+	o.Host = t.host
+	o.Password = t.secrets.Password
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
 		t.Cluster = c
 		return use(t)
@@ -64,7 +68,8 @@ func withTestbedOf(ctx context.Context, r *report, o proctest.Options, mode stri
 
 func (t *testbed) host(node, region string) (h proctest.Host, err error) {
 	if t.network == nil {
-		if t.sentinels[node], err = proctest.FreeAddr(); err != nil {
+		t.sentinels[node], err = proctest.FreeAddr()
+		if err != nil {
 			return h, err
 		}
 	} else {
@@ -75,8 +80,11 @@ func (t *testbed) host(node, region string) (h proctest.Host, err error) {
 		if err != nil {
 			return h, err
 		}
-		h.Enter, t.sentinels[node] = t.network.Enter(node), ip+":26379"
-		h.Move = func() (resp, cluster, gossip string, err error) { return ip + ":6379", ip + ":7379", ip + ":7946", nil }
+		h.Enter = t.network.Enter(node)
+		t.sentinels[node] = ip + ":26379"
+		h.Move = func() (resp, cluster, gossip string, err error) {
+			return ip + ":6379", ip + ":7379", ip + ":7946", nil
+		}
 	}
 	flag := "--resp-cluster-enabled=true"
 	if t.mode == sentinelMode {
@@ -162,7 +170,8 @@ func (t *testbed) awaitCatchUp(ctx context.Context, n *proctest.Node) error {
 				}
 			}
 		}
-		if want = cmp.Or(want, highest); own == 0 || own < want {
+		want = cmp.Or(want, highest)
+		if own == 0 || own < want {
 			return fmt.Errorf("%s has applied entry %d, want %d", n.ID, own, want)
 		}
 		return nil

@@ -70,8 +70,10 @@ func (c *goClient) pipelines(ctx context.Context) error {
 		return fmt.Errorf("MGET: %v", got)
 	}
 	pipe := c.Pipeline()
-	hash, wrong := pipe.HSet(ctx, c.key("h"), "a", 1, "b", "two"), pipe.LPush(ctx, c.key("h"), "x")
-	all, members := pipe.HGetAll(ctx, c.key("h")), pipe.ZAdd(ctx, c.key("z"), redis.Z{Score: 1.5, Member: "m"})
+	hash := pipe.HSet(ctx, c.key("h"), "a", 1, "b", "two")
+	wrong := pipe.LPush(ctx, c.key("h"), "x")
+	all := pipe.HGetAll(ctx, c.key("h"))
+	members := pipe.ZAdd(ctx, c.key("z"), redis.Z{Score: 1.5, Member: "m"})
 	scores := pipe.ZRangeWithScores(ctx, c.key("z"), 0, -1)
 	if _, err := pipe.Exec(ctx); err == nil || !strings.HasPrefix(wrong.Err().Error(), "WRONGTYPE") {
 		return fmt.Errorf("LPUSH to a hash: %v, want WRONGTYPE", wrong.Err())
@@ -327,7 +329,11 @@ func (c *goClient) scans(ctx context.Context) error {
 }
 
 func (c *goClient) server(ctx context.Context) error {
-	named := redis.NewClient(&redis.Options{Addr: c.Options().Addr, Protocol: c.Options().Protocol, ClientName: "clients-go"})
+	named := redis.NewClient(&redis.Options{
+		Addr:       c.Options().Addr,
+		Protocol:   c.Options().Protocol,
+		ClientName: "clients-go",
+	})
 	defer named.Close()
 	if name, err := named.ClientGetName(ctx).Result(); err != nil || name != "clients-go" {
 		return fmt.Errorf("CLIENT GETNAME: %q, %w", name, err)
@@ -359,7 +365,8 @@ func (c *goClient) checkValue(ctx context.Context, key, want string) error {
 func (c *goClient) pubSub(ctx context.Context) error {
 	const n = 100
 	news := c.key("news")
-	channels, patterns := c.Subscribe(ctx, news), c.PSubscribe(ctx, c.key("n?ws*"))
+	channels := c.Subscribe(ctx, news)
+	patterns := c.PSubscribe(ctx, c.key("n?ws*"))
 	defer channels.Close()
 	defer patterns.Close()
 	for _, sub := range []*redis.PubSub{channels, patterns} {

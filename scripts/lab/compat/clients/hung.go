@@ -57,7 +57,8 @@ func hungNodeSuite(ctx context.Context, r *report) error {
 		return err
 	}
 	h := &hungNode{programs: r.programs, phononPython: r.phononPython()}
-	if h.phononctl, err = proctest.BuildPhononctl(ctx, dir); err != nil {
+	h.phononctl, err = proctest.BuildPhononctl(ctx, dir)
+	if err != nil {
 		return err
 	}
 	if err := h.start(ctx, r.program, dir); err != nil {
@@ -98,11 +99,14 @@ func outcome(err error) string {
 func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if h.supervisor, err = proctest.NewSupervisor(dir, "first", watchdogTimeout); err != nil {
+	h.supervisor, err = proctest.NewSupervisor(dir, "first", watchdogTimeout)
+	if err != nil {
 		return err
 	}
 	h.cluster, err = proctest.Start(ctx, proctest.Options{
-		Program: program, Dir: dir, Regions: []proctest.Region{{Name: first, Nodes: 3}},
+		Program: program,
+		Dir:     dir,
+		Regions: []proctest.Region{{Name: first, Nodes: 3}},
 		Host: func(node, _ string) (host proctest.Host, err error) {
 			if node == first+"-1" {
 				host.Enter = h.supervisor.Enter()
@@ -211,10 +215,12 @@ func measureHandoff(ctx context.Context, holder, waiter locker, has <-chan error
 		got.waiter = errors.New("the waiter never got the lock")
 	}
 	got.took = time.Since(began)
-	if got.holder = <-gave; got.holder != nil || got.waiter != nil {
+	got.holder = <-gave
+	if got.holder != nil || got.waiter != nil {
 		return got
 	}
-	if got.waiter = waiter.release(ctx); got.waiter == nil {
+	got.waiter = waiter.release(ctx)
+	if got.waiter == nil {
 		got.holder = errors.Join(holder.acquire(ctx), holder.release(ctx))
 	}
 	if got.holder == nil && got.waiter == nil {

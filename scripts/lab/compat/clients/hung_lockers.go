@@ -74,7 +74,11 @@ type plainGo struct {
 }
 
 func newPlainGo(_ context.Context, _ *hungNode, addrs []string, key string) (locker, error) {
-	return &plainGo{client: redis.NewClient(&redis.Options{Addr: addrs[0]}), key: key, me: fmt.Sprint(addrs[0], time.Now().UnixNano())}, nil
+	return &plainGo{
+		client: redis.NewClient(&redis.Options{Addr: addrs[0]}),
+		key:    key,
+		me:     fmt.Sprint(addrs[0], time.Now().UnixNano()),
+	}, nil
 }
 
 var releaseLock = redis.NewScript(releaseScript)
@@ -148,7 +152,8 @@ func newLockCommand(_ context.Context, h *hungNode, addrs []string, key string) 
 func (l *lockCommand) acquire(ctx context.Context) (err error) {
 	cmd := exec.Command(l.h.phononctl, "lock", l.key, "--", "sh", "-c", "echo has; read line")
 	cmd.Env = append(os.Environ(), "PHONONCTL_ADDR="+l.addrs)
-	if l.subprocess, err = startSubprocess(cmd); err != nil {
+	l.subprocess, err = startSubprocess(cmd)
+	if err != nil {
 		return err
 	}
 	return l.expect(ctx, "has\n")

@@ -66,7 +66,8 @@ func mixedFleet(ctx context.Context, r *report) error {
 		run  func(ctx context.Context, rdb *redis.Client, node string) error
 	}{{"redis-py", f.redisPy}, {"redsync", f.redSync}, {"SET NX", f.setNX}, {"native", f.native}}
 	err := proctest.Parallel(len(kinds)*fleetOfKind, func(i int) error {
-		kind, node := kinds[i%len(kinds)], r.nodes[i%len(r.nodes)]
+		kind := kinds[i%len(kinds)]
+		node := r.nodes[i%len(r.nodes)]
 		rdb := redis.NewClient(&redis.Options{Addr: node, MaxRetries: -1, ReadTimeout: time.Minute})
 		defer rdb.Close()
 		if err := kind.run(ctx, rdb, node); err != nil {

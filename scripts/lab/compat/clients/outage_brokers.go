@@ -24,12 +24,16 @@ func withClusterBroker(ctx context.Context, r *report, use func(*broker) error) 
 	if err != nil {
 		return err
 	}
-	if t.secrets, err = netns.NewSecrets(dir); err != nil {
+	t.secrets, err = netns.NewSecrets(dir)
+	if err != nil {
 		return err
 	}
 	o := proctest.Options{
-		Program: r.program, Regions: []proctest.Region{{Name: first, Nodes: 3}}, Host: t.host, Password: t.secrets.Password,
-		Flags: []string{"--resp-close-on-outage=true"},
+		Program:  r.program,
+		Regions:  []proctest.Region{{Name: first, Nodes: 3}},
+		Host:     t.host,
+		Password: t.secrets.Password,
+		Flags:    []string{"--resp-close-on-outage=true"},
 	}
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
 		t.Cluster = c
@@ -54,10 +58,15 @@ func withClusterBroker(ctx context.Context, r *report, use func(*broker) error) 
 			}
 		}
 		restart := func(ctx context.Context) error {
-			if err := proctest.Parallel(len(others), func(i int) error { return others[i].StartAndWait(ctx) }); err != nil {
+			if err := proctest.Parallel(len(others), func(i int) error {
+				return others[i].StartAndWait(ctx)
+			}); err != nil {
 				return err
 			}
-			return proctest.Within(ctx, recoveryTimeout, func() error { _, err := t.stored("probe"); return err })
+			return proctest.Within(ctx, recoveryTimeout, func() error {
+				_, err := t.stored("probe")
+				return err
+			})
 		}
 		b.outages = []brokerOutage{{"a leader without a quorum", killUnder(survivor), restart}, {"a follower without a quorum", killUnder(others[0]), restart}}
 		// The nodes have no certificates for clients, so their HTTP ports lack TLS. "make deploy" runs the text unchanged.
@@ -90,7 +99,9 @@ func withRedisBroker(ctx context.Context, r *report, use func(*broker) error) er
 		return err
 	}
 	defer sentinel.end()
-	b.outages = []brokerOutage{{"Redis is off", func(context.Context) error { return server.Kill() }, func(ctx context.Context) error { return server.Start(ctx, flags...) }}}
+	b.outages = []brokerOutage{{"Redis is off", func(context.Context) error { return server.Kill() }, func(ctx context.Context) error {
+		return server.Start(ctx, flags...)
+	}}}
 	return b.withProxy(ctx, r, []string{server.Addr}, `option httpchk .*| port \d+ check-ssl verify none`, use)
 }
 
@@ -111,7 +122,8 @@ func (b *broker) withProxy(ctx context.Context, r *report, servers []string, omi
 	if config == "" {
 		return errors.New("docs/deploy.md has no backend for HAProxy")
 	}
-	if b.proxy, err = proctest.FreeAddr(); err != nil {
+	b.proxy, err = proctest.FreeAddr()
+	if err != nil {
 		return err
 	}
 	lastResort, err := proctest.FreeAddr()
@@ -125,7 +137,9 @@ func (b *broker) withProxy(ctx context.Context, r *report, servers []string, omi
 	config = regexp.MustCompile(omit).ReplaceAllString(config, "")
 	config = manualNodes.ReplaceAllString(strings.ReplaceAll(config, "127.0.0.1:6378", lastResort), nodes)
 	config = "frontend clients\n    mode tcp\n    bind " + b.proxy + "\n    default_backend phonond\n" + config
-	proxy, err := startListener(ctx, r, b.proxy, config, func(file string) *exec.Cmd { return exec.Command(haproxy(), "-f", file) })
+	proxy, err := startListener(ctx, r, b.proxy, config, func(file string) *exec.Cmd {
+		return exec.Command(haproxy(), "-f", file)
+	})
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,13 @@ const (
 //	PROGRAM work DB plain|sentinel HOST:PORT... runs jobs until it is killed, and prints "ran NAME" for each
 var workerLibraries = []workerLibrary{
 	{name: "Celery", interpreter: "/usr/bin/python3", program: "python/outagejobs.py", args: []string{"celery"}},
-	{name: "RQ", interpreter: "/usr/bin/python3", program: "python/outagejobs.py", args: []string{"rq"}, idle: "Dequeueing jobs"},
+	{
+		name:        "RQ",
+		interpreter: "/usr/bin/python3",
+		program:     "python/outagejobs.py",
+		args:        []string{"rq"},
+		idle:        "Dequeueing jobs",
+	},
 	{name: "Sidekiq", interpreter: "ruby", program: "ruby/outagejobs.rb"},
 	{name: "BullMQ", interpreter: "node", program: "node/outagejobs.mjs"},
 }
@@ -77,7 +83,8 @@ func workersInOutage(ctx context.Context, r *report) error {
 	return with(ctx, r, func(b *broker) error {
 		lasts := outageTime
 		if r.short {
-			lasts, b.outages = shortOutageTime, b.outages[:1]
+			lasts = shortOutageTime
+			b.outages = b.outages[:1]
 		}
 		workers, err := b.startWorkers(ctx)
 		defer func() {
@@ -146,7 +153,7 @@ func (b *broker) startWorkers(ctx context.Context) (workers []queueWorker, err e
 			if err != nil {
 				return workers, err
 			}
-			workers = append(workers, queueWorker{s, l.name + " " + w.name, l.idle})
+			workers = append(workers, queueWorker{subprocess: s, name: l.name + " " + w.name, idle: l.idle})
 		}
 	}
 	return workers, nil

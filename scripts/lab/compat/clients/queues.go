@@ -157,7 +157,8 @@ func (q queue) counts(r *report, name string) (map[string]int, error) {
 	}
 	counts := map[string]int{}
 	for i := 0; i+1 < len(v.Elems); i += 2 {
-		if counts[v.Elems[i].Str], err = strconv.Atoi(v.Elems[i+1].Str); err != nil {
+		counts[v.Elems[i].Str], err = strconv.Atoi(v.Elems[i+1].Str)
+		if err != nil {
 			return nil, err
 		}
 	}

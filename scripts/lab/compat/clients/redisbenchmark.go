@@ -23,7 +23,10 @@ func redisBenchmark(ctx context.Context, r *report) error {
 	var checks []check
 	// Few requests, because a run has a dozen tests of writes, and must fit its timeout on a loaded machine.
 	for _, args := range []string{"-n 300 -c 10", "-n 1600 -c 10 -P 16", "-n 300 -c 10 -r 1000 -d 100"} {
-		checks = append(checks, check{args, func(ctx context.Context) error { return r.benchmark(ctx, strings.Fields(args)) }})
+		checks = append(checks, check{
+			name: args,
+			run:  func(ctx context.Context) error { return r.benchmark(ctx, strings.Fields(args)) },
+		})
 	}
 	return r.all(ctx, checks)
 }

@@ -122,7 +122,8 @@ func (r *report) scan(ctx context.Context) error {
 	}
 	keys := strings.Fields(out)
 	slices.Sort(keys)
-	if keys = slices.Compact(keys); len(keys) != inserted {
+	keys = slices.Compact(keys)
+	if len(keys) != inserted {
 		return fmt.Errorf("redis-cli --scan found %d keys, want %d", len(keys), inserted)
 	}
 	return nil

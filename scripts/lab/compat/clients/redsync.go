@@ -21,7 +21,12 @@ func redSync(ctx context.Context, r *report) error {
 	defer rdb.Close()
 	other := redis.NewClient(&redis.Options{Addr: r.other(), MaxRetries: -1})
 	defer other.Close()
-	s := &syncs{redsync.New(goredis.NewPool(rdb)), redsync.New(goredis.NewPool(other)), rdb, other}
+	s := &syncs{
+		here:  redsync.New(goredis.NewPool(rdb)),
+		there: redsync.New(goredis.NewPool(other)),
+		rdb:   rdb,
+		other: other,
+	}
 	return r.all(ctx, []check{
 		{"lock, extend, unlock", s.flow},
 		{"a lock that has expired", s.expired},

@@ -71,7 +71,12 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 		for generation := range 2 {
 			rdb := redis.NewClient(&redis.Options{Addr: r.nodes[i%len(r.nodes)], DB: phononDB, MaxRetries: -1})
 			defer rdb.Close()
-			workers = append(workers, &oldWorker{l: l, rdb: rdb, id: fmt.Sprintf("old-%d-%d", i, generation), counts: generation == 1})
+			workers = append(workers, &oldWorker{
+				l:      l,
+				rdb:    rdb,
+				id:     fmt.Sprintf("old-%d-%d", i, generation),
+				counts: generation == 1,
+			})
 		}
 	}
 	programs := make([]*pythonWorker, lastPrograms)
@@ -87,7 +92,8 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 		all := workers
 		for i, p := range programs {
 			if p == nil {
-				if programs[i], err = l.startPython(); err != nil {
+				programs[i], err = l.startPython()
+				if err != nil {
 					return err
 				}
 			}
@@ -244,7 +250,10 @@ type pythonWorker struct {
 }
 
 func (l *lastReference) startPython() (*pythonWorker, error) {
-	p := &pythonWorker{cmd: phononProgram(l.phononPython(), "lastout.py", append([]string{lastResource}, l.nodes...)...), lines: make(chan string, 16)}
+	p := &pythonWorker{
+		cmd:   phononProgram(l.phononPython(), "lastout.py", append([]string{lastResource}, l.nodes...)...),
+		lines: make(chan string, 16),
+	}
 	p.cmd.Stderr = os.Stderr
 	in, err := p.cmd.StdinPipe()
 	if err != nil {

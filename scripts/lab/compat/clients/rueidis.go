@@ -28,13 +28,13 @@ func useRueidis(ctx context.Context, r *report) error {
 	}
 	defer c.Close()
 	return r.caching(ctx, caching{
-		func(ctx context.Context, keys ...string) ([]string, error) {
+		mget: func(ctx context.Context, keys ...string) ([]string, error) {
 			return c.Do(ctx, c.B().Mget().Key(keys...).Build()).AsStrSlice()
 		},
-		func(ctx context.Context, key string) (string, error) {
+		get: func(ctx context.Context, key string) (string, error) {
 			return c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Hour).ToString()
 		},
-		func(ctx context.Context, channel string, got func(string)) error {
+		subscribe: func(ctx context.Context, channel string, got func(string)) error {
 			return c.Receive(ctx, c.B().Subscribe().Channel(channel).Build(), func(m rueidis.PubSubMessage) { got(m.Message) })
 		},
 	})
@@ -47,13 +47,13 @@ func useValkey(ctx context.Context, r *report) error {
 	}
 	defer c.Close()
 	return r.caching(ctx, caching{
-		func(ctx context.Context, keys ...string) ([]string, error) {
+		mget: func(ctx context.Context, keys ...string) ([]string, error) {
 			return c.Do(ctx, c.B().Mget().Key(keys...).Build()).AsStrSlice()
 		},
-		func(ctx context.Context, key string) (string, error) {
+		get: func(ctx context.Context, key string) (string, error) {
 			return c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Hour).ToString()
 		},
-		func(ctx context.Context, channel string, got func(string)) error {
+		subscribe: func(ctx context.Context, channel string, got func(string)) error {
 			return c.Receive(ctx, c.B().Subscribe().Channel(channel).Build(), func(m valkey.PubSubMessage) { got(m.Message) })
 		},
 	})

@@ -37,8 +37,10 @@ func startCluster(ctx context.Context, dir string, flags ...string) (*servers, e
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	c, err := proctest.Start(ctx, proctest.Options{
-		Program: built, Dir: dir,
-		Regions: []proctest.Region{{Name: first, Nodes: 2}, {Name: second, Nodes: 2}}, Flags: flags,
+		Program: built,
+		Dir:     dir,
+		Regions: []proctest.Region{{Name: first, Nodes: 2}, {Name: second, Nodes: 2}},
+		Flags:   flags,
 	})
 	if err != nil {
 		return nil, err
@@ -79,7 +81,9 @@ func follower(ctx context.Context, c *proctest.Cluster) (found *proctest.Node, e
 			return err
 		}
 		i := slices.IndexFunc(c.Nodes(), func(n *proctest.Node) bool {
-			return n.Region == second && !slices.ContainsFunc(groups, func(g proctest.Group) bool { return g.Leader == n.ID || g.Leader == "" })
+			return n.Region == second && !slices.ContainsFunc(groups, func(g proctest.Group) bool {
+				return g.Leader == n.ID || g.Leader == ""
+			})
 		})
 		if i < 0 {
 			return fmt.Errorf("every node of %s leads a group", second)

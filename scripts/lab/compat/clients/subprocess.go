@@ -58,10 +58,12 @@ type subprocess struct {
 // startSubprocess starts a program. The caller has to stop it with end.
 func startSubprocess(cmd *exec.Cmd) (s *subprocess, err error) {
 	s = &subprocess{}
-	if s.stdin, err = cmd.StdinPipe(); err != nil {
+	s.stdin, err = cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
-	cmd.Stdout, cmd.Stderr = s, s
+	cmd.Stdout = s
+	cmd.Stderr = s
 	s.process, err = proctest.StartProcess(cmd)
 	return s, err
 }

@@ -37,7 +37,8 @@ func runCommandInfo(ctx context.Context, l *harness, _ options, r *report) error
 			}
 			compared++
 			d := difference{name: "command|info", want: want, got: got}
-			switch d.allowed = knowndiffs.Find(d.name, knowndiffs.Case{Args: args, Want: want, Got: got}); {
+			d.allowed = knowndiffs.Find(d.name, knowndiffs.Case{Args: args, Want: want, Got: got})
+			switch {
 			case same(want, got):
 			case d.allowed != nil:
 				r.allow(d)

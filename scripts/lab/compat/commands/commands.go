@@ -55,7 +55,8 @@ func parseFlags(args []string) (o options, err error) {
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
-	if o.without, err = regexp.Compile(*without); err != nil {
+	o.without, err = regexp.Compile(*without)
+	if err != nil {
 		return o, fmt.Errorf("%w: -without: %w", proctest.ErrUsage, err)
 	}
 	if *addrs != "" {

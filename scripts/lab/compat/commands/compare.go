@@ -37,8 +37,21 @@ var rules = map[string]*rule{
 
 // containers are the commands with subcommands, such as CLIENT.
 var containers = map[string]bool{
-	"client": true, "config": true, "object": true, "script": true, "pubsub": true, "memory": true, "command": true, "slowlog": true,
-	"latency": true, "cluster": true, "debug": true, "acl": true, "function": true, "xgroup": true, "xinfo": true,
+	"client":   true,
+	"config":   true,
+	"object":   true,
+	"script":   true,
+	"pubsub":   true,
+	"memory":   true,
+	"command":  true,
+	"slowlog":  true,
+	"latency":  true,
+	"cluster":  true,
+	"debug":    true,
+	"acl":      true,
+	"function": true,
+	"xgroup":   true,
+	"xinfo":    true,
 }
 
 // nameOf returns a command's name as in the command specs, such as "client|list".
@@ -115,7 +128,7 @@ type pair struct{ want, got resp.Value }
 
 func nextOf(want, got []outcome, i int) (p pair) {
 	if i+1 < len(got) {
-		p = pair{want[i+1].v, got[i+1].v}
+		p = pair{want: want[i+1].v, got: got[i+1].v}
 	}
 	return p
 }
@@ -134,7 +147,13 @@ func compareStep(steps []step, i int, want, got resp.Value, queued []step, next 
 	if s.rule != nil && s.rule.sampled && !want.IsError() && equal(&rule{counted: true}, want, got) {
 		for _, p := range []pair{{want, next.want}, {got, next.got}} {
 			if next.want.Kind != resp.None && !among(p.want, p.got) {
-				return report(difference{at: i, name: name, want: want, got: got, note: "the sample has elements that are not in the value"})
+				return report(difference{
+					at:   i,
+					name: name,
+					want: want,
+					got:  got,
+					note: "the sample has elements that are not in the value",
+				})
 			}
 		}
 	}
@@ -150,7 +169,13 @@ func compareReply(i int, s step, want, got resp.Value, report func(difference) b
 	if equal(r, want, got) {
 		return true
 	}
-	return report(difference{at: i, name: name, want: want, got: got, allowed: knowndiffs.Find(name, knowndiffs.Case{Args: s.args, Want: r.normal(want), Got: r.normal(got)})})
+	return report(difference{
+		at:      i,
+		name:    name,
+		want:    want,
+		got:     got,
+		allowed: knowndiffs.Find(name, knowndiffs.Case{Args: s.args, Want: r.normal(want), Got: r.normal(got)}),
+	})
 }
 
 // among reports whether every element of the first reply is in the second.

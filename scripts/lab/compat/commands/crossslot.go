@@ -96,4 +96,11 @@ func inTransactions(srv *server, apart string, r *report) error {
 }
 
 // crossGroupAllowed has the commands whose keys may be in several groups.
-var crossGroupAllowed = map[string]bool{"del": true, "unlink": true, "exists": true, "touch": true, "mget": true, "mset": true}
+var crossGroupAllowed = map[string]bool{
+	"del":    true,
+	"unlink": true,
+	"exists": true,
+	"touch":  true,
+	"mget":   true,
+	"mset":   true,
+}

@@ -13,12 +13,16 @@ import (
 func blockSession(d *generator) (steps []step) {
 	const waiters = 4
 	d.plain = true
-	waits, serves, maxWrites := waitsForOne, servesAll, 3
+	waits := waitsForOne
+	serves := servesAll
+	maxWrites := 3
 	switch d.IntN(4) {
 	case 0:
 		waits, maxWrites = waitsForAny, 1
 	case 1:
-		waits, serves, maxWrites = waitsToMove, servesOne, 1
+		waits = waitsToMove
+		serves = servesOne
+		maxWrites = 1
 	}
 	for len(steps) < length/4 {
 		switch n := d.IntN(20); {

@@ -177,8 +177,17 @@ func keyAt(args []string) int {
 
 // notInScripts lists the commands that scripts omit, because their replies cannot be compared byte for byte.
 var notInScripts = map[string]bool{
-	"ttl": true, "pttl": true, "expiretime": true, "pexpiretime": true, "spop": true, "object|encoding": true, "object|idletime": true, "memory|usage": true,
-	"srandmember": true, "hrandfield": true, "zrandmember": true,
+	"ttl":             true,
+	"pttl":            true,
+	"expiretime":      true,
+	"pexpiretime":     true,
+	"spop":            true,
+	"object|encoding": true,
+	"object|idletime": true,
+	"memory|usage":    true,
+	"srandmember":     true,
+	"hrandfield":      true,
+	"zrandmember":     true,
 }
 
 // luaString returns a string as a literal of Lua.

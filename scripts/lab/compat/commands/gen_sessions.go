@@ -318,7 +318,8 @@ func notifySession(d *generator) []step {
 		if pops(s) {
 			continue
 		}
-		if steps = append(steps, s); len(steps)%50 == 0 {
+		steps = append(steps, s)
+		if len(steps)%50 == 0 {
 			steps = append(steps, hear)
 		}
 	}

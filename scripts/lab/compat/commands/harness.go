@@ -29,7 +29,8 @@ func open(ctx context.Context, o options, dir string) (l *harness, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	l = &harness{}
-	if l.redis, err = l.startRedis(ctx, "redis", dir); err != nil {
+	l.redis, err = l.startRedis(ctx, "redis", dir)
+	if err != nil {
 		return l, err
 	}
 	switch {

@@ -35,7 +35,8 @@ func generateSession(o options, i int) session {
 	}
 	n := d.IntN(total)
 	for _, k := range list {
-		if n -= k.weight; n < 0 {
+		n -= k.weight
+		if n < 0 {
 			s.kind, s.steps = k.name, k.generate(d)
 			s.steps = slices.DeleteFunc(s.steps, func(s step) bool {
 				return o.without != nil && (o.without.MatchString(nameOf(s.args)) || s.op == opCopy && o.without.MatchString("dump"))
@@ -51,7 +52,9 @@ func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 	if o.session >= 0 {
 		return l.runSession(generateSession(o, o.session), o, r)
 	}
-	start, commandsByKind, sessions := time.Now(), map[string]int{}, 0
+	start := time.Now()
+	commandsByKind := map[string]int{}
+	sessions := 0
 	for n := 0; n < o.n && !r.full(); sessions++ {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -120,7 +123,8 @@ func (l *harness) runSession(s session, o options, r *report) error {
 	if err != nil {
 		return fmt.Errorf("redis-server, step %d %q: %w", len(want), s.steps[min(len(want), len(s.steps)-1)].args, err)
 	}
-	outs, errs := make([][]outcome, len(l.others)), make([]error, len(l.others))
+	outs := make([][]outcome, len(l.others))
+	errs := make([]error, len(l.others))
 	var wg sync.WaitGroup
 	for i, srv := range l.others {
 		wg.Go(func() { outs[i], errs[i] = runSteps(srv, s.proto, s.steps, want) })

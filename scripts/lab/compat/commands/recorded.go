@@ -33,7 +33,8 @@ func runRecorded(ctx context.Context, l *harness, o options, r *report) error {
 				return err
 			}
 			n, err := proctest.Replay(srv.addr, path)
-			if total += n; err != nil {
+			total += n
+			if err != nil {
 				r.fail(fmt.Sprintf("recorded, %s: %v", srv.name, err))
 			}
 		}
@@ -86,7 +87,8 @@ func (l *harness) transcript(path string) (steps []step, err error) {
 			return nil, fmt.Errorf("%s: %q: %w", path, command, err)
 		}
 		s := step{}
-		if s.args, err = l.addHashTag(capTimeout(args)); err != nil {
+		s.args, err = l.addHashTag(capTimeout(args))
+		if err != nil {
 			return nil, err
 		}
 		switch mark := strings.Trim(mark, "3"); {
@@ -118,7 +120,8 @@ func (l *harness) addHashTag(args []string) ([]string, error) {
 	for _, key := range v.Elems {
 		for i := at; i < len(args); i++ {
 			if args[i] == key.Str {
-				args[i], at = "{t}"+key.Str, i+1
+				args[i] = "{t}" + key.Str
+				at = i + 1
 				break
 			}
 		}

@@ -77,8 +77,20 @@ func shown(v resp.Value) string {
 }
 
 var kindNamesOf = map[resp.Kind]string{
-	resp.Simple: "+", resp.Error: "-", resp.Integer: ":", resp.Bulk: "", resp.Nil: "nil", resp.NilArray: "nil array", resp.Array: "", resp.Map: "map",
-	resp.Set: "set", resp.Double: "double ", resp.Bool: "bool ", resp.BigNumber: "big ", resp.Verbatim: "verbatim ", resp.Push: "push",
+	resp.Simple:    "+",
+	resp.Error:     "-",
+	resp.Integer:   ":",
+	resp.Bulk:      "",
+	resp.Nil:       "nil",
+	resp.NilArray:  "nil array",
+	resp.Array:     "",
+	resp.Map:       "map",
+	resp.Set:       "set",
+	resp.Double:    "double ",
+	resp.Bool:      "bool ",
+	resp.BigNumber: "big ",
+	resp.Verbatim:  "verbatim ",
+	resp.Push:      "push",
 }
 
 // fail counts and prints a failure that is not a difference between replies.

@@ -36,7 +36,8 @@ type step struct {
 func (s step) String() string {
 	words := make([]string, len(s.args))
 	for i, a := range s.args {
-		if words[i] = a; a == "" || strconv.Quote(a) != `"`+a+`"` || strings.ContainsAny(a, " '") {
+		words[i] = a
+		if a == "" || strconv.Quote(a) != `"`+a+`"` || strings.ContainsAny(a, " '") {
 			words[i] = strconv.Quote(a)
 		}
 	}
@@ -187,7 +188,8 @@ func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 	case opCopy:
 		out.v, err = restore(c, s.args)
 	case opPop:
-		if out.v, err = c.do(s.args...); err == nil && p.reference != nil {
+		out.v, err = c.do(s.args...)
+		if err == nil && p.reference != nil {
 			err = alignSet(c, s.args[1], out.v, p.reference[at].v)
 		}
 	case opAwaitExpiry:
@@ -217,7 +219,7 @@ func (p *runner) collectServed(at int) (list []served, err error) {
 			if err != nil {
 				return list, fmt.Errorf("connection %d is still blocked, but on Redis it got a reply: %w", s.conn, err)
 			}
-			list = append(list, served{s.conn, v})
+			list = append(list, served{conn: s.conn, v: v})
 			p.answered(s.conn)
 		}
 	}
@@ -233,7 +235,7 @@ func (p *runner) collectServed(at int) (list []served, err error) {
 				if !ok {
 					return false, p.conns[w].err
 				}
-				list = append(list, served{w, v})
+				list = append(list, served{conn: w, v: v})
 				p.answered(w)
 			default:
 			}
@@ -268,7 +270,8 @@ func scan(c *conn, args []string) (resp.Value, error) {
 		for group := range slices.Chunk(v.Elems[1].Elems, size) {
 			seen[fmt.Sprint(group)] = resp.List(group...)
 		}
-		if args[cursor] = v.Elems[0].Str; args[cursor] == "0" {
+		args[cursor] = v.Elems[0].Str
+		if args[cursor] == "0" {
 			return sorted(resp.List(slices.Collect(maps.Values(seen))...), 1, false), nil
 		}
 	}
@@ -293,7 +296,8 @@ func restore(c *conn, args []string) (resp.Value, error) {
 
 // alignSet adjusts a set to match the one in Redis, after each server has popped different random members.
 func alignSet(c *conn, key string, mine, theirs resp.Value) error {
-	add, remove := []string{"SADD", key}, []string{"SREM", key}
+	add := []string{"SADD", key}
+	remove := []string{"SREM", key}
 	a, b := texts(mine), texts(theirs)
 	if len(a) != len(b) {
 		return nil // the replies' lengths differ, which the comparison reports

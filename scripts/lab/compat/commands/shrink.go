@@ -21,7 +21,8 @@ func (l *harness) shrink(srv *server, s session, d difference) ([]step, differen
 		for at := len(steps) - size; at >= 0 && time.Now().Before(deadline); at -= size {
 			fewer := slices.Delete(slices.Clone(steps), at, at+size)
 			if found, ok := l.reproduce(srv, s.proto, fewer, d); ok {
-				steps, d = fewer[:min(len(fewer), found.at+2)], found
+				steps = fewer[:min(len(fewer), found.at+2)]
+				d = found
 				at = min(at, len(steps))
 			}
 		}

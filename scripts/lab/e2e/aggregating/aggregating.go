@@ -59,11 +59,13 @@ func Run(ctx context.Context, o Options) (selected int, err error) {
 	if err := proctest.BuildFrom(ctx, filepath.Join(o.Source, "scripts/lab"), "./e2e/aggregating/worker", l.goWorker()); err != nil {
 		return len(plan), err
 	}
-	if l.cluster, err = l.startCluster(ctx); err != nil {
+	l.cluster, err = l.startCluster(ctx)
+	if err != nil {
 		return len(plan), err
 	}
 	defer l.cluster.Close()
-	if l.postgres, err = proctest.StartPostgres(ctx); err != nil {
+	l.postgres, err = proctest.StartPostgres(ctx)
+	if err != nil {
 		return len(plan), err
 	}
 	defer l.postgres.Close()
@@ -81,7 +83,9 @@ func Run(ctx context.Context, o Options) (selected int, err error) {
 }
 
 func (t *trial) runAndReport(ctx context.Context) error {
-	result, began, err := "ok  ", time.Now(), t.run(ctx)
+	result := "ok  "
+	began := time.Now()
+	err := t.run(ctx)
 	if err != nil {
 		result, err = "FAIL", fmt.Errorf("aggregating/%s: %w\n%s", t.name, err, t.logs())
 	}
@@ -101,7 +105,11 @@ func (l *lab) startCluster(ctx context.Context) (*proctest.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := proctest.Start(ctx, proctest.Options{Program: l.Server, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}})
+	c, err := proctest.Start(ctx, proctest.Options{
+		Program: l.Server,
+		Dir:     dir,
+		Regions: []proctest.Region{{Name: region, Nodes: 3}},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,8 @@ func (t *trial) outage(ctx context.Context) error {
 	}
 	proctest.Sleep(ctx, 2*d/3)
 	info, err := t.call("AGG.INFO", t.name)
-	rows, keys := info.Field("rows").Int, int64(sourceKeys+len(t.workers))
+	rows := info.Field("rows").Int
+	keys := int64(sourceKeys + len(t.workers))
 	if rows > 2*keys {
 		err = errors.Join(err, fmt.Errorf("the cluster holds %d rows for %d keys", rows, keys))
 	}
@@ -52,12 +53,14 @@ func (t *trial) outage(ctx context.Context) error {
 	if err := errors.Join(err, positionErr, t.postgres.Start(ctx)); err != nil {
 		return err
 	}
-	began, slowdown := time.Now(), proctest.SlowdownOf(pids...)
+	began := time.Now()
+	slowdown := proctest.SlowdownOf(pids...)
 	if err := t.awaitStored(ctx, position); err != nil {
 		return err
 	}
 	took := time.Since(began)
-	if t.notef("%d rows for %d keys after %v, stored %.1f s later", rows, keys, d, took.Seconds()); took > t.every+slowdown.Stretch(writeTime) {
+	t.notef("%d rows for %d keys after %v, stored %.1f s later", rows, keys, d, took.Seconds())
+	if took > t.every+slowdown.Stretch(writeTime) {
 		return fmt.Errorf("the rows were stored after %v, with an interval of %v", took, t.every)
 	}
 	return nil

@@ -71,7 +71,7 @@ func atEachPoint(actions ...action) func(*trial, context.Context) error {
 		for _, w := range t.workers {
 			sample := rand.IntN(2 * len(commands))
 			for i := range 2 * len(commands) {
-				if p := (point{commands[i/2], i%2 == 1}); !t.Short || i == sample {
+				if p := (point{command: commands[i/2], after: i%2 == 1}); !t.Short || i == sample {
 					if err := t.inject(ctx, w, p, actions); err != nil {
 						return fmt.Errorf("%s at %+v: %w", w.client, p, err)
 					}
@@ -97,7 +97,8 @@ func (t *trial) inject(ctx context.Context, w *worker, p point, actions []action
 	for _, act := range actions {
 		err = errors.Join(err, act(ctx, in))
 	}
-	if in.resume <- !in.drop; in.closes {
+	in.resume <- !in.drop
+	if in.closes {
 		t.earlyEnds++
 		err = errors.Join(err, w.awaitExit(ctx))
 	}
@@ -183,7 +184,8 @@ func killLeader(ctx context.Context, in *injection) error {
 	var leader *proctest.Node
 	if err := t.await(ctx, func() error {
 		g, err := t.cluster.Nodes()[0].Group(region)
-		if leader = t.cluster.Node(g.Leader); err == nil && leader == nil {
+		leader = t.cluster.Node(g.Leader)
+		if err == nil && leader == nil {
 			err = errors.New("the group has no leader")
 		}
 		return err

@@ -38,7 +38,9 @@ type trap struct {
 func (t *trap) set(w *worker, p point) <-chan paused {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.worker, t.point, t.sprung = w, p, make(chan paused, 1)
+	t.worker = w
+	t.point = p
+	t.sprung = make(chan paused, 1)
 	return t.sprung
 }
 
@@ -137,10 +139,10 @@ func (p *proxy) relay(worker net.Conn, addr string) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
-		if sprung := trap.take(p.worker, point{name, false}); sprung != nil && !pause(sprung, worker) {
+		if sprung := trap.take(p.worker, point{command: name, after: false}); sprung != nil && !pause(sprung, worker) {
 			return
 		}
-		if sprung := trap.take(p.worker, point{name, true}); sprung != nil {
+		if sprung := trap.take(p.worker, point{command: name, after: true}); sprung != nil {
 			awaited.Store(&sprung)
 		}
 		if _, err := node.Write(respclient.AppendCommand(nil, args...)); err != nil {
@@ -151,7 +153,7 @@ func (p *proxy) relay(worker net.Conn, addr string) {
 
 // pause hands a message to the trial, and reports whether it is to be delivered.
 func pause(sprung chan<- paused, worker net.Conn) bool {
-	m := paused{worker, make(chan bool)}
+	m := paused{conn: worker, resume: make(chan bool)}
 	sprung <- m
 	return <-m.resume
 }

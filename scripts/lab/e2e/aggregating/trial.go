@@ -47,14 +47,18 @@ type trial struct {
 }
 
 func (t *trial) run(ctx context.Context) (err error) {
-	if t.cluster = t.lab.cluster; t.ownCluster {
-		if t.cluster, err = t.startCluster(ctx); err != nil {
+	t.cluster = t.lab.cluster
+	if t.ownCluster {
+		t.cluster, err = t.startCluster(ctx)
+		if err != nil {
 			return err
 		}
 		defer t.cluster.Close()
 	}
-	if t.postgres = t.lab.postgres; t.ownPostgres {
-		if t.postgres, err = proctest.StartPostgres(ctx); err != nil {
+	t.postgres = t.lab.postgres
+	if t.ownPostgres {
+		t.postgres, err = proctest.StartPostgres(ctx)
+		if err != nil {
 			return err
 		}
 		defer t.postgres.Close()
@@ -177,7 +181,9 @@ func (t *trial) finish(ctx context.Context) error {
 		return err
 	}
 	letters, err := t.call("REF.RECORDS", "STATE", "dead", "PREFIX", t.name)
-	letters.Elems = slices.DeleteFunc(letters.Elems, func(v resp.Value) bool { return v.Field("resource").Str != t.name })
+	letters.Elems = slices.DeleteFunc(letters.Elems, func(v resp.Value) bool {
+		return v.Field("resource").Str != t.name
+	})
 	if err != nil || len(letters.Elems) != 1 || letters.Elems[0].Field("key").Str != rejectedKey {
 		return errors.Join(err, fmt.Errorf("want one dead letter for the key %s, got %v", rejectedKey, letters))
 	}
@@ -191,7 +197,8 @@ func (t *trial) finish(ctx context.Context) error {
 // expected returns the totals of a key of the source.
 func expected(key, position int64) (want total) {
 	for event := cmp.Or(key, sourceKeys); event <= position; event += sourceKeys {
-		want.N, want.Total = want.N+1, want.Total+event
+		want.N++
+		want.Total += event
 	}
 	return want
 }
@@ -216,11 +223,13 @@ func (t *trial) check(ctx context.Context) error {
 			}
 		}
 	}
-	writes, bound := int64(0), int64(time.Since(t.began)/t.every)+int64(t.earlyEnds)
+	writes := int64(0)
+	bound := int64(time.Since(t.began)/t.every) + int64(t.earlyEnds)
 	for _, row := range totals {
 		writes = max(writes, row.Writes)
 	}
-	if t.notef("%d events, at most %d writes per key of %d allowed", position, writes, bound); writes > bound {
+	t.notef("%d events, at most %d writes per key of %d allowed", position, writes, bound)
+	if writes > bound {
 		wrong = append(wrong, errors.New("a key was written too often"))
 	}
 	return errors.Join(wrong[:min(len(wrong), 5)]...)

@@ -38,10 +38,12 @@ type run struct {
 
 func (t *trial) newWorker(client string) (w *worker, err error) {
 	w = &worker{trial: t, client: client}
-	if w.log, err = os.CreateTemp(t.Dir, "worker-"); err != nil {
+	w.log, err = os.CreateTemp(t.Dir, "worker-")
+	if err != nil {
 		return nil, err
 	}
-	if w.proxy, err = startProxy(w); err != nil {
+	w.proxy, err = startProxy(w)
+	if err != nil {
 		return nil, err
 	}
 	return w, w.start()
@@ -61,7 +63,8 @@ func (w *worker) start() (err error) {
 		return err
 	}
 	defer out.Close()
-	cmd.Stdout, cmd.Stderr = out, w.log
+	cmd.Stdout = out
+	cmd.Stderr = w.log
 	go r.follow(stdout)
 	w.runs = append(w.runs, r)
 	w.process, err = proctest.StartProcess(cmd)
@@ -107,7 +110,8 @@ func (w *worker) awaitExit(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("the %s worker does not exit", w.client)
 	}
-	if <-w.current().read; w.process.Code() != 0 {
+	<-w.current().read
+	if w.process.Code() != 0 {
 		return fmt.Errorf("the %s worker has exited with code %d", w.client, w.process.Code())
 	}
 	return nil

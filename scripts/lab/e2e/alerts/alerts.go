@@ -46,7 +46,8 @@ func Run(ctx context.Context, args []string) (err error) {
 	}
 	if os.Geteuid() != 0 {
 		again := proctest.AsRoot(ctx, os.Args[1:]...)
-		again.Stdout, again.Stderr = os.Stdout, os.Stderr
+		again.Stdout = os.Stdout
+		again.Stderr = os.Stderr
 		return again.Run()
 	}
 	dir, err := os.MkdirTemp("", "phalerts-")
@@ -136,9 +137,13 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		{"the clock is corrected", setClock("0s"), nil, []string{"PhonondClockWrong"}},
 		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
 		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
-		{"disk space is freed, and the node restarts", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
+		{"disk space is freed, and the node restarts", func() error {
+			return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start())
+		},
 			nil, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
-		{"too many clients", func() error { return exceedClientLimit(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
+		{"too many clients", func() error {
+			return exceedClientLimit(nodes[0].RESP)
+		}, []string{"PhonondClientsRefused"}, nil},
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
 			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
 		{"that node is killed", kill(nodes[2]), []string{"PhonondGoalNotMet", "PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
@@ -148,7 +153,9 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		if err := s.do(); err != nil {
 			return err
 		}
-		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool { return slices.Contains(s.resolves, name) })
+		fire = slices.DeleteFunc(append(fire, s.want...), func(name string) bool {
+			return slices.Contains(s.resolves, name)
+		})
 		slices.Sort(fire)
 		if err := await(ctx, p, fire); err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)

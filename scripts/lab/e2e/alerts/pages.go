@@ -40,7 +40,9 @@ type site struct {
 
 // nodes returns the nodes whose ids have a prefix.
 func (s *site) nodes(prefix string) []*proctest.Node {
-	return slices.DeleteFunc(slices.Clone(s.Nodes()), func(n *proctest.Node) bool { return !strings.HasPrefix(n.ID, prefix) })
+	return slices.DeleteFunc(slices.Clone(s.Nodes()), func(n *proctest.Node) bool {
+		return !strings.HasPrefix(n.ID, prefix)
+	})
 }
 
 func kill(prefix string) func(*site) error {
@@ -64,7 +66,9 @@ func cut(one, other string) func(*site) error {
 // replaceMachine starts the dead node at another address with an empty disk. Nothing else is told of that: neither
 // Prometheus, nor the other nodes, which then restart with their old files.
 func replaceMachine(ctx context.Context, s *site) error {
-	node, others, old := s.Node("a-2"), s.Others(s.Node("a-2")), map[string][]byte{}
+	node := s.Node("a-2")
+	others := s.Others(s.Node("a-2"))
+	old := map[string][]byte{}
 	for _, n := range others {
 		text, err := os.ReadFile(n.ConfigFile())
 		if err != nil {
@@ -121,8 +125,10 @@ func (k cause) check(ctx context.Context, program string, network *netns.Network
 		return err
 	}
 	o := proctest.Options{
-		Program: program, Password: secrets.Password, Flags: []string{"--survival-goal=" + k.goal},
-		Regions: []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}, {Name: "c", Nodes: 1}},
+		Program:  program,
+		Password: secrets.Password,
+		Flags:    []string{"--survival-goal=" + k.goal},
+		Regions:  []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}, {Name: "c", Nodes: 1}},
 		Host: func(node, region string) (h proctest.Host, err error) {
 			if err = network.Add(node, "br0"); err != nil {
 				return h, err
@@ -142,7 +148,7 @@ func (k cause) check(ctx context.Context, program string, network *netns.Network
 			return err
 		}
 		defer m.close()
-		s := &site{c, network, m}
+		s := &site{Cluster: c, network: network, monitor: m}
 		if err := k.inject(s); err != nil {
 			return err
 		}

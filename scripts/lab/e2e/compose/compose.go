@@ -57,19 +57,23 @@ func Run(ctx context.Context, args []string) (err error) {
 	if err := yaml.Unmarshal([]byte(os.Expand(string(text), func(string) string { return "a-password" })), p); err != nil {
 		return err
 	}
-	if p.dir, err = os.MkdirTemp("", "phonond-compose-"); err != nil {
+	p.dir, err = os.MkdirTemp("", "phonond-compose-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(p.dir)
-	if p.image, err = container.Build(ctx, container.Dockerfile, *archive, p.path("image")); err != nil {
+	p.image, err = container.Build(ctx, container.Dockerfile, *archive, p.path("image"))
+	if err != nil {
 		return err
 	}
-	if p.network, err = netns.New(); err != nil {
+	p.network, err = netns.New()
+	if err != nil {
 		return err
 	}
 	err = p.run(ctx)
 	for name, process := range p.processes {
-		if process.Kill(); err != nil {
+		process.Kill()
+		if err != nil {
 			log, _ := os.ReadFile(p.path(name + ".log"))
 			err = fmt.Errorf("%w\n--- log of %s\n%s", err, name, log)
 		}
@@ -107,7 +111,9 @@ func (p *project) run(ctx context.Context) error {
 	}
 	for _, command := range commands {
 		name, args := command[0], command[1:]
-		if err := proctest.Within(ctx, proctest.Timeout, func() error { return proctest.Run(p.containers[name].Command(ctx, args...)) }); err != nil {
+		if err := proctest.Within(ctx, proctest.Timeout, func() error {
+			return proctest.Run(p.containers[name].Command(ctx, args...))
+		}); err != nil {
 			return err
 		}
 		fmt.Printf("%s succeeds in %s\n", strings.Join(args, " "), name)
@@ -129,7 +135,11 @@ func (p *project) start(ctx context.Context, name string) error {
 			return fmt.Errorf("%s exited with code %d", dependency, code)
 		}
 	}
-	c := container.Container{Image: p.image, Enter: p.network.Enter(name), Mounts: []container.Mount{{Source: p.path("hosts"), Target: "/etc/hosts"}}}
+	c := container.Container{
+		Image:  p.image,
+		Enter:  p.network.Enter(name),
+		Mounts: []container.Mount{{Source: p.path("hosts"), Target: "/etc/hosts"}},
+	}
 	for variable, value := range s.Environment {
 		c.Env = append(c.Env, variable+"="+value)
 	}

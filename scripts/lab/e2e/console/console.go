@@ -48,9 +48,10 @@ func Run(ctx context.Context, args []string) error {
 	}
 	defer mirror.Kill()
 	options := proctest.Options{
-		Regions: []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}}, Password: password,
-		Flags:  []string{"--resp-password=" + password, "--cluster-name=production"},
-		Config: fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
+		Regions:  []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}},
+		Password: password,
+		Flags:    []string{"--resp-password=" + password, "--cluster-name=production"},
+		Config:   fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
 	}
 	return proctest.With(ctx, options, func(c *proctest.Cluster) error {
 		if *cost {
@@ -64,7 +65,8 @@ func Run(ctx context.Context, args []string) error {
 		proctest.Sleep(ctx, *warmup)
 		browse := func(stage string) error {
 			cmd := exec.CommandContext(ctx, "node", "scripts/lab/e2e/console/browser/check.mjs", stage)
-			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+			cmd.Stdout = os.Stdout
+			cmd.Stderr = os.Stderr
 			cmd.Env = append(os.Environ(), "CONSOLE=http://"+c.Node("east-1").HTTP, "PASSWORD="+password, "GUEST="+guestPassword,
 				"PICTURES="+*pictures, "README="+*readme, fmt.Sprintf("SHORT=%t", *short))
 			if err := cmd.Run(); err != nil {

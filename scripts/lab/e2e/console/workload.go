@@ -22,14 +22,20 @@ const hostile = `<img src=x onerror="window.hostile=1"><script>window.hostile=1<
 func startWorkload(ctx context.Context, nodes []*proctest.Node, problems bool) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var clients sync.WaitGroup
-	stop = func() { cancel(); clients.Wait() }
+	stop = func() {
+		cancel()
+		clients.Wait()
+	}
 	connect := func(i int, use func(*proctest.Conn) error) {
 		if err != nil {
 			return
 		}
 		var conn *proctest.Conn
 		if conn, err = nodes[i%3].Dial(); err == nil {
-			clients.Go(func() { <-ctx.Done(); conn.Close() })
+			clients.Go(func() {
+				<-ctx.Done()
+				conn.Close()
+			})
 			err = use(conn)
 		}
 	}

@@ -62,7 +62,8 @@ func runSteps(ctx context.Context, name string, args []string, steps func(*deplo
 		return fmt.Errorf("%w: -package and root are required", proctest.ErrUsage)
 	}
 	var t deployment
-	if t.manual, err = readManual(page); err != nil {
+	t.manual, err = readManual(page)
+	if err != nil {
 		return err
 	}
 	data, err := os.ReadFile(*deb)
@@ -250,7 +251,8 @@ func (t *deployment) renew(ctx context.Context) error {
 	served := func(node string) string {
 		return "openssl s_client -connect " + node + domain + ":6379 </dev/null 2>/dev/null | openssl x509"
 	}
-	pids, old := map[string]string{}, map[string]string{}
+	pids := map[string]string{}
+	old := map[string]string{}
 	_, err := t.run(ctx, "cp -r "+clientDir+" old-client")
 	for _, node := range t.nodes {
 		var errPid, errCert error

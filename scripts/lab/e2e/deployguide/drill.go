@@ -46,7 +46,8 @@ func Drill(ctx context.Context, args []string) error {
 		return err
 	}
 	for heading, commands := range map[string]*[]string{"Set up the upload": &d.setUp, "Try it": &d.try, "Restore from the bucket": &d.restore} {
-		if *commands, err = commandsIn(page, heading); err != nil {
+		*commands, err = commandsIn(page, heading)
+		if err != nil {
 			return fmt.Errorf("%s: %w", drillPage, err)
 		}
 	}
@@ -195,7 +196,8 @@ func (d *drill) nextToken(ctx context.Context) (int64, error) {
 
 // destroy replaces all machines by blank ones, and restores the last backup.
 func (d *drill) destroy(ctx context.Context) (err error) {
-	if d.token, err = d.nextToken(ctx); err != nil {
+	d.token, err = d.nextToken(ctx)
+	if err != nil {
 		return err
 	}
 	for _, node := range d.nodes {

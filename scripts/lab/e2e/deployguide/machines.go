@@ -74,8 +74,14 @@ type machines struct {
 
 // newMachines boots the machines. The caller must close them, also after an error.
 func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, err error) {
-	m = &machines{dir: dir, names: append([]string{operator}, nodes...), processes: map[string]*proctest.Process{}, cgroups: map[string]cgroup{}}
-	if m.debian, err = debianRoot(ctx); err != nil {
+	m = &machines{
+		dir:       dir,
+		names:     append([]string{operator}, nodes...),
+		processes: map[string]*proctest.Process{},
+		cgroups:   map[string]cgroup{},
+	}
+	m.debian, err = debianRoot(ctx)
+	if err != nil {
 		return m, err
 	}
 	hosts := "127.0.0.1 localhost\n"
@@ -87,7 +93,10 @@ func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, 
 	if err != nil {
 		return m, err
 	}
-	up := func() error { _, err := os.Stat(m.path(operator, "up")); return err }
+	up := func() error {
+		_, err := os.Stat(m.path(operator, "up"))
+		return err
+	}
 	// This machine has no PID namespace, because the fake ssh needs to see the host's process IDs.
 	if err := m.boot(ctx, operator, up, "sh", "-c", bootOperator, "boot", m.path(operator, "")); err != nil {
 		return m, err
@@ -117,7 +126,10 @@ func (m *machines) boot(ctx context.Context, name string, up func() error, args 
 	m.processes[name] = p
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { <-p.Done(); cancel() }()
+	go func() {
+		<-p.Done()
+		cancel()
+	}()
 	if err := proctest.Within(ctx, stepTimeout, up); err != nil {
 		return fmt.Errorf("machine %s did not start: %w", name, err)
 	}
@@ -126,11 +138,15 @@ func (m *machines) boot(ctx context.Context, name string, up func() error, args 
 
 // powerOn boots a node's machine from its disk, and connects it to the network.
 func (m *machines) powerOn(ctx context.Context, node string) (err error) {
-	if m.cgroups[node], err = newCgroup(filepath.Base(m.dir) + "-" + node); err != nil {
+	m.cgroups[node], err = newCgroup(filepath.Base(m.dir) + "-" + node)
+	if err != nil {
 		return err
 	}
 	var pid string
-	up := func() (err error) { pid, err = m.cgroups[node].systemd(); return err }
+	up := func() (err error) {
+		pid, err = m.cgroups[node].systemd()
+		return err
+	}
 	// The outer PID namespace makes all of the machine's processes die with unshare.
 	args := []string{"--pid", "--kill-child", "--mount-proc", "sh", "-c", bootNode, "boot", m.path(node, ""), node, m.debian}
 	if err := m.boot(ctx, node, up, append(args, m.cgroups[node]...)...); err != nil {

@@ -40,10 +40,15 @@ func readManual(path string) (m manual, err error) {
 		return m, err
 	}
 	for heading, commands := range map[string]*[]string{
-		"Generate the files": &m.create, "Start the nodes": &m.start, "Check the cluster": &m.status, "Connect clients": &m.client,
-		"Add a node": &m.add, "Renew the certificates": &m.renew,
+		"Generate the files":     &m.create,
+		"Start the nodes":        &m.start,
+		"Check the cluster":      &m.status,
+		"Connect clients":        &m.client,
+		"Add a node":             &m.add,
+		"Renew the certificates": &m.renew,
 	} {
-		if *commands, err = commandsIn(page, heading); err != nil {
+		*commands, err = commandsIn(page, heading)
+		if err != nil {
 			return m, fmt.Errorf("%s: %w", path, err)
 		}
 		for _, line := range *commands {
@@ -58,7 +63,8 @@ func readManual(path string) (m manual, err error) {
 		return m, fmt.Errorf("%s has no backend for HAProxy", path)
 	}
 	m.proxy = string(match[1])
-	if match = dropInBlock.FindSubmatch(page); match == nil {
+	match = dropInBlock.FindSubmatch(page)
+	if match == nil {
 		return m, fmt.Errorf("%s has no drop-in for the unit", path)
 	}
 	m.dropIn = string(match[1])

@@ -31,7 +31,9 @@ func (t *deployment) do(ctx context.Context, node string, commands ...string) er
 
 // logged waits until a node's journal contains text.
 func (t *deployment) logged(ctx context.Context, node, text string) error {
-	return t.eventually(ctx, on(node, "journalctl -o cat -u phonond"), func(out string) bool { return strings.Contains(out, text) })
+	return t.eventually(ctx, on(node, "journalctl -o cat -u phonond"), func(out string) bool {
+		return strings.Contains(out, text)
+	})
 }
 
 // metric returns a command that prints a node's samples of a metric.

@@ -62,7 +62,8 @@ func (c *cluster) killLeader(ctx context.Context) (string, error) {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.down, c.errs = "", append(c.errs, err)
+		c.down = ""
+		c.errs = append(c.errs, err)
 	})
 	return c.down, nil
 }

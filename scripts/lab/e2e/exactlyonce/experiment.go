@@ -54,7 +54,13 @@ type experiment struct {
 var experiments atomic.Int64
 
 func newExperiment(s settings) *experiment {
-	return &experiment{settings: s, id: fmt.Sprint("Cell", experiments.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
+	return &experiment{
+		settings: s,
+		id:       fmt.Sprint("Cell", experiments.Add(1)),
+		ledger:   newLedger(),
+		began:    time.Now(),
+		records:  map[string]struct{}{},
+	}
 }
 
 // prefix returns the string prepended to this experiment's record names to form their keys in the cluster.

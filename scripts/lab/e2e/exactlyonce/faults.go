@@ -143,7 +143,9 @@ func unlessExited(err error) error {
 func delayRequest(ctx context.Context, w *worker, l *connPair) error {
 	before := w.flushes.Load()
 	l.worker.Close()
-	_, err := poll(ctx, w.experiment.timeout, func() (bool, error) { return w.flushes.Load() > before || w.exited(), nil })
+	_, err := poll(ctx, w.experiment.timeout, func() (bool, error) {
+		return w.flushes.Load() > before || w.exited(), nil
+	})
 	return err
 }
 

@@ -36,8 +36,17 @@ const flushTimeout = 10 * time.Minute
 
 // Measure fills the cache, and measures the flush. It fails unless every event is stored once and nothing is left.
 func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
-	c := newExperiment(settings{nodes: []string{f.Node.Addr()}, version: f.Version, client: f.Client, timeout: flushTimeout,
-		ttl: 30 * time.Second, soft: never, hard: never, size: f.Entries, noWait: true})
+	c := newExperiment(settings{
+		nodes:   []string{f.Node.Addr()},
+		version: f.Version,
+		client:  f.Client,
+		timeout: flushTimeout,
+		ttl:     30 * time.Second,
+		soft:    never,
+		hard:    never,
+		size:    f.Entries,
+		noWait:  true,
+	})
 	records := make([]string, f.Entries)
 	for i := range records {
 		records[i] = fmt.Sprint("r", i)
@@ -56,11 +65,12 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 			}
 		}
 		w.proxy.latency.Store(int64(f.Latency))
-		began, before := time.Now(), w.proxy.roundTrips.Load()
+		began := time.Now()
+		before := w.proxy.roundTrips.Load()
 		if err := w.flush(ctx); err != nil {
 			return err
 		}
-		cost = Cost{time.Since(began), w.proxy.roundTrips.Load() - before}
+		cost = Cost{Time: time.Since(began), RoundTrips: w.proxy.roundTrips.Load() - before}
 		return c.awaitClean(ctx, 0) // no waiting: cleanup left to the background would be missing from the cost
 	}, func() {})
 	return cost, v.err()

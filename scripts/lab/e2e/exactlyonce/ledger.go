@@ -40,7 +40,8 @@ func (l *ledger) issue(record string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	id := fmt.Sprint("#", len(l.order)+1)
-	l.events[id], l.order = &event{record: record}, append(l.order, id)
+	l.events[id] = &event{record: record}
+	l.order = append(l.order, id)
 	return id
 }
 

@@ -59,7 +59,8 @@ func TestReportFailsOnLeftoverKeysHangsAndCrashes(t *testing.T) {
 	for _, v := range []verdict{{stranded: []string{"key"}}, {hung: []string{"flush"}}, {errors: []string{"exit 1"}}} {
 		var r report
 		r.traces = t.TempDir()
-		if r.add(Go, "kill", "", newExperiment(settings{}), v, 1); r.print() == nil {
+		r.add(Go, "kill", "", newExperiment(settings{}), v, 1)
+		if r.print() == nil {
 			t.Errorf("the report passes with verdict %+v, want a failure", v)
 		}
 	}

@@ -59,7 +59,7 @@ func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error
 	fmt.Printf("%s: %d points: %v\n", client, len(points), points)
 	for i := range faults {
 		for k, p := range points {
-			j := job{client, &faults[i], p}
+			j := job{client: client, fault: &faults[i], point: p}
 			if j.fault.applies(client, p) && l.Only.MatchString(j.String()) && (!l.Short || (i+k)%shortStride == 0) {
 				jobs = append(jobs, j)
 			}

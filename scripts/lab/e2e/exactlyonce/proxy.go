@@ -148,7 +148,8 @@ func (p *proxy) relayRequests(l *connPair) {
 		for _, arg := range v.Elems {
 			m.args = append(m.args, arg.Str)
 		}
-		switch m.args[0] = strings.ToUpper(m.args[0]); {
+		m.args[0] = strings.ToUpper(m.args[0])
+		switch {
 		case m.args[0] == "EXEC":
 			m.multi, multi = multi, nil
 		case m.args[0] == "MULTI" || multi != nil:
@@ -195,7 +196,8 @@ func (l *connPair) answered(reply resp.Value) (m message, ok bool) {
 	if l.subscribed || len(l.pending) == 0 || reply.Kind == resp.Push {
 		return m, false
 	}
-	m, l.pending = l.pending[0], l.pending[1:]
+	m = l.pending[0]
+	l.pending = l.pending[1:]
 	m.reply = &reply
 	l.closeIfDrained()
 	return m, true
@@ -209,7 +211,8 @@ type batch struct {
 }
 
 func (p *proxy) relayReplies(l *connPair) {
-	batches, delivered := make(chan batch, 4096), make(chan struct{})
+	batches := make(chan batch, 4096)
+	delivered := make(chan struct{})
 	go func() {
 		defer close(delivered)
 		for b := range batches {

@@ -115,7 +115,8 @@ func TestProxyStillSeesReplyAfterClientDisconnects(t *testing.T) {
 	<-received
 	p.cut("")
 	close(release)
-	if p.close(); !seen {
+	p.close()
+	if !seen {
 		t.Error("the reply was not inspected")
 	}
 }

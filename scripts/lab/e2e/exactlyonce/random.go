@@ -37,7 +37,9 @@ type random struct {
 }
 
 func newRandom(s settings, duration time.Duration, nodelists bool) *random {
-	s.size, s.soft, s.hard = randomRecords/2, 100*time.Millisecond, 400*time.Millisecond
+	s.size = randomRecords / 2
+	s.soft = 100 * time.Millisecond
+	s.hard = 400 * time.Millisecond
 	return &random{experiment: newExperiment(s), duration: duration, nodelists: nodelists, armed: true}
 }
 
@@ -91,7 +93,8 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 			first = err
 		}
 	}
-	if stopFaults(); first != nil {
+	stopFaults()
+	if first != nil {
 		return first
 	}
 	// Start a new worker to store abandoned updates. In Python it does so only after using its cache.

@@ -40,7 +40,8 @@ func (r *report) add(client, fault, point string, c *experiment, v verdict, inje
 			fmt.Println("save the trace:", err)
 		}
 	}
-	r.experiments, r.failed = r.experiments+1, r.failed+failed
+	r.experiments++
+	r.failed += failed
 	counts := []int{1, failed, injected, v.events, v.unsent}
 	for _, list := range v.violations() {
 		counts = append(counts, len(list))
@@ -60,7 +61,8 @@ func (r *report) add(client, fault, point string, c *experiment, v verdict, inje
 
 func (r *report) save(name string, trace []string) (err error) {
 	if r.traces == "" {
-		if r.traces, err = os.MkdirTemp("", "phonond-updates-traces-"); err != nil {
+		r.traces, err = os.MkdirTemp("", "phonond-updates-traces-")
+		if err != nil {
 			return err
 		}
 	}

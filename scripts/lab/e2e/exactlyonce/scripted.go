@@ -30,7 +30,7 @@ var (
 
 // pointsOf returns the points at which to inject faults, given those that a victim has reached without a fault.
 func pointsOf(reached map[point]bool) (points []point, _ error) {
-	taken := func(s step) bool { return reached[point{s, true}] }
+	taken := func(s step) bool { return reached[point{step: s, after: true}] }
 	steps := slices.Concat(commonSteps, transactionSteps)
 	if slices.ContainsFunc(mergeSteps, taken) {
 		steps = slices.Concat(commonSteps, mergeSteps)
@@ -42,7 +42,7 @@ func pointsOf(reached map[point]bool) (points []point, _ error) {
 	}
 	for _, s := range slices.Concat(steps, optionalSteps) {
 		if taken(s) {
-			points = append(points, point{s, false}, point{s, true})
+			points = append(points, point{step: s, after: false}, point{step: s, after: true})
 		}
 	}
 	return points, nil
@@ -67,8 +67,16 @@ type script struct {
 const victimName = "victim"
 
 func newScript(s settings, f *fault, p point) *script {
-	s.size, s.soft, s.hard = len(scriptedRecords), never, never
-	return &script{experiment: newExperiment(s), fault: f, point: p, reached: map[point]bool{}, injected: make(chan struct{})}
+	s.size = len(scriptedRecords)
+	s.soft = never
+	s.hard = never
+	return &script{
+		experiment: newExperiment(s),
+		fault:      f,
+		point:      p,
+		reached:    map[point]bool{},
+		injected:   make(chan struct{}),
+	}
 }
 
 func (s *script) run(ctx context.Context) verdict {
@@ -133,7 +141,11 @@ func (s *script) scenario(ctx context.Context) error {
 		func() error { return peer.flush(ctx) },
 		func() error { return peer.set(ctx, shared, contended) },
 		func() error { return victim.flush(ctx) },
-		func() error { s.unblock(); s.disarm(); return peer.flush(ctx) },
+		func() error {
+			s.unblock()
+			s.disarm()
+			return peer.flush(ctx)
+		},
 		func() error { return s.awaitClean(ctx, s.timeout) },
 		// Surviving workers must still function.
 		func() error { return victim.set(ctx, scriptedRecords...) },

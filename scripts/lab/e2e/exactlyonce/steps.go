@@ -62,7 +62,8 @@ func (m message) point(prefix string) (p point, ok bool) {
 			p.name = stepProbe
 			return p, true
 		}
-		if p.name = stepMerge; m.args[3] != "" {
+		p.name = stepMerge
+		if m.args[3] != "" {
 			p.name = stepRemerge
 		}
 	case "WATCH":

@@ -15,7 +15,8 @@ func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 	committed, aborted := resp.List(resp.Str("OK")), resp.NullArray
 	merge := []string{"REF.MERGE", "c.a", "owner", "", `["#1"]`}
 	remerge := []string{"REF.MERGE", "c.a", "owner", "digest", `["#7","#1"]`}
-	exec, multi := []string{"EXEC"}, [][]string{{"MULTI"}, {"SET", "c.a", `["#1"]`}, {"SET", "phonon_{c.a}.receipt.owner", "1"}}
+	exec := []string{"EXEC"}
+	multi := [][]string{{"MULTI"}, {"SET", "c.a", `["#1"]`}, {"SET", "phonon_{c.a}.receipt.owner", "1"}}
 	for _, tt := range []struct {
 		m             message
 		point, merged string

@@ -53,10 +53,20 @@ var errHung = errors.New("no reply")
 
 // startWorker starts a worker, and waits until it accepts commands.
 func (c *experiment) startWorker(ctx context.Context, name string) (_ *worker, err error) {
-	w := &worker{experiment: c, name: name, ok: make(chan struct{}, 1), interrupted: make(chan struct{}), gone: make(chan struct{})}
+	w := &worker{
+		experiment:  c,
+		name:        name,
+		ok:          make(chan struct{}, 1),
+		interrupted: make(chan struct{}),
+		gone:        make(chan struct{}),
+	}
 	// The proxy may call inspect immediately, and a fault needs the worker fully initialized.
 	started := make(chan struct{})
-	if w.proxy, err = startProxy(c.nodes, func(m message) func() { <-started; return w.inspect(m) }); err != nil {
+	w.proxy, err = startProxy(c.nodes, func(m message) func() {
+		<-started
+		return w.inspect(m)
+	})
+	if err != nil {
 		return nil, err
 	}
 	stdout, err := w.start()
@@ -81,13 +91,16 @@ func (w *worker) start() (stdout *os.File, err error) {
 	}
 	cmd := c.version.worker(c.client, args...)
 	var in, out *os.File
-	if in, w.stdin, err = os.Pipe(); err != nil {
+	in, w.stdin, err = os.Pipe()
+	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
 	if stdout, out, err = os.Pipe(); err == nil {
 		defer out.Close()
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, stderr{w}
+		cmd.Stdin = in
+		cmd.Stdout = out
+		cmd.Stderr = stderr{w}
 		w.process, err = proctest.StartProcess(cmd)
 	}
 	if err != nil {
@@ -147,7 +160,7 @@ func (w *worker) read(stdout io.ReadCloser) {
 // store applies and acknowledges a write.
 func (w *worker) store(id, record string, generation uint64, events []string) {
 	reach := func(after bool) (paused bool) {
-		pause := w.experiment.reach(w, point{step{stepStore, record}, after}, nil)
+		pause := w.experiment.reach(w, point{step: step{name: stepStore, record: record}, after: after}, nil)
 		if pause != nil {
 			pause()
 		}

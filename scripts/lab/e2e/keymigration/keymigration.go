@@ -74,7 +74,10 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 		return err
 	}
 	defer w.end()
-	wait := func() error { proctest.Sleep(ctx, o.each); return ctx.Err() }
+	wait := func() error {
+		proctest.Sleep(ctx, o.each)
+		return ctx.Err()
+	}
 	for _, part := range []struct {
 		name string
 		do   func() error
@@ -153,7 +156,8 @@ func check(c *proctest.Conn, keys int, w *workers) error {
 		}
 		for j, v := range replies {
 			if v.Str != value(first+j) {
-				if wrong++; wrong <= 5 {
+				wrong++
+				if wrong <= 5 {
 					fmt.Printf("%s is %q\n", name(first+j), v.Str)
 				}
 			}

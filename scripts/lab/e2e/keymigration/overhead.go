@@ -62,9 +62,12 @@ func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Du
 	}
 	writes, began := w.staying.done.Load(), time.Now()
 	proctest.Sleep(ctx, turn)
-	took, written := time.Since(began), w.staying.done.Load()-writes
+	took := time.Since(began)
+	written := w.staying.done.Load() - writes
 	_, now, err := c.Usage()
-	s.took, s.cpu, s.writes = s.took+took, s.cpu+now-cpu, s.writes+written
+	s.took += took
+	s.cpu = s.cpu + now - cpu
+	s.writes += written
 	return errors.Join(ctx.Err(), err)
 }
 

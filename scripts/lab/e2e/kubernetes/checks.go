@@ -39,7 +39,8 @@ func (s *statefulSet) checkDocumentedCommands() error {
 func (s *statefulSet) checkPipedBackup() error {
 	var file, log bytes.Buffer
 	backup := s.pods[0].container.Command(s.ctx, "phononctl", "backup", "-")
-	backup.Stdout, backup.Stderr = &file, &log
+	backup.Stdout = &file
+	backup.Stderr = &log
 	if err := backup.Run(); err != nil {
 		return fmt.Errorf("backup: %w\n%s", err, &log)
 	}
@@ -101,7 +102,9 @@ func (s *statefulSet) checkCABundle() error {
 		return err
 	}
 	c := s.pods[0].container
-	c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(v string) bool { return strings.HasPrefix(v, "PHONONCTL_CACERT=") })
+	c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(v string) bool {
+		return strings.HasPrefix(v, "PHONONCTL_CACERT=")
+	})
 	return errors.Join(proctest.Run(c.Command(s.ctx, "phononctl", "--tls", "members")), os.WriteFile(path, bundle, 0))
 }
 
@@ -139,7 +142,12 @@ func (s *statefulSet) useSentinel(addr, namespace string) error {
 		}
 		conn.Close()
 	}
-	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: master, SentinelAddrs: []string{addr}, Password: s.password, Dialer: dial})
+	c := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName:    master,
+		SentinelAddrs: []string{addr},
+		Password:      s.password,
+		Dialer:        dial,
+	})
 	defer c.Close()
 	return c.Set(s.ctx, "sentinel", addr, 0).Err()
 }

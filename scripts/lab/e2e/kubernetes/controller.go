@@ -39,7 +39,10 @@ func (s *statefulSet) recreate(p *pod) error {
 	if p.terminating != nil {
 		select {
 		case err := <-p.terminating:
-			if p.terminating, p.process, p.revision = nil, nil, 0; err != nil {
+			p.terminating = nil
+			p.process = nil
+			p.revision = 0
+			if err != nil {
 				return err
 			}
 		default:
@@ -63,7 +66,8 @@ func (s *statefulSet) recreate(p *pod) error {
 // delete starts the graceful termination of a pod.
 func (s *statefulSet) delete(p *pod) {
 	done := make(chan error, 1)
-	if p.terminating = done; p.process == nil {
+	p.terminating = done
+	if p.process == nil {
 		done <- nil
 		return
 	}
@@ -98,7 +102,8 @@ func (s *statefulSet) updated(p *pod) bool { return p.revision == s.revision && 
 func (s *statefulSet) run(condition func() error) error {
 	var containerError error
 	err := proctest.Within(s.ctx, s.timeout, func() error {
-		if containerError = errors.Join(s.reconcile(), s.kubectl.serve(s), s.containerError()); containerError != nil {
+		containerError = errors.Join(s.reconcile(), s.kubectl.serve(s), s.containerError())
+		if containerError != nil {
 			return nil
 		}
 		return condition()
@@ -165,7 +170,8 @@ func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
 	s.service.setReady(down, false) // remove the dead pod from the Service, or clients could exhaust their retries on it even without an update
 	down.kill()
-	down.process, down.pending = nil, true
+	down.process = nil
+	down.pending = true
 	twoRounds := func() error {
 		want := s.kubectl.rounds + 2
 		return s.run(func() error {

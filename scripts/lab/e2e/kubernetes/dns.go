@@ -40,7 +40,8 @@ func (s *statefulSet) writeHosts() error {
 // dialer connects a client in a namespace to the Service or one of the current pods. The certificate must be valid
 // for the name that the client has dialled.
 func (s *statefulSet) dialer(namespace string) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	service, pods := dnsNames(s.Metadata.Name, namespace), map[string]string{}
+	service := dnsNames(s.Metadata.Name, namespace)
+	pods := map[string]string{}
 	for _, p := range s.pods {
 		for _, name := range dnsNames(p.name+"."+s.Spec.ServiceName, namespace) {
 			pods[name] = p.ip

@@ -50,7 +50,8 @@ func (k *kubectl) startScript() (*proctest.Process, error) {
 	}
 	defer receives.Close()
 	lines := make(chan string, 1)
-	k.requests, k.replies = lines, replies
+	k.requests = lines
+	k.replies = replies
 	go func() {
 		defer requests.Close()
 		defer replies.Close()
@@ -60,7 +61,9 @@ func (k *kubectl) startScript() (*proctest.Process, error) {
 	}()
 	cmd := exec.Command("sh", filepath.Join(kubemanifest.Dir, "update.sh"))
 	cmd.Env = []string{"PATH=" + k.dir + ":" + os.Getenv("PATH")}
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = os.Stdout, os.Stderr, []*os.File{sends, receives}
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	cmd.ExtraFiles = []*os.File{sends, receives}
 	return proctest.StartProcess(cmd)
 }
 
@@ -82,7 +85,9 @@ var fieldPath = regexp.MustCompile(`\{?(\.[\w.-]+)\}?`)
 
 // project replaces the field paths in a kubectl output format with their values.
 func project(format string, fields map[string]any) string {
-	return fieldPath.ReplaceAllStringFunc(format, func(path string) string { return fmt.Sprint(fields[strings.Trim(path, "{}")]) })
+	return fieldPath.ReplaceAllStringFunc(format, func(path string) string {
+		return fmt.Sprint(fields[strings.Trim(path, "{}")])
+	})
 }
 
 func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string, err error) {
@@ -95,9 +100,13 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 	call := strings.Join(args, " ")
 	if format, ok := strings.CutPrefix(call, "get statefulset "+s.Metadata.Name+" -o jsonpath="); ok {
 		return 0, project(format, map[string]any{
-			".metadata.namespace": kubemanifest.Namespace, ".metadata.generation": s.revision, ".status.observedGeneration": s.revision,
-			".status.updateRevision": s.revision, ".spec.replicas": len(s.pods),
-			".status.updatedReplicas": s.count(s.updated), ".status.readyReplicas": s.count((*pod).available),
+			".metadata.namespace":        kubemanifest.Namespace,
+			".metadata.generation":       s.revision,
+			".status.observedGeneration": s.revision,
+			".status.updateRevision":     s.revision,
+			".spec.replicas":             len(s.pods),
+			".status.updatedReplicas":    s.count(s.updated),
+			".status.readyReplicas":      s.count((*pod).available),
 		}), nil
 	}
 	if format, ok := strings.CutPrefix(call, "get pods -l app=phonond --no-headers -o custom-columns="); ok {
@@ -108,7 +117,9 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 				deleted = "now"
 			}
 			output += project(strings.ReplaceAll(format[1:], ",:", " "), map[string]any{
-				".metadata.name": p.name, ".metadata.labels.controller-revision-hash": p.revision, ".metadata.deletionTimestamp": deleted,
+				".metadata.name": p.name,
+				".metadata.labels.controller-revision-hash": p.revision,
+				".metadata.deletionTimestamp":               deleted,
 			}) + "\n"
 		}
 		return 0, output, nil

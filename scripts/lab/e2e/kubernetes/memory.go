@@ -58,7 +58,8 @@ func fromManifest() (o options, err error) {
 	if err != nil {
 		return o, fmt.Errorf("run this in the root of the repository: %w", err)
 	}
-	if o.maxMemory, err = statefulSet.Container().Setting("--max-memory"); err == nil {
+	o.maxMemory, err = statefulSet.Container().Setting("--max-memory")
+	if err == nil {
 		o.limit, err = statefulSet.Container().MemoryLimit()
 	}
 	return o, err

@@ -47,7 +47,8 @@ func newPod(name, dir string, c *kubemanifest.Container, network *netns.Network)
 	if err := network.Add(name, "br0"); err != nil {
 		return nil, err
 	}
-	if p.ip, err = network.Move(name); err != nil {
+	p.ip, err = network.Move(name)
+	if err != nil {
 		return nil, err
 	}
 	for _, port := range c.Ports {
@@ -66,7 +67,8 @@ func (p *pod) start(c *kubemanifest.Container, service *service) error {
 	}
 	args, env := c.Expand(p.name)
 	p.container.Env = append(env, goMemLimit(limit))
-	if p.process, err = p.container.Start(args, p.logFile()); err != nil {
+	p.process, err = p.container.Start(args, p.logFile())
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())

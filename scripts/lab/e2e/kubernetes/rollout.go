@@ -63,7 +63,11 @@ func Rollout(ctx context.Context, args []string) error {
 
 // options returns the clients' options, which are the defaults of go-redis.
 func (s *statefulSet) options() *redis.Options {
-	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.dialer(kubemanifest.Namespace)}
+	return &redis.Options{
+		Addr:     s.Metadata.Name + ":6379",
+		Password: s.password,
+		Dialer:   s.dialer(kubemanifest.Namespace),
+	}
 }
 
 // step is one operation on the StatefulSet.
@@ -85,27 +89,36 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 	l := startLoad(s.options(), s.fail)
 	var steps []step
 	if s.manifest != kubemanifest.Dir {
-		steps = append(steps, step{"the upgrade to this Dockerfile and manifest", func() error {
-			if err := s.apply("."); err != nil {
-				return err
-			}
-			return s.update(nil)
-		}})
+		steps = append(steps, step{
+			what: "the upgrade to this Dockerfile and manifest",
+			do: func() error {
+				if err := s.apply("."); err != nil {
+					return err
+				}
+				return s.update(nil)
+			},
+		})
 	}
-	steps = append(steps, step{"checking the image, backups and Sentinel", func() error {
-		return errors.Join(s.checkDocumentedCommands(), s.checkNightlyBackup(), s.checkPipedBackup(), s.checkCABundle(), s.checkSentinel())
-	}}, step{"an update while a pod is down, each pod with an empty disk", func() error {
-		s.loseDisks = true
-		defer func() { s.loseDisks = false }()
-		return s.updateDuringOutage()
-	}})
+	steps = append(steps, step{
+		what: "checking the image, backups and Sentinel",
+		do: func() error {
+			return errors.Join(s.checkDocumentedCommands(), s.checkNightlyBackup(), s.checkPipedBackup(), s.checkCABundle(), s.checkSentinel())
+		},
+	}, step{
+		what: "an update while a pod is down, each pod with an empty disk",
+		do: func() error {
+			s.loseDisks = true
+			defer func() { s.loseDisks = false }()
+			return s.updateDuringOutage()
+		},
+	})
 	if !short {
 		steps = append(steps,
-			step{"an update", func() error { return s.update(nil) }},
-			step{"the deletion of a pod", func() error { return s.restart(s.pods[0]) }},
-			step{"scaling up to five nodes", func() error { return s.scaleUp(5) }},
-			step{"checking Sentinel", s.checkSentinel},
-			step{"scaling down to three nodes", func() error { return s.scaleDown(3) }})
+			step{what: "an update", do: func() error { return s.update(nil) }},
+			step{what: "the deletion of a pod", do: func() error { return s.restart(s.pods[0]) }},
+			step{what: "scaling up to five nodes", do: func() error { return s.scaleUp(5) }},
+			step{what: "checking Sentinel", do: s.checkSentinel},
+			step{what: "scaling down to three nodes", do: func() error { return s.scaleDown(3) }})
 	}
 	for _, step := range steps {
 		began := time.Now()
@@ -136,7 +149,10 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 func (s *statefulSet) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
-	if err := proctest.Within(s.ctx, proctest.Timeout, func() error { _, err := s.service.pick(); return err }); err != nil {
+	if err := proctest.Within(s.ctx, proctest.Timeout, func() error {
+		_, err := s.service.pick()
+		return err
+	}); err != nil {
 		return err
 	}
 	value := strings.Repeat("v", 64<<10)

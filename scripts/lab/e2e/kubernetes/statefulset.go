@@ -43,7 +43,8 @@ type statefulSet struct {
 // Running pods get only the certificates.
 func (s *statefulSet) apply(source string) (err error) {
 	s.manifest = filepath.Join(source, kubemanifest.Dir)
-	if s.Set, err = kubemanifest.Read(s.manifest); err != nil {
+	s.Set, err = kubemanifest.Read(s.manifest)
+	if err != nil {
 		return fmt.Errorf("run this in the root of the repository: %w", err)
 	}
 	if s.Spec.Policy != "Parallel" {
@@ -53,7 +54,8 @@ func (s *statefulSet) apply(source string) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.image, err = container.Build(s.ctx, filepath.Join(source, container.Dockerfile), s.archive, dir); err != nil {
+	s.image, err = container.Build(s.ctx, filepath.Join(source, container.Dockerfile), s.archive, dir)
+	if err != nil {
 		return err
 	}
 	return s.certify()
@@ -77,7 +79,8 @@ func (s *statefulSet) create(source string) error {
 	}
 	s.password, s.roots = strings.TrimSpace(string(password)), x509.NewCertPool()
 	s.roots.AppendCertsFromPEM(authority)
-	if s.network, err = netns.New(); err != nil {
+	s.network, err = netns.New()
+	if err != nil {
 		return err
 	}
 	_, err = s.grow(s.Spec.Replicas)

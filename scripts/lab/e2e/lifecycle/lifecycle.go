@@ -64,7 +64,8 @@ type step struct {
 }
 
 func (l *scenario) run(keys int, worst bool) (err error) {
-	if l.phononctl, err = proctest.BuildPhononctl(l.ctx, l.dir); err != nil {
+	l.phononctl, err = proctest.BuildPhononctl(l.ctx, l.dir)
+	if err != nil {
 		return err
 	}
 	first := slices.Clone(l.c.Nodes())
@@ -77,10 +78,12 @@ func (l *scenario) run(keys int, worst bool) (err error) {
 		l.c.Forget(n)
 	}
 	addrs := proctest.Addrs(slices.Concat(first, l.spare))
-	if err := first[0].Fill(keys, func(i int) (name, value string) { return fmt.Sprint("key:", i), "some value" }); err != nil {
+	if err := first[0].Fill(keys, func(i int) (name, value string) {
+		return fmt.Sprint("key:", i), "some value"
+	}); err != nil {
 		return err
 	}
-	if err := l.runStep(step{"all nodes support the newest features", first[0].AwaitLatestFeatures}); err != nil {
+	if err := l.runStep(step{what: "all nodes support the newest features", do: first[0].AwaitLatestFeatures}); err != nil {
 		return err
 	}
 	if !worst {
@@ -99,7 +102,8 @@ func (l *scenario) run(keys int, worst bool) (err error) {
 
 // runWithClients runs steps under load. addrs lists all present and future nodes.
 func (l *scenario) runWithClients(steps []step, addrs []string) (err error) {
-	if l.w, err = start(l.ctx, addrs); err != nil {
+	l.w, err = start(l.ctx, addrs)
+	if err != nil {
 		return err
 	}
 	for _, s := range steps {
@@ -127,15 +131,21 @@ func (l *scenario) nodeSteps(first []*proctest.Node) []step {
 		{"a fourth node joins", l.join}, {"a fifth node joins", l.join},
 	}
 	for _, old := range first {
-		steps = append(steps, step{"node " + old.ID + " is replaced", func(ctx context.Context) error {
-			if err := l.join(ctx); err != nil {
-				return err
-			}
-			return l.leave(ctx, old)
-		}})
+		steps = append(steps, step{
+			what: "node " + old.ID + " is replaced",
+			do: func(ctx context.Context) error {
+				if err := l.join(ctx); err != nil {
+					return err
+				}
+				return l.leave(ctx, old)
+			},
+		})
 	}
 	for range 2 {
-		steps = append(steps, step{"a node is removed", func(ctx context.Context) error { return l.leave(ctx, l.c.Nodes()[0]) }})
+		steps = append(steps, step{
+			what: "a node is removed",
+			do:   func(ctx context.Context) error { return l.leave(ctx, l.c.Nodes()[0]) },
+		})
 	}
 	return steps
 }

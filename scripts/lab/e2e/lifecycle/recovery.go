@@ -44,7 +44,9 @@ func (l *scenario) verifyRestore(ctx context.Context) error {
 	o := proctest.Options{Program: l.c.Nodes()[0].Program, Regions: topologies[l.restores%len(topologies)]}
 	return proctest.With(ctx, o, func(to *proctest.Cluster) error {
 		addr := to.Nodes()[0].RESP
-		if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof")) }); err != nil {
+		if err := proctest.Until(ctx, func() error {
+			return l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof"))
+		}); err != nil {
 			return err
 		}
 		restored, err := l.backup(ctx, filepath.Join(l.dir, "restored"), addr)

@@ -16,8 +16,12 @@ func (l *scenario) regionSteps() []step {
 		{"region b is added", func(ctx context.Context) error { return l.ctl(ctx, "region", "add", "b") }},
 		{"a first node of region b joins", l.join}, {"a second node of region b joins", l.join}, {"a third node of region b joins", l.join},
 		{"some keys move to region b", func(ctx context.Context) error { return l.placeKeys(ctx, "key:1", "b") }},
-		{"all keys are spread over both regions", func(ctx context.Context) error { return l.placeKeys(ctx, "--default", "spread") }},
-		{"all keys return to the primary region", func(ctx context.Context) error { return l.placeKeys(ctx, "--default", "primary") }},
+		{"all keys are spread over both regions", func(ctx context.Context) error {
+			return l.placeKeys(ctx, "--default", "spread")
+		}},
+		{"all keys return to the primary region", func(ctx context.Context) error {
+			return l.placeKeys(ctx, "--default", "primary")
+		}},
 		{"region b becomes the primary one", l.makePrimary}, {"region a is removed", l.removeFirst},
 	}
 }

@@ -57,7 +57,8 @@ const startTimeout = time.Minute
 // second context is done. All nodes are running when it returns.
 func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
-		region, group := regions[i%2].Name, regions[i/2%2].Name
+		region := regions[i%2].Name
+		group := regions[i/2%2].Name
 		n, err := l.writer(region, group)
 		if err != nil { // no node reports that it writes to the mirror, because it or the mirror is down: kill any node
 			n = l.Nodes()[i%len(l.Nodes())]
@@ -99,7 +100,8 @@ func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 	}
 	for i := 0; proctest.Sleep(failing, o.every/4); i++ {
 		// Rotate the mirrors after each cycle of faults, so that every fault hits every mirror.
-		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
+		t := l.targets[(i+i/len(failures))%len(l.targets)]
+		f := failures[i%len(failures)]
 		l.logf("the target of %s %s", t.region, f.name)
 		if err := f.do(ctx, failing, t); err != nil {
 			return fmt.Errorf("the target of %s %s: %w", t.region, f.name, err)

@@ -39,14 +39,18 @@ func withHarness(ctx context.Context, namespaces bool, use func(*harness) error)
 		return err
 	}
 	defer os.RemoveAll(dir)
-	l := &harness{dir: dir, targets: []*target{
-		{region: "east"},
-		{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 2: 2, 5: 0, 6: 6}},
-	}}
+	l := &harness{
+		dir: dir,
+		targets: []*target{
+			{region: "east"},
+			{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 2: 2, 5: 0, 6: 6}},
+		},
+	}
 	o := proctest.Options{Regions: regions}
 	var redisFlags []string
 	if namespaces {
-		if l.network, err = netns.New(); err != nil {
+		l.network, err = netns.New()
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, l.network.Close()) }()
@@ -62,7 +66,8 @@ func withHarness(ctx context.Context, namespaces bool, use func(*harness) error)
 		if err := os.Mkdir(t.dir, 0o700); err != nil {
 			return err
 		}
-		if t.redis, err = proctest.StartRedis(ctx, t.dir, redisFlags...); err != nil {
+		t.redis, err = proctest.StartRedis(ctx, t.dir, redisFlags...)
+		if err != nil {
 			return err
 		}
 		defer func() { t.redis.Kill() }()
@@ -75,9 +80,11 @@ func withHarness(ctx context.Context, namespaces bool, use func(*harness) error)
 		}
 		l.config += t.config()
 	}
-	o.Config, l.groups = l.config, len(o.Regions)
+	o.Config = l.config
+	l.groups = len(o.Regions)
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
-		l.Cluster, l.began = c, time.Now()
+		l.Cluster = c
+		l.began = time.Now()
 		return use(l)
 	})
 }
@@ -106,8 +113,17 @@ func (l *harness) statuses() (list []status, err error) {
 		for _, e := range v.Elems {
 			text := func(name string) string { return e.Field(name).Str }
 			list = append(list, status{
-				region: text("region"), node: text("node"), group: text("group"), role: text("role"), state: text("state"), writer: text("writer"), err: text("error"),
-				lag: e.Field("lag_entries").Int, lagMs: e.Field("lag_ms").Int, waiting: e.Field("waiting").Int, copied: e.Field("copied").Int,
+				region:  text("region"),
+				node:    text("node"),
+				group:   text("group"),
+				role:    text("role"),
+				state:   text("state"),
+				writer:  text("writer"),
+				err:     text("error"),
+				lag:     e.Field("lag_entries").Int,
+				lagMs:   e.Field("lag_ms").Int,
+				waiting: e.Field("waiting").Int,
+				copied:  e.Field("copied").Int,
 			})
 		}
 		return list, nil
@@ -141,7 +157,8 @@ func (l *harness) caughtUp(ctx context.Context) error {
 			if s.role != "writer" {
 				continue
 			}
-			if writers++; s.state != "ok" || s.lag > 0 || s.waiting > 0 {
+			writers++
+			if s.state != "ok" || s.lag > 0 || s.waiting > 0 {
 				return fmt.Errorf("writer %s of group %s for the mirror of %s: state %s, %d entries behind, %d keys pending; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
 			}
 		}

@@ -60,7 +60,8 @@ func readAll(addr, password string) (keyspace, error) {
 			if err := all.read(c, db, v.Elems[1].Elems); err != nil {
 				return nil, err
 			}
-			if cursor = v.Elems[0].Str; cursor == "0" {
+			cursor = v.Elems[0].Str
+			if cursor == "0" {
 				break
 			}
 		}
@@ -87,7 +88,7 @@ func (all keyspace) read(c *proctest.Conn, db int, keys []resp.Value) error {
 		if kind == "none" || ttl == -2 {
 			continue // the key has expired meanwhile
 		}
-		v, at := value{kind: kind}, place{db, k.Str}
+		v, at := value{kind: kind}, place{db: db, key: k.Str}
 		if ttl >= 0 {
 			v.expires = now.Add(time.Duration(ttl) * time.Millisecond)
 		}

@@ -44,12 +44,13 @@ func timestampOf(value string) (time.Time, bool) {
 
 // run writes through all nodes of a cluster for a while. Every write must succeed.
 func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f measurements, err error) {
-	began, all := time.Now(), make([][]time.Duration, o.clients)
+	began := time.Now()
+	all := make([][]time.Duration, o.clients)
 	err = proctest.Parallel(o.clients, func(i int) (err error) {
 		all[i], err = o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
 		return err
 	})
-	return measurements{time.Since(began), slices.Concat(all...)}, err
+	return measurements{took: time.Since(began), latencies: slices.Concat(all...)}, err
 }
 
 // gap returns the time between two writes of a client.

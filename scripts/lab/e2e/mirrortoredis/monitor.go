@@ -38,7 +38,8 @@ func parseCall(line string) (c call, err error) {
 	}
 	var numbers [3]int64
 	for i, s := range []string{seconds, micros, db} {
-		if numbers[i], err = strconv.ParseInt(s, 10, 64); err != nil {
+		numbers[i], err = strconv.ParseInt(s, 10, 64)
+		if err != nil {
 			return c, fmt.Errorf("%w: %.100q", errLine, line)
 		}
 	}

@@ -38,10 +38,12 @@ type scenario struct {
 // within convergeTimeout. If short is set, the alert has no delay.
 func runRegions(ctx context.Context, l *harness, short bool) (err error) {
 	s := &scenario{harness: l}
-	if s.phononctl, err = proctest.BuildPhononctl(ctx, l.dir); err != nil {
+	s.phononctl, err = proctest.BuildPhononctl(ctx, l.dir)
+	if err != nil {
 		return err
 	}
-	if s.prometheus, err = proctest.StartPrometheus(l.Cluster, l.dir, short); err != nil {
+	s.prometheus, err = proctest.StartPrometheus(l.Cluster, l.dir, short)
+	if err != nil {
 		return err
 	}
 	defer s.prometheus.Kill()
@@ -111,7 +113,8 @@ func until(ctx context.Context, d time.Duration, cond func(context.Context) erro
 		if ctx.Err() != nil {
 			return errors.Join(ctx.Err(), last, err)
 		}
-		if last = err; err == nil {
+		last = err
+		if err == nil {
 			return nil
 		}
 		proctest.Sleep(ctx, 500*time.Millisecond)

@@ -15,7 +15,9 @@ import (
 func (s *scenario) fill(ctx context.Context) error {
 	n := s.Node("east-1")
 	for prefix := range homes {
-		if err := n.Fill(keysPerPrefix, func(i int) (string, string) { return key(prefix, 2*i), randomValue() }); err != nil {
+		if err := n.Fill(keysPerPrefix, func(i int) (string, string) {
+			return key(prefix, 2*i), randomValue()
+		}); err != nil {
 			return err
 		}
 	}
@@ -64,7 +66,8 @@ func (s *scenario) partition(ctx context.Context) error {
 func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err error) {
 	err = proctest.Until(ctx, func() error {
 		v, err := s.Node("east-1").Call("PHONON.PLACE", "LIST")
-		if percent = v.Field("moved_percent").Int; err == nil && percent < least {
+		percent = v.Field("moved_percent").Int
+		if err == nil && percent < least {
 			err = fmt.Errorf("%d %% of the keys have moved", percent)
 		}
 		return err
@@ -74,7 +77,9 @@ func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err e
 
 // place starts migrating a prefix to a region, retrying while an earlier change is in progress.
 func (s *scenario) place(ctx context.Context, prefix, region string) error {
-	return until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, "east-1", "place", prefix, region) })
+	return until(ctx, catchUpTimeout, func(ctx context.Context) error {
+		return s.ctl(ctx, "east-1", "place", prefix, region)
+	})
 }
 
 // moveSome starts a migration, and pauses it part-way.
@@ -128,7 +133,9 @@ func (s *scenario) cancelMove(ctx context.Context) error {
 // recover recovers groups through a node, retrying until that node sees them without a leader.
 func (s *scenario) recover(ctx context.Context, node string, groups ...string) error {
 	for _, group := range groups {
-		if err := until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, node, "recover", group, "--yes") }); err != nil {
+		if err := until(ctx, catchUpTimeout, func(ctx context.Context) error {
+			return s.ctl(ctx, node, "recover", group, "--yes")
+		}); err != nil {
 			return err
 		}
 		s.logf("%s has recovered group %s", node, group)

@@ -34,7 +34,8 @@ func (l *harness) inNamespaces() (proctest.Options, error) {
 			if err != nil {
 				return h, err
 			}
-			h.Enter, h.HTTP = l.network.Enter(node), addr+":8379"
+			h.Enter = l.network.Enter(node)
+			h.HTTP = addr + ":8379"
 			h.Move = func() (resp, cluster, gossip string, err error) {
 				return addr + ":6379", addr + ":7379", addr + ":7946", nil
 			}

@@ -26,7 +26,8 @@ type mirrorConn struct{ node, group string }
 // minTakeoverDelay, or after it has removed its name. The map holds the names of write commands.
 func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong []string) {
 	who := mirrorConns(calls)
-	writer, last := map[string]string{}, map[string]time.Time{}
+	writer := map[string]string{}
+	last := map[string]time.Time{}
 	client := ""
 	for i, c := range calls {
 		if c.client != "lua" { // MONITOR reports a script's commands as "lua": attribute them to the preceding client
@@ -43,7 +44,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 						wrong = append(wrong, fmt.Sprintf("%s: %s took over %s only %v after a write of %s", c.at.Format(time.StampMicro), me, group, quiet, from))
 					}
 					if from != me && me != "" {
-						list = append(list, takeover{c.at, group, from, me})
+						list = append(list, takeover{at: c.at, group: group, from: from, to: me})
 					}
 					writer[group], last[group] = to, c.at
 				}
@@ -74,7 +75,7 @@ func mirrorConns(calls []call) map[string]mirrorConn {
 			client = c.client
 		}
 		if group, node, ok := cursorMove(c); ok && node != "" {
-			who[client] = mirrorConn{node, group}
+			who[client] = mirrorConn{node: node, group: group}
 		}
 	}
 	return who

@@ -49,7 +49,7 @@ func (t *target) place(p place) (place, bool) {
 	if t.databases != nil {
 		db, ok = t.databases[p.db]
 	}
-	return place{db, t.prefix + p.key}, ok && isPayload(p.key)
+	return place{db: db, key: t.prefix + p.key}, ok && isPayload(p.key)
 }
 
 // cursorPrefix is the key prefix of the hashes in which nodes record their progress in a mirror.
@@ -105,7 +105,7 @@ func (t *target) writeForeignKeys() error {
 // changedForeignKeys describes the foreign keys that were changed or deleted.
 func (t *target) changedForeignKeys(found keyspace) (list []string) {
 	for _, key := range foreignKeys {
-		if v := found[place{0, key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {
+		if v := found[place{db: 0, key: key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {
 			list = append(list, fmt.Sprintf("%s: key %q was changed, although it does not belong to the mirror", t.region, key))
 		}
 	}

@@ -15,7 +15,12 @@ import (
 // mirror would, and then corrupts the copy in one way at a time.
 func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 	source := proctest.RunRedis(t)
-	copies := &target{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 5: 0}, redis: &proctest.Redis{Addr: proctest.RunRedis(t)}}
+	copies := &target{
+		region:    "west",
+		prefix:    "copies:",
+		databases: map[int]int{0: 3, 1: 1, 5: 0},
+		redis:     &proctest.Redis{Addr: proctest.RunRedis(t)},
+	}
 	from, to := dial(t, source), dial(t, copies.redis.Addr)
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range 6_000 {

@@ -37,7 +37,8 @@ var (
 
 // run writes until ctx ends.
 func (w *writers) run(ctx context.Context) {
-	w.outcomes, w.examples = map[string]int{}, map[string]string{}
+	w.outcomes = map[string]int{}
+	w.examples = map[string]string{}
 	var writing sync.WaitGroup
 	for i := range clients {
 		writing.Go(func() { w.write(ctx, rand.New(rand.NewPCG(w.seed, uint64(i)))) })
@@ -149,7 +150,8 @@ func change(r *rand.Rand) [][]string {
 func related(r *rand.Rand) [][]string {
 	f := r.IntN(families)
 	first := r.IntN(familySize)
-	a, b := member(f, first), member(f, (first+1+r.IntN(familySize-1))%familySize)
+	a := member(f, first)
+	b := member(f, (first+1+r.IntN(familySize-1))%familySize)
 	switch r.IntN(6) {
 	case 0, 1:
 		// Guard RENAME with a script: it fails for a missing key, even inside EXEC.
@@ -178,7 +180,8 @@ func alter(r *rand.Rand, kind, key string) []string {
 	case 3:
 		return []string{"EXPIRE", key, "3600"}
 	}
-	element, number := blob(r, 1+r.IntN(3)), strconv.Itoa(r.IntN(1000))
+	element := blob(r, 1+r.IntN(3))
+	number := strconv.Itoa(r.IntN(1000))
 	var choices [][]string
 	switch kind {
 	case "string":
@@ -209,9 +212,12 @@ func alter(r *rand.Rand, kind, key string) []string {
 // large returns a random write to a large value: a bulk insert, a small change, or a deletion.
 func large(r *rand.Rand) [][]string {
 	n := r.IntN(larges)
-	hash, text, list := fmt.Sprintf("Large.hash.%d", n), fmt.Sprintf("Large.string.%d", n), fmt.Sprintf("Large.list.%d", n)
+	hash := fmt.Sprintf("Large.hash.%d", n)
+	text := fmt.Sprintf("Large.string.%d", n)
+	list := fmt.Sprintf("Large.list.%d", n)
 	from := r.IntN(20000)
-	add, push := []string{"HSET", hash}, []string{"RPUSH", list}
+	add := []string{"HSET", hash}
+	push := []string{"RPUSH", list}
 	for i := range 2000 {
 		add, push = append(add, strconv.Itoa(from+i), blob(r, 10)), append(push, blob(r, 10))
 	}

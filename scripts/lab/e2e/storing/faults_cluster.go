@@ -65,7 +65,8 @@ func (t *trial) recovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.ledger.lossFrom, t.ledger.lossUntil = since, failed
+	t.ledger.lossFrom = since
+	t.ledger.lossUntil = failed
 	if err := t.feed(ctx, t.duration(5*time.Second), "open", "lost"); err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func (t *trial) leastUsage(ctx context.Context, d time.Duration) (map[*worker]us
 				return nil, err
 			}
 			if i > 0 {
-				u = usage{min(u.bytes, least[w].bytes), min(u.threads, least[w].threads)}
+				u = usage{bytes: min(u.bytes, least[w].bytes), threads: min(u.threads, least[w].threads)}
 			}
 			least[w] = u
 		}
@@ -68,7 +68,7 @@ func (t *trial) growth(ctx context.Context, d time.Duration) (grown map[*worker]
 	}
 	grown, err = t.leastUsage(ctx, d/3)
 	for w, u := range grown {
-		grown[w] = usage{u.bytes - early[w].bytes, u.threads - early[w].threads}
+		grown[w] = usage{bytes: u.bytes - early[w].bytes, threads: u.threads - early[w].threads}
 	}
 	return grown, int(t.newKeys.Load()-before) / len(early), err
 }
@@ -87,7 +87,8 @@ func (t *trial) outage(ctx context.Context) error {
 	const slack = 512 << 10 // buffers of connections
 	most, limit := 0, keys*padding/10+slack
 	for w, u := range grown {
-		if most = max(most, u.bytes); u.bytes > limit {
+		most = max(most, u.bytes)
+		if u.bytes > limit {
 			err = errors.Join(err, fmt.Errorf("%s has grown by %d bytes with %d new records, want at most %d", w.name, u.bytes, keys, limit))
 		}
 	}
@@ -125,7 +126,8 @@ func (t *trial) slow(ctx context.Context) error {
 		return err
 	}
 	waiting := len(t.ledger.events) - len(rows)
-	if t.notef("%d were waiting", waiting); waiting <= len(rows) {
+	t.notef("%d were waiting", waiting)
+	if waiting <= len(rows) {
 		return fmt.Errorf("merging has waited for the database: it has %d of %d events", len(rows), len(t.ledger.events))
 	}
 	return t.exec(ctx, "UPDATE delay SET seconds = 0")
@@ -144,7 +146,8 @@ func (t *trial) hung(ctx context.Context) error {
 		}
 		most := 0
 		for w, u := range grown {
-			if most = max(most, u.threads); u.threads > threadSlack {
+			most = max(most, u.threads)
+			if u.threads > threadSlack {
 				return fmt.Errorf("%s has %d more threads than earlier", w.name, u.threads)
 			}
 		}
@@ -247,7 +250,8 @@ func (t *trial) backlog(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
-		commands, bytes := w.meter.commands.Load(), w.meter.bytes.Load()
+		commands := w.meter.commands.Load()
+		bytes := w.meter.bytes.Load()
 		t.notef("%s: %d commands and %d KB for %d generations in %.0f s", w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
 		if commands > commandsEach*generations || bytes > bytesEach*generations {
 			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w.name, commandsEach, bytesEach)
@@ -307,7 +311,7 @@ func (t *trial) awaitDeadLetters(ctx context.Context) (letters []attempt, _ erro
 		var dead []row
 		letters = nil
 		for _, r := range records {
-			a := attempt{r.Field("resource").Str, fmt.Sprint(r.Field("generation").Int)}
+			a := attempt{resource: r.Field("resource").Str, generation: fmt.Sprint(r.Field("generation").Int)}
 			if r.Field("state").Str != "dead" {
 				return fmt.Errorf("a record remains: %s", describe(r))
 			}

@@ -98,11 +98,13 @@ func (l *lab) start(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	if l.cluster, err = l.startCluster(ctx); err != nil {
+	l.cluster, err = l.startCluster(ctx)
+	if err != nil {
 		return err
 	}
 	reply, err := l.cluster.Nodes()[0].Call("REF.INSPECT", "probe", "COUNT", "0")
-	if l.jobs = err == nil; l.jobs || strings.HasPrefix(reply.Str, "ERR unknown command") {
+	l.jobs = err == nil
+	if l.jobs || strings.HasPrefix(reply.Str, "ERR unknown command") {
 		l.postgres, err = proctest.StartPostgres(ctx)
 	}
 	if err != nil {
@@ -121,7 +123,11 @@ func (l *lab) startCluster(ctx context.Context) (*proctest.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := proctest.Start(ctx, proctest.Options{Program: l.Server, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}})
+	c, err := proctest.Start(ctx, proctest.Options{
+		Program: l.Server,
+		Dir:     dir,
+		Regions: []proctest.Region{{Name: region, Nodes: 3}},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -50,14 +50,18 @@ func (f *fleet) resource(key string) string {
 func (t *trial) run(ctx context.Context) (err error) {
 	starting, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	if t.cluster = t.lab.cluster; t.ownCluster {
-		if t.cluster, err = t.startCluster(starting); err != nil {
+	t.cluster = t.lab.cluster
+	if t.ownCluster {
+		t.cluster, err = t.startCluster(starting)
+		if err != nil {
 			return err
 		}
 		defer t.cluster.Close()
 	}
-	if t.postgres = t.lab.postgres; t.ownPostgres {
-		if t.postgres, err = proctest.StartPostgres(starting); err != nil {
+	t.postgres = t.lab.postgres
+	if t.ownPostgres {
+		t.postgres, err = proctest.StartPostgres(starting)
+		if err != nil {
 			return err
 		}
 		defer t.postgres.Close()

@@ -45,7 +45,8 @@ func (t *trial) startWorker(f *fleet, flags string) (err error) {
 	first := len(f.workers) % len(addrs)
 	addrs = append(addrs[first:], addrs[:first]...)
 	if t.metered {
-		if w.meter, err = startMeter(addrs[0]); err != nil {
+		w.meter, err = startMeter(addrs[0])
+		if err != nil {
 			return err
 		}
 		addrs = []string{w.meter.listener.Addr().String()}
@@ -67,9 +68,13 @@ func (t *trial) startWorker(f *fleet, flags string) (err error) {
 		return err
 	}
 	defer out.Close()
-	w.stdin, cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, in, out, &w.log
+	w.stdin = stdin
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = &w.log
 	go w.read(stdout)
-	if w.process, err = proctest.StartProcess(cmd); err == nil {
+	w.process, err = proctest.StartProcess(cmd)
+	if err == nil {
 		f.workers = append(f.workers, w)
 	}
 	return err
@@ -85,7 +90,7 @@ func (w *worker) read(stdout *os.File) {
 			continue
 		}
 		for words := strings.Fields(tried); len(words) >= 2; words = words[2:] {
-			w.trial.ledger.try(attempt{words[0], words[1]}, time.Now())
+			w.trial.ledger.try(attempt{resource: words[0], generation: words[1]}, time.Now())
 		}
 	}
 }

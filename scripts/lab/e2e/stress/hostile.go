@@ -39,8 +39,9 @@ func Hostile(ctx context.Context, args []string) error {
 		return err
 	}
 	o := proctest.Options{
-		Program: *program, Regions: []proctest.Region{{Name: "a", Nodes: 1}},
-		Flags: []string{fmt.Sprintf("--resp-output-buffer=%d", 2*LongReply)},
+		Program: *program,
+		Regions: []proctest.Region{{Name: "a", Nodes: 1}},
+		Flags:   []string{fmt.Sprintf("--resp-output-buffer=%d", 2*LongReply)},
 	}
 	beyond := false
 	err := withCluster(ctx, o, stress.Idle+stress.NonReading+stress.Busy, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
@@ -114,7 +115,9 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 				}
 			}
 		}},
-		{func() string { return fmt.Sprintf("%d clients that never read", nonReading.Load()) }, func(ctx context.Context) {
+		{func() string {
+			return fmt.Sprintf("%d clients that never read", nonReading.Load())
+		}, func(ctx context.Context) {
 			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$12\r\nstress:value\r\n"), nonReaderRequests)
 			var asking sync.WaitGroup
 			for range s.NonReading {
@@ -125,7 +128,9 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 			}
 			asking.Wait()
 		}},
-		{func() string { return fmt.Sprintf("%d busy clients, %d to %d replies each", s.Busy, fewest, most) }, func(ctx context.Context) {
+		{func() string {
+			return fmt.Sprintf("%d busy clients, %d to %d replies each", s.Busy, fewest, most)
+		}, func(ctx context.Context) {
 			fewest, most = s.runBusy(ctx, n)
 		}},
 		{func() string { return fmt.Sprintf("%d MiB of garbage", garbage.Load()>>20) }, func(ctx context.Context) {
@@ -167,7 +172,8 @@ func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 		return fmt.Errorf("%s: %w", a.name(), err)
 	}
 	seen.Name = a.name()
-	if seen.Resident, err = n.Resident(); err != nil {
+	seen.Resident, err = n.Resident()
+	if err != nil {
 		return err
 	}
 	report(seen)
@@ -182,9 +188,15 @@ func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *procte
 		}
 	}
 	for _, a := range []attack{
-		{func() string { return "one slow script" }, func(ctx context.Context) { held.eval(ctx, n.Addr(), "while true do end") }},
-		{func() string { return "one client reads 64 MiB slowly" }, func(ctx context.Context) { held.readSlowly(ctx, n.Addr(), s.Slow) }},
-		{func() string { return "one client sends an unterminated 1 MiB command" }, func(ctx context.Context) { held.writeSlowly(ctx, n.Addr(), s.Slow) }},
+		{func() string { return "one slow script" }, func(ctx context.Context) {
+			held.eval(ctx, n.Addr(), "while true do end")
+		}},
+		{func() string {
+			return "one client reads 64 MiB slowly"
+		}, func(ctx context.Context) { held.readSlowly(ctx, n.Addr(), s.Slow) }},
+		{func() string {
+			return "one client sends an unterminated 1 MiB command"
+		}, func(ctx context.Context) { held.writeSlowly(ctx, n.Addr(), s.Slow) }},
 	} {
 		if err := a.run(ctx, n, work, report); err != nil {
 			return err

@@ -108,18 +108,22 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 		return t, err
 	}
 	t.Opened = time.Since(began)
-	if t.Opening.Resident, err = c.Nodes()[0].Resident(); err != nil {
+	t.Opening.Resident, err = c.Nodes()[0].Resident()
+	if err != nil {
 		return t, err
 	}
-	if t.KeepAlives, t.Entries, t.CPU, err = l.keep(ctx, c, conns); err != nil {
+	t.KeepAlives, t.Entries, t.CPU, err = l.keep(ctx, c, conns)
+	if err != nil {
 		return t, err
 	}
-	silent, earliest := time.Now(), time.Now().Add(l.TTL)
+	silent := time.Now()
+	earliest := time.Now().Add(l.TTL)
 	for _, x := range conns {
 		earliest = slices.MinFunc(append(x.renewed, earliest.Add(-l.TTL)), time.Time.Compare).Add(l.TTL)
 	}
 	t.Kept = l.Keep
-	if t.Memory, err = c.Memory(); err != nil {
+	t.Memory, err = c.Memory()
+	if err != nil {
 		return t, err
 	}
 	t.Ending, err = during(ctx, work, func(ctx context.Context) {
@@ -187,7 +191,8 @@ func (x *sessionConn) open(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		x.ids, x.renewed = append(x.ids, v.Str), append(x.renewed, time.Now())
+		x.ids = append(x.ids, v.Str)
+		x.renewed = append(x.renewed, time.Now())
 		if x.Locks {
 			if _, err := x.retry(ctx, "LOCK.ACQUIRE", "lease:"+n, "me", "0", "SESSION", v.Str); err != nil {
 				return err

@@ -51,7 +51,8 @@ func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Co
 	defer cancel()
 	var took []time.Duration
 	for i := 0; !over.Load() || i < minCommands; i++ {
-		key, value := fmt.Sprintf("stress:%d", i%100), strconv.Itoa(i)
+		key := fmt.Sprintf("stress:%d", i%100)
+		value := strconv.Itoa(i)
 		for _, args := range [][]string{{"SET", key, value}, {"GET", key}} {
 			began := time.Now()
 			v, err := work.Must(args...)

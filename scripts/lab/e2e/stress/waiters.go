@@ -109,7 +109,8 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	if err != nil {
 		return r, err
 	}
-	if r.Before, err = c.Memory(); err != nil {
+	r.Before, err = c.Memory()
+	if err != nil {
 		return r, err
 	}
 	all, err := l.join(ctx, c)
@@ -128,7 +129,8 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	if err != nil {
 		return r, err
 	}
-	if r.Peak, err = c.Memory(); err != nil {
+	r.Peak, err = c.Memory()
+	if err != nil {
 		return r, err
 	}
 	say(fmt.Sprintf("%d clients are waiting", len(order)))
@@ -150,7 +152,8 @@ func (l LockQueue) Run(ctx context.Context, c *proctest.Cluster, say func(string
 	if err := drainQueue(ctx, watch, first.Elems[0].Int, all); err != nil {
 		return r, err
 	}
-	r.Took, r.Granted = time.Since(began), len(all)
+	r.Took = time.Since(began)
+	r.Granted = len(all)
 	after, err := c.Entries()
 	if err != nil {
 		return r, err
@@ -271,7 +274,8 @@ func (l LockQueue) awaitMemory(ctx context.Context, c *proctest.Cluster, r *Queu
 	began := time.Now()
 	defer func() { r.MemoryReleased = time.Since(began) }()
 	return proctest.Within(ctx, memoryTimeout, func() (err error) {
-		if r.After, err = c.Memory(); err != nil || !l.AwaitMemory {
+		r.After, err = c.Memory()
+		if err != nil || !l.AwaitMemory {
 			return err
 		}
 		for id, m := range r.After {

@@ -73,7 +73,8 @@ func (r *rolling) checkBackup(ctx context.Context, via *proctest.Node) (keys int
 	}
 	var saved []string
 	for _, g := range summary.Groups {
-		if keys += g.Keys; g.Keys > 0 {
+		keys += g.Keys
+		if g.Keys > 0 {
 			saved = append(saved, g.Group)
 		}
 	}
@@ -81,7 +82,9 @@ func (r *rolling) checkBackup(ctx context.Context, via *proctest.Node) (keys int
 		return 0, fmt.Errorf("the backup has keys of the groups %q, want %q", saved, groups)
 	}
 	o := proctest.Options{Program: r.to, Regions: []proctest.Region{{Name: "restored", Nodes: 1}}}
-	return keys, proctest.With(ctx, o, func(c *proctest.Cluster) error { return r.checkRestore(ctx, c.Nodes()[0], file) })
+	return keys, proctest.With(ctx, o, func(c *proctest.Cluster) error {
+		return r.checkRestore(ctx, c.Nodes()[0], file)
+	})
 }
 
 func (r *rolling) checkRestore(ctx context.Context, n *proctest.Node, file string) error {

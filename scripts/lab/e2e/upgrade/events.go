@@ -82,7 +82,7 @@ func (e *events) close() {
 func (e *events) store(_ context.Context, name string, done client.Completion, record []int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if g := (recordGeneration{name, done.Generation}); !e.generations[g] {
+	if g := (recordGeneration{name: name, generation: done.Generation}); !e.generations[g] {
 		e.generations[g] = true
 		for _, event := range record {
 			e.stored[event]++

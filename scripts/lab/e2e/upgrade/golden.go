@@ -135,7 +135,11 @@ func readers(c *proctest.Conn) (commands []string, err error) {
 
 // readerOf has, for each type, the format of the command that reads a whole value.
 var readerOf = map[string]string{
-	"string": "GET %s", "hash": "HGETALL %s", "list": "LRANGE %s 0 -1", "set": "SORT %s ALPHA", "zset": "ZRANGE %s 0 -1 WITHSCORES",
+	"string": "GET %s",
+	"hash":   "HGETALL %s",
+	"list":   "LRANGE %s 0 -1",
+	"set":    "SORT %s ALPHA",
+	"zset":   "ZRANGE %s 0 -1 WITHSCORES",
 }
 
 const keysOfAllTypes = `SET ROUND:string value

@@ -43,7 +43,8 @@ func runScript(n *proctest.Node, f func(*script)) error {
 	}
 	defer conn.Close()
 	s := &script{conn: conn}
-	if f(s); s.err != nil {
+	f(s)
+	if s.err != nil {
 		return fmt.Errorf("node %s: %w", n.ID, s.err)
 	}
 	return nil
@@ -68,7 +69,8 @@ func (s *script) expect(args []string, want ...any) []string {
 	}
 	got := make([]string, max(len(v.Elems), len(want)))
 	for i, e := range v.Elems {
-		switch got[i] = e.Str; e.Kind {
+		got[i] = e.Str
+		switch e.Kind {
 		case resp.Integer:
 			got[i] = strconv.FormatInt(e.Int, 10)
 		case resp.Nil, resp.NilArray:
@@ -87,7 +89,8 @@ func cmd(args ...string) []string { return args }
 
 // begin creates the resources on the old release.
 func (c *openResources) begin(s *script) {
-	c.session, c.generations = s.do("SESSION.OPEN", "3600000", "ID", "carried").Str, map[string]int64{}
+	c.session = s.do("SESSION.OPEN", "3600000", "ID", "carried").Str
+	c.generations = map[string]int64{}
 	closed := s.do("SESSION.OPEN", "3600000", "ID", "closed").Str
 	for resource, session := range map[string]string{referenced: c.session, executing: c.session, abandoned: closed} {
 		c.generations[resource], _ = strconv.ParseInt(s.expect(cmd("REF.ACQUIRE", resource, "first", "SESSION", session), 1, anything)[1], 10, 64)

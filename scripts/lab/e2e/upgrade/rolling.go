@@ -56,11 +56,18 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
-	if r.events, err = openEvents(ctx, r.cluster.Nodes()); err != nil {
+	r.events, err = openEvents(ctx, r.cluster.Nodes())
+	if err != nil {
 		return err
 	}
 	defer r.events.close()
-	r.serial = &serializable{cluster: r.cluster, old: r.from, staleOld: r.oldLevel == system.FeatureChunks, witness: r.topology.witness, began: time.Now()}
+	r.serial = &serializable{
+		cluster:  r.cluster,
+		old:      r.from,
+		staleOld: r.oldLevel == system.FeatureChunks,
+		witness:  r.topology.witness,
+		began:    time.Now(),
+	}
 	if err := r.serial.place(ctx); err != nil {
 		return err
 	}
@@ -75,11 +82,11 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	}
 	steps := []step{{nodes[0], r.to}, {nodes[0], r.from}}
 	for _, n := range nodes {
-		steps = append(steps, step{n, r.to})
+		steps = append(steps, step{node: n, to: r.to})
 	}
 	if r.hold {
 		last := nodes[len(nodes)-1]
-		steps = append(steps, step{last, r.from}, step{last, r.to})
+		steps = append(steps, step{node: last, to: r.from}, step{node: last, to: r.to})
 	}
 	for i, s := range steps {
 		began, what := time.Now(), "upgraded"
@@ -253,7 +260,12 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program, backup st
 // callback runs while the node is down.
 func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
 	addrs := proctest.Addrs(r.cluster.Others(n))
-	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprintf("load%d", len(r.loads)), Addrs: addrs, Clients: clients, Shared: 2})
+	load, err := proctest.StartLoad(proctest.LoadOptions{
+		Name:    fmt.Sprintf("load%d", len(r.loads)),
+		Addrs:   addrs,
+		Clients: clients,
+		Shared:  2,
+	})
 	if err != nil {
 		return err
 	}

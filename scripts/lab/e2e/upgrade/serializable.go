@@ -116,15 +116,21 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 	var ids []string
 	wasOld := map[string]bool{}
 	for _, n := range s.cluster.Nodes() {
-		ids, wasOld[n.ID] = append(ids, n.ID), n.Program == s.old
+		ids = append(ids, n.ID)
+		wasOld[n.ID] = n.Program == s.old
 	}
 	s.histories++
 	var answered atomic.Int64
 	w := appendworkload.New(appendworkload.Options{
-		Name: fmt.Sprint("u", s.histories), Seed: rand.Uint64(), Now: s.now, Nodes: ids, Interval: scenarioInterval, Staleness: maxStaleness,
+		Name:      fmt.Sprint("u", s.histories),
+		Seed:      rand.Uint64(),
+		Now:       s.now,
+		Nodes:     ids,
+		Interval:  scenarioInterval,
+		Staleness: maxStaleness,
 		Dial: func(node string) (appendworkload.Conn, error) {
 			conn, err := s.cluster.Node(node).Dial()
-			return countingConn{conn, &answered}, err
+			return countingConn{Conn: conn, answered: &answered}, err
 		},
 	})
 	progress := func() error {

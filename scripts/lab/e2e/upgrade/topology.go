@@ -20,7 +20,11 @@ var topologies = []topology{
 	// With a single region all keys are in one group, so that commands on several keys can be executed.
 	{name: "3", regions: []proctest.Region{{Name: "east", Nodes: 3}}, hold: true},
 	{name: "2+2", regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}},
-	{name: "2+2+1", regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}, {Name: "witness", Nodes: 1}}, witness: "witness"},
+	{
+		name:    "2+2+1",
+		regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}, {Name: "witness", Nodes: 1}},
+		witness: "witness",
+	},
 }
 
 // selectTopologies returns the topology with a name, or all if the name is empty.

@@ -91,9 +91,19 @@ func upgradeFrom(ctx context.Context, old, current, ctl string, topologies []top
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for i, t := range topologies {
-		r := &rolling{from: old, to: current, ctl: ctl, topology: t, commands: commands, collections: collections.New("{resized}:", uint64(i))}
+		r := &rolling{
+			from:        old,
+			to:          current,
+			ctl:         ctl,
+			topology:    t,
+			commands:    commands,
+			collections: collections.New("{resized}:", uint64(i)),
+		}
 		o := proctest.Options{Program: old, Regions: t.regions, Config: t.config()}
-		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error { r.cluster = c; return r.upgrade(ctx) }); err != nil {
+		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error {
+			r.cluster = c
+			return r.upgrade(ctx)
+		}); err != nil {
 			return fmt.Errorf("%s nodes: %w", t.name, err)
 		}
 	}

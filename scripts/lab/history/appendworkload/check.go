@@ -32,7 +32,10 @@ const maxUnexpected = 3
 
 // Check checks the history. Call it once, after Run.
 func (w *Workload) Check(o CheckOptions) Report {
-	report := Report{Notices: map[string]int{}, Violations: slices.Clone(w.unexpected[:min(maxUnexpected, len(w.unexpected))])}
+	report := Report{
+		Notices:    map[string]int{},
+		Violations: slices.Clone(w.unexpected[:min(maxUnexpected, len(w.unexpected))]),
+	}
 	for _, r := range o.Recoveries {
 		w.allowRecovery(r)
 	}
@@ -60,7 +63,9 @@ func (r *Report) count(t *txn) {
 	r.Transactions++
 	if t.written != nil {
 		r.Writes++
-	} else if !slices.ContainsFunc(t.Ops, func(op serial.Op) bool { return !strings.Contains(op.Key, "{"+Everywhere) }) {
+	} else if !slices.ContainsFunc(t.Ops, func(op serial.Op) bool {
+		return !strings.Contains(op.Key, "{"+Everywhere)
+	}) {
 		r.EverywhereReads++
 	}
 }
@@ -103,9 +108,11 @@ func (w *Workload) allowRecovery(r history.Recovery) {
 		switch call := t.Call - t.Staleness; {
 		case t.Outcome != history.Answered:
 		case r.OnlyInLostState(t.Node, call, t.Return):
-			t.Outcome, t.What = history.Rejected, t.What+" in the lost region"
+			t.Outcome = history.Rejected
+			t.What = t.What + " in the lost region"
 		case r.InLossWindow(t.Node, call, t.Return):
-			if t.Outcome = history.Unknown; t.Return >= r.Partitioned { // a retry of the write may have reached the recovered group at any later time
+			t.Outcome = history.Unknown
+			if t.Return >= r.Partitioned { // a retry of the write may have reached the recovered group at any later time
 				t.Return = history.Never
 			}
 		}

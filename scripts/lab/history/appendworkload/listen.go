@@ -83,7 +83,8 @@ func (c *client) listenToKeyspace() {
 		if len(m) != 4 {
 			return
 		}
-		if c.onKeyChanged(m[2].Str, markers, "a keyspace event"); m[3].Str == "expired" {
+		c.onKeyChanged(m[2].Str, markers, "a keyspace event")
+		if m[3].Str == "expired" {
 			c.onKeyChanged(m[2].Str, expiring, "a keyspace event")
 		}
 	})

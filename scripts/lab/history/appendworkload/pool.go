@@ -73,7 +73,8 @@ func (w *Workload) withClient(node string, rng *rand.Rand, run func(*client)) {
 	p := w.pools[node]
 	c := &client{w: w, node: node, conn: p.take(), rng: rng}
 	if c.conn == nil {
-		if c.conn, c.err = w.o.Dial(node); c.err != nil {
+		c.conn, c.err = w.o.Dial(node)
+		if c.err != nil {
 			return
 		}
 	}
@@ -93,7 +94,8 @@ func (p *pool) take() (conn Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n := len(p.idle); n > 0 {
-		conn, p.idle = p.idle[n-1], p.idle[:n-1]
+		conn = p.idle[n-1]
+		p.idle = p.idle[:n-1]
 	}
 	return conn
 }

@@ -27,7 +27,8 @@ func (c *client) read(k key) {
 			named = pick(c.rng, []string{cell.everywhere, cell.everywhere, cell.ordinary})
 		}
 		r := single(cell.sort(c.rng, named, k.tag))
-		if c.send(r); r.answered() && len(r.reply.Elems) == 0 {
+		c.send(r)
+		if r.answered() && len(r.reply.Elems) == 0 {
 			c.do(append([]string{"SADD", indexKey(named)}, stringNames...)...)
 		}
 	}
@@ -84,7 +85,8 @@ func (c *client) finishWrite(r *request) {
 	for range pollers {
 		w.spawn(pick(c.rng, w.o.Nodes), pollSlots, func(c *client) { c.poll(t, time.Duration(w.latency.Load())) })
 	}
-	if c.finish(r); r.answered() {
+	c.finish(r)
+	if r.answered() {
 		w.latency.Store((3*w.latency.Load() + int64(min(t.Return-t.Call, maxLatency))) / 4)
 	}
 }
@@ -132,7 +134,8 @@ func (c *client) readOnlySession() {
 	// Some sessions outlast the bound without a write, which would send their later reads to the leader.
 	steps, first := 12, 0
 	if c.rng.IntN(4) == 0 {
-		steps, first = int(4*c.w.o.Staleness/c.w.o.Interval), 1
+		steps = int(4 * c.w.o.Staleness / c.w.o.Interval)
+		first = 1
 	}
 	for range steps {
 		keys := cell.some(c.rng, 2)

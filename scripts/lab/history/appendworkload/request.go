@@ -64,7 +64,8 @@ func script(declare bool, steps ...step) *request {
 		}
 	}
 	if !declare {
-		names, steps = names[:1], append(touches, steps...)
+		names = names[:1]
+		steps = append(touches, steps...)
 	}
 	args := append([]string{"EVAL", interpreter, strconv.Itoa(len(names))}, names...)
 	for _, s := range steps {
@@ -89,7 +90,8 @@ func (c *client) do(args ...string) resp.Value {
 		return resp.Value{}
 	}
 	var replies []resp.Value
-	if replies, c.err = c.conn.Pipe([][]string{args}); c.err != nil {
+	replies, c.err = c.conn.Pipe([][]string{args})
+	if c.err != nil {
 		return resp.Value{}
 	}
 	return replies[0]
@@ -108,19 +110,29 @@ func (c *client) begin(requests ...*request) {
 	defer w.mu.Unlock()
 	call := w.timestamp()
 	for _, r := range requests {
-		t := &txn{Txn: serial.Txn{Node: c.node, What: r.what, Outcome: history.Unknown, Call: call, Return: history.Never}}
+		t := &txn{Txn: serial.Txn{
+			Node:    c.node,
+			What:    r.what,
+			Outcome: history.Unknown,
+			Call:    call,
+			Return:  history.Never,
+		}}
 		for _, s := range r.steps {
 			if s.value != 0 {
-				t.Ops, t.written, w.writers[s.value] = append(t.Ops, s.ops(resp.Value{})...), append(t.written, s.keys[0]), t
+				t.Ops = append(t.Ops, s.ops(resp.Value{})...)
+				t.written = append(t.written, s.keys[0])
+				w.writers[s.value] = t
 			}
 		}
 		if len(requests) > 1 {
 			t.What = "pipelined " + t.What
 		}
 		if c.session != nil && t.written == nil {
-			t.What, t.Staleness = "READONLY "+t.What, w.o.Staleness
+			t.What = "READONLY " + t.What
+			t.Staleness = w.o.Staleness
 		}
-		r.txn, w.txns = t, append(w.txns, t)
+		r.txn = t
+		w.txns = append(w.txns, t)
 	}
 }
 
@@ -147,10 +159,12 @@ func (c *client) finish(requests ...*request) {
 	now := w.timestamp()
 	for _, r := range requests {
 		if len(replies) < len(r.commands) {
-			r.txn.Outcome, replies = history.Classify(resp.Value{}, err), nil
+			r.txn.Outcome = history.Classify(resp.Value{}, err)
+			replies = nil
 			continue
 		}
-		r.txn.Outcome, replies = w.classify(r, replies[:len(r.commands)]), replies[len(r.commands):]
+		r.txn.Outcome = w.classify(r, replies[:len(r.commands)])
+		replies = replies[len(r.commands):]
 		if r.answered() {
 			r.record(now, session)
 			revealed = append(revealed, w.revealedBy(r.txn)...)
@@ -193,7 +207,8 @@ func isCrossGroup(v resp.Value) bool {
 // tag, because session order holds only within a group, and only keys with the same tag certainly share one.
 func (r *request) record(now time.Duration, session map[string]*txn) {
 	t := r.txn
-	t.Return, t.Ops = now, nil
+	t.Return = now
+	t.Ops = nil
 	for i, s := range r.steps {
 		reply := r.reply
 		if r.wrapped {

@@ -102,9 +102,12 @@ func (c *client) handOffLock() {
 func (c *client) awaitLock(lock key, owner int, guarded []key) *request {
 	name := strconv.Itoa(owner)
 	acquire := blocking(step{
-		args: []string{"LOCK.ACQUIRE", lock.String(), name, lockTTL, "WAIT", fmt.Sprint(maxWait.Milliseconds())}, keys: []key{lock}, value: owner,
+		args:  []string{"LOCK.ACQUIRE", lock.String(), name, lockTTL, "WAIT", fmt.Sprint(maxWait.Milliseconds())},
+		keys:  []key{lock},
+		value: owner,
 	})
-	if c.send(acquire); !acquire.answered() {
+	c.send(acquire)
+	if !acquire.answered() {
 		return acquire
 	}
 	c.read(c.target(guarded))
@@ -147,12 +150,17 @@ func (c *client) serveWaiter() {
 		if cell.split.Load() {
 			to.tag = queue.tag
 		}
-		pop = blocking(step{args: []string{"BLMOVE", queue.String(), to.String(), "LEFT", "RIGHT", timeout}, keys: []key{to}, value: element})
+		pop = blocking(step{
+			args:  []string{"BLMOVE", queue.String(), to.String(), "LEFT", "RIGHT", timeout},
+			keys:  []key{to},
+			value: element,
+		})
 	}
 	push := c.atomically(append(steps, command("RPUSH", queue.String(), strconv.Itoa(element)))...)
 	c.begin(push)
 	c.spawnWaiter(func(c *client) {
-		if c.send(pop); pop.answered() {
+		c.send(pop)
+		if pop.answered() {
 			c.onNotice(push.txn, pop.txn.Return, "the reply to "+pop.what)
 		}
 	})
@@ -174,10 +182,12 @@ return redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])`
 // stay gone.
 func (c *client) expire() {
 	w := c.w
-	cell, ttl := w.cell(), minTTL+upTo(c.rng, maxTTL-minTTL)
+	cell := w.cell()
+	ttl := minTTL + upTo(c.rng, maxTTL-minTTL)
 	k := key{cell: cell, tag: c.target(cell.some(c.rng, 2)).tag, stored: w.newValue(), expired: w.newValue()}
 	k.name = w.expiringPrefix() + strconv.Itoa(k.expired)
-	value, ms := strconv.Itoa(k.stored), fmt.Sprint(ttl.Milliseconds())
+	value := strconv.Itoa(k.stored)
+	ms := fmt.Sprint(ttl.Milliseconds())
 	args := []string{"SET", k.String(), value, "PX", ms}
 	if c.rng.IntN(16) == 0 {
 		args = []string{"EVAL", storeMany, "1", k.String(), strconv.Itoa(massExpiry), value, ms}
@@ -186,14 +196,24 @@ func (c *client) expire() {
 	c.begin(set)
 	// Other checkers test the precision of deadlines. Half the TTL suffices to distinguish an expired key from
 	// one that a replica has not received yet.
-	expiry := &txn{written: []key{k}, cause: set.txn, Txn: serial.Txn{
-		Node: c.node, What: "expiry", Ops: []serial.Op{{Key: k.String(), Value: k.expired}},
-		Outcome: history.Unknown, Call: set.txn.Call + ttl/2, Return: history.Never,
-	}}
+	expiry := &txn{
+		written: []key{k},
+		cause:   set.txn,
+		Txn: serial.Txn{
+			Node:    c.node,
+			What:    "expiry",
+			Ops:     []serial.Op{{Key: k.String(), Value: k.expired}},
+			Outcome: history.Unknown,
+			Call:    set.txn.Call + ttl/2,
+			Return:  history.Never,
+		},
+	}
 	w.mu.Lock()
-	w.txns, w.writers[k.expired] = append(w.txns, expiry), expiry
+	w.txns = append(w.txns, expiry)
+	w.writers[k.expired] = expiry
 	w.mu.Unlock()
-	if c.finish(set); !set.answered() {
+	c.finish(set)
+	if !set.answered() {
 		return
 	}
 	span := set.txn.Return - set.txn.Call + minTTL // the key expires ttl after some instant between the SET's call and return

@@ -42,8 +42,12 @@ type key struct {
 
 func newChecker(txns []*Txn) *checker {
 	c := &checker{
-		txns: txns, effective: make([]bool, len(txns)), writes: map[int]*write{}, keys: map[string]*key{},
-		graph: newGraph(len(txns)), reported: map[Kind]int{},
+		txns:      txns,
+		effective: make([]bool, len(txns)),
+		writes:    map[int]*write{},
+		keys:      map[string]*key{},
+		graph:     newGraph(len(txns)),
+		reported:  map[Kind]int{},
 	}
 	for i, t := range txns {
 		if t.Outcome == history.Rejected && len(t.Notices) > 0 {
@@ -62,9 +66,11 @@ func newChecker(txns []*Txn) *checker {
 				if prev := c.writes[last[k]]; prev != nil {
 					prev.next = op.Value
 				}
-				last[k], k.values = op.Value, append(k.values, op.Value)
+				last[k] = op.Value
+				k.values = append(k.values, op.Value)
 			case t.Outcome == history.Answered && len(op.List) > len(k.order):
-				k.order, k.reader = op.List, i
+				k.order = op.List
+				k.reader = i
 			}
 		}
 	}
@@ -75,27 +81,30 @@ func (c *checker) key(name string) *key {
 	k := c.keys[name]
 	if k == nil {
 		k = &key{name: name}
-		c.keys[name], c.keyList = k, append(c.keyList, k)
+		c.keys[name] = k
+		c.keyList = append(c.keyList, k)
 	}
 	return k
 }
 
 func (c *checker) report(kind Kind, format string, args ...any) {
-	if c.reported[kind]++; c.reported[kind] <= maxAnomalies {
-		c.anomalies = append(c.anomalies, Anomaly{kind, fmt.Sprintf(format, args...)})
+	c.reported[kind]++
+	if c.reported[kind] <= maxAnomalies {
+		c.anomalies = append(c.anomalies, Anomaly{Kind: kind, Details: fmt.Sprintf(format, args...)})
 	}
 }
 
 // orderVersions validates the longest read of each key, and adds the write-write edges.
 func (c *checker) orderVersions() {
 	for _, k := range c.keyList {
-		if k.broken = !c.validOrder(k); k.broken {
+		k.broken = !c.validOrder(k)
+		if k.broken {
 			continue
 		}
 		for i, v := range k.order {
 			c.effective[c.writes[v].txn] = true
 			if i > 0 {
-				c.graph.add(c.writes[k.order[i-1]].txn, c.writes[v].txn, reason{writeWrite, k.name})
+				c.graph.add(c.writes[k.order[i-1]].txn, c.writes[v].txn, reason{kind: writeWrite, key: k.name})
 			}
 		}
 	}
@@ -117,7 +126,8 @@ func (c *checker) validOrder(k *key) bool {
 		case prev != 0 && c.writes[prev].next != 0 && c.writes[prev].next != v:
 			c.reportPartial(prev, k.reader)
 		default:
-			w.read, prev = true, v
+			w.read = true
+			prev = v
 			continue
 		}
 		return false
@@ -155,7 +165,9 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 		return
 	}
 	n := len(list) - len(own) // the number of values in the list that other transactions appended
-	if n < 0 || !slices.Equal(list[n:], own) || slices.ContainsFunc(list[:n], func(v int) bool { return c.writes[v].txn == txn }) {
+	if n < 0 || !slices.Equal(list[n:], own) || slices.ContainsFunc(list[:n], func(v int) bool {
+		return c.writes[v].txn == txn
+	}) {
 		c.report(InternalRead, "the read of %s by %v", k.name, c.txns[txn])
 		return
 	}
@@ -165,10 +177,10 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 			c.reportPartial(list[n-1], txn)
 			return
 		}
-		c.graph.add(w.txn, txn, reason{writeRead, k.name})
+		c.graph.add(w.txn, txn, reason{kind: writeRead, key: k.name})
 	}
 	if n < len(k.order) {
-		c.graph.add(txn, c.writes[k.order[n]].txn, reason{readWrite, k.name})
+		c.graph.add(txn, c.writes[k.order[n]].txn, reason{kind: readWrite, key: k.name})
 	} else {
 		k.current = append(k.current, txn)
 	}
@@ -193,19 +205,22 @@ func (c *checker) addUnreadAppends() {
 		// A transaction that is both a reader and a writer would form a false cycle through an auxiliary hub
 		// vertex. It lies between all other readers and writers, so it serves as the hub itself.
 		var hub int
-		if i := slices.IndexFunc(k.current, func(txn int) bool { _, ok := slices.BinarySearch(writers, txn); return ok }); i >= 0 {
+		if i := slices.IndexFunc(k.current, func(txn int) bool {
+			_, ok := slices.BinarySearch(writers, txn)
+			return ok
+		}); i >= 0 {
 			hub = k.current[i]
 		} else {
 			hub = c.graph.auxiliary()
 		}
 		if len(k.order) > 0 {
-			c.graph.add(c.writes[k.order[len(k.order)-1]].txn, hub, reason{writeWrite, k.name})
+			c.graph.add(c.writes[k.order[len(k.order)-1]].txn, hub, reason{kind: writeWrite, key: k.name})
 		}
 		for _, txn := range k.current {
-			c.graph.add(txn, hub, reason{readWrite, k.name})
+			c.graph.add(txn, hub, reason{kind: readWrite, key: k.name})
 		}
 		for _, txn := range writers {
-			c.graph.add(hub, txn, reason{readWrite, k.name})
+			c.graph.add(hub, txn, reason{kind: readWrite, key: k.name})
 		}
 	}
 }
@@ -234,7 +249,7 @@ func (c *checker) addRealTimeOrder() {
 	var ends []end
 	for i, t := range c.txns {
 		if at, _ := t.end(); c.effective[i] && at != history.Never {
-			ends = append(ends, end{at, i, c.graph.auxiliary()})
+			ends = append(ends, end{at: at, txn: i, vertex: c.graph.auxiliary()})
 		}
 	}
 	slices.SortFunc(ends, func(a, b end) int { return cmp.Compare(a.at, b.at) })
@@ -245,7 +260,9 @@ func (c *checker) addRealTimeOrder() {
 		}
 	}
 	for i, t := range c.txns {
-		if n := sort.Search(len(ends), func(j int) bool { return ends[j].at >= t.Call-t.Staleness }); n > 0 && c.effective[i] {
+		if n := sort.Search(len(ends), func(j int) bool {
+			return ends[j].at >= t.Call-t.Staleness
+		}); n > 0 && c.effective[i] {
 			c.graph.add(ends[n-1].vertex, i, reason{kind: realTime})
 		}
 	}

@@ -39,7 +39,8 @@ func (c *checker) describeCycle(cycle []edge) string {
 		fmt.Fprintf(&b, "\n  T%d: %v", i+1, c.txns[e.from])
 	}
 	for i, e := range cycle {
-		from, to := fmt.Sprint("T", i+1), fmt.Sprint("T", (i+1)%len(cycle)+1)
+		from := fmt.Sprint("T", i+1)
+		to := fmt.Sprint("T", (i+1)%len(cycle)+1)
 		fmt.Fprintf(&b, "\n  %s < %s: %s", from, to, c.explain(e, from, to))
 	}
 	return b.String()

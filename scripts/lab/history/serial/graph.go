@@ -40,7 +40,7 @@ func (g *graph) auxiliary() int {
 // add adds an edge, unless it is a self-loop.
 func (g *graph) add(from, to int, why reason) {
 	if from != to {
-		g.out[from] = append(g.out[from], edge{from, to, why})
+		g.out[from] = append(g.out[from], edge{from: from, to: to, reason: why})
 	}
 }
 
@@ -78,7 +78,8 @@ func (g *graph) cycles(limit int) (found [][]edge) {
 func (g *graph) components() (component, size []int) {
 	const open = -1
 	component = slices.Repeat([]int{open}, len(g.out))
-	number, low := make([]int, len(g.out)), make([]int, len(g.out))
+	number := make([]int, len(g.out))
+	low := make([]int, len(g.out))
 	var stack []int
 	visited := 0
 	var visit func(v int)
@@ -99,7 +100,8 @@ func (g *graph) components() (component, size []int) {
 			for _, member := range stack[base:] {
 				component[member] = len(size)
 			}
-			size, stack = append(size, len(stack)-base), stack[:base]
+			size = append(size, len(stack)-base)
+			stack = stack[:base]
 		}
 	}
 	for v := range g.out {
@@ -134,7 +136,7 @@ func (g *graph) shortestCycle(start int, component []int) []edge {
 				queue = append(queue, e.to)
 			default:
 				for _, next := range g.out[e.to] {
-					pending = append(pending, edge{e.from, next.to, e.reason})
+					pending = append(pending, edge{from: e.from, to: next.to, reason: e.reason})
 				}
 			}
 		}

@@ -26,7 +26,8 @@ func (v *Violations) Add(format string, args ...any) {
 		return
 	}
 	text := fmt.Sprintf(format, args...)
-	if v.list = append(v.list, text); v.OnAdd != nil {
+	v.list = append(v.list, text)
+	if v.OnAdd != nil {
 		v.OnAdd(text)
 	}
 }
@@ -67,13 +68,13 @@ func NewRaftSafety(report func(format string, args ...any)) *RaftSafety {
 func (s *RaftSafety) Leader(group, node string, term uint64) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	other, ok := s.leaders[groupAt{group, term}]
+	other, ok := s.leaders[groupAt{group: group, n: term}]
 	if !ok {
 		s.terms++
 	} else if other != node {
 		s.report("group %s has two leaders in term %d: %s and %s", group, term, other, node)
 	}
-	s.leaders[groupAt{group, term}] = node
+	s.leaders[groupAt{group: group, n: term}] = node
 	return !ok
 }
 
@@ -84,9 +85,9 @@ func (s *RaftSafety) Digest(group, node string, index uint64, digest string) {
 	if len(s.digests) > maxDigests {
 		clear(s.digests)
 	}
-	switch other, ok := s.digests[groupAt{group, index}]; {
+	switch other, ok := s.digests[groupAt{group: group, n: index}]; {
 	case !ok:
-		s.digests[groupAt{group, index}] = digest
+		s.digests[groupAt{group: group, n: index}] = digest
 	case other != digest:
 		s.report("group %s diverged at index %d: node %s has digest %s, another replica had %s", group, index, node, digest, other)
 	default:

@@ -12,7 +12,8 @@ func TestRaftSafetyReportsDivergedReplica(t *testing.T) {
 	if _, compared := s.Counts(); len(v.list) > 0 || compared != 1 {
 		t.Errorf("equal replicas: got violations %q and %d comparisons, want none and 1", v.list, compared)
 	}
-	if s.Digest("g", "c", 7, "other"); len(v.list) != 1 {
+	s.Digest("g", "c", 7, "other")
+	if len(v.list) != 1 {
 		t.Errorf("two digests at one index: got violations %q, want one", v.list)
 	}
 }

@@ -45,7 +45,8 @@ func (do Operator) Recover(group string, starting func(from string)) (lossFrom t
 
 // CancelLeave cancels the removal of node from the cluster, and reports whether the node had already left.
 func (do Operator) CancelLeave(node string) (left bool, err error) {
-	switch _, err = do("PHONON.NODE", "STAY", node); {
+	_, err = do("PHONON.NODE", "STAY", node)
+	switch {
 	case err == nil, strings.Contains(err.Error(), "is not leaving"):
 		return false, nil
 	case strings.Contains(err.Error(), "there is no node"):

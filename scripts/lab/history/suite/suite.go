@@ -93,10 +93,16 @@ func New(o Options) *Suite {
 		prefix = o.Name + "-"
 	}
 	s := &Suite{
-		o: o, Recorder: history.NewRecorder(o.Now),
+		o:        o,
+		Recorder: history.NewRecorder(o.Now),
 		Appends: appendworkload.New(appendworkload.Options{
-			Name: cmp.Or(o.Name, "all"), Seed: o.Seed, Now: o.Now, Nodes: o.Nodes, Interval: o.AppendInterval, Staleness: stalenessBound,
-			Dial: func(node string) (appendworkload.Conn, error) { return o.Dial(node) },
+			Name:      cmp.Or(o.Name, "all"),
+			Seed:      o.Seed,
+			Now:       o.Now,
+			Nodes:     o.Nodes,
+			Interval:  o.AppendInterval,
+			Staleness: stalenessBound,
+			Dial:      func(node string) (appendworkload.Conn, error) { return o.Dial(node) },
 		}),
 		caches: history.NewCacheWorkload(prefix+"cached", o.Now),
 	}
@@ -114,13 +120,15 @@ func New(o Options) *Suite {
 func (s *Suite) nextID() int { return len(s.KVClients) + len(s.Actors) }
 
 func (s *Suite) add(role Role, step func(node string, conn Conn) error) {
-	s.Actors = append(s.Actors, Actor{role, step})
+	s.Actors = append(s.Actors, Actor{Role: role, Step: step})
 }
 
 // addRecordedActors adds the actors whose operations go into the history.
 func (s *Suite) addRecordedActors(prefix string) {
 	blocking := func(role Role, step func(*history.Recorder, string, func([][]string) ([]resp.Value, error), func(), <-chan struct{}) error) {
-		s.add(role, func(node string, conn Conn) error { return step(s.Recorder, node, conn.Pipe, conn.HangUp, s.o.Stop) })
+		s.add(role, func(node string, conn Conn) error {
+			return step(s.Recorder, node, conn.Pipe, conn.HangUp, s.o.Stop)
+		})
 	}
 	for i := range queues {
 		q := history.NewQueueWorkload(Rand(s.o.Seed, "queues"), fmt.Sprint(prefix, "queue:", i))
@@ -237,16 +245,28 @@ func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r 
 	r.Violations = stale[:min(len(stale), MaxViolations)]
 	ops := s.Recorder.Ops()
 	for _, recovery := range recoveries {
-		ops, o.Recovered = recovery.Adjust(ops), append(o.Recovered, recovery.Partitioned)
+		ops = recovery.Adjust(ops)
+		o.Recovered = append(o.Recovered, recovery.Partitioned)
 	}
-	h, a := history.Check(ops, o), s.Appends.Check(appendworkload.CheckOptions{Recoveries: recoveries})
+	h := history.Check(ops, o)
+	a := s.Appends.Check(appendworkload.CheckOptions{Recoveries: recoveries})
 	for _, v := range h.Violations {
 		r.Violations = append(r.Violations, v.String())
 	}
-	r.History, r.Violations = h, append(r.Violations, a.Violations...)
+	r.History = h
+	r.Violations = append(r.Violations, a.Violations...)
 	r.Totals = Totals{
-		Ops: h.Ops, Unknown: h.Unknowns, Rejected: h.Rejections, Elements: h.Elements, LostToDisconnect: h.LostToDisconnect, Events: h.Events, Searches: h.Searches,
-		Transactions: a.Transactions, Writes: a.Writes, EverywhereReads: a.EverywhereReads, Notices: a.Notices,
+		Ops:              h.Ops,
+		Unknown:          h.Unknowns,
+		Rejected:         h.Rejections,
+		Elements:         h.Elements,
+		LostToDisconnect: h.LostToDisconnect,
+		Events:           h.Events,
+		Searches:         h.Searches,
+		Transactions:     a.Transactions,
+		Writes:           a.Writes,
+		EverywhereReads:  a.EverywhereReads,
+		Notices:          a.Notices,
 	}
 	return r
 }
@@ -261,9 +281,15 @@ type Totals struct {
 
 // Add adds the counts of o to t.
 func (t *Totals) Add(o Totals) {
-	t.Ops, t.Unknown, t.Rejected = t.Ops+o.Ops, t.Unknown+o.Unknown, t.Rejected+o.Rejected
-	t.Elements, t.LostToDisconnect, t.Events = t.Elements+o.Elements, t.LostToDisconnect+o.LostToDisconnect, t.Events+o.Events
-	t.Transactions, t.Writes, t.EverywhereReads = t.Transactions+o.Transactions, t.Writes+o.Writes, t.EverywhereReads+o.EverywhereReads
+	t.Ops += o.Ops
+	t.Unknown += o.Unknown
+	t.Rejected += o.Rejected
+	t.Elements += o.Elements
+	t.LostToDisconnect += o.LostToDisconnect
+	t.Events += o.Events
+	t.Transactions += o.Transactions
+	t.Writes += o.Writes
+	t.EverywhereReads += o.EverywhereReads
 	t.Searches.Add(o.Searches)
 	if t.Notices == nil {
 		t.Notices = map[string]int{}

@@ -96,19 +96,22 @@ func (g graph) reduce(queues []*queue) {
 	add := func(list []*queue) {
 		for _, q := range list {
 			if !q.pending {
-				q.pending, work = true, append(work, q)
+				q.pending = true
+				work = append(work, q)
 			}
 		}
 	}
 	for add(queues); len(work) > 0; {
 		q := work[0]
-		work, q.pending = work[1:], false
+		work = work[1:]
+		q.pending = false
 		waitOf := g.waits(q)
 		q.waiters = slices.DeleteFunc(q.waiters, func(w Waiter) bool {
 			if _, blocked := waitOf(w); blocked {
 				return false
 			}
-			if g.blocked[w.party()]--; g.blocked[w.party()] == 0 {
+			g.blocked[w.party()]--
+			if g.blocked[w.party()] == 0 {
 				add(g.affects[w.party()])
 			}
 			return true

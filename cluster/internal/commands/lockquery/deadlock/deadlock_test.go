@@ -15,7 +15,8 @@ func parse(text string) (locks []Lock) {
 	client := func(word string) (c Client, permits int64) {
 		name, n, _ := strings.Cut(strings.TrimRight(word, "~+"), "*")
 		permits, _ = strconv.ParseInt(n, 10, 64)
-		if c = (Client{Owner: name}); strings.ToUpper(name) == name {
+		c = (Client{Owner: name})
+		if strings.ToUpper(name) == name {
 			c = Client{Owner: fmt.Sprint("thread-", len(locks)), Session: name}
 		}
 		return c, max(permits, 1)
@@ -32,7 +33,12 @@ func parse(text string) (locks []Lock) {
 		}
 		for word := range strings.FieldsSeq(waiters) {
 			c, permits := client(word)
-			l.Waiters = append(l.Waiters, Waiter{Client: c, Permits: permits, Shared: strings.HasSuffix(word, "~"), Multi: strings.HasSuffix(word, "+")})
+			l.Waiters = append(l.Waiters, Waiter{
+				Client:  c,
+				Permits: permits,
+				Shared:  strings.HasSuffix(word, "~"),
+				Multi:   strings.HasSuffix(word, "+"),
+			})
 		}
 		locks = append(locks, l)
 	}

@@ -43,7 +43,9 @@ func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, sums]) err
 	var keys []string
 	var n, total []int64
 	for _, r := range rows {
-		keys, n, total = append(keys, r.Key), append(n, r.Values.N), append(total, r.Values.Total)
+		keys = append(keys, r.Key)
+		n = append(n, r.Values.N)
+		total = append(total, r.Values.Total)
 	}
 	_, err := tx.ExecContext(ctx, `INSERT INTO totals SELECT *, 1 FROM unnest($1::text[], $2::bigint[], $3::bigint[]) ON CONFLICT (key)
 		DO UPDATE SET n = totals.n + excluded.n, total = totals.total + excluded.total, writes = totals.writes + 1`, keys, n, total)
@@ -66,7 +68,11 @@ func main() {
 	db, err := sql.Open("pgx", *database)
 	check(err)
 	totals, err := client.NewAggregator(ctx, c, *name, client.AggregatorOptions[string, sums]{
-		DB: db, Store: store, Every: time.Duration(*every * float64(time.Second)), StoreTimeout: 2 * time.Second, TTL: time.Second,
+		DB:           db,
+		Store:        store,
+		Every:        time.Duration(*every * float64(time.Second)),
+		StoreTimeout: 2 * time.Second,
+		TTL:          time.Second,
 	})
 	check(err)
 	w := &worker{totals: totals, position: -1}
@@ -88,7 +94,7 @@ type worker struct {
 }
 
 func (w *worker) round(ctx context.Context) error {
-	if err := w.totals.Add(ctx, *key, sums{1, w.own + 1}); err != nil {
+	if err := w.totals.Add(ctx, *key, sums{N: 1, Total: w.own + 1}); err != nil {
 		return err
 	}
 	w.own++
@@ -115,7 +121,7 @@ func (w *worker) read(ctx context.Context) error {
 	}
 	for range roundEvents {
 		event := w.position + 1
-		if err := w.totals.AddFrom(ctx, source, client.Offset(event), strconv.FormatInt(event%sourceKeys, 10), sums{1, event}); err != nil {
+		if err := w.totals.AddFrom(ctx, source, client.Offset(event), strconv.FormatInt(event%sourceKeys, 10), sums{N: 1, Total: event}); err != nil {
 			return err
 		}
 		w.position = event

@@ -166,7 +166,7 @@ func (w *worker) recover(ctx context.Context) error {
 			return fmt.Errorf("some outcomes are still unknown: %w", err)
 		}
 		for name, events := range w.cache.All() {
-			w.backlog = append(w.backlog, update{name, events})
+			w.backlog = append(w.backlog, update{name: name, events: events})
 		}
 		if err := w.process.Close(ctx); err != nil {
 			log.Print(err)
@@ -198,7 +198,8 @@ func (w *worker) undecided() bool {
 func (w *worker) open() {
 	var err error
 	for ; ; time.Sleep(retryEvery) {
-		if w.process, err = w.client.OpenProcess(context.Background(), client.ProcessOptions{TTL: seconds(*ttl)}); err == nil {
+		w.process, err = w.client.OpenProcess(context.Background(), client.ProcessOptions{TTL: seconds(*ttl)})
+		if err == nil {
 			break
 		}
 		log.Print(err)
@@ -213,7 +214,8 @@ func (w *worker) open() {
 
 // store writes a record to the store.
 func (w *worker) store(ctx context.Context, name string, c client.Completion, events []string) error {
-	id, ack := strconv.FormatInt(w.writes.Add(1), 10), make(chan struct{})
+	id := strconv.FormatInt(w.writes.Add(1), 10)
+	ack := make(chan struct{})
 	if *noWait {
 		close(ack)
 	} else {

@@ -46,11 +46,11 @@ type oldRecord struct {
 }
 
 func (oldRecord) with(event string, _ int) oldRecord {
-	return oldRecord{[]string{event}, strings.Repeat("x", *padding)}
+	return oldRecord{Events: []string{event}, Padding: strings.Repeat("x", *padding)}
 }
 
 func (r oldRecord) merge(from oldRecord) oldRecord {
-	return oldRecord{slices.Concat(r.Events, from.Events), r.Padding}
+	return oldRecord{Events: slices.Concat(r.Events, from.Events), Padding: r.Padding}
 }
 
 func (r oldRecord) all() []string { return r.Events }
@@ -68,7 +68,11 @@ func (newRecord) with(event string, n int) newRecord {
 }
 
 func (r newRecord) merge(from newRecord) newRecord {
-	return newRecord{slices.Concat(r.Events, from.Events), slices.Concat(r.Clicks, from.Clicks), r.Padding}
+	return newRecord{
+		Events:  slices.Concat(r.Events, from.Events),
+		Clicks:  slices.Concat(r.Clicks, from.Clicks),
+		Padding: r.Padding,
+	}
 }
 
 func (r newRecord) all() []string { return slices.Concat(r.Events, r.Clicks) }
@@ -115,13 +119,19 @@ func (w *worker[T]) open(ctx context.Context) {
 	})
 	old := w.cache
 	cache, err := client.NewCache(w.p, client.Update[T]{Merge: T.merge, ExecuteBatch: w.store}, client.CacheOptions{
-		Prefix: *collection + ".", Type: "events", Soft: time.Hour, Hard: seconds(*hard),
-		BackgroundReferences: true, BatchSize: 20, ExecuteTimeout: seconds(*executeTimeout),
+		Prefix:               *collection + ".",
+		Type:                 "events",
+		Soft:                 time.Hour,
+		Hard:                 seconds(*hard),
+		BackgroundReferences: true,
+		BatchSize:            20,
+		ExecuteTimeout:       seconds(*executeTimeout),
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	if w.cache = cache; old == nil {
+	w.cache = cache
+	if old == nil {
 		return
 	}
 	for key, update := range old.All() {
