@@ -22,14 +22,8 @@ override GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
 # and fewer garbage collections in the compiler a sixth.
 override GOFLAGS += $(if $(DEBUGGING),,-trimpath -gcflags=all=-dwarf=false) '-toolexec=env GOGC=600 GOMEMLIMIT=2GiB'
 export GOFLAGS
-# The go command for the main module, docs/examples, scripts/lab and scripts/publishmodule together. The pattern "work"
-# matches the packages of all four.
+# The go command for all modules in scripts/go.work together. The pattern "work" matches their packages.
 GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
-
-# The full recordings of phonon clients, if they are next to the checkout. Without them, the tests
-# use the excerpts in their testdata.
-PHONOND_VECTORS ?= $(wildcard $(abspath ../shared/vectors))
-export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
@@ -61,7 +55,8 @@ GENERATE = ./cluster/config ./cluster/test/reference
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cluster/internal/control/membership
-RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/peer/rpc ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/internal/group/storage ./cluster ./cluster/internal/peer/gossip ./cluster/internal/peer/transport/... ./cluster/internal/route/sessionlease
+RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/route/sessionlease ./cluster/internal/peer/... \
+	./cluster ./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take half of the time of cluster/internal/group, so only "make check" runs them under the race detector.
@@ -109,7 +104,7 @@ test-processes: tools image-tools updates-tools linked ## Runs the end-to-end te
 	$(GO_ALL) test -tags libsqlite3 $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archive sizes, import layers and generated docs.
+lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archive sizes, imports and generated docs.
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work

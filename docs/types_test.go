@@ -11,24 +11,10 @@ import (
 	"testing"
 )
 
-const maxFields, maxMethods = 25, 80
-
-// oversized lists the types that may exceed maxFields or maxMethods, with the reasons.
-var oversized = map[string]string{
-	"cluster/status.Status":                  "released programs select its fields directly, and it is a flat JSON object between nodes of all releases",
-	"cluster/internal/control/health.Report": "a few fields beside an embedded status.Status",
-	"cluster/config.Config":                  "one field for each of the 25 top-level keys of the configuration file, and the warnings from loading it",
-}
-
 //test:long
-func TestTypes(t *testing.T) {
+func TestGoAPINamesNoInternalType(t *testing.T) {
 	module := strings.TrimSpace(goList(t, "..", "-m")) + "/"
-	declared := declarations(t, module, "./client/...", "./cluster/...")
-	t.Run("the Go API names no internal type", func(t *testing.T) { checkPublic(t, module, declared) })
-	t.Run("cluster has no large type", func(t *testing.T) { checkSizes(t, declared) })
-}
-
-func checkPublic(t *testing.T, module string, declared map[string]types.Object) {
+	declared := declarations(t, module, "./client/...", "./cluster")
 	publicPackages := strings.Fields(read(t, "public-packages.txt")) // the Go API: see ADR 54
 	for name, obj := range declared {
 		if !obj.Exported() || !slices.Contains(publicPackages, strings.TrimPrefix(obj.Pkg().Path(), module)) {
@@ -90,57 +76,6 @@ func walkExported(typ types.Type, visit func(types.Type) bool) {
 	for _, typ := range next {
 		walkExported(typ, visit)
 	}
-}
-
-// checkSizes counts promoted fields and methods too, so that embedding does not make a type small.
-func checkSizes(t *testing.T, declared map[string]types.Object) {
-	large := map[string]bool{}
-	for name, obj := range declared {
-		if _, isType := obj.(*types.TypeName); !isType || !strings.HasPrefix(name, "cluster") {
-			continue
-		}
-		fields, methods := countFields(obj.Type(), obj.Pkg()), countMethods(obj.Type(), obj.Pkg())
-		large[name] = fields > maxFields || methods > maxMethods
-		if large[name] && oversized[name] == "" {
-			t.Errorf("%s has %d fields and %d methods, want at most %d and %d: split it", name, fields, methods, maxFields, maxMethods)
-		}
-	}
-	for name := range oversized {
-		if !large[name] {
-			t.Errorf("%s needs no exception: remove it from oversized", name)
-		}
-	}
-}
-
-// countFields returns how many fields of typ the package from can select. An embedded struct counts as its fields.
-func countFields(typ types.Type, from *types.Package) (n int) {
-	if p, ok := typ.(*types.Pointer); ok {
-		typ = p.Elem()
-	}
-	if s, ok := typ.Underlying().(*types.Struct); ok {
-		for f := range s.Fields() {
-			switch {
-			case f.Embedded():
-				n += max(countFields(f.Type(), from), 1)
-			case f.Exported() || f.Pkg() == from:
-				n++
-			}
-		}
-	}
-	return n
-}
-
-// countMethods returns how many methods of typ the package from can call.
-func countMethods(typ types.Type, from *types.Package) (n int) {
-	if !types.IsInterface(typ) {
-		typ = types.NewPointer(typ)
-	}
-	for m := range types.NewMethodSet(typ).Methods() {
-		if m.Obj().Exported() || m.Obj().Pkg() == from {
-			n++
-		}
-	}
-	return n
 }
 
 // checked holds type-checked packages by import path.

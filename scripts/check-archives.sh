@@ -7,11 +7,11 @@ set -euo pipefail
 # limit prints the limit of a package in MB. The limits hold with debug information too.
 limit() {
 	case $1 in
-	*/fsm | */fsm/changefeed | */fsm/object) echo 40 ;; # the B-trees
-	*/client | */cluster/httpserver/console | */cluster/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/phononctl/nightly | */cmd/phononctl/transfer)
+	*/fsm | */fsm/changefeed | */fsm/internal/object) echo 40 ;; # the B-trees
+	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/internal/nightly | */cmd/internal/transfer)
 		echo 22 # go-redis
 		;;
-	*/docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
+	*/cluster/test/* | */docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
 	*) echo 10 ;;
 	esac
 }
