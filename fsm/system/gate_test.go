@@ -80,7 +80,7 @@ func (r released) checkGate(s *command.Spec) error {
 	need, gate := r.level(s.Name), s.Level(shortestCall(s))
 	switch {
 	case gate > Features:
-		return fmt.Errorf("no cluster can reach its level %d: raise Features in fsm/system", gate)
+		return fmt.Errorf("no cluster can reach its level %d: declare it in package feature", gate)
 	case s.Has(command.Internal) && r.lines[s.Name] != "": // the node that sends it checks the level
 		return nil
 	case s.Scripting == command.RunFunction: // only its effects are logged
@@ -153,7 +153,7 @@ func TestGateCheckFindsEachMistake(t *testing.T) {
 		"subcommand":        {command.Spec{Name: "script|new", Arity: 2}, "halt on it"},
 		"internal command":  {command.Spec{Name: "new", Arity: 2, Flags: write | command.Internal}, "send it only if"},
 		"released level":    {command.Spec{Name: "new", Arity: 2, Flags: write | command.VersionGated}, "halt on it"},
-		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(Features + 1)}, "raise Features"},
+		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(Features + 1)}, "declare it in package feature"},
 		"removed gate":      {command.Spec{Name: "xlen", Arity: 2}, "below feature level 3"},
 		"other arity":       {command.Spec{Name: "incr", Arity: -2}, "another arity"},
 		"ungated option":    {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, Rewrite: rename}, "option TWICE"},

@@ -16,34 +16,21 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// Features is the highest feature level that this release supports. A cluster runs at the level in its state,
-// which is raised only when all nodes support the new level.
-const Features = FeatureAttempts
-
-// The feature levels. A new cluster starts at the highest level that all of its nodes support.
+// Aliases of the levels in package feature.
 const (
-	FeatureBase   = 1
-	FeatureSpread = 2 // rules may spread keys over the regions, see [State.Spread]
-	// FeatureMembers enables membership changes (numbered replicas), and the version-gated commands in all
-	// groups.
-	FeatureMembers = command.LevelVersionGated
-	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
-	// that release 0.2.0 does not support.
-	FeatureChunks = command.LevelChunks
-	// FeatureMerge enables REF.MERGE, and the other log and state formats that release 0.2.1 does not
-	// support.
-	FeatureMerge = command.LevelMerge
-	// FeatureJobs enables attempts, backoff, dead letters and maximum ages for records, and the other log and
-	// state formats that release 0.3.0 does not support.
-	FeatureJobs = command.LevelJobs
-	// FeatureRepair enables dead nodes and pinned leaders. It is the same level as FeatureJobs.
-	FeatureRepair = FeatureJobs
-	// FeatureAttempts enables the named attempts that make a migration safe beside a recovery, and the other log and
-	// state formats that release 0.4.0 does not support.
-	FeatureAttempts = command.LevelAttempts
+	Features        = feature.Highest
+	FeatureBase     = feature.Base
+	FeatureSpread   = feature.Spread
+	FeatureMembers  = feature.Members
+	FeatureChunks   = feature.Chunks
+	FeatureMerge    = feature.Merge
+	FeatureJobs     = feature.Jobs
+	FeatureRepair   = feature.Repair
+	FeatureAttempts = feature.Attempts
 )
 
 // State is the state of the system group.

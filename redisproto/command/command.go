@@ -1,12 +1,13 @@
 // Package command describes Redis commands: name, arity, key positions and flags. A [Spec] is the single source
-// for arity errors, routing, COMMAND and the generated reference. The package executes nothing and imports no
-// other package of this module.
+// for arity errors, routing, COMMAND and the generated reference. The package executes nothing.
 package command
 
 import (
 	"cmp"
 	"strconv"
 	"strings"
+
+	"phonond/redisproto/feature"
 )
 
 // Flags are the properties of a command, named as in COMMAND INFO.
@@ -182,13 +183,13 @@ type Spec struct {
 // Has reports whether all of the given flags are set.
 func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 
-// The feature levels that clients' commands need. Package fsm/system describes them.
+// Aliases of the levels in package feature.
 const (
-	LevelVersionGated = 3 // required by commands with the flag VersionGated
-	LevelChunks       = 4
-	LevelMerge        = 5
-	LevelJobs         = 6
-	LevelAttempts     = 7
+	LevelVersionGated = feature.Members
+	LevelChunks       = feature.Chunks
+	LevelMerge        = feature.Merge
+	LevelJobs         = feature.Jobs
+	LevelAttempts     = feature.Attempts
 )
 
 // Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the

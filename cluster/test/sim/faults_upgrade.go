@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -18,8 +19,13 @@ type upgrade struct {
 	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 to 0.4.0.
-var heldLevels = []int{system.FeatureMembers, system.FeatureChunks, system.FeatureMerge, system.FeatureJobs}
+// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and later.
+var heldLevels = func() (levels []int) {
+	for level := feature.Members; level < feature.Highest; level++ {
+		levels = append(levels, level)
+	}
+	return levels
+}()
 
 // upgraded reports whether the cluster has this release's feature level.
 func (r *run) upgraded() bool { return !r.upgrade.held.Load() || r.upgrade.done.Load() }
@@ -38,13 +44,17 @@ func (r *run) holdUpgrade() {
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
 	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))
-	if v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS"); err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
+
+	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS")
+	if err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
-	if v, err := r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1"); err == nil && !v.IsError() && r.plan.heldLevel < system.FeatureJobs {
+	v, err = r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1")
+	if err == nil && !v.IsError() && r.plan.heldLevel < system.FeatureJobs {
 		r.monitor.violation("REF.MERGE with MAXAGE was accepted during a held upgrade: %+v", v)
 	}
-	err := r.retry(rng, func() error {
+
+	err = r.retry(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")
 		if err == nil && v.Field("features").Int != system.Features {
 			err = fmt.Errorf("%+v", v)

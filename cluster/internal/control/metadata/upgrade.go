@@ -7,24 +7,20 @@ import (
 	"strings"
 
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // UpgradeHeldSetting is non-empty after "phononctl upgrade hold": the feature level is then not raised, so
 // nodes can roll back. Every release stores it, but only those with [system.FeatureChunks] honor it.
 const UpgradeHeldSetting = "upgrade-held"
 
-// releases maps each feature level below the highest to the oldest release that supports it.
-var releases = map[int]string{
-	system.FeatureBase:    "0.1.0",
-	system.FeatureSpread:  "0.2.0",
-	system.FeatureMembers: "0.2.0",
-	system.FeatureChunks:  "0.2.1",
-	system.FeatureMerge:   "0.3.0",
-	system.FeatureJobs:    "0.4.0",
-}
-
 // RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.
-func RollbackRelease(s *system.State) string { return releases[s.Features] }
+func RollbackRelease(s *system.State) string {
+	if s.Features >= system.Features {
+		return ""
+	}
+	return feature.Release(s.Features)
+}
 
 // UpgradeHeld reports whether an operator has frozen the feature level, to keep a rollback possible.
 func UpgradeHeld(s *system.State) bool {
@@ -63,16 +59,19 @@ func (l FeatureLevels) Behind(s *system.State) []string {
 func (l FeatureLevels) CheckHold(s *system.State) error {
 	if s.Features >= system.Features {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
-			releases[system.Features-1])
+			feature.Release(system.Features-1))
 	}
-	var unaware []string // nodes that ignore "upgrade hold": as leaders of the system group, they would raise the feature level
+
+	// These nodes ignore "upgrade hold": as leaders of the system group, they would raise the feature level.
+	var unaware []string
 	for _, node := range s.Nodes {
 		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
 			unaware = append(unaware, node.ID)
 		}
 	}
 	if len(unaware) > 0 {
-		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s", strings.Join(unaware, ", "))
+		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s",
+			strings.Join(unaware, ", "))
 	}
 	return nil
 }
@@ -106,19 +105,25 @@ func RequiredFeatureLevel(command string) int {
 
 // Warning describes an upgrade in progress for PHONON.STATUS, or returns "".
 func (l FeatureLevels) Warning(s *system.State) string {
+	if s.Features >= system.Features {
+		return ""
+	}
 	behind := strings.Join(l.Behind(s), ", ")
 	missing := "the newest release's features are disabled"
 	if s.Features < system.FeatureMembers {
 		missing = "members cannot be changed and backups cannot be restored"
 	}
-	switch {
-	case s.Features >= system.Features:
-	case behind != "" && UpgradeHeld(s):
-		return "these nodes run an older release or are unreachable, so " + missing + ": " + behind + `; the upgrade is held open until "phononctl upgrade finish"`
-	case behind != "":
-		return "these nodes run an older release or are unreachable, so " + missing + ": " + behind
-	case UpgradeHeld(s):
-		return "all nodes run the new release, but the upgrade is held open, so " + missing + `: "phononctl upgrade finish"`
+
+	if behind != "" {
+		warning := "these nodes run an older release or are unreachable, so " + missing + ": " + behind
+		if UpgradeHeld(s) {
+			warning += `; the upgrade is held open until "phononctl upgrade finish"`
+		}
+		return warning
+	}
+	if UpgradeHeld(s) {
+		return "all nodes run the new release, but the upgrade is held open, so " + missing +
+			`: "phononctl upgrade finish"`
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 func stateOf(level int, held string) *system.State {
@@ -38,8 +39,9 @@ func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 		"last node, not held":       {3, "", all, "0.2.0", newest, "", ""},
 		"last node, held":           {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
 		"last node from 0.1.0 held": {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
-		"ended":                     {newest, "", all, "", newest, "too late to roll back to release 0.4.0", ""},
+		"ended":                     {newest, "", all, "", newest, "too late to roll back to release " + feature.Release(newest-1), ""},
 		"first node, from 0.3.0":    {5, "", FeatureLevels{"a": newest, "b": 5, "c": 5}, "0.3.0", 5, "", "features are disabled: b, c"},
+		"first node, from 0.4.0":    {6, "", FeatureLevels{"a": newest, "b": 6, "c": 6}, "0.4.0", 6, "", "features are disabled: b, c"},
 		"ended, a node is down":     {newest, "", FeatureLevels{"a": newest}, "", newest, "too late", ""},
 		"ended, an old setting":     {newest, "yes", all, "", newest, "too late", ""},
 	} {

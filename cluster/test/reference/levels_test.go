@@ -1,0 +1,33 @@
+package reference
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"phonond/redisproto/feature"
+)
+
+func TestFormatsPageListsTheFeatureLevels(t *testing.T) {
+	_, table, found := strings.Cut(read(t, "formats.md"), "\n| Level | Release")
+	if !found {
+		t.Fatal("docs/formats.md has no table of feature levels")
+	}
+	table, _, _ = strings.Cut(table, "\n\n")
+	rows := strings.Split(table, "\n")[2:] // without the header and its rule
+	if want := feature.Highest - feature.Base; len(rows) != want {
+		t.Fatalf("docs/formats.md lists %d feature levels above the base level, want %d", len(rows), want)
+	}
+
+	for i, row := range rows {
+		level := feature.Base + 1 + i
+		want := fmt.Sprintf("| %d | |", level)
+		// The table names a release only beside its highest level.
+		if release := feature.Release(level); release != feature.Release(level+1) {
+			want = fmt.Sprintf("| %d | %s |", level, release)
+		}
+		if !strings.HasPrefix(row, want) {
+			t.Errorf("docs/formats.md has the row %.40q, which should start with %q", row, want)
+		}
+	}
+}
