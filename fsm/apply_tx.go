@@ -1,151 +1,12 @@
 package fsm
 
 import (
-	"phonond/fsm/errtext"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
-
-// view is the state as a read command sees it: one database at the current cluster clock. Expired keys are
-// invisible, even if they have not been deleted yet.
-type view struct {
-	// untracked is the machine. Commands reach it through the methods in machine_readset.go, which record what a
-	// fork has read.
-	untracked *machine
-	db        int
-	tx        *txn       // set while a log entry is applied, nil for a read that is not in the log
-	local     *localRead // records the keys looked up; set only by [Keys.ReadLocal]
-	elapsed   int64      // ms since the last entry: see [view.current]
-}
-
-// now returns the cluster clock in ms.
-func (v *view) now() int64 { return v.untracked.clock + v.elapsed }
-
-// current returns a view whose clock includes the time since the last entry, for reads that report ages without
-// the cost of a log entry. A read that shares an entry with a write keeps the entry's clock, because its reply is
-// replicated.
-func (v *view) current() *view {
-	if v.tx != nil {
-		return v
-	}
-	m := v.machine()
-	return &view{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
-}
-
-func (m *machine) estimatedClock() int64 {
-	if m.cfg.Now == nil {
-		return m.clock
-	}
-	return max(m.cfg.Now(), m.clock)
-}
-
-// wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
-// it to decide whether a TTL or a grant has expired.
-func (v *view) wallNow() int64 { return v.untracked.wall }
-
-// instant returns both clocks as of the last entry.
-func (v *view) instant() expiry.Instant { return v.untracked.instant() }
-
-// deadline returns when a key expires on the cluster clock, or 0 for never.
-func (v *view) deadline(e *record) int64 { return v.instant().ClockOf(e.expiry()) }
-
-// find returns the record of a key in the selected database, or nil.
-func (v *view) find(key []byte) *record { return v.findIn(v.db, key) }
-
-// findIn returns the record of a key in database db, or nil.
-func (v *view) findIn(db int, key []byte) *record {
-	if v.tx != nil {
-		if c := v.tx.staged(db, key); c != nil {
-			if c.deleted {
-				return nil
-			}
-			return &c.record
-		}
-	}
-	if n := v.lookup(db, key); n != nil && !v.expired(&n.Val) {
-		return &n.Val
-	}
-	return nil
-}
-
-// lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
-// result, because a command usually writes the key that it has just read.
-func (v *view) lookup(db int, key []byte) *dict.Item[record] {
-	t := v.tx
-	switch {
-	case t == nil:
-		n := v.untracked.ks[db].keys.Get(key)
-		if v.local != nil {
-			v.local.record(v.untracked, db, key, n)
-		}
-		return n
-	case t.flushed[db]:
-		return nil
-	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
-		t.seen.db = db
-		t.seen.key = key
-		t.seen.valid = true
-		t.seen.item = v.untracked.ks[db].keys.Get(key)
-		v.readsKey(db, key, t.seen.item)
-	}
-	return t.seen.item
-}
-
-// get returns the object of type T under a key, or T's zero value if the key does not exist. ok is
-// false if the key holds another type.
-func get[T object.Object](v *view, key []byte) (obj T, ok bool) {
-	e := v.find(key)
-	if e == nil {
-		return obj, true
-	}
-	obj, ok = e.Object().(T)
-	return obj, ok
-}
-
-// with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
-// not exist. A key of another type yields WRONGTYPE.
-func with[T object.Object](f func(obj T, args [][]byte) resp.Value) readFunc {
-	return func(v *view, args [][]byte) resp.Value {
-		if obj, ok := get[T](v, args[1]); ok {
-			return f(obj, args)
-		}
-		return resp.ErrWrongType
-	}
-}
-
-// withTx is like the function [with], but returns a write command handler.
-func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
-		if obj, ok := get[T](&t.view, args[1]); ok {
-			return f(t, obj, args)
-		}
-		return resp.ErrWrongType
-	}
-}
-
-// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. If
-// any are removed, the handler emits the given keyspace event.
-func removeElementsCmd[T interface {
-	editable[T]
-	Delete(name []byte) bool
-}](event string) writeFunc {
-	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
-		obj = edit(t, obj)
-		n := 0
-		for _, name := range args[2:] {
-			if obj.Delete(name) {
-				n++
-			}
-		}
-		if n > 0 {
-			t.setObject(args[1], obj, event)
-		}
-		return resp.Int(n)
-	})
-}
 
 // txn is the state as a write command sees it, including its own staged changes. They are committed atomically
 // when the command returns, and dropped if it returns an error or panics.
@@ -485,143 +346,33 @@ func (t *txn) keepScripts() {
 	t.unwatched = nil
 }
 
-// commit applies the staged changes to the state and adds them to the digest.
-func (t *txn) commit() {
-	m, shared := t.untracked, false
-	if len(t.edits) > 0 {
-		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
-	}
-	if a, b := t.swapped[0], t.swapped[1]; a != b {
-		m.swapDBs(a, b)
-	}
-	for db, flushed := range t.flushed {
-		if flushed {
-			m.flushDB(db)
+// withTx is like the function [with], but returns a write command handler.
+func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) writeFunc {
+	return func(t *txn, args [][]byte) resp.Value {
+		if obj, ok := get[T](&t.view, args[1]); ok {
+			return f(t, obj, args)
 		}
-	}
-	for i := range t.keys {
-		c := &t.keys[i]
-		d := &m.ks[c.db]
-		m.version++
-		if c.deleted {
-			if c.old != nil {
-				m.noteDeletion(c.db, c.key)
-				d.drop(c.old)
-			}
-			m.sum.deleted(c.db, c.key)
-			if !t.quiet {
-				m.keyChanged(c.db, c.key, c.old, true, t.trackingID)
-			}
-			continue
-		}
-		if !t.keepVersions {
-			c.record.revision = c.record.revision.at(m.version)
-		}
-		c.record.Value = c.record.Compact(m.cfg.PackedElements)
-		shared = shared || !c.record.IsString() && t.shares(c)
-		d.put(c.key, c.old, c.record)
-		m.sum.stored(c.db, c.key, &c.record)
-		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
-	}
-	if shared {
-		m.sharedVersion = m.version
-	}
-	if t.drained != nil {
-		t.commitDrained()
-	}
-	if len(t.sessions.list) > 0 {
-		t.commitSessions()
-	}
-	if len(t.receipts)+len(t.droppedReceipts) > 0 || t.evicted != 0 {
-		t.commitReceipts()
-	}
-	if len(t.watches) > 0 || t.unwatched != nil {
-		t.commitWatches()
-	}
-	if t.migration != nil {
-		t.commitMigration()
-	}
-	if t.restoring != nil {
-		t.commitRestore()
-	}
-	if t.everywhere != nil {
-		m.everywhere = *t.everywhere
-	}
-	if t.intents != nil {
-		m.intents = t.intents
-	}
-	if t.minToken > 0 && t.minToken > m.LastToken() {
-		m.advanceTokens(t.minToken)
-	}
-	if len(t.lockEvents) > 0 {
-		m.journal.add(t.lockEvents)
-	}
-	if len(t.audits) > 0 {
-		m.audit(t.audits)
-	}
-	m.counter += t.tokens
-	if t.settingTime {
-		m.setTime()
-	}
-	m.level = max(m.level, t.level)
-	m.events = append(m.events, t.events...)
-	if t.scriptsFlushed {
-		m.scripts = newScripts(m.hasher())
-		m.sum.scriptsFlushed()
-	}
-	for _, s := range t.scripts {
-		m.scripts.add(s.sha, s.text)
-		m.sum.scriptLoaded(s.sha)
+		return resp.ErrWrongType
 	}
 }
 
-// keyChanged reports a stored or deleted key to its watchers and to the hooks in [Config]. old is its previous item, or
-// nil. by is the [command.Call.Mark] of the writing client.
-func (m *machine) keyChanged(db int, key string, old *dict.Item[record], gone bool, by string) {
-	m.touchWatch(db, key, gone)
-	if m.cfg.Changed != nil {
-		m.cfg.Changed(db, key, by)
-	}
-	if m.cfg.Changes != nil && (old != nil || !gone) {
-		m.feedChange(m.cfg.Changes, db, key, old)
-	}
-}
-
-// run executes a command. A panic drops the command's changes and yields an error reply on every replica;
-// otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
-// the changes, and are listed in m.missing.
-func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
-	m.missing = nil
-	if !cmd.ArityOK(len(c.Args)) {
-		return resp.ErrArity(cmd.Name)
-	}
-	if !m.atomic && m.fenced(cmd, c) { // transactions and scripts were already checked for keys under restore
-		return ErrRestoring
-	}
-	t := &m.tx
-	t.reset(m, c.DB)
-	t.client, t.trackingID = c.Sender(), c.TrackingID()
-	defer func() {
-		if p := recover(); p != nil {
-			t.finishEdit(false)
-			m.onPanic(cmd.Name, p)
-			reply = resp.ErrInternal
+// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. If
+// any are removed, the handler emits the given keyspace event.
+func removeElementsCmd[T interface {
+	editable[T]
+	Delete(name []byte) bool
+}](event string) writeFunc {
+	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
+		obj = edit(t, obj)
+		n := 0
+		for _, name := range args[2:] {
+			if obj.Delete(name) {
+				n++
+			}
 		}
-	}()
-	if cmd.Write == nil {
-		return cmd.Read(&t.view, c.Args)
-	}
-	reply = cmd.Write(t, c.Args)
-	if reply.IsError() {
-		t.keepScripts()
-	}
-	if m.checksIntents() {
-		m.missing = t.missingIntents()
-		if m.missing != nil {
-			t.finishEdit(false)
-			return errtext.NoIntent // reaches the client only if an earlier call of the request has written
+		if n > 0 {
+			t.setObject(args[1], obj, event)
 		}
-	}
-	t.commit()
-	return reply
+		return resp.Int(n)
+	})
 }

@@ -58,7 +58,7 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 // A command that used view.untracked could read state that no entry validates.
 func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 	reviewed := []string{
-		"apply_tx.go", "machine_readset.go", // record the keys, and commit
+		"apply_view.go", "apply_tx.go", "apply_commit.go", "machine_readset.go", // record the keys, and commit
 		"store_edit.go", "notify.go", "everywhere_intent.go", // affect no reply on a fork
 		"cmd_random.go", "cmd_object.go", // a fork has its own seed and encoding limits
 	}

@@ -1,0 +1,149 @@
+package fsm
+
+import (
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/dict"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// run executes a command. A panic drops the command's changes and yields an error reply on every replica;
+// otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
+// the changes, and are listed in m.missing.
+func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
+	m.missing = nil
+	if !cmd.ArityOK(len(c.Args)) {
+		return resp.ErrArity(cmd.Name)
+	}
+	if !m.atomic && m.fenced(cmd, c) { // transactions and scripts were already checked for keys under restore
+		return ErrRestoring
+	}
+	t := &m.tx
+	t.reset(m, c.DB)
+	t.client, t.trackingID = c.Sender(), c.TrackingID()
+	defer func() {
+		if p := recover(); p != nil {
+			t.finishEdit(false)
+			m.onPanic(cmd.Name, p)
+			reply = resp.ErrInternal
+		}
+	}()
+	if cmd.Write == nil {
+		return cmd.Read(&t.view, c.Args)
+	}
+	reply = cmd.Write(t, c.Args)
+	if reply.IsError() {
+		t.keepScripts()
+	}
+	if m.checksIntents() {
+		m.missing = t.missingIntents()
+		if m.missing != nil {
+			t.finishEdit(false)
+			return errtext.NoIntent // reaches the client only if an earlier call of the request has written
+		}
+	}
+	t.commit()
+	return reply
+}
+
+// commit applies the staged changes to the state and adds them to the digest.
+func (t *txn) commit() {
+	m, shared := t.untracked, false
+	if len(t.edits) > 0 {
+		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
+	}
+	if a, b := t.swapped[0], t.swapped[1]; a != b {
+		m.swapDBs(a, b)
+	}
+	for db, flushed := range t.flushed {
+		if flushed {
+			m.flushDB(db)
+		}
+	}
+	for i := range t.keys {
+		c := &t.keys[i]
+		d := &m.ks[c.db]
+		m.version++
+		if c.deleted {
+			if c.old != nil {
+				m.noteDeletion(c.db, c.key)
+				d.drop(c.old)
+			}
+			m.sum.deleted(c.db, c.key)
+			if !t.quiet {
+				m.keyChanged(c.db, c.key, c.old, true, t.trackingID)
+			}
+			continue
+		}
+		if !t.keepVersions {
+			c.record.revision = c.record.revision.at(m.version)
+		}
+		c.record.Value = c.record.Compact(m.cfg.PackedElements)
+		shared = shared || !c.record.IsString() && t.shares(c)
+		d.put(c.key, c.old, c.record)
+		m.sum.stored(c.db, c.key, &c.record)
+		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
+	}
+	if shared {
+		m.sharedVersion = m.version
+	}
+	if t.drained != nil {
+		t.commitDrained()
+	}
+	if len(t.sessions.list) > 0 {
+		t.commitSessions()
+	}
+	if len(t.receipts)+len(t.droppedReceipts) > 0 || t.evicted != 0 {
+		t.commitReceipts()
+	}
+	if len(t.watches) > 0 || t.unwatched != nil {
+		t.commitWatches()
+	}
+	if t.migration != nil {
+		t.commitMigration()
+	}
+	if t.restoring != nil {
+		t.commitRestore()
+	}
+	if t.everywhere != nil {
+		m.everywhere = *t.everywhere
+	}
+	if t.intents != nil {
+		m.intents = t.intents
+	}
+	if t.minToken > 0 && t.minToken > m.LastToken() {
+		m.advanceTokens(t.minToken)
+	}
+	if len(t.lockEvents) > 0 {
+		m.journal.add(t.lockEvents)
+	}
+	if len(t.audits) > 0 {
+		m.audit(t.audits)
+	}
+	m.counter += t.tokens
+	if t.settingTime {
+		m.setTime()
+	}
+	m.level = max(m.level, t.level)
+	m.events = append(m.events, t.events...)
+	if t.scriptsFlushed {
+		m.scripts = newScripts(m.hasher())
+		m.sum.scriptsFlushed()
+	}
+	for _, s := range t.scripts {
+		m.scripts.add(s.sha, s.text)
+		m.sum.scriptLoaded(s.sha)
+	}
+}
+
+// keyChanged reports a stored or deleted key to its watchers and to the hooks in [Config]. old is its previous item, or
+// nil. by is the [command.Call.Mark] of the writing client.
+func (m *machine) keyChanged(db int, key string, old *dict.Item[record], gone bool, by string) {
+	m.touchWatch(db, key, gone)
+	if m.cfg.Changed != nil {
+		m.cfg.Changed(db, key, by)
+	}
+	if m.cfg.Changes != nil && (old != nil || !gone) {
+		m.feedChange(m.cfg.Changes, db, key, old)
+	}
+}

@@ -1,0 +1,115 @@
+package fsm
+
+import (
+	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/object"
+	"phonond/redisproto/resp"
+)
+
+// view is the state as a read command sees it: one database at the current cluster clock. Expired keys are
+// invisible, even if they have not been deleted yet.
+type view struct {
+	// untracked is the machine. Commands reach it through the methods in machine_readset.go, which record what a
+	// fork has read.
+	untracked *machine
+	db        int
+	tx        *txn       // set while a log entry is applied, nil for a read that is not in the log
+	local     *localRead // records the keys looked up; set only by [Keys.ReadLocal]
+	elapsed   int64      // ms since the last entry: see [view.current]
+}
+
+// now returns the cluster clock in ms.
+func (v *view) now() int64 { return v.untracked.clock + v.elapsed }
+
+// current returns a view whose clock includes the time since the last entry, for reads that report ages without
+// the cost of a log entry. A read that shares an entry with a write keeps the entry's clock, because its reply is
+// replicated.
+func (v *view) current() *view {
+	if v.tx != nil {
+		return v
+	}
+	m := v.machine()
+	return &view{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
+}
+
+func (m *machine) estimatedClock() int64 {
+	if m.cfg.Now == nil {
+		return m.clock
+	}
+	return max(m.cfg.Now(), m.clock)
+}
+
+// wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
+// it to decide whether a TTL or a grant has expired.
+func (v *view) wallNow() int64 { return v.untracked.wall }
+
+// instant returns both clocks as of the last entry.
+func (v *view) instant() expiry.Instant { return v.untracked.instant() }
+
+// deadline returns when a key expires on the cluster clock, or 0 for never.
+func (v *view) deadline(e *record) int64 { return v.instant().ClockOf(e.expiry()) }
+
+// find returns the record of a key in the selected database, or nil.
+func (v *view) find(key []byte) *record { return v.findIn(v.db, key) }
+
+// findIn returns the record of a key in database db, or nil.
+func (v *view) findIn(db int, key []byte) *record {
+	if v.tx != nil {
+		if c := v.tx.staged(db, key); c != nil {
+			if c.deleted {
+				return nil
+			}
+			return &c.record
+		}
+	}
+	if n := v.lookup(db, key); n != nil && !v.expired(&n.Val) {
+		return &n.Val
+	}
+	return nil
+}
+
+// lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
+// result, because a command usually writes the key that it has just read.
+func (v *view) lookup(db int, key []byte) *dict.Item[record] {
+	t := v.tx
+	switch {
+	case t == nil:
+		n := v.untracked.ks[db].keys.Get(key)
+		if v.local != nil {
+			v.local.record(v.untracked, db, key, n)
+		}
+		return n
+	case t.flushed[db]:
+		return nil
+	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
+		t.seen.db = db
+		t.seen.key = key
+		t.seen.valid = true
+		t.seen.item = v.untracked.ks[db].keys.Get(key)
+		v.readsKey(db, key, t.seen.item)
+	}
+	return t.seen.item
+}
+
+// get returns the object of type T under a key, or T's zero value if the key does not exist. ok is
+// false if the key holds another type.
+func get[T object.Object](v *view, key []byte) (obj T, ok bool) {
+	e := v.find(key)
+	if e == nil {
+		return obj, true
+	}
+	obj, ok = e.Object().(T)
+	return obj, ok
+}
+
+// with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
+// not exist. A key of another type yields WRONGTYPE.
+func with[T object.Object](f func(obj T, args [][]byte) resp.Value) readFunc {
+	return func(v *view, args [][]byte) resp.Value {
+		if obj, ok := get[T](v, args[1]); ok {
+			return f(obj, args)
+		}
+		return resp.ErrWrongType
+	}
+}
