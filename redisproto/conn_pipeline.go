@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -22,33 +20,6 @@ const (
 	// maxEcho limits the bytes of the name and of the arguments that an "unknown command" error echoes.
 	maxEcho = 128
 )
-
-// longReply is the reply size above which a client gets its own goroutine, so that it does not delay the event
-// loop.
-const longReply = 16 << 10
-
-// sendReplies sends the replies to a pipeline.
-func (c *Client) sendReplies(now time.Time) {
-	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
-		c.divert = true
-	}
-	// Shutdown may close the connection here: a client that awaits replies has not sent its next command. A partly
-	// received command is completed first.
-	if c.divert || !c.tx.open && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined() {
-		c.quit = true
-		c.wire.Cork()
-	}
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || len(c.out.buf) > longReply || c.localReads.reader != nil
-	c.flush()
-	c.lastActive.Store(now.UnixMilli())
-	c.srv.stats.Commands.Add(c.out.commands)
-	c.srv.stats.Sample(now)
-	c.out.commands = 0
-	if c.out.traffic > 0 {
-		c.srv.stats.Traffic.Add(now, c.out.traffic)
-		c.out.traffic = 0
-	}
-}
 
 // run answers one command, or adds it to the pending calls.
 func (c *Client) run(args [][]byte) {
@@ -328,109 +299,6 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 			c.audit(call.Spec, call.DB, call.Args, replies[i])
 		}
 	}
-}
-
-// write appends a reply to the output buffer.
-func (c *Client) write(v resp.Value) {
-	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
-		return
-	}
-	if v.IsError() && c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
-		c.divert = true
-	}
-	size := v.Size()
-	behind := max(c.out.unsent-size, 0)
-	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
-		c.out.buf = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto())
-		c.out.unsent = behind
-		return
-	}
-	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.Out.Limit()
-	c.out.buf = respcodec.AppendReplyParts(c.out.buffer(), v, c.wire.Proto(), c)
-	switch {
-	case c.out.partial:
-		c.out.buf = c.Take(c.out.buf)
-	case len(c.out.buf) < resp.PartSize:
-	case c.tx.executing:
-		c.out.buf = c.Take(c.out.buf)
-	default:
-		c.inLoop.needsGoroutine = true
-		c.send()
-	}
-	c.out.unsent = behind
-}
-
-// maxUnannounced is how many bytes of replies are buffered after a subscription change, because sending them
-// costs a round trip to the other nodes.
-const maxUnannounced = 8 << 20
-
-// maxUnsent caps how much of a long reply's not yet encoded part counts towards a client's buffer usage. Those
-// values are shared with the state machine and take no extra memory.
-const maxUnsent = 32 << 20
-
-// Take implements [resp.Sink] by sending one chunk of a long reply. Messages are held until the reply is
-// complete. If the reply exceeds the output limit, Take blocks until the client has read enough.
-func (c *Client) Take(b []byte) []byte {
-	c.box.hold()
-	c.out.unsent = max(c.out.unsent-int64(len(b)), 0)
-	if c.out.overlong {
-		c.wire.Out.WaitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
-	}
-	c.out.buf = b
-	c.inLoop.needsGoroutine = true
-	c.out.partial = true
-	c.send()
-	return c.out.buffer()
-}
-
-// flush sends the output buffer, and then the messages that were held back. Inside EXEC it does
-// nothing, because no message may arrive in the middle of the reply.
-func (c *Client) flush() {
-	if c.tx.executing {
-		return
-	}
-	c.announce()
-	if c.box.held {
-		c.box.releaseAfter(c.send)
-	} else {
-		c.send()
-	}
-	if c.tracked != nil && c.batch.len() == 0 {
-		c.tracked.release()
-	}
-}
-
-// send sends the output buffer.
-func (c *Client) send() {
-	if len(c.out.buf) == 0 {
-		return
-	}
-	c.announce()
-	if _, err := c.wire.Write(c.out.buf); err != nil {
-		c.quit = true
-	}
-	if cap(c.out.buf) <= maxOutput {
-		*c.out.pooled = c.out.buf
-		outputs.Put(c.out.pooled)
-	}
-	c.out.pooled = nil
-	c.out.buf = nil
-}
-
-// maxOutput is the largest buffer that is returned to the pool. It fits a backup chunk, so that the heap does
-// not grow during a backup.
-const maxOutput = 2 << 20
-
-// outputs pools output buffers. A connection holds one only while it has replies to write.
-var outputs = sync.Pool{New: func() any { return new([]byte) }}
-
-// buffer returns the buffer to which replies are appended.
-func (o *output) buffer() []byte {
-	if o.buf == nil {
-		o.pooled = outputs.Get().(*[]byte)
-		o.buf = (*o.pooled)[:0]
-	}
-	return o.buf
 }
 
 // unknown returns the error for a command that is not in the table. e is the container if only

@@ -1,0 +1,93 @@
+package redisproto
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// loopState is the event loop's per-client state.
+type loopState struct {
+	idle        atomic.Bool
+	readPending atomic.Bool // bytes arrived while the client was not idle
+	timer       *time.Timer // fires when the client's idle timeout expires
+	iteration   int64       // the last iteration that served the client
+}
+
+// adopt moves c into the event loop if it has recently sent only simple commands. If it returns true, c's
+// goroutine must stop using c.
+func (l *eventLoop) adopt(c *Client) bool {
+	w, m := c.wire, &c.inLoop
+	if m.needsGoroutine || w.Buffered() || c.tx.open || c.receivesMessages() || c.out.drop.now() || c.box.held {
+		m.needsGoroutine = false
+		m.simplePipelines = 0
+		return false
+	}
+	m.simplePipelines++
+	if m.simplePipelines < adoptAfter || !w.Detachable() {
+		return false
+	}
+	l.begin.Do(l.start)
+	if l.wakeFD == nil {
+		return false
+	}
+	m.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
+	if !w.Detach(l.epoll, eventFor(c.id)) {
+		return false
+	}
+	l.release(c)
+	return true
+}
+
+// release marks a client idle, or moves it to its own goroutine if the event loop cannot keep serving it.
+func (l *eventLoop) release(c *Client) {
+	m := &c.inLoop
+	if c.quit || m.needsGoroutine || !c.wire.MayStayDetached() {
+		l.handOff(c)
+		return
+	}
+	if idle := time.Duration(l.srv.transport.Limits.Idle.Load()); idle > 0 {
+		if m.timer == nil {
+			m.timer = time.AfterFunc(idle, func() { l.expire(c) })
+		} else {
+			m.timer.Reset(idle)
+		}
+	}
+	m.idle.Store(true)
+	if c.ctx.Err() != nil || c.wire.Draining() {
+		l.wake(c)
+	} else if m.readPending.Swap(false) {
+		c.wire.Rearm()
+	}
+}
+
+// handOff starts a goroutine for a client that the caller owns.
+func (l *eventLoop) handOff(c *Client) {
+	c.inLoop.simplePipelines = 0
+	if c.inLoop.timer != nil {
+		c.inLoop.timer.Stop()
+	}
+	c.wire.Attach()
+	go l.srv.serve(c)
+}
+
+// wake moves an idle client to its own goroutine, to notice a kill or shutdown. Any goroutine may call it.
+func (l *eventLoop) wake(c *Client) {
+	if c.inLoop.idle.CompareAndSwap(true, false) {
+		l.handOff(c)
+	}
+}
+
+// expire closes the connection of a client that has been idle for too long.
+func (l *eventLoop) expire(c *Client) {
+	if !c.inLoop.idle.CompareAndSwap(true, false) {
+		return
+	}
+	idle := time.Duration(l.srv.transport.Limits.Idle.Load())
+	if idle == 0 || time.Since(time.UnixMilli(c.lastActive.Load())) < idle {
+		l.release(c)
+		return
+	}
+	l.srv.stats.IdleTimeouts.Add(1)
+	c.wire.Close()
+	l.srv.removeClient(c)
+}

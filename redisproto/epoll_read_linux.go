@@ -1,0 +1,170 @@
+package redisproto
+
+import (
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/internal/clientconn"
+)
+
+// gather waits for input and reads it into batches. It returns false once the event loop is closed.
+func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
+	n := l.poll()
+	for ; n == 0; n = l.poll() {
+		if !l.sleep() {
+			return nil, false
+		}
+	}
+	before := l.served
+	l.iteration++
+	l.served = 0
+	l.again = 0
+	batches = l.take(batches, l.events[:n])
+	for polls, pauses := 1, 0; l.served < l.activeClients && polls < gatherPolls; polls++ {
+		n = l.poll()
+		if n > 0 {
+			batches = l.take(batches, l.events[:n])
+			continue
+		}
+		if l.served >= l.activeClients*3/4 || pauses == gatherPauses {
+			break
+		}
+		pauses++
+		pause := unix.NsecToTimespec(int64(gatherPause))
+		unix.Nanosleep(&pause, nil)
+	}
+	l.activeClients = l.served + before - l.again
+	return batches, true
+}
+
+// take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
+func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopBatch {
+	clients := make([]*Client, len(ready))
+	l.srv.clients.getReady(clients, ready)
+	for i, c := range clients {
+		if c == nil {
+			continue
+		}
+		m := &c.inLoop
+		if !m.idle.CompareAndSwap(true, false) {
+			m.readPending.Store(true)
+			if !m.idle.CompareAndSwap(true, false) {
+				continue
+			}
+		}
+		if ready[i].Events&^unix.EPOLLIN != 0 { // epoll reports a hangup or an error
+			l.handOff(c)
+			continue
+		}
+		batchKey, received := l.receive(c)
+		if !received {
+			continue
+		}
+		if m.iteration != l.iteration {
+			l.served++
+		}
+		if m.iteration == l.iteration-1 {
+			l.again++
+		}
+		m.iteration = l.iteration
+		if batchKey == (BatchKey{}) {
+			continue
+		}
+		i := slices.IndexFunc(batches, func(r *loopBatch) bool {
+			return r.batchKey == batchKey && r.bytes < maxBatchBytes
+		})
+		if i < 0 {
+			i = len(batches)
+			batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
+		}
+		r := batches[i]
+		r.clients = append(r.clients, c)
+		r.calls = append(r.calls, c.batch.calls...)
+		r.bytes += c.batch.bytes
+	}
+	return batches
+}
+
+// receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
+// if none remain, it sends the replies. If the event loop cannot serve the commands, the client moves to its
+// own goroutine, which runs them.
+func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
+	defer func() {
+		if why := recover(); why != nil {
+			c.panicked(why)
+			l.handOff(c)
+			batchKey, received = BatchKey{}, false
+		}
+	}()
+	if len(l.input) < maxLoopRead {
+		l.input = make([]byte, inputSize)
+	}
+	n, more, err := c.wire.ReadInto(l.input[:maxLoopRead])
+	if err == clientconn.ErrWouldBlock {
+		l.release(c)
+		return batchKey, false
+	}
+	if n == 0 {
+		l.handOff(c)
+		return batchKey, false
+	}
+	l.input = l.input[n:]
+	var buf [8][][]byte
+	commands, simple := l.parseSimple(c, buf[:0])
+	if !simple || more {
+		c.wire.In.Rewind()
+		l.handOff(c)
+		return batchKey, false
+	}
+	c.wire.In.Reset(nil)
+	c.inLoop.executes = true
+	for _, args := range commands {
+		c.run(args)
+		if c.outage.closing {
+			break
+		}
+	}
+	c.inLoop.executes = false
+	if c.batch.len() == 0 {
+		l.finish(c, time.Now())
+		return batchKey, true
+	}
+	batchKey = c.srv.backend.BatchKey(c.batch.calls)
+	if batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
+		l.handOff(c)
+		return BatchKey{}, false
+	}
+	return batchKey, true
+}
+
+// parseSimple parses a client's buffered commands. It returns false if the last one is incomplete or any of them may block.
+func (l *eventLoop) parseSimple(c *Client, commands [][][]byte) ([][][]byte, bool) {
+	in := &c.wire.In
+	if l.srv.pause.active() != nil || c.wire.Draining() {
+		return nil, false
+	}
+	for {
+		args, err := in.Next()
+		if err != nil || args == nil {
+			return commands, err == nil && in.Empty()
+		}
+		e, ok := c.srv.table.find(args)
+		if !ok || !e.simple && !l.returnsImmediately(e, c.attrs.db, args) || c.unsettledSession(command.Call{Spec: e.spec, Args: args}) != "" {
+			return nil, false
+		}
+		commands = append(commands, args)
+	}
+}
+
+// returnsImmediately reports whether a call of a blocking command will not block, so that executeBlocking would
+// return false.
+func (l *eventLoop) returnsImmediately(e *entry, db int, args [][]byte) bool {
+	if !e.blocks || !e.spec.ArityOK(len(args)) {
+		return false
+	}
+	timeout, errReply := l.srv.backend.Timeout(command.Call{Spec: e.spec, DB: db, Args: args})
+	return errReply.IsError() || timeout < 0
+}
