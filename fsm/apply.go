@@ -43,6 +43,7 @@ type applying struct {
 func (a *applying) request(i int, r *oplog.Request) (err error) {
 	out := &a.outcomes[i]
 	defer func() { a.sum.request(r, out.Status) }()
+
 	if r.Kind == oplog.Chunk {
 		whole, missing, err := a.addChunk(r)
 		switch {
@@ -62,18 +63,25 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 			a.mainArgument = nil
 		}()
 	}
-	if r.Kind == oplog.RegisterProposer {
+
+	switch r.Kind {
+	case oplog.RegisterProposer:
 		a.registerProposer(r)
 		out.Status = Applied
 		return nil
-	}
-	if r.Kind == oplog.FromLeader {
+	case oplog.FromLeader:
 		if err := a.checkCommands(r.Calls); err != nil {
 			return err
 		}
 		*out = a.execute(r)
 		return nil
 	}
+	return a.executeOnce(i, r)
+}
+
+// executeOnce executes request i, which comes from a proposer, and caches its replies. A retry gets the cached replies.
+func (a *applying) executeOnce(i int, r *oplog.Request) error {
+	out := &a.outcomes[i]
 	o := a.proposers[r.ProposerID]
 	if o == nil {
 		out.Status = UnknownProposer
@@ -82,6 +90,7 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 	o.seen = a.clock
 	o.ack(r.Acked)
 	o.forget(r.Done)
+
 	if replies, ok := o.replies(r.Seq); ok {
 		*out = Outcome{Status: Duplicate, Replies: replies}
 		return nil
@@ -100,38 +109,37 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 	if err := a.checkCommands(r.Calls); err != nil {
 		return err
 	}
-	if redirect := cmp.Or(a.Misrouted(r.Calls), a.WatchMigrated(r)); redirect != nil {
-		if r.Kind == oplog.Effects { // reply Conflict instead: the leader reruns the scripts, which then get the redirect
-			out.Status = Conflict
-			return nil
-		}
-		out.Replies = slices.Repeat([]resp.Value{redirect.Reply()}, len(r.Calls))
-		out.Status = Applied
-		o.finish(r.Seq, out.Replies) // cache the redirect, so that a delayed duplicate does not run if the keys migrate back
-		return nil
-	}
+
+	redirect := cmp.Or(a.Misrouted(r.Calls), a.WatchMigrated(r))
 	switch {
-	case r.Kind == oplog.Effects && a.Fenced(r.Calls...):
-		out.Status = Conflict
+	case r.Kind == oplog.Effects && (redirect != nil || a.Fenced(r.Calls...)):
+		out.Status = Conflict // the leader reruns the scripts, which then get the error
 		return nil
+	case redirect != nil:
+		// The redirect is cached too, so that a delayed duplicate does not run if the keys migrate back.
+		*out = failAll(r, redirect.Reply())
 	case r.Kind == oplog.Exec && a.Fenced(r.Calls...):
-		out.Replies = slices.Repeat([]resp.Value{ErrRestoring}, len(r.Calls))
-		out.Status = Applied
-		o.finish(r.Seq, out.Replies)
-		return nil
+		*out = failAll(r, ErrRestoring)
 	case r.Kind == oplog.Wait:
 		a.wait(i, o, r)
 		return nil
+	default:
+		*out = a.execute(r)
 	}
-	*out = a.execute(r)
 	if out.Status != Applied {
 		return nil
 	}
+
 	if r.Kind == oplog.Effects {
 		out.Replies = r.Replies
 	}
 	o.finish(r.Seq, out.Replies)
 	return nil
+}
+
+// failAll returns the outcome in which every call of r gets the same error.
+func failAll(r *oplog.Request, errReply resp.Value) Outcome {
+	return Outcome{Status: Applied, Replies: slices.Repeat([]resp.Value{errReply}, len(r.Calls))}
 }
 
 // checkCommands returns an error if any call uses a command that this release does not support.
@@ -150,16 +158,18 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
+
 	replies := make([]resp.Value, len(r.Calls))
 	wrote := false
-	budget := a.cfg.ReadReplyBytes
+	readBudget := a.cfg.ReadReplyBytes
 	writeBudget := writeReplyFactor * a.cfg.ReadReplyBytes
 	if r.Kind != oplog.Run && r.Kind != oplog.FromLeader {
-		budget = maxExecReplyBytes
+		readBudget = maxExecReplyBytes
 	}
 	if a.cfg.Executing != nil && len(r.Calls) == 0 {
 		a.cfg.Executing(r, 0, a.machine)
 	}
+
 	for i := range r.Calls {
 		if a.cfg.Executing != nil {
 			a.cfg.Executing(r, i, a.machine)
@@ -174,23 +184,22 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
 		wrote = wrote || writes
+
 		if !writes {
-			budget -= a.canonical(reply).Size()
-			if budget < 0 {
+			readBudget -= a.canonical(reply).Size()
+			if readBudget < 0 {
 				if r.Kind == oplog.Run {
 					break
 				}
 				if !wrote && a.level >= command.LevelAttempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
 					// The writes may delete what the client has not received, as in LRANGE followed by DEL.
-					return Outcome{
-						Status:  Applied,
-						Replies: slices.Repeat([]resp.Value{errtext.RepliesTooLong}, len(r.Calls)),
-					}
+					return failAll(r, errtext.RepliesTooLong)
 				}
 				reply = errtext.ReplyDropped
 			}
 		}
 		replies[i] = reply
+
 		if r.Kind == oplog.Run {
 			a.serve()
 		}

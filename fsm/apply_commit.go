@@ -18,9 +18,11 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	if !m.atomic && m.fenced(cmd, c) { // transactions and scripts were already checked for keys under restore
 		return ErrRestoring
 	}
+
 	t := &m.tx
 	t.reset(m, c.DB)
-	t.client, t.trackingID = c.Sender(), c.TrackingID()
+	t.client = c.Sender()
+	t.trackingID = c.TrackingID()
 	defer func() {
 		if p := recover(); p != nil {
 			t.finishEdit(false)
@@ -28,6 +30,7 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 			reply = resp.ErrInternal
 		}
 	}()
+
 	if cmd.Write == nil {
 		return cmd.Read(&t.view, c.Args)
 	}
@@ -48,7 +51,7 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 
 // commit applies the staged changes to the state and adds them to the digest.
 func (t *txn) commit() {
-	m, shared := t.untracked, false
+	m := t.untracked
 	if len(t.edits) > 0 {
 		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
 	}
@@ -60,33 +63,8 @@ func (t *txn) commit() {
 			m.flushDB(db)
 		}
 	}
-	for i := range t.keys {
-		c := &t.keys[i]
-		d := &m.ks[c.db]
-		m.version++
-		if c.deleted {
-			if c.old != nil {
-				m.noteDeletion(c.db, c.key)
-				d.drop(c.old)
-			}
-			m.sum.deleted(c.db, c.key)
-			if !t.quiet {
-				m.keyChanged(c.db, c.key, c.old, true, t.trackingID)
-			}
-			continue
-		}
-		if !t.keepVersions {
-			c.record.revision = c.record.revision.at(m.version)
-		}
-		c.record.Value = c.record.Compact(m.cfg.PackedElements)
-		shared = shared || !c.record.IsString() && t.shares(c)
-		d.put(c.key, c.old, c.record)
-		m.sum.stored(c.db, c.key, &c.record)
-		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
-	}
-	if shared {
-		m.sharedVersion = m.version
-	}
+	t.commitKeys()
+
 	if t.drained != nil {
 		t.commitDrained()
 	}
@@ -114,6 +92,7 @@ func (t *txn) commit() {
 	if t.minToken > 0 && t.minToken > m.LastToken() {
 		m.advanceTokens(t.minToken)
 	}
+
 	if len(t.lockEvents) > 0 {
 		m.journal.add(t.lockEvents)
 	}
@@ -126,6 +105,7 @@ func (t *txn) commit() {
 	}
 	m.level = max(m.level, t.level)
 	m.events = append(m.events, t.events...)
+
 	if t.scriptsFlushed {
 		m.scripts = newScripts(m.hasher())
 		m.sum.scriptsFlushed()
@@ -136,8 +116,42 @@ func (t *txn) commit() {
 	}
 }
 
+// commitKeys stores and deletes the staged keys, in the order in which the command first wrote them.
+func (t *txn) commitKeys() {
+	m := t.untracked
+	shared := false
+	for i := range t.keys {
+		c := &t.keys[i]
+		d := &m.ks[c.db]
+		m.version++
+		if c.deleted {
+			if c.old != nil {
+				m.noteDeletion(c.db, c.key)
+				d.drop(c.old)
+			}
+			m.sum.deleted(c.db, c.key)
+			if !t.quiet {
+				m.keyChanged(c.db, c.key, c.old, true, t.trackingID)
+			}
+			continue
+		}
+
+		if !t.keepVersions {
+			c.record.revision = c.record.revision.at(m.version)
+		}
+		c.record.Value = c.record.Compact(m.cfg.PackedElements)
+		shared = shared || !c.record.IsString() && t.shares(c)
+		d.put(c.key, c.old, c.record)
+		m.sum.stored(c.db, c.key, &c.record)
+		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
+	}
+	if shared {
+		m.sharedVersion = m.version
+	}
+}
+
 // keyChanged reports a stored or deleted key to its watchers and to the hooks in [Config]. old is its previous item, or
-// nil. by is the [command.Call.Mark] of the writing client.
+// nil. by is the [command.Call.TrackingID] of the writing client.
 func (m *machine) keyChanged(db int, key string, old *dict.Item[record], gone bool, by string) {
 	m.touchWatch(db, key, gone)
 	if m.cfg.Changed != nil {

@@ -97,6 +97,7 @@ func (t *txn) reset(m *machine, db int) {
 	t.seen.item = nil
 }
 
+// staged returns the command's pending change of a key, or nil.
 func (t *txn) staged(db int, key []byte) *stagedKey {
 	if t.index != nil {
 		if i, ok := t.index[dbKey{db: db, key: string(key)}]; ok {
@@ -112,6 +113,7 @@ func (t *txn) staged(db int, key []byte) *stagedKey {
 	return nil
 }
 
+// stage records that the command stores e under a key, or deletes the key if gone is true.
 func (t *txn) stage(db int, key []byte, gone bool, e record) {
 	if e.expiry().Absolute() && e.lock() != nil {
 		e.setExpiry(expiry.At(t.deadline(&e)))
@@ -121,6 +123,7 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 		c.record = e
 		return
 	}
+
 	old := t.lookup(db, key)
 	name := ""
 	if old != nil {
@@ -129,17 +132,16 @@ func (t *txn) stage(db int, key []byte, gone bool, e record) {
 		name = string(key)
 	}
 	t.keys = append(t.keys, stagedKey{dbKey: dbKey{db: db, key: name}, old: old, deleted: gone, record: e})
+
 	switch {
 	case t.index != nil:
-	case len(t.keys) <= fewKeys:
-		return
-	default:
+		t.index[dbKey{db: db, key: name}] = len(t.keys) - 1
+	case len(t.keys) > fewKeys:
 		t.index = make(map[dbKey]int, 4*fewKeys)
 		for i, c := range t.keys {
 			t.index[c.dbKey] = i
 		}
 	}
-	t.index[dbKey{db: db, key: name}] = len(t.keys) - 1
 }
 
 // putIn stores e under a key in database db, which ends any lock or semaphore on the key. References survive if
@@ -180,7 +182,9 @@ func (t *txn) replace(key []byte, e record) {
 
 // storable returns an argument as a string that a key can keep.
 func (t *txn) storable(arg []byte) string {
-	if main := t.untracked.mainArgument; len(arg) == len(main) && len(arg) > 0 && &arg[0] == &main[0] {
+	main := t.untracked.mainArgument
+	isMain := len(arg) == len(main) && len(arg) > 0 && &arg[0] == &main[0]
+	if isMain {
 		return unsafeString(arg)
 	}
 	return string(arg)
@@ -277,7 +281,7 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	if e.lock() == nil || e.lock().mode == completions {
 		return
 	}
-	back := t.db
+	selected := t.db
 	t.db = db
 	for h := range e.lock().holders.All {
 		if h.Until == 0 || h.Until >= t.now() && e.lock().mode != references { // a node list's timer is not a grant
@@ -285,7 +289,7 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 			t.countLoss(h.Session())
 		}
 	}
-	t.db = back
+	t.db = selected
 }
 
 // flush deletes every key of database db, except those that a migration has loaded and not opened yet. They still

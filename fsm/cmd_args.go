@@ -36,21 +36,6 @@ func is(arg []byte, option string) bool {
 	return true
 }
 
-// toggle is an option without a value.
-type toggle struct {
-	name string // option name, in upper case
-	on   *bool
-}
-
-// setFlag sets the flag that arg names, and reports whether arg names one.
-func setFlag(arg []byte, flags ...toggle) bool {
-	i := slices.IndexFunc(flags, func(f toggle) bool { return is(arg, f.name) })
-	if i >= 0 {
-		*flags[i].on = true
-	}
-	return i >= 0
-}
-
 // hasOption reports whether args contain an option.
 func hasOption(args [][]byte, option string) bool {
 	return slices.ContainsFunc(args, func(a []byte) bool { return is(a, option) })

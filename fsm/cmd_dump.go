@@ -49,7 +49,10 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) 
 	idle, freq := false, false
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
-		case setFlag(a, toggle{name: "REPLACE", on: &o.replace}, toggle{name: "ABSTTL", on: &o.absolute}):
+		case is(a, "REPLACE"):
+			o.replace = true
+		case is(a, "ABSTTL"):
+			o.absolute = true
 		case is(a, "IDLETIME") && left >= 1 && !freq:
 			idle = true
 			i++

@@ -94,7 +94,16 @@ func beforeNUL(arg []byte) string {
 
 func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value) {
 	for _, a := range args {
-		if !setFlag(a, toggle{name: "NX", on: &c.nx}, toggle{name: "XX", on: &c.xx}, toggle{name: "GT", on: &c.gt}, toggle{name: "LT", on: &c.lt}) {
+		switch {
+		case is(a, "NX"):
+			c.nx = true
+		case is(a, "XX"):
+			c.xx = true
+		case is(a, "GT"):
+			c.gt = true
+		case is(a, "LT"):
+			c.lt = true
+		default:
 			return c, resp.Err("ERR Unsupported option " + beforeNUL(a))
 		}
 	}

@@ -83,11 +83,7 @@ func parseUnit(arg []byte) (meters float64, ok bool) {
 }
 
 func geoaddCmd(t *txn, args [][]byte) resp.Value {
-	var o zaddOptions
-	elems := args[2:]
-	for len(elems) > 0 && setFlag(elems[0], toggle{name: "NX", on: &o.nx}, toggle{name: "XX", on: &o.xx}, toggle{name: "CH", on: &o.ch}) {
-		elems = elems[1:]
-	}
+	o, elems := parseGeoaddOptions(args[2:])
 	if len(elems) == 0 || len(elems)%3 != 0 || o.nx && o.xx {
 		return resp.ErrSyntax
 	}
@@ -100,6 +96,23 @@ func geoaddCmd(t *txn, args [][]byte) resp.Value {
 		scores[i] = p.Score()
 	}
 	return t.addScores(args[1], o, scores, elems)
+}
+
+// parseGeoaddOptions parses the leading options of GEOADD, which are a subset of ZADD's.
+func parseGeoaddOptions(args [][]byte) (o zaddOptions, rest [][]byte) {
+	for i, a := range args {
+		switch {
+		case is(a, "NX"):
+			o.nx = true
+		case is(a, "XX"):
+			o.xx = true
+		case is(a, "CH"):
+			o.ch = true
+		default:
+			return o, args[i:]
+		}
+	}
+	return o, nil
 }
 
 // geoPoint returns the coordinates of a sorted set member.

@@ -261,7 +261,14 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 // any other option.
 func (q *geoSearch) parseOption(args [][]byte) (used int, errReply resp.Value) {
 	switch a := args[0]; {
-	case setFlag(a, toggle{name: "WITHDIST", on: &q.withDist}, toggle{name: "WITHHASH", on: &q.withHash}, toggle{name: "WITHCOORD", on: &q.withCoord}, toggle{name: "ANY", on: &q.any}):
+	case is(a, "WITHDIST"):
+		q.withDist = true
+	case is(a, "WITHHASH"):
+		q.withHash = true
+	case is(a, "WITHCOORD"):
+		q.withCoord = true
+	case is(a, "ANY"):
+		q.any = true
 	case is(a, "ASC"):
 		q.sorted = true
 		q.desc = false

@@ -47,7 +47,10 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			return n
 		}
 		switch arg := args[i]; {
-		case setFlag(arg, toggle{name: "FORCE", on: &c.force}, toggle{name: "JUSTID", on: &c.justID}):
+		case is(arg, "FORCE"):
+			c.force = true
+		case is(arg, "JUSTID"):
+			c.justID = true
 		case is(arg, "IDLE") && more:
 			c.at = now - number("IDLE")
 		case is(arg, "TIME") && more:

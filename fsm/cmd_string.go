@@ -100,6 +100,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		t.setString(args[1], t.storable(args[2]), 0)
 		return resp.OK
 	}
+
 	o, ok := parseSetOptions(true, args[3:])
 	if !ok || !o.supported(&t.view) {
 		return resp.ErrSyntax
@@ -108,6 +109,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	reply := resp.OK
 	if o.get {
 		reply = getCmd(&t.view, args)
@@ -125,6 +127,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		}
 		return resp.Null
 	}
+
 	if o.keepTTL && old != nil {
 		at = old.expiry()
 	}
@@ -137,6 +140,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 	default:
 		t.setString(args[1], value, at)
 	}
+
 	if o.expiry != nil {
 		t.notify(EventGeneric, "expire", args[1])
 	}
@@ -164,9 +168,15 @@ func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 		return reply, false
 	}
 	o, ok := parseSetOptions(true, args[3:])
-	if e := v.find(args[1]); !ok || !o.supported(v) || o.allows(e) || e != nil && !e.IsString() && (o.get || o.compares()) {
+	old := v.find(args[1])
+	if !ok || !o.supported(v) || o.allows(old) {
 		return reply, false
 	}
+	needsString := o.get || o.compares()
+	if needsString && old != nil && !old.IsString() {
+		return reply, false
+	}
+
 	if _, _, errReply := o.deadline(v, "set"); errReply.IsError() {
 		return errReply, true
 	}

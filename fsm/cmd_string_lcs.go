@@ -26,7 +26,12 @@ type lcsOptions struct {
 func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case setFlag(a, toggle{name: "IDX", on: &o.idx}, toggle{name: "LEN", on: &o.onlyLen}, toggle{name: "WITHMATCHLEN", on: &o.withMatchLen}):
+		case is(a, "IDX"):
+			o.idx = true
+		case is(a, "LEN"):
+			o.onlyLen = true
+		case is(a, "WITHMATCHLEN"):
+			o.withMatchLen = true
 		case is(a, "MINMATCHLEN") && i+1 < len(args):
 			i++
 			var ok bool

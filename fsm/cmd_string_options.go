@@ -25,7 +25,12 @@ type expiryOption struct {
 	absolute bool  // the argument is a Unix time, not a TTL
 }
 
-var expiryOptions = []expiryOption{{"EX", 1000, false}, {"PX", 1, false}, {"EXAT", 1000, true}, {"PXAT", 1, true}}
+var expiryOptions = []expiryOption{
+	{name: "EX", unit: 1000},
+	{name: "PX", unit: 1},
+	{name: "EXAT", unit: 1000, absolute: true},
+	{name: "PXAT", unit: 1, absolute: true},
+}
 
 // parseSetOptions parses the options of SET, or those of GETEX if set is false. ok is false if their syntax is
 // wrong. It does not check the number of the expiry option.
@@ -36,9 +41,11 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 			o.nx = true
 		case set && is(a, "XX") && !o.nx && !o.compares():
 			o.xx = true
-		case set && (is(a, "IFEQ") || is(a, "IFNE")) && !o.nx && !o.xx && !o.compares() && i+1 < len(args):
+		case set && (is(a, "IFEQ") || is(a, "IFNE")) && !o.conditional() && i+1 < len(args):
 			i++
-			o.ifeq, o.ifne, o.comparison = is(a, "IFEQ"), is(a, "IFNE"), args[i]
+			o.ifeq = is(a, "IFEQ")
+			o.ifne = is(a, "IFNE")
+			o.comparison = args[i]
 		case set && is(a, "GET"):
 			o.get = true
 		case set && is(a, "KEEPTTL") && o.expiry == nil:
@@ -47,7 +54,8 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 			o.persist = true
 		default:
 			e := findExpiryOption(a)
-			if e == nil || i+1 == len(args) || o.keepTTL || o.persist || o.expiry != nil && o.expiry != e {
+			conflicts := o.keepTTL || o.persist || (o.expiry != nil && o.expiry != e)
+			if e == nil || i+1 == len(args) || conflicts {
 				return o, false
 			}
 			i++
@@ -59,6 +67,8 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 }
 
 func (o *setOptions) compares() bool { return o.ifeq || o.ifne }
+
+func (o *setOptions) conditional() bool { return o.nx || o.xx || o.compares() }
 
 // supported reports whether all replicas know the options. Older releases reply to IFNE with a syntax error.
 func (o *setOptions) supported(v *view) bool { return !o.ifne || v.hasLevel(command.LevelAttempts) }

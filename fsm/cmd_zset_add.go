@@ -14,7 +14,20 @@ type zaddOptions struct{ nx, xx, gt, lt, ch, incr bool }
 // parse reads the options at the beginning of args and returns the rest.
 func (o *zaddOptions) parse(args [][]byte) (rest [][]byte) {
 	for i, a := range args {
-		if !setFlag(a, toggle{name: "NX", on: &o.nx}, toggle{name: "XX", on: &o.xx}, toggle{name: "GT", on: &o.gt}, toggle{name: "LT", on: &o.lt}, toggle{name: "CH", on: &o.ch}, toggle{name: "INCR", on: &o.incr}) {
+		switch {
+		case is(a, "NX"):
+			o.nx = true
+		case is(a, "XX"):
+			o.xx = true
+		case is(a, "GT"):
+			o.gt = true
+		case is(a, "LT"):
+			o.lt = true
+		case is(a, "CH"):
+			o.ch = true
+		case is(a, "INCR"):
+			o.incr = true
+		default:
 			return args[i:]
 		}
 	}

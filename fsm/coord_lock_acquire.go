@@ -38,7 +38,8 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	n := int64(1)
 	if is(args[0], "LOCK.MULTI") {
 		var ok bool
-		if n, ok = parseCount(rest[0]); !ok || n < 1 || n > maxClaimKeys {
+		n, ok = parseCount(rest[0])
+		if !ok || n < 1 || n > maxClaimKeys {
 			return q, errtext.NumKeys(maxClaimKeys)
 		}
 		rest = rest[1:]
@@ -49,18 +50,20 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q.keys = rest[:n]
 	q.owner = string(rest[n])
 	rest = rest[n+1:]
+
 	for i := 1; i < len(rest); i++ {
-		a, more := rest[i], i+1 < len(rest)
-		switch {
-		case !q.semaphore && setFlag(a, toggle{name: "SHARED", on: &q.shared}, toggle{name: "REENTRANT", on: &q.reentrant}):
-			continue
-		case !more:
+		switch a := rest[i]; {
+		case is(a, "SHARED") && !q.semaphore:
+			q.shared = true
+		case is(a, "REENTRANT") && !q.semaphore:
+			q.reentrant = true
+		case i+1 == len(rest):
 			return q, resp.ErrSyntax
-		}
-		i++
-		errReply = q.option(a, rest[i])
-		if errReply.IsError() {
-			return q, errReply
+		default:
+			i++
+			if errReply := q.option(a, rest[i]); errReply.IsError() {
+				return q, errReply
+			}
 		}
 	}
 	q.ttl, errReply = parseLockTTL(rest[0], longest, q.session != "")
@@ -176,7 +179,8 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder.Holder, rejectio
 		}
 		return l, own, errtext.IsSemaphore, true
 	case q.semaphore:
-		return q.checkSemaphore(l, own, found)
+		rejection, rejected = q.checkSemaphore(&l, own, found)
+		return l, own, rejection, rejected
 	case !found:
 		l.mode = exclusive
 		if q.shared {
@@ -188,7 +192,8 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder.Holder, rejectio
 		if q.reentrant && own.Holds == math.MaxInt64 {
 			return l, own, errtext.HoldCount, true
 		}
-	case l.mode != shared || !q.shared || l.holders.Len() == 0: // another owner holds the lock, or the lock's delay is not over
+	case l.mode != shared || !q.shared || l.holders.Len() == 0:
+		// Another owner holds the lock, or the lock's delay is not over.
 		return l, own, resp.NullArray, true
 	case l.holders.Len() >= maxHolders:
 		return l, own, errtext.TooManyHolders(maxHolders), true
@@ -205,6 +210,7 @@ func (q *claim) grant(t *txn) resp.Value {
 	if !q.holds(&t.view) && t.isReserved(q.keys) {
 		return resp.NullArray // older waiters have priority
 	}
+
 	var h *holder.Holder
 	token := uint64(0) // all keys of the call get the same fencing token
 	for _, key := range q.keys {
@@ -217,24 +223,30 @@ func (q *claim) grant(t *txn) resp.Value {
 		if token == 0 {
 			token = t.newToken()
 		}
-		h = &holder.Holder{
-			Owner:  q.owner,
-			Token:  token,
-			Holds:  q.permits,
-			Since:  t.now(),
-			Labels: holder.LabelsOf(q.session, t.client),
-		}
-		if q.ttl > 0 {
-			h.Until = t.now() + q.ttl
-		}
-		if q.meta != nil {
-			h.SetMeta(*q.meta)
-		}
+		h = q.newHolder(t, token)
 		l.holders.Add(h)
 		t.putLock(key, l)
 		t.addLockEvent(lockGranted, key, h, "")
 	}
 	return resp.List(resp.Int64(int64(h.Token)), resp.Int64(remaining(&t.view, h.Until)), resp.Int64(h.Holds))
+}
+
+// newHolder returns the owner's first grant on a key.
+func (q *claim) newHolder(t *txn, token uint64) *holder.Holder {
+	h := &holder.Holder{
+		Owner:  q.owner,
+		Token:  token,
+		Holds:  q.permits,
+		Since:  t.now(),
+		Labels: holder.LabelsOf(q.session, t.client),
+	}
+	if q.ttl > 0 {
+		h.Until = t.now() + q.ttl
+	}
+	if q.meta != nil {
+		h.SetMeta(*q.meta)
+	}
+	return h
 }
 
 // regrant refreshes the owner's existing grant on a key (own). Its fencing token is unchanged.
@@ -291,30 +303,31 @@ func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return q.rejected(v)
 }
 
-// checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free.
-func (q *claim) checkSemaphore(l lock, own *holder.Holder, found bool) (_ lock, _ *holder.Holder, rejection resp.Value, rejected bool) {
+// checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free. If the
+// semaphore was not found, l is initialized from the request.
+func (q *claim) checkSemaphore(l *lock, own *holder.Holder, found bool) (rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {
-			return l, own, errtext.NoSemaphore, true
+			return errtext.NoSemaphore, true
 		}
 		l.mode = semaphore
 		l.limit = q.limit
 	}
 	switch {
 	case q.limit != 0 && q.limit != l.limit:
-		return l, own, errtext.OtherLimit(l.limit, q.limit), true
+		return errtext.OtherLimit(l.limit, q.limit), true
 	case own != nil && own.Holds != q.permits:
-		return l, own, errtext.OtherPermits, true
+		return errtext.OtherPermits, true
 	case own != nil:
-		return l, own, rejection, false
+		return rejection, false
 	case q.permits > l.limit:
-		return l, own, errtext.OverLimit(l.limit), true
+		return errtext.OverLimit(l.limit), true
 	case q.permits > l.limit-l.inUse():
-		return l, own, resp.NullArray, true
+		return resp.NullArray, true
 	case l.holders.Len() >= maxHolders:
-		return l, own, errtext.TooManyHolders(maxHolders), true
+		return errtext.TooManyHolders(maxHolders), true
 	}
-	return l, own, rejection, false
+	return rejection, false
 }
 
 // inUse returns the number of permits that are held.

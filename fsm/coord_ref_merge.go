@@ -71,22 +71,25 @@ func refMergeRewrite(args [][]byte) [][]byte {
 }
 
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
-	current := is(args[0], "REF.COALESCE")
+	// The name under which the call was logged decides which options it may have.
+	mayCoalesce := is(args[0], "REF.COALESCE")
 	q = merge{
 		resource: resource(args[1]),
 		owner:    string(args[2]),
 		payload:  args[4],
-		tracked:  current || is(args[0], "REF.TRACK"),
+		tracked:  mayCoalesce || is(args[0], "REF.TRACK"),
 		maxAge:   longestMaxAge,
 	}
-	q.unconditional = current && string(args[3]) == anyDigest
+
+	q.unconditional = mayCoalesce && string(args[3]) == anyDigest
 	if !q.unconditional {
 		var err error
 		q.digest, err = hex.AppendDecode(nil, args[3])
-		if err != nil || len(q.digest) != 0 && len(q.digest) != sha256.Size {
+		if err != nil || (len(q.digest) != 0 && len(q.digest) != sha256.Size) {
 			return q, errtext.Digest
 		}
 	}
+
 	for i := 5; i < len(args); i++ {
 		switch {
 		case is(args[i], "COMPLETE"):
@@ -107,7 +110,7 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 			q.noClaim = true
 		case q.tracked && is(args[i], "SPLIT"):
 			q.split = true
-		case current && is(args[i], "COALESCE"):
+		case mayCoalesce && is(args[i], "COALESCE"):
 			q.coalesce = true
 		default:
 			return q, resp.ErrSyntax
@@ -128,7 +131,8 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		c.generation = r.generation
 		return mergedReply(releaseReply(r.count, r.last, c, token)), true
 	}
-	_, _, has, errReply := v.references(q.resource, []byte(q.owner))
+
+	_, _, hasReference, errReply := v.references(q.resource, []byte(q.owner))
 	waiting, ok := get[object.Hash](v, q.resource.completions())
 	stored := v.find([]byte(q.resource))
 	switch {
@@ -136,18 +140,20 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		return errReply, true
 	case v.isAggregator(q.resource):
 		return errtext.IsAggregator, true
-	case !has:
+	case !hasReference:
 		return resp.List(resp.Str("noref"), resp.Int64(v.machine().receipts.window(v.now()))), true
 	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued
 		return resp.ErrWrongType, true
 	case stored == nil:
 		if c, ok := v.coalescing(q); ok {
-			return resp.List(append(changedReply(c.payload, c.recordType).Elems, resp.Str(stateQueued))...), !q.expects(c.payload.Str)
+			changed := changedReply(c.payload, c.recordType)
+			return resp.List(append(changed.Elems, resp.Str(stateQueued))...), !q.expects(c.payload.Str)
 		}
 		return changedReply(resp.Null, ""), len(q.digest) > 0
 	case !stored.IsString() || stored.lock() != nil:
 		return errtext.PayloadKey, true
 	}
+
 	if !q.expects(stored.Str()) {
 		recordType, _ := waiting.Get([]byte(typeField))
 		return changedReply(resp.Str(stored.Str()), recordType), true
@@ -184,23 +190,25 @@ func refMergeCmd(t *txn, args [][]byte) resp.Value {
 	if reply, ok := refMergeNoOp(&t.view, args); ok {
 		return reply
 	}
-	q, _ := parseMerge(args)
-	var d releaseResult
+
+	q, _ := parseMerge(args) // refMergeNoOp has checked the arguments
+	var released releaseResult
 	var reply resp.Value
 	if c, ok := t.coalescing(&q); ok {
-		d, reply = t.mergeQueued(&q, c)
+		released, reply = t.mergeQueued(&q, c)
 	} else {
-		d, reply = t.mergeOpen(&q)
+		released, reply = t.mergeOpen(&q)
 	}
+
 	t.receipts = append(t.receipts, &receipt{
 		db:            t.db,
 		resource:      q.resource,
 		owner:         q.owner,
 		at:            t.now(),
-		count:         d.count,
-		last:          d.last,
-		modifications: d.modifications,
-		generation:    d.generation,
+		count:         released.count,
+		last:          released.last,
+		modifications: released.modifications,
+		generation:    released.generation,
 	})
 	return mergedReply(reply)
 }
@@ -215,23 +223,25 @@ func (t *txn) mergeOpen(q *merge) (releaseResult, resp.Value) {
 		t.releaseStale(q)
 		t.limitAge(r, q.maxAge)
 	}
+
 	t.setString([]byte(r), string(q.payload), 0)
 	if q.recordType != "" {
 		t.setRecordType(r, q.recordType)
 	}
 	t.addToCounter(r.timesModified(), 1)
+
 	how := releasePlain
 	if q.complete {
 		how = releaseComplete
 	}
-	d, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
-	if q.tracked && !d.last && t.hasLevel(command.LevelAttempts) {
+	released, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
+	if q.tracked && !released.last && t.hasLevel(command.LevelAttempts) {
 		t.ensureTimer(r, q.maxAge)
 	}
-	if q.coalesce && d.last && t.hasLevel(command.LevelAttempts) {
-		t.allowCoalescing(r, d.generation)
+	if q.coalesce && released.last && t.hasLevel(command.LevelAttempts) {
+		t.allowCoalescing(r, released.generation)
 	}
-	return d, reply
+	return released, reply
 }
 
 // releaseStale releases the stale references of other processes.

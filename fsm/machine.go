@@ -1,5 +1,5 @@
 // Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
-// references, and the formats of snapshots and backups. Package cluster/internal/group runs one [Machine] per Raft group.
+// references, and the formats of snapshots and backups. Package group runs one [Machine] per Raft group.
 // The data structures and codecs are in the packages below this one, which know nothing of the machine.
 //
 // Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
@@ -12,9 +12,9 @@
 // Files are grouped by prefix:
 //
 //	machine*      the Machine and its interfaces, and forks for speculative execution with their read sets
-//	apply*        executing an entry: deduplication, clocks, transactions, the digest
+//	apply*        executing an entry: deduplication, clocks, a command's view and transaction, the digest
 //	cmd_*         the command table and the Redis commands
-//	coord_*       locks, semaphores, sessions, references and fencing tokens
+//	coord_*       locks, semaphores, sessions, references, aggregators and fencing tokens
 //	script_*      the script cache and the built-in lock scripts
 //	wait*         blocked calls
 //	watch*        the keys that transactions watch
@@ -52,8 +52,8 @@ type Config struct {
 	OnPanic func(command string, panicked any)
 	// Events returns the classes of keyspace events that have subscribers. It is called once per entry.
 	Events func() EventClass
-	// Changed is called on commit for each key that was stored or deleted. by is the [command.Call.Mark] of the
-	// writing client.
+	// Changed is called on commit for each key that was stored or deleted. by is the [command.Call.TrackingID] of
+	// the writing client.
 	Changed func(db int, key string, by string)
 	// Swapped is called with the two databases after SWAPDB, and with a == b after a database was flushed.
 	Swapped func(a, b int)
@@ -172,7 +172,8 @@ func New(cfg Config) Machine { return newMachine(cfg) }
 
 func newMachine(cfg Config) *machine {
 	h := dict.Hasher{K0: cfg.Seed[0], K1: cfg.Seed[1]}
-	cfg.Expiries, cfg.ReadReplyBytes = cmp.Or(cfg.Expiries, maxExpiries), cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
+	cfg.Expiries = cmp.Or(cfg.Expiries, maxExpiries)
+	cfg.ReadReplyBytes = cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
 	cfg.PackedElements = cmp.Or(cfg.PackedElements, packed.MaxEntries)
 	cfg.ProposerIdle = cmp.Or(cfg.ProposerIdle, ProposerIdleTimeout)
 	cfg.ReceiptTTL = cmp.Or(cfg.ReceiptTTL, receiptTTL)
@@ -204,6 +205,7 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 	if err := m.check(e); err != nil {
 		return nil, err
 	}
+
 	if term != m.term {
 		m.partialRequests = nil
 	}
@@ -213,6 +215,7 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 	m.sharedVersion = m.version
 	m.released = 0
 	m.intents = nil
+
 	a := applying{machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
@@ -232,6 +235,7 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 		}
 		m.expireIdleProposers()
 	}
+
 	m.index = index
 	m.term = term
 	m.appendBuffers = nil

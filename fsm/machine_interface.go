@@ -113,8 +113,8 @@ type Keys interface {
 	// Images calls f for a page of about count keys of a database, starting at cursor. It returns the next cursor,
 	// or 0 at the end.
 	Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64)
-	// DeletedSince reports whether any key of a database may have been deleted after state version since. command.Databases
-	// share the deletion table, so a deletion in another database can cause a false positive.
+	// DeletedSince reports whether any key of a database may have been deleted after state version since.
+	// Databases share the deletion table, so a deletion in another database can cause a false positive.
 	DeletedSince(db int, since uint64) bool
 	// ReplacedSince reports whether a database may have been flushed or swapped after state version since. It checks
 	// all databases, because SWAPDB records only those that receive keys.

@@ -130,9 +130,8 @@ func (m *machine) misrouted(cmd *commandDef, c *command.Call) bool {
 }
 
 func (m *machine) Misrouted(calls []command.Call) *WrongGroup {
-	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool {
-		return m.misrouted(m.table.lookup(c.Args), &c)
-	}) {
+	misrouted := func(c command.Call) bool { return m.misrouted(m.table.lookup(c.Args), &c) }
+	if m.migration == nil || !slices.ContainsFunc(calls, misrouted) {
 		return nil
 	}
 	return m.wrongGroup()
@@ -144,11 +143,7 @@ func (m *machine) wrongGroup() *WrongGroup {
 
 // migratedOut reports whether a key has migrated out of this group, or is in transit and no longer served.
 func (m *machine) migratedOut(key []byte) bool {
-	if m.migration == nil {
-		return false
-	}
-	from, _, _ := m.migration.plan.Of(key)
-	return from == m.cfg.Group && !m.Serves(key)
+	return m.outgoing(key) && !m.Serves(key)
 }
 
 // MigrationState is a group's progress in a migration.
@@ -293,7 +288,7 @@ func (t *txn) commitMigration() {
 
 func (m *machine) Serves(key []byte) bool { return m.migration.has(m.cfg.Group, key) }
 
-// outgoing reports whether the latest migration takes a key from this group to another.
+// outgoing reports whether the latest migration takes a key from this group to another. The group may still serve it.
 func (m *machine) outgoing(key []byte) bool {
 	if m.migration == nil {
 		return false

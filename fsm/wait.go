@@ -44,30 +44,38 @@ func (a *applying) serve() {
 func (a *applying) serveFrom(i int) {
 	for i < len(a.waiters) {
 		w := &a.waiters[i]
-		c, ok := a.servable(w.call, a.reserved)
-		if !ok {
+		if a.tryServe(w) {
+			a.waiters = slices.Delete(a.waiters, i, i+1)
+		} else {
 			a.keepWaiting(w)
 			i++
-			continue
 		}
-		var reply resp.Value
-		if redirect := a.Misrouted([]command.Call{w.call.Call}); redirect != nil {
-			reply = redirect.Reply()
-		} else {
-			reply, _ = a.call(&c)
-			if a.missing != nil {
-				a.outcomes[w.at] = Outcome{Status: NoIntent, Missing: a.missing}
-				a.keepWaiting(w)
-				i++
-				continue
-			}
-		}
-		out := &a.outcomes[w.at]
-		*out = Outcome{Status: Applied, Replies: []resp.Value{reply}}
-		a.sum.request(w.request, Applied)
-		w.proposer.finish(w.request.Seq, out.Replies)
-		a.waiters = slices.Delete(a.waiters, i, i+1)
 	}
+}
+
+// tryServe executes a waiter's call if it can proceed, and reports whether it got a reply.
+func (a *applying) tryServe(w *waiter) bool {
+	c, ok := a.servable(w.call, a.reserved)
+	if !ok {
+		return false
+	}
+
+	out := &a.outcomes[w.at]
+	var reply resp.Value
+	if redirect := a.Misrouted([]command.Call{w.call.Call}); redirect != nil {
+		reply = redirect.Reply()
+	} else {
+		reply, _ = a.call(&c)
+		if a.missing != nil {
+			*out = Outcome{Status: NoIntent, Missing: a.missing}
+			return false
+		}
+	}
+
+	*out = Outcome{Status: Applied, Replies: []resp.Value{reply}}
+	a.sum.request(w.request, Applied)
+	w.proposer.finish(w.request.Seq, out.Replies)
+	return true
 }
 
 // keepWaiting reserves the keys of a blocked lock request, so that newer waiters cannot overtake it.

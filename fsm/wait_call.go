@@ -96,7 +96,8 @@ var claimWait = &waitDef{
 			c.Keys = q.keys
 			c.Shared = q.shared
 			c.ttl = q.ttl
-			c.Session, c.Identity = q.session, identity(q.session, q.owner)
+			c.Session = q.session
+			c.Identity = identity(q.session, q.owner)
 		}
 	},
 	timeout: func(args [][]byte) (int64, resp.Value) {
@@ -105,7 +106,8 @@ var claimWait = &waitDef{
 	},
 	undo: func(args [][]byte, reply resp.Value) [][]byte {
 		q, _ := parseClaim(args, maxTTL) // valid, because it was granted
-		return append([][]byte{[]byte("LOCK.UNDO"), q.keys[0], strconv.AppendInt(nil, reply.Elems[0].Int, 10)}, q.keys[1:]...)
+		token := strconv.AppendInt(nil, reply.Elems[0].Int, 10)
+		return append([][]byte{[]byte("LOCK.UNDO"), q.keys[0], token}, q.keys[1:]...)
 	},
 }
 
@@ -114,8 +116,10 @@ var completionWait = &waitDef{
 	queued: true,
 	parse: func(c *BlockingCall) {
 		if q, errReply := parseCompletionClaim(c.Args); !errReply.IsError() {
-			c.claim, c.Keys = &q, [][]byte{q.resource.completions()}
-			c.Session, c.Identity = q.session, identity(q.session, q.process)
+			c.claim = &q
+			c.Keys = [][]byte{q.resource.completions()}
+			c.Session = q.session
+			c.Identity = identity(q.session, q.process)
 		}
 	},
 	timeout: func(args [][]byte) (int64, resp.Value) {
@@ -161,7 +165,7 @@ func (m *machine) Holds(c *BlockingCall) bool {
 func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
 	v := &view{untracked: m, db: c.DB}
-	if claim := v.validClaim(c); claim != nil && m.Misrouted([]command.Call{c.Call}) == nil && !m.Fenced(c.Call) {
+	if claim := v.validClaim(c); claim != nil && m.accepts(c.Call) {
 		reply, _ = claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
@@ -170,6 +174,11 @@ func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 		return reply
 	}
 	return errReply
+}
+
+// accepts reports whether the group owns the keys of a call, and no in-place restore rejects it.
+func (m *machine) accepts(c command.Call) bool {
+	return m.Misrouted([]command.Call{c}) == nil && !m.Fenced(c)
 }
 
 // validClaim returns the arguments of a lock, semaphore or REF.WAITLAST call, or nil if they are invalid. A TTL can
@@ -191,7 +200,7 @@ func (v *view) holdsClaim(c *BlockingCall) bool {
 // and XREADGROUP that is the call itself. Other calls are narrowed to their first ready key, because an earlier
 // key of another type would cause an error.
 func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
-	if m.Misrouted([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
+	if !m.accepts(c.Call) {
 		return c.Call, true
 	}
 	v := &view{untracked: m, db: c.DB}
@@ -203,7 +212,10 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, !rejected
 	}
 	for i, key := range c.Keys {
-		if e := v.find(key); e != nil && e.Kind() == c.kind && (!c.Reads || v.hasNewEntries(c.withKey(i))) {
+		if e := v.find(key); e == nil || e.Kind() != c.kind {
+			continue
+		}
+		if !c.Reads || v.hasNewEntries(c.withKey(i)) {
 			return command.Call{Spec: c.Spec, DB: c.DB, Args: c.withKey(i), Client: c.Client}, true
 		}
 	}

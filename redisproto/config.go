@@ -57,7 +57,7 @@ type Config struct {
 	MaxKey int
 	// MaxArgs limits the arguments of a command, including its name. Default 1048576.
 	MaxArgs int
-	// MaxQuery limits a whole command, in bytes. Default 64 MiB; package cluster sets a lower limit.
+	// MaxQuery limits a whole command, in bytes. Default 64 MiB; package node sets a lower limit.
 	MaxQuery int
 	// MaxInline limits an inline command, in bytes. Default 64 KiB.
 	MaxInline int

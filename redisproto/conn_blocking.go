@@ -39,16 +39,20 @@ type blockedCall struct {
 func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
 	c.box.setBlocked(true)
 	defer c.box.setBlocked(false)
-	c.flush()
-	if c.quit { // send the replies to earlier commands
+	c.flush() // send the replies to earlier commands
+	if c.quit {
 		return errDisconnected
 	}
+
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	if timeout > 0 {
-		defer time.AfterFunc(timeout, func() { cancel(errBlockTimeout) }).Stop()
+		timer := time.AfterFunc(timeout, func() { cancel(errBlockTimeout) })
+		defer timer.Stop()
 	}
-	defer context.AfterFunc(c.srv.life.open, func() { cancel(ErrServerClosed) })()
+	ignoreShutdown := context.AfterFunc(c.srv.life.open, func() { cancel(ErrServerClosed) })
+	defer ignoreShutdown()
+
 	wait := &blockedCall{cancel: cancel}
 	c.blocked.Store(wait)
 	c.srv.clients.blocked.Add(1)
@@ -70,6 +74,7 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 			cause = errDisconnected
 		}
 	}()
+
 	f(ctx)
 	return context.Cause(ctx)
 }
@@ -104,15 +109,19 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.executePending()
 	c.lastCmd.Store(call.Spec)
 	c.prepareSessions(call) // a blocking call outwaits an outage, so a failure is left to confirmGrant
+
 	var reply resp.Value
-	ok := false
-	cause := c.block(timeout, func(ctx context.Context) { reply, ok = c.srv.backend.Wait(ctx, call, c.stalled) })
+	served := false
+	cause := c.block(timeout, func(ctx context.Context) {
+		reply, served = c.srv.backend.Wait(ctx, call, c.stalled)
+	})
 	c.waited = 0
-	if cause == errHalfClosed && ok && c.wire.Pipelined() {
+	if cause == errHalfClosed && served && c.wire.Pipelined() {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply
 	}
+
 	switch {
-	case ok && reply.Kind != resp.None:
+	case served && reply.Kind != resp.None:
 	case cause == errBlockTimeout:
 		reply = resp.NullArray
 	case cause == errUnblocked:
@@ -123,13 +132,14 @@ func (c *Client) executeBlocking(call command.Call) bool {
 		c.quit = true
 		return true
 	}
+
 	c.quit = errors.Is(cause, errDisconnected)
 	if !c.quit {
 		c.record(call.Spec, call.Args, reply, 0)
 		c.reply(c.confirmGrant(call, reply))
 		c.flush()
 	}
-	if c.quit && ok && !reply.IsError() {
+	if c.quit && served && !reply.IsError() {
 		c.srv.backend.Undo(call, reply)
 	}
 	return true

@@ -12,28 +12,30 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 		call.Args = e.spec.Rewrite(args)
 	}
 	if e.spec.Strict != nil {
-		if name := e.spec.Strict(c.MayUseAll() || c.mayGet(string(args[1]))); name != "" && c.srv.supports(command.LevelMerge) {
+		mayRead := c.MayUseAll() || c.mayGet(string(args[1]))
+		if name := e.spec.Strict(mayRead); name != "" && c.srv.supports(command.LevelMerge) {
 			call.Args = append([][]byte{[]byte(name)}, args[1:]...)
 		}
 	}
-	mark := ""
+
+	trackingID := ""
 	if c.tracked != nil {
-		mark = c.tracked.options.Load().trackingID
+		trackingID = c.tracked.options.Load().trackingID
 	}
-	if mark != "" || e.spec.Signed != nil && e.spec.Signed(args) {
-		call.Client = new(c.signature(e.spec, mark))
+	if trackingID != "" || e.spec.Signed != nil && e.spec.Signed(args) {
+		call.Client = new(c.signature(e.spec, trackingID))
 	}
 	return call
 }
 
 // signature returns the client's signature for a call. For scripts it includes the user, for permission checks
 // or the audit log.
-func (c *Client) signature(spec *command.Spec, mark string) string {
+func (c *Client) signature(spec *command.Spec, trackingID string) string {
 	u := c.account.perms.Load()
 	if spec.RunsScript() && !u.Unlimited() {
-		return command.Signature(c.addr, c.attrs.name, u.Name, mark)
+		return command.Signature(c.addr, c.attrs.name, u.Name, trackingID)
 	}
-	signature := command.Signature(c.addr, c.attrs.name, "", mark)
+	signature := command.Signature(c.addr, c.attrs.name, "", trackingID)
 	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(command.LevelMerge) {
 		return command.WithAccount(signature, u.Name)
 	}

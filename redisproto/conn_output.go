@@ -18,14 +18,15 @@ func (c *Client) sendReplies(now time.Time) {
 	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
 		c.divert = true
 	}
-	// Shutdown may close the connection here: a client that awaits replies has not sent its next command. A partly
-	// received command is completed first.
-	if c.divert || !c.tx.open && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined() {
+	if c.divert || c.closesForShutdown() {
 		c.quit = true
 		c.wire.Cork()
 	}
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || len(c.out.buf) > longReply || c.localReads.reader != nil
+	if len(c.out.buf) > longReply || c.localReads.reader != nil {
+		c.inLoop.needsGoroutine = true
+	}
 	c.flush()
+
 	c.lastActive.Store(now.UnixMilli())
 	c.srv.stats.Commands.Add(c.out.commands)
 	c.srv.stats.Sample(now)
@@ -36,6 +37,12 @@ func (c *Client) sendReplies(now time.Time) {
 	}
 }
 
+// closesForShutdown reports whether a shutdown closes the connection after the current replies. That is safe because
+// a client that awaits replies has not sent its next command. A partly received command is completed first.
+func (c *Client) closesForShutdown() bool {
+	return !c.tx.open && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined()
+}
+
 // write appends a reply to the output buffer.
 func (c *Client) write(v resp.Value) {
 	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
@@ -44,6 +51,7 @@ func (c *Client) write(v resp.Value) {
 	if v.IsError() && c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
 		c.divert = true
 	}
+
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
 	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
@@ -51,7 +59,10 @@ func (c *Client) write(v resp.Value) {
 		c.out.unsent = behind
 		return
 	}
-	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.Out.Limit()
+
+	c.out.unsent = max(c.out.unsent, size)
+	c.out.partial = false
+	c.out.overlong = size > c.wire.Out.Limit()
 	c.out.buf = respcodec.AppendReplyParts(c.out.buffer(), v, c.wire.Proto(), c)
 	switch {
 	case c.out.partial:

@@ -37,12 +37,20 @@ func (c *Client) run(args [][]byte) {
 	}
 }
 
+// dispatch checks a command, and then executes it or queues it in the open transaction. The first check that fails
+// decides the error.
 func (c *Client) dispatch(args [][]byte) {
 	e, ok := c.srv.table.find(args)
 	if ok && c.srv.cfg.CloseOnOutage {
 		c.outage.observe(e.spec)
 	}
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // a blocking command leaves the event loop only if it really blocks: see executeBlocking
+	// A blocking command leaves the event loop only if it really blocks: see executeBlocking.
+	fitsLoop := ok && (e.simple || e.blocks)
+	if !fitsLoop {
+		c.inLoop.needsGoroutine = true
+	}
+
+	queues := ok && c.tx.open && !e.unqueued
 	switch {
 	case !ok:
 		c.srv.stats.UnknownCommands.Add(1)
@@ -67,11 +75,11 @@ func (c *Client) dispatch(args [][]byte) {
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
 	case c.rejectIfGated(e, args):
-	case c.tx.open && !e.unqueued && e.spec.Has(command.DenyOOM) &&
+	case queues && e.spec.Has(command.DenyOOM) &&
 		c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
 		c.reject(e.spec, resp.ErrNoMemory)
 	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil && !c.waitWhilePaused(e.spec):
-	case !c.tx.open || e.unqueued:
+	case !queues:
 		c.execute(e, args)
 	case c.tx.enqueue(e, args, c.srv.cfg.MaxMulti, c.srv.cfg.MaxMultiCommands):
 		c.reply(replyQueued)
@@ -162,6 +170,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 		c.executePending()
 	}
 	c.feedMonitors(e.spec, c.attrs.db, args)
+
 	if e.blocks && !c.inLoop.executes && c.executeBlocking(call) {
 		return false
 	}
@@ -172,6 +181,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 			return false
 		}
 	}
+
 	c.batch.calls = append(c.batch.calls, call)
 	for _, a := range args {
 		c.batch.bytes += len(a)
@@ -235,6 +245,7 @@ func (c *Client) deliver(replies []resp.Value) {
 	for _, l := range locals {
 		c.write(l.value)
 	}
+
 	clear(c.batch.calls) // release the arguments
 	clear(c.batch.messages)
 	clear(c.batch.locals)
@@ -305,7 +316,8 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 // the subcommand is unknown, and nil otherwise.
 func unknown(e *entry, args [][]byte) resp.Value {
 	if e != nil {
-		return resp.Err("ERR unknown subcommand " + quoted(echo(args[1], maxEcho)) + ". Try " + strings.ToUpper(e.spec.Name) + " HELP.")
+		subcommand := quoted(echo(args[1], maxEcho))
+		return resp.Err("ERR unknown subcommand " + subcommand + ". Try " + strings.ToUpper(e.spec.Name) + " HELP.")
 	}
 	shown := ""
 	for i := 1; i < len(args) && len(shown) < maxEcho; i++ {
@@ -316,7 +328,8 @@ func unknown(e *entry, args [][]byte) resp.Value {
 
 // errSubcommand is the error for a subcommand with too many arguments.
 func errSubcommand(args [][]byte) resp.Value {
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for " + quoted(args[1]) + ". Try " + strings.ToUpper(string(args[0])) + " HELP.")
+	return resp.Err("ERR unknown subcommand or wrong number of arguments for " + quoted(args[1]) +
+		". Try " + strings.ToUpper(string(args[0])) + " HELP.")
 }
 
 // echo truncates arg as Redis does in errors: at limit bytes or the first NUL.

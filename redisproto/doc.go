@@ -1,4 +1,4 @@
-// Package redisproto is a node's Redis protocol server; package cluster starts it and supplies the listeners.
+// Package redisproto is a node's Redis protocol server; package node starts it and supplies the listeners.
 // It reads commands, answers those about the connection or the node, and passes the rest to a [Backend] in
 // batches. It never stores keys and knows nothing of the cluster.
 //

@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,22 @@ type loopBatch struct {
 	took     *atomic.Int64 // the entry of eventLoop.batchTimes for this batch's key
 }
 
+// addToBatch adds a client's pending calls to a batch that has their key and is not full, or else to a new one.
+func (l *eventLoop) addToBatch(batches []*loopBatch, batchKey BatchKey, c *Client) []*loopBatch {
+	i := slices.IndexFunc(batches, func(b *loopBatch) bool {
+		return b.batchKey == batchKey && b.bytes < maxBatchBytes
+	})
+	if i < 0 {
+		i = len(batches)
+		batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
+	}
+	b := batches[i]
+	b.clients = append(b.clients, c)
+	b.calls = append(b.calls, c.batch.calls...)
+	b.bytes += c.batch.bytes
+	return batches
+}
+
 func (l *eventLoop) batchTime(batchKey BatchKey) *atomic.Int64 {
 	took := l.batchTimes[batchKey]
 	if took == nil {
@@ -27,16 +44,17 @@ func (l *eventLoop) batchTime(batchKey BatchKey) *atomic.Int64 {
 }
 
 // do executes the batch, using local reads where possible.
-func (r *loopBatch) do(s *Server) (replies []resp.Value) {
-	if !r.batchKey.Local {
-		return s.do(s.life.ctx, r.calls)
+func (b *loopBatch) do(s *Server) (replies []resp.Value) {
+	if !b.batchKey.Local {
+		return s.do(s.life.ctx, b.calls)
 	}
-	if replies, ok := s.cfg.ReadLatest(s.life.ctx, r.calls, false); ok {
+	if replies, ok := s.cfg.ReadLatest(s.life.ctx, b.calls, false); ok {
 		return replies
 	}
-	local := make([][]resp.Value, len(r.clients)) // nil for clients whose calls must go to the leader
+
+	local := make([][]resp.Value, len(b.clients)) // nil for clients whose calls must go to the leader
 	var left []command.Call
-	for i, c := range r.clients {
+	for i, c := range b.clients {
 		var ok bool
 		local[i], ok = s.cfg.ReadLatest(s.life.ctx, c.batch.calls, false)
 		if !ok {
@@ -44,8 +62,9 @@ func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 			left = append(left, c.batch.calls...)
 		}
 	}
+
 	fromLeader := s.do(s.life.ctx, left)
-	for i, c := range r.clients {
+	for i, c := range b.clients {
 		if local[i] == nil {
 			n := len(c.batch.calls)
 			local[i] = fromLeader[:n]
@@ -57,21 +76,24 @@ func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 }
 
 // execute runs a batch and sends the replies.
-func (l *eventLoop) execute(r *loopBatch) {
+func (l *eventLoop) execute(b *loopBatch) {
 	defer func() {
 		if why := recover(); why != nil {
-			for _, c := range r.clients {
+			for _, c := range b.clients {
 				c.panicked(why)
 				l.handOff(c)
 			}
 		}
 	}()
+
 	began := time.Now()
-	replies := r.do(l.srv)
+	replies := b.do(l.srv)
 	now := time.Now()
-	r.took.Store(int64(now.Sub(began)))
-	for len(r.clients) > 0 {
-		c := r.clients[0]
+	b.took.Store(int64(now.Sub(began)))
+
+	// A client leaves the batch before it changes owner, so that a panic affects only those that remain.
+	for len(b.clients) > 0 {
+		c := b.clients[0]
 		n := len(c.batch.calls)
 		c.lastCmd.Store(c.batch.calls[n-1].Spec)
 		c.recordCalls(replies[:n], now.Sub(began))
@@ -82,12 +104,12 @@ func (l *eventLoop) execute(r *loopBatch) {
 			// Leave long replies to the client's own goroutine. The event loop cannot wait for the client to
 			// read, and queueing them could exceed the output limit.
 			c.inLoop.longReplies = mine
-			r.clients = r.clients[1:]
+			b.clients = b.clients[1:]
 			l.handOff(c)
 			continue
 		}
 		c.deliver(mine)
-		r.clients = r.clients[1:]
+		b.clients = b.clients[1:]
 		l.finish(c, now)
 	}
 }

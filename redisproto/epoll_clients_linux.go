@@ -16,46 +16,62 @@ type loopState struct {
 // adopt moves c into the event loop if it has recently sent only simple commands. If it returns true, c's
 // goroutine must stop using c.
 func (l *eventLoop) adopt(c *Client) bool {
-	w, m := c.wire, &c.inLoop
-	if m.needsGoroutine || w.Buffered() || c.tx.open || c.receivesMessages() || c.out.drop.now() || c.box.held {
-		m.needsGoroutine = false
-		m.simplePipelines = 0
+	state := &c.inLoop
+	if state.needsGoroutine || c.wire.Buffered() || !c.isRequestResponse() {
+		state.needsGoroutine = false
+		state.simplePipelines = 0
 		return false
 	}
-	m.simplePipelines++
-	if m.simplePipelines < adoptAfter || !w.Detachable() {
+	state.simplePipelines++
+	if state.simplePipelines < adoptAfter || !c.wire.Detachable() {
 		return false
 	}
+
 	l.begin.Do(l.start)
 	if l.wakeFD == nil {
 		return false
 	}
-	m.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
-	if !w.Detach(l.epoll, eventFor(c.id)) {
+	state.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
+	if !c.wire.Detach(l.epoll, eventFor(c.id)) {
 		return false
 	}
 	l.release(c)
 	return true
 }
 
+// isRequestResponse reports whether the connection is in its plain state: each command runs at once and gets one
+// reply, and nothing else is sent.
+func (c *Client) isRequestResponse() bool {
+	return !c.tx.open && !c.receivesMessages() && !c.out.drop.now() && !c.box.held
+}
+
+// acquire takes ownership of a client that has input. If it is not idle, its owner is told about the input instead.
+func (state *loopState) acquire() bool {
+	if state.idle.CompareAndSwap(true, false) {
+		return true
+	}
+	state.readPending.Store(true)
+	return state.idle.CompareAndSwap(true, false) // the owner may have released the client before it saw the flag
+}
+
 // release marks a client idle, or moves it to its own goroutine if the event loop cannot keep serving it.
 func (l *eventLoop) release(c *Client) {
-	m := &c.inLoop
-	if c.quit || m.needsGoroutine || !c.wire.MayStayDetached() {
+	state := &c.inLoop
+	if c.quit || state.needsGoroutine || !c.wire.MayStayDetached() {
 		l.handOff(c)
 		return
 	}
 	if idle := time.Duration(l.srv.transport.Limits.Idle.Load()); idle > 0 {
-		if m.timer == nil {
-			m.timer = time.AfterFunc(idle, func() { l.expire(c) })
+		if state.timer == nil {
+			state.timer = time.AfterFunc(idle, func() { l.expire(c) })
 		} else {
-			m.timer.Reset(idle)
+			state.timer.Reset(idle)
 		}
 	}
-	m.idle.Store(true)
+	state.idle.Store(true)
 	if c.ctx.Err() != nil || c.wire.Draining() {
 		l.wake(c)
-	} else if m.readPending.Swap(false) {
+	} else if state.readPending.Swap(false) {
 		c.wire.Rearm()
 	}
 }

@@ -58,6 +58,8 @@ const (
 	gatherPolls = 20
 	// watchdogInterval is how often the watchdog checks whether the event loop is stuck in one batch.
 	watchdogInterval = 5 * time.Millisecond
+	// The watchdog parks after more than watchdogQuietTicks consecutive checks that find no batch running.
+	watchdogQuietTicks = 50
 	// If a batch takes slowBatch or longer, the next one with the same batch key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
 	// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
@@ -102,16 +104,17 @@ func (l *eventLoop) run() {
 		if !ok {
 			return
 		}
-		mine := l.pickInline(batches)
-		if mine == nil {
+		inline := l.pickInline(batches)
+		if inline == nil {
 			continue
 		}
+
 		number := l.iteration // copy l.iteration, because a replacement goroutine may advance it meanwhile
 		l.busyIteration.Store(number)
 		if l.watchdogParked.CompareAndSwap(true, false) {
 			l.watchdogWake <- struct{}{}
 		}
-		l.execute(mine)
+		l.execute(inline)
 		if !l.busyIteration.CompareAndSwap(number, 0) {
 			return
 		}
@@ -120,18 +123,18 @@ func (l *eventLoop) run() {
 
 // pickInline returns the batch, if any, to execute on the event loop's own goroutine: one that is expected to
 // be fast and has more than half of the active clients. It starts a goroutine for every other batch.
-func (l *eventLoop) pickInline(batches []*loopBatch) (mine *loopBatch) {
-	for _, r := range batches {
-		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.activeClients {
-			mine = r
+func (l *eventLoop) pickInline(batches []*loopBatch) (inline *loopBatch) {
+	for _, b := range batches {
+		if time.Duration(b.took.Load()) < slowBatch && 2*len(b.clients) > l.activeClients {
+			inline = b
 		}
 	}
-	for _, r := range batches {
-		if r != mine {
-			go l.execute(r)
+	for _, b := range batches {
+		if b != inline {
+			go l.execute(b)
 		}
 	}
-	return mine
+	return inline
 }
 
 // watchdog restarts the event loop on a new goroutine whenever the current one is stuck in the backend, so that
@@ -146,25 +149,40 @@ func (l *eventLoop) watchdog() {
 		case <-l.closed:
 			return
 		}
-		now := l.busyIteration.Load()
-		if now != 0 && now == last && l.busyIteration.CompareAndSwap(now, 0) {
+
+		busy := l.busyIteration.Load()
+		if busy != 0 && busy == last && l.busyIteration.CompareAndSwap(busy, 0) {
 			l.ends.Go(l.run)
 		}
-		last = now
-		if now != 0 {
+		last = busy
+		if busy != 0 {
 			quiet = 0
-		} else if quiet++; quiet > 50 {
+			continue
+		}
+
+		quiet++
+		if quiet > watchdogQuietTicks {
 			tick.Stop()
-			l.watchdogParked.Store(true)
-			if l.busyIteration.Load() == 0 || !l.watchdogParked.CompareAndSwap(true, false) { // a failed swap means that a batch has started and is waking the watchdog
-				select {
-				case <-l.watchdogWake:
-				case <-l.closed:
-					return
-				}
+			if !l.parkWatchdog() {
+				return
 			}
 			tick.Reset(watchdogInterval)
 			quiet = 0
 		}
+	}
+}
+
+// parkWatchdog blocks until the event loop runs a batch. It returns false if the loop is closed first.
+func (l *eventLoop) parkWatchdog() bool {
+	l.watchdogParked.Store(true)
+	// A failed swap means that a batch has started and is waking the watchdog.
+	if l.busyIteration.Load() != 0 && l.watchdogParked.CompareAndSwap(true, false) {
+		return true
+	}
+	select {
+	case <-l.watchdogWake:
+		return true
+	case <-l.closed:
+		return false
 	}
 }

@@ -56,10 +56,10 @@ func pollNow(epoll uintptr, events []unix.EpollEvent) int {
 
 // sleep blocks until a client is ready. It returns false once the event loop is closed.
 func (l *eventLoop) sleep() bool {
-	set := false
+	armed := false
 	return l.wait.Read(func(wakeFD uintptr) bool {
-		if !set {
-			set = true
+		if !armed {
+			armed = true
 			unix.EpollCtl(int(wakeFD), unix.EPOLL_CTL_MOD, l.epoll, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT})
 		}
 		return pollNow(wakeFD, l.events[:1]) > 0

@@ -1,7 +1,6 @@
 package redisproto
 
 import (
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +17,7 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 			return nil, false
 		}
 	}
+
 	before := l.served
 	l.iteration++
 	l.served = 0
@@ -45,15 +45,8 @@ func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopB
 	clients := make([]*Client, len(ready))
 	l.srv.clients.getReady(clients, ready)
 	for i, c := range clients {
-		if c == nil {
+		if c == nil || !c.inLoop.acquire() {
 			continue
-		}
-		m := &c.inLoop
-		if !m.idle.CompareAndSwap(true, false) {
-			m.readPending.Store(true)
-			if !m.idle.CompareAndSwap(true, false) {
-				continue
-			}
 		}
 		if ready[i].Events&^unix.EPOLLIN != 0 { // epoll reports a hangup or an error
 			l.handOff(c)
@@ -63,29 +56,23 @@ func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopB
 		if !received {
 			continue
 		}
-		if m.iteration != l.iteration {
-			l.served++
+		l.countServed(&c.inLoop.loopState)
+		if batchKey != (BatchKey{}) {
+			batches = l.addToBatch(batches, batchKey, c)
 		}
-		if m.iteration == l.iteration-1 {
-			l.again++
-		}
-		m.iteration = l.iteration
-		if batchKey == (BatchKey{}) {
-			continue
-		}
-		i := slices.IndexFunc(batches, func(r *loopBatch) bool {
-			return r.batchKey == batchKey && r.bytes < maxBatchBytes
-		})
-		if i < 0 {
-			i = len(batches)
-			batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
-		}
-		r := batches[i]
-		r.clients = append(r.clients, c)
-		r.calls = append(r.calls, c.batch.calls...)
-		r.bytes += c.batch.bytes
 	}
 	return batches
+}
+
+// countServed records that this iteration has served a client, for the estimate of the active clients.
+func (l *eventLoop) countServed(state *loopState) {
+	if state.iteration != l.iteration {
+		l.served++
+	}
+	if state.iteration == l.iteration-1 {
+		l.again++
+	}
+	state.iteration = l.iteration
 }
 
 // receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
@@ -99,6 +86,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 			batchKey, received = BatchKey{}, false
 		}
 	}()
+
 	if len(l.input) < maxLoopRead {
 		l.input = make([]byte, inputSize)
 	}
@@ -112,6 +100,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		return batchKey, false
 	}
 	l.input = l.input[n:]
+
 	var buf [8][][]byte
 	commands, simple := l.parseSimple(c, buf[:0])
 	if !simple || more {
@@ -120,6 +109,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		return batchKey, false
 	}
 	c.wire.In.Reset(nil)
+
 	c.inLoop.executes = true
 	for _, args := range commands {
 		c.run(args)
@@ -132,6 +122,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.finish(c, time.Now())
 		return batchKey, true
 	}
+
 	batchKey = c.srv.backend.BatchKey(c.batch.calls)
 	if batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
 		l.handOff(c)
@@ -152,7 +143,8 @@ func (l *eventLoop) parseSimple(c *Client, commands [][][]byte) ([][][]byte, boo
 			return commands, err == nil && in.Empty()
 		}
 		e, ok := c.srv.table.find(args)
-		if !ok || !e.simple && !l.returnsImmediately(e, c.attrs.db, args) || c.unsettledSession(command.Call{Spec: e.spec, Args: args}) != "" {
+		immediate := ok && (e.simple || l.returnsImmediately(e, c.attrs.db, args))
+		if !immediate || c.unsettledSession(command.Call{Spec: e.spec, Args: args}) != "" {
 			return nil, false
 		}
 		commands = append(commands, args)

@@ -291,16 +291,16 @@ const maxSender = 512
 
 // Signature encodes who sent a call: the client's address and name, its ACL user if a script must run with
 // restricted permissions (otherwise ""), and its [Call.TrackingID].
-func Signature(addr, name, user, mark string) string {
+func Signature(addr, name, user, trackingID string) string {
 	if name != "" {
 		addr += " " + name
 	}
 	addr = addr[:min(len(addr), maxSender)]
-	if user != "" || mark != "" {
+	if user != "" || trackingID != "" {
 		addr += "\x00" + user
 	}
-	if mark != "" {
-		addr += "\x00" + mark
+	if trackingID != "" {
+		addr += "\x00" + trackingID
 	}
 	return addr
 }
