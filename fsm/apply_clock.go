@@ -208,7 +208,8 @@ func (m *machine) reportAllExpired(db int, n *dict.Item[record]) {
 const SetTime = "time.set"
 
 var timeCommands = group("server",
-	write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
+	write(SetTime, 1, 0, setTimeCmd, "",
+		"Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
 		flags(command.Internal),
 )
 

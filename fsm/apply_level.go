@@ -17,7 +17,8 @@ const FirstLoggedLevel = command.LevelJobs
 const SetLevel = "level.set"
 
 var levelCommands = group("server",
-	write(SetLevel, 2, 0, setLevelCmd, "level", "Raises the feature level at which the group applies later commands.").flags(command.Internal),
+	write(SetLevel, 2, 0, setLevelCmd, "level", "Raises the feature level at which the group applies later commands.").
+		flags(command.Internal),
 )
 
 func setLevelCmd(t *txn, args [][]byte) resp.Value {

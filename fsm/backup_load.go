@@ -30,9 +30,11 @@ const OpenBackup = "backup.open"
 const LoadBackup = "backup.load"
 
 var backupCommands = group("server",
-	read(OpenBackup, 1, 0, openBackupCmd, "", "Takes a backup of the group, keeps it until it is read, and replies with how to fetch it.").
+	read(OpenBackup, 1, 0, openBackupCmd, "",
+		"Takes a backup of the group, keeps it until it is read, and replies with how to fetch it.").
 		flags(command.Internal|command.Clock),
-	write(LoadBackup, 2, 0, loadBackupCmd, "items", "Stores the keys of a backup, and opens the sessions of their holders. Replies with the number of keys.").
+	write(LoadBackup, 2, 0, loadBackupCmd, "items",
+		"Stores the keys of a backup, and opens the sessions of their holders. Replies with the number of keys.").
 		flags(command.Internal|command.DenyOOM),
 )
 

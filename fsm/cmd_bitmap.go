@@ -10,18 +10,25 @@ import (
 )
 
 var bitmapCommands = group("bitmap",
-	write("setbit", 4, 1, setbitCmd, "key offset value", "Sets or clears a bit of a string, growing it as needed, and returns the previous bit.").
+	write("setbit", 4, 1, setbitCmd, "key offset value",
+		"Sets or clears a bit of a string, growing it as needed, and returns the previous bit.").
 		flags(command.DenyOOM).since("2.2.0").complexity("O(N)"),
 	read("getbit", 3, 1, getbitCmd, "key offset", "Returns a bit of a string, or 0 beyond its end.").
 		flags(command.Fast).since("2.2.0").complexity("O(1)"),
-	read("bitcount", -2, 1, bitcountCmd, "key [start end [BYTE|BIT]]", "Counts the set bits in a string.").since("2.6.0").complexity("O(N)"),
-	read("bitpos", -3, 1, bitposCmd, "key bit [start [end [BYTE|BIT]]]", "Returns the position of the first set or clear bit in a string.").since("2.8.7").complexity("O(N)"),
-	write("bitop", -4, 2, bitopCmd, "AND|OR|XOR|NOT destkey key [key ...]", "Stores the result of a bitwise operation on strings, and returns its length.").
+	read("bitcount", -2, 1, bitcountCmd, "key [start end [BYTE|BIT]]", "Counts the set bits in a string.").
+		since("2.6.0").complexity("O(N)"),
+	read("bitpos", -3, 1, bitposCmd, "key bit [start [end [BYTE|BIT]]]",
+		"Returns the position of the first set or clear bit in a string.").
+		since("2.8.7").complexity("O(N)"),
+	write("bitop", -4, 2, bitopCmd, "AND|OR|XOR|NOT destkey key [key ...]",
+		"Stores the result of a bitwise operation on strings, and returns its length.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("2.6.0").access("OW update", "RO access").complexity("O(N)"),
-	write("bitfield", -2, 1, bitfieldCmd, "key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
+	write("bitfield", -2, 1, bitfieldCmd,
+		"key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
 		"Reads and changes integers of any width in a string.").
 		flags(command.DenyOOM).since("3.2.0").noOp(bitfieldNoOp).accessBy(bitfieldAccess).complexity("O(M)"),
-	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]", "Reads integers of any width in a string.").
+	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]",
+		"Reads integers of any width in a string.").
 		flags(command.Fast).since("6.0.0").complexity("O(M)"),
 )
 

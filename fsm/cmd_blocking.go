@@ -14,32 +14,41 @@ import (
 // call, and adds it to a log entry only when an element may be available.
 var blockingCommands = append(
 	group("list",
-		write("blpop", -3, 1, blpopCmd, "key [key ...] timeout", "Pops the first element of the first non-empty list, or blocks until one is available.").
+		write("blpop", -3, 1, blpopCmd, "key [key ...] timeout",
+			"Pops the first element of the first non-empty list, or blocks until one is available.").
 			waits(popWait(object.KindList, undoBLPop)).lastKey(-2, 1).flags(command.NoScript).
 			precheck(bpopNoOp[object.List]).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		write("brpop", -3, 1, brpopCmd, "key [key ...] timeout", "Pops the last element of the first non-empty list, or blocks until one is available.").
+		write("brpop", -3, 1, brpopCmd, "key [key ...] timeout",
+			"Pops the last element of the first non-empty list, or blocks until one is available.").
 			waits(popWait(object.KindList, undoBRPop)).lastKey(-2, 1).flags(command.NoScript).
 			precheck(bpopNoOp[object.List]).since("2.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		write("blmove", 6, 1, blmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT timeout", "Moves an element from one list to another, or blocks until one is available.").
-			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
-			precheck(blmoveNoOp).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		write("brpoplpush", 4, 1, brpoplpushCmd, "source destination timeout", "Moves the last element of a list to the head of another, or blocks until one is available.").
-			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).
-			precheck(listMoveNoOp).since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-		write("blmpop", -5, 0, blmpopCmd, "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list, or blocks until one is available.").
+		write("blmove", 6, 1, blmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT timeout",
+			"Moves an element from one list to another, or blocks until one is available.").
+			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).precheck(blmoveNoOp).since("6.2.0").
+			access("RW access delete", "RW insert").complexity("O(log(N))"),
+		write("brpoplpush", 4, 1, brpoplpushCmd, "source destination timeout",
+			"Moves the last element of a list to the head of another, or blocks until one is available.").
+			waits(moveWait).lastKey(2, 1).flags(command.DenyOOM|command.NoScript).precheck(listMoveNoOp).
+			since("2.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+		write("blmpop", -5, 0, blmpopCmd, "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
+			"Pops elements from the first non-empty list, or blocks until one is available.").
 			waits(multiPopWait(object.KindList, undoBLMPop)).numKeys(2).
-			precheck(bmpopNoOp[object.List]("LEFT", "RIGHT")).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+			precheck(bmpopNoOp[object.List]("LEFT", "RIGHT")).since("7.0.0").access("RW access delete").
+			complexity("O(M*log(N))"),
 	),
 	group("sorted-set",
-		write("bzpopmin", -3, 1, bzpopminCmd, "key [key ...] timeout", "Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
+		write("bzpopmin", -3, 1, bzpopminCmd, "key [key ...] timeout",
+			"Pops the lowest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
 			precheck(bpopNoOp[object.ZSet]).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		write("bzpopmax", -3, 1, bzpopmaxCmd, "key [key ...] timeout", "Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
+		write("bzpopmax", -3, 1, bzpopmaxCmd, "key [key ...] timeout",
+			"Pops the highest-scored member of the first non-empty sorted set, or blocks until one is available.").
 			waits(popWait(object.KindZSet, undoBZPop)).lastKey(-2, 1).flags(command.NoScript|command.Fast).
 			precheck(bpopNoOp[object.ZSet]).since("5.0.0").access("RW access delete").complexity("O(M*log(N))"),
-		write("bzmpop", -5, 0, bzmpopCmd, "timeout numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first non-empty sorted set, or blocks until one is available.").
-			waits(multiPopWait(object.KindZSet, undoBZMPop)).numKeys(2).
-			precheck(bmpopNoOp[object.ZSet]("MIN", "MAX")).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
+		write("bzmpop", -5, 0, bzmpopCmd, "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
+			"Pops members from the first non-empty sorted set, or blocks until one is available.").
+			waits(multiPopWait(object.KindZSet, undoBZMPop)).numKeys(2).precheck(bmpopNoOp[object.ZSet]("MIN", "MAX")).
+			since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	)...,
 )
 

@@ -13,10 +13,13 @@ import (
 )
 
 var dumpCommands = group("generic",
-	read("dump", 2, 1, dumpCmd, "key", "Returns a serialized value that RESTORE accepts.").since("2.6.0").complexity("O(N)"),
-	write("restore", -4, 1, restoreCmd, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+	read("dump", 2, 1, dumpCmd, "key", "Returns a serialized value that RESTORE accepts.").
+		since("2.6.0").complexity("O(N)"),
+	write("restore", -4, 1, restoreCmd,
+		"key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Creates a key from the output of DUMP, from phonond or Redis 7.0.").
-		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").precheck(restoreNoOp).access("OW update").categories("keyspace", "dangerous").complexity("O(N)"),
+		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").precheck(restoreNoOp).access("OW update").
+		categories("keyspace", "dangerous").complexity("O(N)"),
 )
 
 var (

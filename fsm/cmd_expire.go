@@ -11,23 +11,33 @@ import (
 )
 
 var expireCommands = group("generic",
-	write("expire", -3, 1, expireCmd("expire", 1000, false), "key seconds [NX|XX|GT|LT]", "Sets the time to live of a key in seconds.").
-		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
+	write("expire", -3, 1, expireCmd("expire", 1000, false), "key seconds [NX|XX|GT|LT]",
+		"Sets the time to live of a key in seconds.").
+		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
+		complexity("O(1)"),
 	write("pexpire", -3, 1, expireCmd("pexpire", 1, false), "key milliseconds [NX|XX|GT|LT]",
 		"Sets the time to live of a key in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
+		complexity("O(1)"),
 	write("expireat", -3, 1, expireCmd("expireat", 1000, true), "key unix-time-seconds [NX|XX|GT|LT]",
 		"Sets the Unix time at which a key expires, in seconds.").
-		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	write("pexpireat", -3, 1, expireCmd("pexpireat", 1, true), "key unix-time-milliseconds [NX|XX|GT|LT]", "Sets the Unix time at which a key expires, in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).complexity("O(1)"),
-	read("ttl", 2, 1, ttlCmd, "key", "Returns the time to live of a key in seconds: -1 if it has none, -2 if the key does not exist.").
+		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
+		complexity("O(1)"),
+	write("pexpireat", -3, 1, expireCmd("pexpireat", 1, true), "key unix-time-milliseconds [NX|XX|GT|LT]",
+		"Sets the Unix time at which a key expires, in milliseconds.").
+		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
+		complexity("O(1)"),
+	read("ttl", 2, 1, ttlCmd, "key",
+		"Returns the time to live of a key in seconds: -1 if it has none, -2 if the key does not exist.").
 		flags(command.Fast|command.Clock).since("1.0.0").complexity("O(1)"),
-	read("pttl", 2, 1, pttlCmd, "key", "Returns the time to live of a key in milliseconds: -1 if it has none, -2 if the key does not exist.").
+	read("pttl", 2, 1, pttlCmd, "key",
+		"Returns the time to live of a key in milliseconds: -1 if it has none, -2 if the key does not exist.").
 		flags(command.Fast|command.Clock).since("2.6.0").complexity("O(1)"),
-	read("expiretime", 2, 1, expiretimeCmd, "key", "Returns the Unix time in seconds at which a key expires: -1 if never, -2 if the key does not exist.").
+	read("expiretime", 2, 1, expiretimeCmd, "key",
+		"Returns the Unix time in seconds at which a key expires: -1 if never, -2 if the key does not exist.").
 		flags(command.Fast).since("7.0.0").complexity("O(1)"),
-	read("pexpiretime", 2, 1, pexpiretimeCmd, "key", "Returns the Unix time in milliseconds at which a key expires: -1 if never, -2 if the key does not exist.").
+	read("pexpiretime", 2, 1, pexpiretimeCmd, "key",
+		"Returns the Unix time in milliseconds at which a key expires: -1 if never, -2 if the key does not exist.").
 		flags(command.Fast).since("7.0.0").complexity("O(1)"),
 	write("persist", 2, 1, persistCmd, "key", "Removes the time to live of a key.").
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
@@ -36,7 +46,8 @@ var expireCommands = group("generic",
 // expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
-// expireCmd returns the handler of a command whose argument counts units of this many ms, from now unless it is absolute.
+// expireCmd returns the handler of a command whose argument counts units of this many ms, from now unless it is
+// absolute.
 func expireCmd(name string, unit int64, absolute bool) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		cond, errReply := parseExpireCondition(args[3:])

@@ -22,23 +22,33 @@ const (
 // The geo commands store points as sorted set members, scored by [geo.Point.Score], so sorted set commands work
 // on them too.
 var geoCommands = versionGated(group("geo",
-	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Adds points to a sorted set, or moves them.").
+	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
+		"Adds points to a sorted set, or moves them.").
 		flags(command.DenyOOM).since("3.2.0").access("RW update").complexity("O(M*log(N))"),
-	read("geodist", -4, 1, geodistCmd, "key member1 member2 "+geoUnit, "Returns the distance between two points, or nil.").since("3.2.0").complexity("O(1)"),
-	read("geohash", -2, 1, geohashCmd, "key [member [member ...]]", "Returns the geohash strings of points.").since("3.2.0").complexity("O(M)"),
-	read("geopos", -2, 1, geoposCmd, "key [member [member ...]]", "Returns the longitudes and latitudes of points.").since("3.2.0").complexity("O(M)"),
-	read("geosearch", -7, 1, geosearchCmd, "key "+geoArea+" [WITHCOORD] [WITHDIST] [WITHHASH]", "Returns the points in a circle or a box.").
+	read("geodist", -4, 1, geodistCmd, "key member1 member2 "+geoUnit,
+		"Returns the distance between two points, or nil.").
+		since("3.2.0").complexity("O(1)"),
+	read("geohash", -2, 1, geohashCmd, "key [member [member ...]]", "Returns the geohash strings of points.").
+		since("3.2.0").complexity("O(M)"),
+	read("geopos", -2, 1, geoposCmd, "key [member [member ...]]", "Returns the longitudes and latitudes of points.").
+		since("3.2.0").complexity("O(M)"),
+	read("geosearch", -7, 1, geosearchCmd, "key "+geoArea+" [WITHCOORD] [WITHDIST] [WITHHASH]",
+		"Returns the points in a circle or a box.").
 		since("6.2.0").complexity(geoCost),
-	write("geosearchstore", -8, 1, geosearchstoreCmd, "destination source "+geoArea+" [STOREDIST]", "Stores the points in a circle or a box, or their distances from its center.").
+	write("geosearchstore", -8, 1, geosearchstoreCmd, "destination source "+geoArea+" [STOREDIST]",
+		"Stores the points in a circle or a box, or their distances from its center.").
 		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("OW update", "RO access").complexity(geoCost),
 	write("georadius", -6, 1, georadiusCmd((*view).parseRadius), "key longitude latitude "+geoCircle+geoStore,
 		"Returns or stores the points in a circle.").
 		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadius_ro").
 		since("3.2.0").access("RO access", "OW update").complexity(geoCost),
-	read("georadius_ro", -6, 1, georadiusROCmd((*view).parseRadius), "key longitude latitude "+geoCircle, "Returns the points in a circle.").since("3.2.10").complexity(geoCost),
-	write("georadiusbymember", -5, 1, georadiusCmd((*view).parseRadiusByMember), "key member "+geoCircle+geoStore, "Returns or stores the points in a circle around a member.").
-		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadiusbymember_ro").
-		since("3.2.0").access("RO access", "OW update").complexity(geoCost),
+	read("georadius_ro", -6, 1, georadiusROCmd((*view).parseRadius), "key longitude latitude "+geoCircle,
+		"Returns the points in a circle.").
+		since("3.2.10").complexity(geoCost),
+	write("georadiusbymember", -5, 1, georadiusCmd((*view).parseRadiusByMember), "key member "+geoCircle+geoStore,
+		"Returns or stores the points in a circle around a member.").
+		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadiusbymember_ro").since("3.2.0").
+		access("RO access", "OW update").complexity(geoCost),
 	read("georadiusbymember_ro", -5, 1, georadiusROCmd((*view).parseRadiusByMember), "key member "+geoCircle,
 		"Returns the points in a circle around a member.").
 		since("3.2.10").complexity(geoCost),

@@ -11,32 +11,41 @@ import (
 )
 
 var hashCommands = group("hash",
-	write("hset", -4, 1, sparingJobs(2, hsetCmd), "key field value [field value ...]", "Sets fields of a hash, and returns the number of new fields.").
+	write("hset", -4, 1, sparingJobs(2, hsetCmd), "key field value [field value ...]",
+		"Sets fields of a hash, and returns the number of new fields.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
 	write("hmset", -4, 1, sparingJobs(2, hmsetCmd), "key field value [field value ...]", "Sets fields of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
-	write("hsetnx", 4, 1, sparingJobs(2, withTx(hsetnxCmd)), "key field value", "Sets a field of a hash if it does not exist.").
+	write("hsetnx", 4, 1, sparingJobs(2, withTx(hsetnxCmd)), "key field value",
+		"Sets a field of a hash if it does not exist.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW insert").complexity("O(log(N))"),
 	read("hget", 3, 1, with(hgetCmd), "key field", "Returns the value of a field of a hash, or nil.").
 		flags(command.Fast).since("2.0.0").complexity("O(log(N))"),
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "Returns the values of several fields of a hash.").
 		flags(command.Fast).since("2.0.0").complexity("O(M*log(N))"),
-	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").since("2.0.0").complexity("O(N)"),
-	write("hdel", -3, 1, sparingJobs(1, removeElementsCmd[object.Hash]("hdel")), "key field [field ...]", "Deletes fields of a hash, and returns the number deleted.").
+	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").
+		since("2.0.0").complexity("O(N)"),
+	write("hdel", -3, 1, sparingJobs(1, removeElementsCmd[object.Hash]("hdel")), "key field [field ...]",
+		"Deletes fields of a hash, and returns the number deleted.").
 		flags(command.Fast).since("2.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("hexists", 3, 1, with(hexistsCmd), "key field", "Reports whether a hash has a field.").
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(log(N))"),
 	read("hlen", 2, 1, with(hlenCmd), "key", "Returns the number of fields in a hash.").
 		flags(command.Fast).since("2.0.0").access("RO").complexity("O(1)"),
-	read("hkeys", 2, 1, with(hkeysCmd), "key", "Returns the names of all fields of a hash.").since("2.0.0").complexity("O(N)"),
-	read("hvals", 2, 1, with(hvalsCmd), "key", "Returns the values of all fields of a hash.").since("2.0.0").complexity("O(N)"),
+	read("hkeys", 2, 1, with(hkeysCmd), "key", "Returns the names of all fields of a hash.").
+		since("2.0.0").complexity("O(N)"),
+	read("hvals", 2, 1, with(hvalsCmd), "key", "Returns the values of all fields of a hash.").
+		since("2.0.0").complexity("O(N)"),
 	write("hincrby", 4, 1, sparingJobs(2, hincrbyCmd), "key field increment", "Increments an integer field of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.0.0").complexity("O(log(N))"),
-	write("hincrbyfloat", 4, 1, sparingJobs(2, hincrbyfloatCmd), "key field increment", "Increments a floating-point field of a hash.").
+	write("hincrbyfloat", 4, 1, sparingJobs(2, hincrbyfloatCmd), "key field increment",
+		"Increments a floating-point field of a hash.").
 		flags(command.DenyOOM|command.Fast).since("2.6.0").complexity("O(log(N))"),
 	read("hstrlen", 3, 1, with(hstrlenCmd), "key field", "Returns the length of the value of a field of a hash.").
 		flags(command.Fast).since("3.2.0").access("RO").complexity("O(log(N))"),
-	read("hscan", -3, 1, hscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Iterates over the fields of a hash with a cursor.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
+	read("hscan", -3, 1, hscanCmd, "key cursor [MATCH pattern] [COUNT count]",
+		"Iterates over the fields of a hash with a cursor.").
+		since("2.8.0").complexity("O(M) a call, O(N) in all"),
 	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Returns random fields of a hash.").
 		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
 )

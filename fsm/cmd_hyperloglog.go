@@ -9,14 +9,20 @@ import (
 )
 
 var hyperloglogCommands = versionGated(group("hyperloglog",
-	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]", "Adds elements to a HyperLogLog, and returns 1 if it changed.").
+	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]",
+		"Adds elements to a HyperLogLog, and returns 1 if it changed.").
 		flags(command.DenyOOM|command.Fast).since("2.8.9").noOp(pfaddNoOp).access("RW insert").complexity("O(M)"),
-	read("pfcount", -2, 1, pfcountCmd, "key [key ...]", "Estimates the number of distinct elements in the union of HyperLogLogs.").
+	read("pfcount", -2, 1, pfcountCmd, "key [key ...]",
+		"Estimates the number of distinct elements in the union of HyperLogLogs.").
 		lastKey(-1, 1).since("2.8.9").access("RW access").complexity("O(M)"),
-	write("pfmerge", -2, 1, pfmergeCmd, "destkey [sourcekey [sourcekey ...]]", "Merges HyperLogLogs into a destination key.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("2.8.9").access("RW access insert", "RO access").complexity("O(M)"),
-	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key", "Inspects the encoding of a HyperLogLog, or converts it to dense.").
-		flags(command.DenyOOM|command.Admin).since("2.8.9").precheck(pfdebugNoOp).access("RW access").complexity("O(1)"),
+	write("pfmerge", -2, 1, pfmergeCmd, "destkey [sourcekey [sourcekey ...]]",
+		"Merges HyperLogLogs into a destination key.").
+		lastKey(-1, 1).flags(command.DenyOOM).since("2.8.9").access("RW access insert", "RO access").
+		complexity("O(M)"),
+	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key",
+		"Inspects the encoding of a HyperLogLog, or converts it to dense.").
+		flags(command.DenyOOM|command.Admin).since("2.8.9").precheck(pfdebugNoOp).access("RW access").
+		complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Runs the HyperLogLog accuracy self-test.").
 		flags(command.Admin|command.HideAccess).audit(command.AuditNever).since("2.8.9").complexity("O(1)"),
 ))

@@ -12,7 +12,8 @@ var keyCommands = group("generic",
 	write("del", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
 		lastKey(-1, 1).scatter(command.SplitKeys).since("1.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
 	write("unlink", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
+		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").noOp(delNoOp).access("RM delete").
+		complexity("O(M)"),
 	read("exists", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").access("RO").complexity("O(M)"),
 	read("touch", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
@@ -23,21 +24,27 @@ var keyCommands = group("generic",
 		lastKey(2, 1).since("1.0.0").access("RW access delete", "OW update").complexity("O(1)"),
 	write("renamenx", 3, 1, renamenxCmd, "key newkey", "Renames a key if the destination does not exist.").
 		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "OW insert").complexity("O(1)"),
-	write("copy", -3, 1, copyCmd, "source destination [DB destination-db] [REPLACE]", "Copies the value of a key to another key.").
-		lastKey(2, 1).flags(command.DenyOOM|command.EveryKey).since("6.2.0").access("RO access", "OW update").wakes(command.EveryDatabase).complexity("O(M)"),
+	write("copy", -3, 1, copyCmd, "source destination [DB destination-db] [REPLACE]",
+		"Copies the value of a key to another key.").
+		lastKey(2, 1).flags(command.DenyOOM|command.EveryKey).since("6.2.0").access("RO access", "OW update").
+		wakes(command.EveryDatabase).complexity("O(M)"),
 	write("move", 3, 1, moveCmd, "key db", "Moves a key to another database.").
 		flags(command.Fast|command.EveryKey).since("1.0.0").wakes(command.EveryDatabase).complexity("O(1)"),
 	read("randomkey", 1, 0, randomkeyCmd, "", "Returns a random key.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey|command.Random).join(command.AnyOne).complexity("O(log(N))"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey|command.Random).
+		join(command.AnyOne).complexity("O(log(N))"),
 )
 
 var serverCommands = group("server",
 	read("dbsize", 1, 0, dbsizeCmd, "", "Returns the number of keys in the database.").
-		flags(command.Fast|command.EveryKey).scatter(command.AllGroups).since("1.0.0").categories("keyspace").complexity("O(1)"),
+		flags(command.Fast|command.EveryKey).scatter(command.AllGroups).since("1.0.0").categories("keyspace").
+		complexity("O(1)"),
 	write("flushdb", -1, 0, flushdbCmd, "[ASYNC|SYNC]", "Deletes all keys of the database.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).
+		categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
 	write("flushall", -1, 0, flushallCmd, "[ASYNC|SYNC]", "Deletes all keys of all databases.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).
+		categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
 	read("time", 1, 0, timeCmd, "", "Returns the cluster's wall-clock time, in Unix seconds and microseconds.").
 		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
 )
@@ -243,7 +250,8 @@ func randomkeyCmd(v *view, _ [][]byte) resp.Value {
 
 var swapdbCommands = group("server",
 	write("swapdb", 3, 0, swapdbCmd, "index1 index2", "Swaps two databases.").
-		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
+		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").
+		categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
 )
 
 func swapdbCmd(t *txn, args [][]byte) resp.Value {

@@ -7,9 +7,11 @@ import (
 )
 
 var listCommands = group("list",
-	write("lpush", -3, 1, lpushCmd, "key element [element ...]", "Prepends elements to a list, and returns its new length.").
+	write("lpush", -3, 1, lpushCmd, "key element [element ...]",
+		"Prepends elements to a list, and returns its new length.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M)"),
-	write("rpush", -3, 1, rpushCmd, "key element [element ...]", "Appends elements to a list, and returns its new length.").
+	write("rpush", -3, 1, rpushCmd, "key element [element ...]",
+		"Appends elements to a list, and returns its new length.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M)"),
 	write("lpushx", -3, 1, lpushxCmd, "key element [element ...]", "Prepends elements to a list if it exists.").
 		flags(command.DenyOOM|command.Fast).since("2.2.0").access("RW insert").complexity("O(M)"),
@@ -19,22 +21,35 @@ var listCommands = group("list",
 		flags(command.Fast).since("1.0.0").access("RW access delete").complexity("O(M*log(N))"),
 	write("rpop", -2, 1, rpopCmd, "key [count]", "Removes and returns elements from the tail of a list.").
 		flags(command.Fast).since("1.0.0").access("RW access delete").complexity("O(M*log(N))"),
-	read("lrange", 4, 1, lrangeCmd, "key start stop", "Returns a range of elements of a list.").since("1.0.0").complexity("O(N)"),
+	read("lrange", 4, 1, lrangeCmd, "key start stop", "Returns a range of elements of a list.").
+		since("1.0.0").complexity("O(N)"),
 	read("llen", 2, 1, with(llenCmd), "key", "Returns the length of a list, or 0 if it does not exist.").
 		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
-	read("lindex", 3, 1, with(lindexCmd), "key index", "Returns the element at a position of a list, or nil.").since("1.0.0").complexity("O(N)"),
+	read("lindex", 3, 1, with(lindexCmd), "key index", "Returns the element at a position of a list, or nil.").
+		since("1.0.0").complexity("O(N)"),
 	write("lset", 4, 1, withTx(lsetCmd), "key index element", "Replaces the element at a position of a list.").
 		flags(command.DenyOOM).since("1.0.0").access("RW update").complexity("O(N)"),
-	write("lrem", 4, 1, lremCmd, "key count element", "Removes occurrences of an element from a list, and returns the number removed.").since("1.0.0").access("RW delete").complexity("O(N)"),
-	write("linsert", 5, 1, linsertCmd, "key BEFORE|AFTER pivot element", "Inserts an element before or after a pivot, and returns the new length.").
+	write("lrem", 4, 1, lremCmd, "key count element",
+		"Removes occurrences of an element from a list, and returns the number removed.").
+		since("1.0.0").access("RW delete").complexity("O(N)"),
+	write("linsert", 5, 1, linsertCmd, "key BEFORE|AFTER pivot element",
+		"Inserts an element before or after a pivot, and returns the new length.").
 		flags(command.DenyOOM).since("2.2.0").access("RW insert").complexity("O(N)"),
-	write("ltrim", 4, 1, ltrimCmd, "key start stop", "Trims a list to a range of elements.").since("1.0.0").access("RW delete").complexity("O(N)"),
-	read("lpos", -3, 1, lposCmd, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "Returns the indexes of matching elements in a list.").since("6.0.6").complexity("O(N)"),
-	write("lmove", 5, 1, lmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT", "Moves an element from one list to another.").
-		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-	write("rpoplpush", 3, 1, rpoplpushCmd, "source destination", "Moves the last element of a list to the head of another.").
-		lastKey(2, 1).flags(command.DenyOOM).since("1.2.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
-	write("lmpop", -4, 0, lmpopCmd, "numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Pops elements from the first non-empty list.").
+	write("ltrim", 4, 1, ltrimCmd, "key start stop", "Trims a list to a range of elements.").
+		since("1.0.0").access("RW delete").complexity("O(N)"),
+	read("lpos", -3, 1, lposCmd, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
+		"Returns the indexes of matching elements in a list.").
+		since("6.0.6").complexity("O(N)"),
+	write("lmove", 5, 1, lmoveCmd, "source destination LEFT|RIGHT LEFT|RIGHT",
+		"Moves an element from one list to another.").
+		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("RW access delete", "RW insert").
+		complexity("O(log(N))"),
+	write("rpoplpush", 3, 1, rpoplpushCmd, "source destination",
+		"Moves the last element of a list to the head of another.").
+		lastKey(2, 1).flags(command.DenyOOM).since("1.2.0").access("RW access delete", "RW insert").
+		complexity("O(log(N))"),
+	write("lmpop", -4, 0, lmpopCmd, "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
+		"Pops elements from the first non-empty list.").
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 

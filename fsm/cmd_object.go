@@ -12,11 +12,19 @@ import (
 
 var objectCommands = group("generic",
 	container("object", "Inspects the internal representation of a value.",
-		read("object|encoding", 3, 2, objectEncodingCmd, "key", "Returns the encoding that Redis would use for the value.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|refcount", 3, 2, objectRefcountCmd, "key", "Always returns 1.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|idletime", 3, 2, objectIdletimeCmd, "key", "Fails for an existing key, because accesses are not tracked.").since("2.2.3").access("RO").complexity("O(1)"),
-		read("object|freq", 3, 2, objectFreqCmd, "key", "Always returns an error, because access frequency is not tracked.").since("4.0.0").access("RO").complexity("O(1)"),
-		read("object|help", 2, 0, objectHelpCmd, "", "Lists the subcommands.").flags(command.Loading|command.Stale|command.HideAccess).since("6.2.0").complexity("O(1)"),
+		read("object|encoding", 3, 2, objectEncodingCmd, "key",
+			"Returns the encoding that Redis would use for the value.").
+			since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|refcount", 3, 2, objectRefcountCmd, "key", "Always returns 1.").
+			since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|idletime", 3, 2, objectIdletimeCmd, "key",
+			"Fails for an existing key, because accesses are not tracked.").
+			since("2.2.3").access("RO").complexity("O(1)"),
+		read("object|freq", 3, 2, objectFreqCmd, "key",
+			"Always returns an error, because access frequency is not tracked.").
+			since("4.0.0").access("RO").complexity("O(1)"),
+		read("object|help", 2, 0, objectHelpCmd, "", "Lists the subcommands.").
+			flags(command.Loading|command.Stale|command.HideAccess).since("6.2.0").complexity("O(1)"),
 	).since("2.2.3"),
 )
 

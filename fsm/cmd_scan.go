@@ -18,9 +18,12 @@ const CursorBits = dict.HashBits
 
 var scanCommands = group("generic",
 	read("keys", 2, 0, keysCmd, "pattern", "Returns the names of all keys that match a pattern.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey).patterns(keysPattern).categories("keyspace", "dangerous").complexity("O(N)"),
-	read("scan", -2, 0, scanCmd, "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over the keys with a cursor.").
-		scatter(command.AllGroups).since("2.8.0").flags(command.EveryKey).patterns(scanPatterns).join(command.Pages).complexity("O(M) a call, O(N) in all"),
+		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey).patterns(keysPattern).
+		categories("keyspace", "dangerous").complexity("O(N)"),
+	read("scan", -2, 0, scanCmd, "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+		"Iterates over the keys with a cursor.").
+		scatter(command.AllGroups).since("2.8.0").flags(command.EveryKey).patterns(scanPatterns).join(command.Pages).
+		complexity("O(M) a call, O(N) in all"),
 )
 
 func keysPattern(args [][]byte) [][]byte { return args[1:2] }

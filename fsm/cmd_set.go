@@ -10,19 +10,23 @@ import (
 )
 
 var setCommands = group("set",
-	write("sadd", -3, 1, withTx(saddCmd), "key member [member ...]", "Adds members to a set, and returns the number of new members.").
+	write("sadd", -3, 1, withTx(saddCmd), "key member [member ...]",
+		"Adds members to a set, and returns the number of new members.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M*log(N))"),
-	write("srem", -3, 1, removeElementsCmd[object.Set]("srem"), "key member [member ...]", "Removes members from a set, and returns the number removed.").
+	write("srem", -3, 1, removeElementsCmd[object.Set]("srem"), "key member [member ...]",
+		"Removes members from a set, and returns the number removed.").
 		flags(command.Fast).since("1.0.0").access("RW delete").complexity("O(M*log(N))"),
 	read("smembers", 2, 1, with(smembersCmd), "key", "Returns all members of a set.").since("1.0.0").complexity("O(N)"),
 	read("scard", 2, 1, with(scardCmd), "key", "Returns the number of members in a set.").
 		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
 	read("sismember", 3, 1, with(sismemberCmd), "key member", "Reports whether a set has a member.").
 		flags(command.Fast).since("1.0.0").access("RO").complexity("O(log(N))"),
-	read("smismember", -3, 1, with(smismemberCmd), "key member [member ...]", "Reports which of the given members are in a set.").
+	read("smismember", -3, 1, with(smismemberCmd), "key member [member ...]",
+		"Reports which of the given members are in a set.").
 		flags(command.Fast).since("6.2.0").complexity("O(M*log(N))"),
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes and returns random members of a set.").
-		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).complexity("O(M*log(N))"),
+		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).
+		complexity("O(M*log(N))"),
 	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
 	write("setpop", -3, 1, removeElementsCmd[object.Set]("spop"), "key member [member ...]",
 		"Removes the members that a script's SPOP has picked.").
@@ -30,23 +34,32 @@ var setCommands = group("set",
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Returns random members of a set.").
 		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
 	write("smove", 4, 1, smoveCmd, "source destination member", "Moves a member to another set.").
-		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "RW insert").complexity("O(log(N))"),
+		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "RW insert").
+		complexity("O(log(N))"),
 	read("sunion", -2, 1, combineCmd(object.Union), "key [key ...]", "Returns the union of sets.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
 	read("sinter", -2, 1, combineCmd(object.Intersect), "key [key ...]", "Returns the intersection of sets.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
-	read("sdiff", -2, 1, combineCmd(object.Subtract), "key [key ...]", "Returns the difference between the first set and the others.").
+	read("sdiff", -2, 1, combineCmd(object.Subtract), "key [key ...]",
+		"Returns the difference between the first set and the others.").
 		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
-	write("sunionstore", -3, 1, combineStoreCmd(object.Union, "sunionstore"), "destination key [key ...]", "Stores the union of sets.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").complexity("O(N*log(N))"),
+	write("sunionstore", -3, 1, combineStoreCmd(object.Union, "sunionstore"), "destination key [key ...]",
+		"Stores the union of sets.").
+		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").
+		complexity("O(N*log(N))"),
 	write("sinterstore", -3, 1, combineStoreCmd(object.Intersect, "sinterstore"), "destination key [key ...]",
 		"Stores the intersection of sets.").
 		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("RW update", "RO access").complexity("O(N*log(N))"),
-	write("sdiffstore", -3, 1, combineStoreCmd(object.Subtract, "sdiffstore"), "destination key [key ...]", "Stores the difference of sets.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").complexity("O(N*log(N))"),
-	read("sintercard", -3, 0, sintercardCmd, "numkeys key [key ...] [LIMIT limit]", "Returns the size of the intersection of sets.").
+	write("sdiffstore", -3, 1, combineStoreCmd(object.Subtract, "sdiffstore"), "destination key [key ...]",
+		"Stores the difference of sets.").
+		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").
+		complexity("O(N*log(N))"),
+	read("sintercard", -3, 0, sintercardCmd, "numkeys key [key ...] [LIMIT limit]",
+		"Returns the size of the intersection of sets.").
 		numKeys(1).since("7.0.0").complexity("O(N*log(N))"),
-	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a set with a cursor.").since("2.8.0").complexity("O(M) a call, O(N) in all"),
+	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]",
+		"Iterates over the members of a set with a cursor.").
+		since("2.8.0").complexity("O(M) a call, O(N) in all"),
 )
 
 func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {

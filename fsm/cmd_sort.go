@@ -15,11 +15,14 @@ import (
 const sortSyntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC|DESC] [ALPHA]"
 
 var sortCommands = group("generic",
-	write("sort", -2, 1, sortCmd, sortSyntax+" [STORE destination]", "Sorts the elements of a list, set or sorted set.").
+	write("sort", -2, 1, sortCmd, sortSyntax+" [STORE destination]",
+		"Sorts the elements of a list, set or sorted set.").
 		flags(command.DenyOOM).moreKeys(sortDestination).since("1.0.0").readingForm("sort_ro").patterns(SortPatterns).
-		access("RO access", "OW update").unknownKeys("RO access", "OW update").categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
+		access("RO access", "OW update").unknownKeys("RO access", "OW update").
+		categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
 	read("sort_ro", -2, 1, sortROCmd, sortSyntax, "Sorts the elements of a list, set or sorted set.").
-		since("7.0.0").patterns(SortPatterns).unknownKeys("RO access").categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
+		since("7.0.0").patterns(SortPatterns).unknownKeys("RO access").
+		categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
 )
 
 // sortOptions are the options of SORT.

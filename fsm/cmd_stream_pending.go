@@ -315,7 +315,12 @@ func (v *view) listPending(args [][]byte) resp.Value {
 			return false
 		}
 		if v.idleFor(p, minIdle) {
-			list = append(list, resp.List(idReply(p.ID), resp.Str(p.Consumer), resp.Int64(p.Idle(v.wallNow())), resp.Int64(p.Count)))
+			list = append(list, resp.List(
+				idReply(p.ID),
+				resp.Str(p.Consumer),
+				resp.Int64(p.Idle(v.wallNow())),
+				resp.Int64(p.Count),
+			))
 		}
 		return true
 	}

@@ -63,7 +63,12 @@ func fullGroupsReply(s *stream.Stream, count int64) resp.Value {
 	for g := range s.Groups.Scan {
 		pending := []resp.Value{}
 		g.Pending.Scan(func(p stream.PendingEntry) bool {
-			pending = append(pending, resp.List(idReply(p.ID), resp.Str(p.Consumer), resp.Int64(p.At), resp.Int64(p.Count)))
+			pending = append(pending, resp.List(
+				idReply(p.ID),
+				resp.Str(p.Consumer),
+				resp.Int64(p.At),
+				resp.Int64(p.Count),
+			))
 			return int64(len(pending)) < count
 		})
 		consumers := []resp.Value{}
@@ -75,13 +80,22 @@ func fullGroupsReply(s *stream.Stream, count int64) resp.Value {
 				return int64(len(own)) < count
 			})
 			consumers = append(consumers, resp.Pairs(
-				resp.Str("name"), resp.Str(c.Name), resp.Str("seen-time"), resp.Int64(c.Seen),
-				resp.Str("pel-count"), resp.Int(c.IDs.Len()), resp.Str("pending"), resp.List(own...)))
+				resp.Str("name"), resp.Str(c.Name),
+				resp.Str("seen-time"), resp.Int64(c.Seen),
+				resp.Str("pel-count"), resp.Int(c.IDs.Len()),
+				resp.Str("pending"), resp.List(own...),
+			))
 		}
 		read, lag := groupProgress(s, g)
 		groups = append(groups, resp.Pairs(
-			resp.Str("name"), resp.Str(g.Name), resp.Str("last-delivered-id"), idReply(g.Last), resp.Str("entries-read"), read, resp.Str("lag"), lag,
-			resp.Str("pel-count"), resp.Int(g.Pending.Len()), resp.Str("pending"), resp.List(pending...), resp.Str("consumers"), resp.List(consumers...)))
+			resp.Str("name"), resp.Str(g.Name),
+			resp.Str("last-delivered-id"), idReply(g.Last),
+			resp.Str("entries-read"), read,
+			resp.Str("lag"), lag,
+			resp.Str("pel-count"), resp.Int(g.Pending.Len()),
+			resp.Str("pending"), resp.List(pending...),
+			resp.Str("consumers"), resp.List(consumers...),
+		))
 	}
 	return resp.List(groups...)
 }
@@ -107,8 +121,13 @@ func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
 	for g := range s.Groups.Scan {
 		read, lag := groupProgress(s, g)
 		groups = append(groups, resp.Pairs(
-			resp.Str("name"), resp.Str(g.Name), resp.Str("consumers"), resp.Int(g.Consumers.Len()), resp.Str("pending"), resp.Int(g.Pending.Len()),
-			resp.Str("last-delivered-id"), idReply(g.Last), resp.Str("entries-read"), read, resp.Str("lag"), lag))
+			resp.Str("name"), resp.Str(g.Name),
+			resp.Str("consumers"), resp.Int(g.Consumers.Len()),
+			resp.Str("pending"), resp.Int(g.Pending.Len()),
+			resp.Str("last-delivered-id"), idReply(g.Last),
+			resp.Str("entries-read"), read,
+			resp.Str("lag"), lag,
+		))
 	}
 	return resp.List(groups...)
 }
@@ -125,7 +144,10 @@ func xinfoConsumersCmd(v *view, args [][]byte) resp.Value {
 	consumers := []resp.Value{}
 	for c := range g.Consumers.Scan {
 		consumers = append(consumers, resp.Pairs(
-			resp.Str("name"), resp.Str(c.Name), resp.Str("pending"), resp.Int(c.IDs.Len()), resp.Str("idle"), resp.Int64(max(v.wallNow()-c.Seen, 0))))
+			resp.Str("name"), resp.Str(c.Name),
+			resp.Str("pending"), resp.Int(c.IDs.Len()),
+			resp.Str("idle"), resp.Int64(max(v.wallNow()-c.Seen, 0)),
+		))
 	}
 	return resp.List(consumers...)
 }

@@ -10,11 +10,14 @@ import (
 var stringCommands = group("string",
 	read("get", 2, 1, getCmd, "key", "Returns the string value of a key, or nil.").
 		flags(command.Fast).since("1.0.0").complexity("O(1)"),
-	write("set", -3, 1, setCmd, "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
+	write("set", -3, 1, setCmd,
+		"key value [NX|XX|IFEQ comparison-value|IFNE comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 		"Sets the string value of a key, whatever its previous type.").
-		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setLogsClient).accessBy(setAccess).complexity("O(1)"),
+		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setLogsClient).accessBy(setAccess).
+		complexity("O(1)"),
 	write("setnx", 3, 1, setnxCmd, "key value", "Sets a string if the key does not exist.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").precheck(setnxNoOp).signed(alwaysLogsClient).access("OW insert").complexity("O(1)"),
+		flags(command.DenyOOM|command.Fast).since("1.0.0").precheck(setnxNoOp).signed(alwaysLogsClient).
+		access("OW insert").complexity("O(1)"),
 	write("setex", 4, 1, setexCmd, "key seconds value", "Sets a string with a time to live in seconds.").
 		flags(command.DenyOOM).since("2.0.0").access("OW update").complexity("O(1)"),
 	write("psetex", 4, 1, psetexCmd, "key milliseconds value", "Sets a string with a time to live in milliseconds.").
@@ -23,15 +26,19 @@ var stringCommands = group("string",
 		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
 	write("getdel", 2, 1, getdelCmd, "key", "Returns a string and deletes its key.").
 		flags(command.Fast).since("6.2.0").access("RW access delete").complexity("O(1)"),
-	write("getex", -2, 1, getexCmd, "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
+	write("getex", -2, 1, getexCmd,
+		"key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
 		"Returns a string and changes its time to live.").
 		flags(command.Fast).since("6.2.0").complexity("O(1)"),
-	read("mget", -2, 1, mgetCmd, "key [key ...]", "Returns the string values of several keys, with nil for any other key.").
+	read("mget", -2, 1, mgetCmd, "key [key ...]",
+		"Returns the string values of several keys, with nil for any other key.").
 		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").complexity("O(M)"),
 	write("mset", -3, 1, msetCmd, "key value [key value ...]", "Sets several strings.").
-		lastKey(-1, 2).flags(command.DenyOOM).scatter(command.SplitKeys).since("1.0.1").access("OW update").complexity("O(M)"),
+		lastKey(-1, 2).flags(command.DenyOOM).scatter(command.SplitKeys).since("1.0.1").access("OW update").
+		complexity("O(M)"),
 	write("msetnx", -3, 1, msetnxCmd, "key value [key value ...]", "Sets several strings if none of the keys exist.").
-		lastKey(-1, 2).flags(command.DenyOOM).since("1.0.1").signed(alwaysLogsClient).access("OW insert").complexity("O(M)"),
+		lastKey(-1, 2).flags(command.DenyOOM).since("1.0.1").signed(alwaysLogsClient).access("OW insert").
+		complexity("O(M)"),
 	write("incr", 2, 1, incrCmd, "key", "Increments an integer by one.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
 	write("decr", 2, 1, decrCmd, "key", "Decrements an integer by one.").
@@ -46,10 +53,12 @@ var stringCommands = group("string",
 		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW insert").complexity("O(1)"),
 	read("strlen", 2, 1, strlenCmd, "key", "Returns the length of a string in bytes, or 0 if the key does not exist.").
 		flags(command.Fast).since("2.2.0").access("RO").complexity("O(1)"),
-	write("setrange", 4, 1, setrangeCmd, "key offset value", "Overwrites part of a string, and returns its new length.").
+	write("setrange", 4, 1, setrangeCmd, "key offset value",
+		"Overwrites part of a string, and returns its new length.").
 		flags(command.DenyOOM).since("2.2.0").access("RW update").complexity("O(N)"),
 	read("getrange", 4, 1, getrangeCmd, "key start end", "Returns a substring.").since("2.4.0").complexity("O(M)"),
-	read("substr", 4, 1, getrangeCmd, "key start end", "Returns a substring. The old name of GETRANGE.").since("1.0.0").complexity("O(M)"),
+	read("substr", 4, 1, getrangeCmd, "key start end", "Returns a substring. The old name of GETRANGE.").
+		since("1.0.0").complexity("O(M)"),
 )
 
 // getString returns the string under a key. found is false if the key does not exist, ok is false

@@ -7,9 +7,11 @@ import (
 
 // Compare-and-delete commands from newer Redis and Valkey versions, which release a lock without a script.
 var compareCommands = group("string",
-	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]", "Deletes a key if its string value equals, or differs from, the given one.").
+	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]",
+		"Deletes a key if its string value equals, or differs from, the given one.").
 		flags(command.Fast).since("8.4.0").precheck(delexNoOp).complexity("O(1)"),
-	write("delifeq", 3, 1, delexCmd, "key value", "Deletes a key if its string value equals the given one. Valkey's name for DELEX with IFEQ.").
+	write("delifeq", 3, 1, delexCmd, "key value",
+		"Deletes a key if its string value equals the given one. Valkey's name for DELEX with IFEQ.").
 		flags(command.Fast).precheck(delifeqNoOp).complexity("O(1)"),
 )
 

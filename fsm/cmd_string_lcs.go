@@ -9,7 +9,8 @@ import (
 )
 
 var lcsCommands = group("string",
-	read("lcs", -3, 1, lcsCmd, "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Returns the longest common subsequence of two strings.").
+	read("lcs", -3, 1, lcsCmd, "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
+		"Returns the longest common subsequence of two strings.").
 		lastKey(2, 1).since("7.0.0").complexity("O(N*M)"),
 )
 

@@ -96,7 +96,8 @@ func (m *machine) Unchanged(read command.KeyVersion) bool {
 
 // The internal command that returns a group's applied index, from which a node measures its replica's lag.
 var positionCommands = group("transactions",
-	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").flags(command.Internal),
+	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").
+		flags(command.Internal),
 )
 
 func positionCmd(v *view, _ [][]byte) resp.Value {

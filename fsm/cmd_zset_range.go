@@ -25,7 +25,8 @@ type zrange struct {
 	withScores    bool
 }
 
-// zrangeCmd returns the handler of a ZRANGE variant, with the options that its name implies. For name, see zrangeMembers.
+// zrangeCmd returns the handler of a ZRANGE variant, with the options that its name implies. For name, see
+// zrangeMembers.
 func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
 	return func(v *view, args [][]byte) resp.Value {
 		r := zrange{by: by, reverse: reverse}

@@ -134,7 +134,8 @@ func (v *view) head(r resource) *aggregator {
 
 func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(), 0) }
 
-// isAggregator reports whether a resource is an aggregator, even if its node list was deleted, or imported without the timer.
+// isAggregator reports whether a resource is an aggregator, even if its node list was deleted, or imported without the
+// timer.
 func (v *view) isAggregator(r resource) bool {
 	if !v.hasLevel(command.LevelAttempts) {
 		return false

@@ -17,7 +17,8 @@ const (
 	maxSources = 10_000 // each generation carries their positions
 	// maxAddedRows bounds the time for which one call holds up its group.
 	maxAddedRows = 1 << 15
-	// maxLabel is the length of the longest name of an aggregator, field, source or writer, and of the longest position.
+	// maxLabel is the length of the longest name of an aggregator, field, source or writer, and of the longest
+	// position.
 	maxLabel = 255
 	// maxCell is the length of the longest key or value.
 	maxCell = 64 << 10

@@ -12,19 +12,29 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.declare", -4, 1, aggDeclareCmd, "aggregator field operator [field operator ...] [CONFIRM]",
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
 		grows(aggDeclareGrows).precheck(aggDeclareNoOp).complexity("O(F^2)"),
-	write("agg.add", -5, 1, aggAddCmd, "aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
+	write("agg.add", -5, 1, aggAddCmd,
+		"aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
 		flags(command.DenyOOM).complexity("O(R*log(N))"),
-	read("agg.position", 3, 1, aggPositionCmd, "aggregator source", "Returns the position of a source, or nil if it is new.").complexity("O(1)"),
-	write("agg.claim", -10, 1, aggClaimCmd, "aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]",
+	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
+		"Returns the position of a source, or nil if it is new.").
+		complexity("O(1)"),
+	write("agg.claim", -10, 1, aggClaimCmd,
+		"aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]",
 		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
-		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(S)"),
+		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).
+		tooLong(processTooLong).complexity("O(S)"),
 	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
-		"Returns the next cursor, and a page of the claimed generation's rows.").flags(command.NoMulti).complexity("O(R)"),
+		"Returns the next cursor, and a page of the claimed generation's rows.").
+		flags(command.NoMulti).complexity("O(R)"),
 	write("agg.reject", 5, 1, aggRejectCmd, "aggregator token row error",
-		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").complexity("O(log(N))"),
-	write("agg.done", -3, 1, aggDoneCmd, "aggregator token [positions]", "Deletes the claimed generation, which is stored.").complexity("O(S)"),
-	read("agg.info", 2, 1, aggInfoCmd, "aggregator", "Returns an aggregator's fields, unstored rows, dead letters, workers and sources.").
+		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
+		complexity("O(log(N))"),
+	write("agg.done", -3, 1, aggDoneCmd, "aggregator token [positions]",
+		"Deletes the claimed generation, which is stored.").
+		complexity("O(S)"),
+	read("agg.info", 2, 1, aggInfoCmd, "aggregator",
+		"Returns an aggregator's fields, unstored rows, dead letters, workers and sources.").
 		flags(command.NoMulti).complexity("O(S*log(S))"),
 	write("agg.forget", -2, 1, aggForgetCmd, "aggregator [source]",
 		"Deletes the position of a source, or else an aggregator that has no records and no workers. Returns 1, or 0 if there is none.").
@@ -55,8 +65,15 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		rows, age = rows+v.hash(a.rows(row.generation)).Len(), max(age, v.current().ageOf(&row))
 		return true
 	})
-	return resp.Fields("fields", resp.Pairs(fields...), "rows", rows, "age-ms", age, "dead-letters", deadLetters(v.hash(a.completions())),
-		"workers", v.hash(a.nodelist()).Len()-1, "confirmed", v.confirmed(a.resource), "sources", resp.Pairs(sources...))
+	return resp.Fields(
+		"fields", resp.Pairs(fields...),
+		"rows", rows,
+		"age-ms", age,
+		"dead-letters", deadLetters(v.hash(a.completions())),
+		"workers", v.hash(a.nodelist()).Len()-1,
+		"confirmed", v.confirmed(a.resource),
+		"sources", resp.Pairs(sources...),
+	)
 }
 
 func aggForgetCmd(t *txn, args [][]byte) resp.Value {

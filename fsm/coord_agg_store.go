@@ -138,8 +138,14 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 		positions = resp.Null
 	}
 	_, newest := t.unstored(q.aggregator)
-	return resp.List(resp.Str("claimed"), resp.Int64(int64(c.generation)), resp.Int64(int64(newest)), resp.Int64(int64(token)), positions,
-		resp.Int64(int64(t.fence(q.aggregator))))
+	return resp.List(
+		resp.Str("claimed"),
+		resp.Int64(int64(c.generation)),
+		resp.Int64(int64(newest)),
+		resp.Int64(int64(token)),
+		positions,
+		resp.Int64(int64(t.fence(q.aggregator))),
+	)
 }
 
 // fence returns the number that the guard must record with the oldest generation: the last one before the next.

@@ -115,17 +115,22 @@ func (m *machine) LastLockEvent() uint64 { return m.journal.last }
 
 // Internal commands with which nodes implement EVENTS, LOCK.TOP, LOCK.STATS, LOCK.DEADLOCKS and REF.HELD.
 var journalCommands = group("lock",
-	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
+	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]",
+		"Lists the lock events of keys after an index, or waits for the next event.").
 		flags(command.Internal|command.Tail),
-	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]]",
+		"Lists the locks that are held longest, or are waited for longest or by most clients.").
 		flags(command.Internal|command.NeedsEveryKey),
-	read("lock.counts", 1, 0, lockCountsCmd, "", "Counts the sessions, and the keys, locks and references of each database.").
+	read("lock.counts", 1, 0, lockCountsCmd, "",
+		"Counts the sessions, and the keys, locks and references of each database.").
 		flags(command.Internal),
-	read("lock.waits", 2, 0, lockWaitsCmd, "milliseconds", "Lists the holders and waiters of contended locks, if they are at least this old.").
+	read("lock.waits", 2, 0, lockWaitsCmd, "milliseconds",
+		"Lists the holders and waiters of contended locks, if they are at least this old.").
 		flags(command.Internal),
 	read("ref.holdings", 3, 0, refHoldingsCmd, "client count", "Lists the references of a client.").
 		flags(command.Internal|command.NeedsEveryKey),
-	read("hottest", 2, 0, hottestCmd, "count", "Lists the keys for which clients have waited longest, as this leader has measured.").
+	read("hottest", 2, 0, hottestCmd, "count",
+		"Lists the keys for which clients have waited longest, as this leader has measured.").
 		flags(command.Internal),
 )
 
@@ -185,9 +190,15 @@ func (e *LockEvent) About(db int, pattern string) bool {
 
 func (e *LockEvent) reply() resp.Value {
 	return resp.Pairs(
-		resp.Str("index"), resp.Int64(int64(e.Index)), resp.Str("time-ms"), resp.Int64(e.Wall), resp.Str("event"), resp.Str(e.Event),
-		resp.Str("key"), resp.Str(e.Key), resp.Str("db"), resp.Int(e.DB), resp.Str("owner"), resp.Str(e.Owner),
-		resp.Str("token"), resp.Int64(int64(min(e.Token, math.MaxInt64))), resp.Str("session"), resp.Str(e.Session), resp.Str("reason"), resp.Str(e.Reason),
+		resp.Str("index"), resp.Int64(int64(e.Index)),
+		resp.Str("time-ms"), resp.Int64(e.Wall),
+		resp.Str("event"), resp.Str(e.Event),
+		resp.Str("key"), resp.Str(e.Key),
+		resp.Str("db"), resp.Int(e.DB),
+		resp.Str("owner"), resp.Str(e.Owner),
+		resp.Str("token"), resp.Int64(int64(min(e.Token, math.MaxInt64))),
+		resp.Str("session"), resp.Str(e.Session),
+		resp.Str("reason"), resp.Str(e.Reason),
 	)
 }
 

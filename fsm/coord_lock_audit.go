@@ -38,9 +38,14 @@ func lockAuditCmd(v *view, args [][]byte) resp.Value {
 	for i := len(v.machine().audits) - 1; i >= 0 && int64(len(list)) < count; i-- {
 		a := &v.machine().audits[i]
 		list = append(list, resp.Pairs(
-			resp.Str("time-ms"), resp.Int64(a.wall), resp.Str("key"), resp.Str(a.key), resp.Str("db"), resp.Int(a.db),
-			resp.Str("owner"), resp.Str(a.owner), resp.Str("token"), resp.Str(strconv.FormatUint(a.token, 10)), resp.Str("holder"), resp.Str(a.holder),
-			resp.Str("reason"), resp.Str(a.reason), resp.Str("client"), resp.Str(a.client),
+			resp.Str("time-ms"), resp.Int64(a.wall),
+			resp.Str("key"), resp.Str(a.key),
+			resp.Str("db"), resp.Int(a.db),
+			resp.Str("owner"), resp.Str(a.owner),
+			resp.Str("token"), resp.Str(strconv.FormatUint(a.token, 10)),
+			resp.Str("holder"), resp.Str(a.holder),
+			resp.Str("reason"), resp.Str(a.reason),
+			resp.Str("client"), resp.Str(a.client),
 		))
 	}
 	return resp.List(list...)

@@ -54,10 +54,15 @@ func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Val
 
 func (v *view) holderPairs(h *holder.Holder) resp.Value {
 	return resp.Pairs(
-		resp.Str("owner"), resp.Str(h.Owner), resp.Str("token"), resp.Int64(int64(h.Token)), resp.Str("holds"), resp.Int64(h.Holds),
-		resp.Str("session"), resp.Str(h.Session()), resp.Str("client"), resp.Str(h.Client()),
+		resp.Str("owner"), resp.Str(h.Owner),
+		resp.Str("token"), resp.Int64(int64(h.Token)),
+		resp.Str("holds"), resp.Int64(h.Holds),
+		resp.Str("session"), resp.Str(h.Session()),
+		resp.Str("client"), resp.Str(h.Client()),
 		resp.Str("meta"), resp.Str(h.Meta()),
-		resp.Str("held-ms"), resp.Int64(v.heldFor(h)), resp.Str("expires-in-ms"), resp.Int64(remaining(v, h.Until)), resp.Str("renewals"), resp.Int64(h.Renewals),
+		resp.Str("held-ms"), resp.Int64(v.heldFor(h)),
+		resp.Str("expires-in-ms"), resp.Int64(remaining(v, h.Until)),
+		resp.Str("renewals"), resp.Int64(h.Renewals),
 	)
 }
 
@@ -96,8 +101,11 @@ func describeQueue(queue []QueuedCall) resp.Value {
 	for _, w := range queue {
 		owner, session, wants := w.wants()
 		list = append(list, resp.Pairs(
-			resp.Str("owner"), resp.Str(owner), resp.Str("mode"), resp.Str(wants), resp.Str("age-ms"), resp.Int64(w.Age),
-			resp.Str("client"), resp.Str(w.Call.Sender()), resp.Str("session"), resp.Str(session),
+			resp.Str("owner"), resp.Str(owner),
+			resp.Str("mode"), resp.Str(wants),
+			resp.Str("age-ms"), resp.Int64(w.Age),
+			resp.Str("client"), resp.Str(w.Call.Sender()),
+			resp.Str("session"), resp.Str(session),
 		))
 	}
 	return resp.List(list...)

@@ -20,8 +20,14 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		var waiters, holders []resp.Value
 		for _, w := range v.machine().cfg.Queue(k.DB, k.Key) {
 			if q, ok := w.Call.claim.(*claim); ok && w.Age >= age {
-				waiters = append(waiters, resp.Fields("owner", q.owner, "session", q.session, "shared", q.shared, "multi", len(q.keys) > 1,
-					"permits", q.permits, "age-ms", w.Age))
+				waiters = append(waiters, resp.Fields(
+					"owner", q.owner,
+					"session", q.session,
+					"shared", q.shared,
+					"multi", len(q.keys) > 1,
+					"permits", q.permits,
+					"age-ms", w.Age,
+				))
 			}
 		}
 		if waiters == nil {
@@ -36,8 +42,14 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 				holders = append(holders, resp.Fields("owner", h.Owner, "session", h.Session(), "holds", h.Holds))
 			}
 		}
-		list = append(list, resp.Fields("db", k.DB, "key", k.Key, "shared", l.mode == shared, "limit", l.limit,
-			"holders", resp.List(holders...), "waiters", resp.List(waiters...)))
+		list = append(list, resp.Fields(
+			"db", k.DB,
+			"key", k.Key,
+			"shared", l.mode == shared,
+			"limit", l.limit,
+			"holders", resp.List(holders...),
+			"waiters", resp.List(waiters...),
+		))
 	}
 	return resp.List(list...)
 }

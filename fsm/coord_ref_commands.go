@@ -17,40 +17,53 @@ import (
 var refCommands = group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).session(refAcquireSession).
-		moreKeys(refKeys).precheck(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).session(refAcquireSession).moreKeys(refKeys).
+		precheck(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).precheck(refTouchNoOp).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
-		flags(command.NoScript).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+		flags(command.NoScript).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient).
+		level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
 		flags(command.Internal).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient),
-	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
+	write("ref.merge", -5, 1, refMergeCmd,
+		"resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
-	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).
+		level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
+	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
+		"Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
 		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient),
-	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]", "Replaces REF.MERGE with COALESCE or the digest * in the log.").
-		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(atLevel(command.LevelAttempts)),
+	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
+		"Replaces REF.MERGE with COALESCE or the digest * in the log.").
+		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).
+		level(atLevel(command.LevelAttempts)),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).
-		moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
-	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).moreKeys(refKeys).
+		noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
+	write("ref.done", 3, 1, refDoneCmd, "resource token",
+		"Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).precheck(refDoneNoOp).complexity("O(C)"),
-	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
+	write("ref.yield", 3, 1, refYieldCmd, "resource token",
+		"Gives up a completion, so that another process can execute it.").
 		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
-	write("ref.undo", 3, 1, refUndoCmd, "resource token", "Gives up a completion whose executor disconnected before the reply, unless another call of the same process has returned it.").
+	write("ref.undo", 3, 1, refUndoCmd, "resource token",
+		"Gives up a completion whose executor disconnected before the reply, unless another call of the same process has returned it.").
 		flags(command.Internal).moreKeys(refKeys),
 	read("ref.count", 2, 1, refCountCmd, "resource", "Returns the number of references to a resource.").
 		flags(command.Fast|command.NoScript).moreKeys(refKeys).complexity("O(1)"),
-	read("ref.info", 2, 1, refInfoCmd, "resource", "Returns the references to a resource, and its outstanding completions.").
+	read("ref.info", 2, 1, refInfoCmd, "resource",
+		"Returns the references to a resource, and its outstanding completions.").
 		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
-	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Lists the referenced resources, with their reference counts.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(command.LevelChunks)).complexity("O(M)"),
-	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Lists the resources whose completions have no executor.").
+	read("ref.list", -1, 0, refListCmd, "[COUNT count]",
+		"Lists the referenced resources, with their reference counts.").
+		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(command.LevelChunks)).
+		complexity("O(M)"),
+	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]",
+		"Lists the resources whose completions have no executor.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
 
@@ -211,7 +224,14 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 		right = resp.Int64(int64(token))
 		payload = c.payload
 	}
-	return resp.List(resp.Int(count), resp.Flag(last), resp.Int64(c.modifications), resp.Int64(int64(c.generation)), right, payload)
+	return resp.List(
+		resp.Int(count),
+		resp.Flag(last),
+		resp.Int64(c.modifications),
+		resp.Int64(int64(c.generation)),
+		right,
+		payload,
+	)
 }
 
 // refReleaseNoOp answers REF.RELEASE from a process without a reference, usually with nil. If the process
@@ -407,9 +427,11 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 			x = found
 		}
 		processes = append(processes, resp.Pairs(
-			resp.Str("process"), resp.Str(process), resp.Str("session"), resp.Str(x.Session()),
+			resp.Str("process"), resp.Str(process),
+			resp.Str("session"), resp.Str(x.Session()),
 			resp.Str("token"), resp.Int64(int64(x.Token)),
-			resp.Str("client"), resp.Str(x.Client()), resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
+			resp.Str("client"), resp.Str(x.Client()),
+			resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
 		))
 	}
 	executing := v.lockOfMode(r.completions(), completions)
@@ -419,15 +441,22 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 			x = executing.holders.First()
 		}
 		waiting = append(waiting, resp.Pairs(
-			resp.Str("generation"), resp.Int64(int64(c.generation)), resp.Str("times-modified"), resp.Int64(c.modifications), resp.Str("last"), resp.Str(c.last),
-			resp.Str("executor"), resp.Str(x.Owner), resp.Str("session"), resp.Str(x.Session()),
+			resp.Str("generation"), resp.Int64(int64(c.generation)),
+			resp.Str("times-modified"), resp.Int64(c.modifications),
+			resp.Str("last"), resp.Str(c.last),
+			resp.Str("executor"), resp.Str(x.Owner),
+			resp.Str("session"), resp.Str(x.Session()),
 			resp.Str("token"), resp.Int64(int64(x.Token)),
 			resp.Str("type"), resp.Str(c.recordType),
 		))
 	}
 	return resp.Pairs(
-		resp.Str("count"), resp.Int(h.Len()), resp.Str("generation"), resp.Int64(int64(generation)), resp.Str("times-modified"), resp.Int64(v.counter(r.timesModified())),
-		resp.Str("processes"), resp.List(processes...), resp.Str("completions"), resp.List(waiting...), resp.Str("queue"), v.queue(r.completions()),
+		resp.Str("count"), resp.Int(h.Len()),
+		resp.Str("generation"), resp.Int64(int64(generation)),
+		resp.Str("times-modified"), resp.Int64(v.counter(r.timesModified())),
+		resp.Str("processes"), resp.List(processes...),
+		resp.Str("completions"), resp.List(waiting...),
+		resp.Str("queue"), v.queue(r.completions()),
 	)
 }
 

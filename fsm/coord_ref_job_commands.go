@@ -19,19 +19,24 @@ const (
 var jobCommands = group("reference",
 	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
-		flags(command.NoScript|command.SessionAware).session(refClaimSession).
-		moreKeys(refKeys).noOp(refClaimNoOp).signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
+		flags(command.NoScript|command.SessionAware).session(refClaimSession).moreKeys(refKeys).noOp(refClaimNoOp).
+		signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
 		flags(command.NoScript).moreKeys(refKeys).precheck(refFailNoOp).level(jobsLevel).complexity("O(C)"),
 	write("ref.retry", 3, 1, refRetryCmd, "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
-		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().complexity("O(C)"),
-	write("ref.drop", 3, 1, refDropCmd, "resource generation", "Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
-		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().complexity("O(C)"),
-	read("ref.inspect", -2, 1, refInspectCmd, "resource [GENERATION generation] [COUNT count]", "Lists the unstored records of a resource, or returns one with its payload.").
+		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
+		complexity("O(C)"),
+	write("ref.drop", 3, 1, refDropCmd, "resource generation",
+		"Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
+		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
+		complexity("O(C)"),
+	read("ref.inspect", -2, 1, refInspectCmd, "resource [GENERATION generation] [COUNT count]",
+		"Lists the unstored records of a resource, or returns one with its payload.").
 		flags(command.NoScript|command.NoMulti).moreKeys(refKeys).level(jobsLevel).complexity("O(C*log(C))"),
-	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]", "Lists unstored records, with their states, ages and errors.").
+	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]",
+		"Lists unstored records, with their states, ages and errors.").
 		flags(command.NoScript|command.NoMulti).scatter(command.AllGroups).level(jobsLevel).complexity("O(M)"),
 )
 
@@ -74,8 +79,16 @@ func parseJobClaim(args [][]byte) (q jobClaim, errReply resp.Value) {
 }
 
 func claimedReply(c completion, token uint64) resp.Value {
-	return resp.List(resp.Str("claimed"), resp.Int64(int64(c.generation)), resp.Int64(int64(token)), resp.Int64(c.modifications),
-		c.payload, resp.Str(c.recordType), resp.Int64(c.job.attempts), resp.Int64(c.job.crashes))
+	return resp.List(
+		resp.Str("claimed"),
+		resp.Int64(int64(c.generation)),
+		resp.Int64(int64(token)),
+		resp.Int64(c.modifications),
+		c.payload,
+		resp.Str(c.recordType),
+		resp.Int64(c.job.attempts),
+		resp.Int64(c.job.crashes),
+	)
 }
 
 // noOp returns the reply to a REF.CLAIM, and whether that is final. If not, it is the reply for a claim that must
@@ -101,7 +114,14 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 	if x := row.holder; row.state == stateExecuting && x.Owner == q.process && x.Session() == q.session {
 		return claimedReply(row.completion, x.Token), true
 	}
-	busy := resp.List(resp.Str("busy"), resp.Int64(int64(c.generation)), resp.Str(row.state), resp.Str(row.recordType), resp.Int64(v.retryIn(&row)), resp.Str(c.job.err))
+	busy := resp.List(
+		resp.Str("busy"),
+		resp.Int64(int64(c.generation)),
+		resp.Str(row.state),
+		resp.Str(row.recordType),
+		resp.Int64(v.retryIn(&row)),
+		resp.Str(c.job.err),
+	)
 	return busy, row.state != stateReady || q.types != nil && !slices.Contains(q.types, row.recordType) && !slices.Contains(q.types, c.recordType)
 }
 

@@ -43,7 +43,11 @@ type receipt struct {
 }
 
 func (a *receipt) compareName(b *receipt) int {
-	return cmp.Or(cmp.Compare(a.db, b.db), strings.Compare(string(a.resource), string(b.resource)), strings.Compare(a.owner, b.owner))
+	return cmp.Or(
+		cmp.Compare(a.db, b.db),
+		strings.Compare(string(a.resource), string(b.resource)),
+		strings.Compare(a.owner, b.owner),
+	)
 }
 
 func (a *receipt) bytes() int64 {

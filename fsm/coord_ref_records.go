@@ -160,9 +160,20 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 	if v.isAggregator(row.resource) {
 		bytes, details = v.describeRows(row)
 	}
-	common := resp.Fields("resource", string(row.resource), "generation", int64(row.generation), "state", row.state, "type", row.recordType,
-		"age-ms", age, "attempts", row.job.attempts, "crashes", row.job.crashes, "error", row.job.err, "retry-ms", v.retryIn(row),
-		"executor", executor, "bytes", bytes, "times-modified", row.modifications)
+	common := resp.Fields(
+		"resource", string(row.resource),
+		"generation", int64(row.generation),
+		"state", row.state,
+		"type", row.recordType,
+		"age-ms", age,
+		"attempts", row.job.attempts,
+		"crashes", row.job.crashes,
+		"error", row.job.err,
+		"retry-ms", v.retryIn(row),
+		"executor", executor,
+		"bytes", bytes,
+		"times-modified", row.modifications,
+	)
 	return resp.Pairs(append(common.Elems, details.Elems...)...)
 }
 

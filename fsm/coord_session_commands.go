@@ -11,34 +11,43 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Internal session commands, each addressed to a single group. Package cluster/internal/route/sessionlease implements client
-// commands such as SESSION.OPEN with one or more of them.
+// Internal session commands, each addressed to a single group. Package cluster/internal/route/sessionlease implements
+// client commands such as SESSION.OPEN with one or more of them.
 var sessionCommands = group("session",
-	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]", "Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
+	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]",
+		"Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
 		flags(command.Internal).grows(sessionPutGrows),
-	write("session.part", -3, 0, sessionPartCmd, "id group [born]", "Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
+	write("session.part", -3, 0, sessionPartCmd, "id group [born]",
+		"Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
 		flags(command.Internal).precheck(sessionPartNoOp),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
 		flags(command.Internal).precheck(sessionBindNoOp),
-	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]", "Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
+	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]",
+		"Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
 		flags(command.Internal).precheck(sessionEndNoOp).wakes(command.SessionWaiters),
-	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]", "Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions.").
+	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]",
+		"Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions.").
 		flags(command.Internal).precheck(sessionStopNoOp).wakes(command.SessionWaiters),
-	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit", "Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
+	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit",
+		"Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
 		flags(command.Internal).wakes(command.SessionWaiters),
 	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Reports whether an ended session has grants left.").
 		flags(command.Internal),
-	read("session.alive", 2, 0, sessionAliveCmd, "id", "Keeps a session alive. Replies with its TTL, its number of lost grants, and the group and open flag of each sub-session.").
+	read("session.alive", 2, 0, sessionAliveCmd, "id",
+		"Keeps a session alive. Replies with its TTL, its number of lost grants, and the group and open flag of each sub-session.").
 		flags(command.Internal|command.KeepAlive),
-	read(SessionBound, 2, 0, sessionBoundCmd, "id", "Returns the name of the connection to which a session is bound, or an empty string.").
+	read(SessionBound, 2, 0, sessionBoundCmd, "id",
+		"Returns the name of the connection to which a session is bound, or an empty string.").
 		flags(command.Internal).level(atLevel(command.LevelAttempts)),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
 		flags(command.Internal|command.Clock),
 	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
 		flags(command.Internal),
-	read("session.all", 2, 0, sessionAllCmd, "cursor", "Returns the next cursor (0 at the end), and a page of this group's sessions and of the sub-sessions that have lost a grant.").
+	read("session.all", 2, 0, sessionAllCmd, "cursor",
+		"Returns the next cursor (0 at the end), and a page of this group's sessions and of the sub-sessions that have lost a grant.").
 		flags(command.Internal|command.Clock).scatter(command.AllGroups),
-	read(sessionOldest, 3, 0, sessionOldestCmd, "count client", "Returns this group's oldest sessions, of one client if it is not empty, and the sub-sessions that have lost a grant.").
+	read(sessionOldest, 3, 0, sessionOldestCmd, "count client",
+		"Returns this group's oldest sessions, of one client if it is not empty, and the sub-sessions that have lost a grant.").
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
@@ -139,7 +148,13 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 	if s.subSessions[at].opened {
 		return resp.Int(1)
 	}
-	return resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.incarnation))
+	return resp.List(
+		resp.Int64(s.ttl),
+		resp.Str(s.name),
+		resp.Str(s.meta),
+		resp.Str(s.client),
+		resp.Int64(s.incarnation),
+	)
 }
 
 func sessionPartNoOp(v *view, args [][]byte) (resp.Value, bool) {
@@ -264,9 +279,15 @@ func sessionShowCmd(v *view, args [][]byte) resp.Value {
 func (v *view) sessionPairs(s *sessionState) resp.Value {
 	groups := s.appendSubSessionGroups([]resp.Value{resp.Str(SessionGroup(s.id))})
 	return resp.Pairs(
-		resp.Str("id"), resp.Str(s.id), resp.Str("name"), resp.Str(s.name), resp.Str("meta"), resp.Str(s.meta), resp.Str("ttl-ms"), resp.Int64(s.ttl),
-		resp.Str("open-ms"), resp.Int64(v.now()-s.opened), resp.Str("client"), resp.Str(s.client), resp.Str("conn"), resp.Flag(s.bound != ""),
-		resp.Str("losses"), resp.Int64(s.losses), resp.Str("groups"), resp.List(groups...),
+		resp.Str("id"), resp.Str(s.id),
+		resp.Str("name"), resp.Str(s.name),
+		resp.Str("meta"), resp.Str(s.meta),
+		resp.Str("ttl-ms"), resp.Int64(s.ttl),
+		resp.Str("open-ms"), resp.Int64(v.now()-s.opened),
+		resp.Str("client"), resp.Str(s.client),
+		resp.Str("conn"), resp.Flag(s.bound != ""),
+		resp.Str("losses"), resp.Int64(s.losses),
+		resp.Str("groups"), resp.List(groups...),
 	)
 }
 
@@ -281,8 +302,11 @@ func sessionOwnsCmd(v *view, args [][]byte) resp.Value {
 		}
 		h := e.lock().holders.ByToken(g.token)
 		list = append(list, resp.Pairs(
-			resp.Str("db"), resp.Int(g.db), resp.Str("key"), resp.Str(g.key), resp.Str("mode"), resp.Str(e.lock().mode.String()),
-			resp.Str("owner"), resp.Str(h.Owner), resp.Str("token"), resp.Int64(int64(h.Token)),
+			resp.Str("db"), resp.Int(g.db),
+			resp.Str("key"), resp.Str(g.key),
+			resp.Str("mode"), resp.Str(e.lock().mode.String()),
+			resp.Str("owner"), resp.Str(h.Owner),
+			resp.Str("token"), resp.Int64(int64(h.Token)),
 		))
 	}
 	return resp.List(list...)

@@ -19,8 +19,9 @@ type Stats struct {
 
 	DeadLetters int
 	Failing     int // resources whose oldest completion has failed at least once
-	// OldestRecord is the time in ms since the first merge of the oldest record that is neither stored nor a dead letter.
-	// OldestCompletion is the time since the oldest completion was queued. Both cover only tracked records: see [job].
+	// OldestRecord is the time in ms since the first merge of the oldest record that is neither stored nor a dead
+	// letter. OldestCompletion is the time since the oldest completion was queued. Both cover only tracked records: see
+	// [job].
 	OldestRecord, OldestCompletion int64
 }
 
@@ -90,9 +91,19 @@ func lockCountsCmd(v *view, _ [][]byte) resp.Value {
 	var databases []resp.Value
 	for db, s := range v.machine().databaseStats() {
 		if s != (Stats{}) {
-			databases = append(databases, resp.Fields("db", db, "keys", s.Keys, "locks", s.Locks, "waiters", s.Waiters,
-				"resources", s.Resources, "references", s.References, "completions", s.Completions,
-				"dead-letters", s.DeadLetters, "failing", s.Failing, "oldest-record-ms", s.OldestRecord, "oldest-completion-ms", s.OldestCompletion))
+			databases = append(databases, resp.Fields(
+				"db", db,
+				"keys", s.Keys,
+				"locks", s.Locks,
+				"waiters", s.Waiters,
+				"resources", s.Resources,
+				"references", s.References,
+				"completions", s.Completions,
+				"dead-letters", s.DeadLetters,
+				"failing", s.Failing,
+				"oldest-record-ms", s.OldestRecord,
+				"oldest-completion-ms", s.OldestCompletion,
+			))
 		}
 	}
 	return resp.Fields("sessions", v.machine().OwnSessions(), "databases", resp.List(databases...))

@@ -85,8 +85,12 @@ func TokensAbove(last uint64) (uint64, error) {
 const RaiseTokens = "move.tokens"
 
 var tokenCommands = group("lock",
-	write(RaiseTokens, 2, 0, raiseTokensCmd, "token", "Makes all later fencing tokens of the group higher than this one.").flags(command.Internal),
-	write("token.raise", 2, 0, raiseInEpochCmd, "token", "Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").flags(command.Internal),
+	write(RaiseTokens, 2, 0, raiseTokensCmd, "token",
+		"Makes all later fencing tokens of the group higher than this one.").
+		flags(command.Internal),
+	write("token.raise", 2, 0, raiseInEpochCmd, "token",
+		"Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").
+		flags(command.Internal),
 )
 
 func (m *machine) LastToken() uint64 { return m.token(0) }

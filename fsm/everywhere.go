@@ -29,9 +29,15 @@ type everywherePrefix struct {
 const GuardEverywhere = "everywhere.guard"
 
 var everywhereCommands = group("server",
-	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]", "Sets the read-everywhere prefixes. Writes to their keys then need a write intent.").flags(command.Internal),
-	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets", "Declares the write intents that all leaseholders have acknowledged, for the rest of the entry.").flags(command.Internal),
-	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]", "Sets the read-everywhere prefixes without write intents, as release 0.2.1 does.").flags(command.Internal),
+	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]",
+		"Sets the read-everywhere prefixes. Writes to their keys then need a write intent.").
+		flags(command.Internal),
+	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets",
+		"Declares the write intents that all leaseholders have acknowledged, for the rest of the entry.").
+		flags(command.Internal),
+	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]",
+		"Sets the read-everywhere prefixes without write intents, as release 0.2.1 does.").
+		flags(command.Internal),
 )
 
 func everywhereGuardCmd(t *txn, args [][]byte) resp.Value {

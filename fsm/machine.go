@@ -95,8 +95,8 @@ type Config struct {
 	// PackedElements, unless 0, lowers the number of elements up to which a collection is packed. If it is negative,
 	// none is. Replicas may differ in it.
 	PackedElements int
-	// Executing is called before call i of a logged request, other than a [oplog.Wait], or with 0 if it has no calls. Only
-	// a copy of state may be changed or kept.
+	// Executing is called before call i of a logged request, other than a [oplog.Wait], or with 0 if it has no calls.
+	// Only a copy of state may be changed or kept.
 	Executing func(r *oplog.Request, i int, state Fork)
 }
 

@@ -70,16 +70,29 @@ const (
 // Only the commands that add data are rejected when memory or disk space is short, so a restore can always be
 // finished or aborted.
 var restoreCommands = group("server",
-	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix", "Starts an in-place restore, replacing any with a lower number.").flags(command.Internal),
-	write(RestoreStage, 4, 0, restoreStepCmd(restoreStageCmd), "id block items", "Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
+	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix",
+		"Starts an in-place restore, replacing any with a lower number.").
+		flags(command.Internal),
+	write(RestoreStage, 4, 0, restoreStepCmd(restoreStageCmd), "id block items",
+		"Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
 		flags(command.Internal|command.DenyOOM),
-	write(RestoreFence, 2, 0, restoreStepCmd(restoreTo(RestoreFenced)), "id", "Rejects calls on the keys that the restore replaces.").flags(command.Internal),
-	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Marks all items as staged.").flags(command.Internal),
-	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id", "Replaces a batch of keys. Replies 1 if more remain.").flags(command.Internal),
-	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops the staged items, unless keys are already being replaced.").flags(command.Internal),
-	read(RestoreID, 1, 0, restoreIDCmd, "", "Returns the id of the in-place restore in progress, or an empty string.").flags(command.Internal),
-	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor", "Counts a page of the keys that an in-place restore would delete, and lists those that are held.").flags(command.Internal),
-	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items", "Stores node lists of a backup with new generations. Replies with the number of keys.").
+	write(RestoreFence, 2, 0, restoreStepCmd(restoreTo(RestoreFenced)), "id",
+		"Rejects calls on the keys that the restore replaces.").
+		flags(command.Internal),
+	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Marks all items as staged.").
+		flags(command.Internal),
+	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id",
+		"Replaces a batch of keys. Replies 1 if more remain.").
+		flags(command.Internal),
+	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops the staged items, unless keys are already being replaced.").
+		flags(command.Internal),
+	read(RestoreID, 1, 0, restoreIDCmd, "", "Returns the id of the in-place restore in progress, or an empty string.").
+		flags(command.Internal),
+	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor",
+		"Counts a page of the keys that an in-place restore would delete, and lists those that are held.").
+		flags(command.Internal),
+	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items",
+		"Stores node lists of a backup with new generations. Replies with the number of keys.").
 		flags(command.Internal|command.DenyOOM),
 )
 
@@ -233,7 +246,8 @@ func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	hash := d.Uvarint()
 	stored := d.Byte()
 	if d.Err == nil && (s.Phase > RestoreApplying || deleted > command.Databases || stored > command.Databases) {
-		d.Failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d", s.Phase, deleted, stored)
+		d.Failf("invalid restore state: phase %d, deletion cursor in database %d, last stored key in database %d",
+			s.Phase, deleted, stored)
 	}
 	s.deleted = (keyCursor{db: int(deleted), hash: hash})
 	if stored < command.Databases {

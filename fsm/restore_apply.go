@@ -99,7 +99,13 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 	if at.db < command.Databases {
 		cursor = fmt.Sprint(at.db, at.hash)
 	}
-	return resp.Fields("cursor", cursor, "database", database, "deleted", deleted, "bytes", bytes, "held", resp.Strs(held...))
+	return resp.Fields(
+		"cursor", cursor,
+		"database", database,
+		"deleted", deleted,
+		"bytes", bytes,
+		"held", resp.Strs(held...),
+	)
 }
 
 // restoreApplyCmd performs one step of a prepared restore. It deletes the live keys first, so that they and the

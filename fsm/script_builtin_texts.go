@@ -16,8 +16,8 @@ func LockScripts() []string { return slices.Clone(lockTexts) }
 // maxLockScriptTTL is a TTL in ms that is valid whatever the time: 34 years.
 const maxLockScriptTTL = 1 << 40
 
-// LockScriptAccepts reports whether a call that runs one of [LockScripts] has valid arguments. If the script then fails, it
-// has written nothing.
+// LockScriptAccepts reports whether a call that runs one of [LockScripts] has valid arguments. If the script then
+// fails, it has written nothing.
 func LockScriptAccepts(args [][]byte) bool {
 	keys, argv, _ := ScriptArgs(args)
 	if len(keys) == 0 || len(argv) == 0 {

@@ -19,37 +19,52 @@ const (
 )
 
 var scriptCommands = group("scripting",
-	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and adds it to the script cache.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(scriptGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
-		scripting(command.RunText).complexity("depends on the script"),
-	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(scriptGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
-		scripting(command.RunSHA).complexity("depends on the script"),
-	write(EvalAs, -4, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]] builtin", "Caches a script, and runs its built-in equivalent.").
-		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalNoOp).grows(scriptGrows).scripting(command.RunText),
-	write(EvalSHAAs, -4, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]] builtin", "Runs the built-in equivalent of a cached script.").
-		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalshaNoOp).grows(scriptGrows).scripting(command.RunSHA),
-	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only Lua script.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
-		scripting(command.RunText).complexity("depends on the script"),
-	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached read-only Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
-		scripting(command.RunSHA).complexity("depends on the script"),
+	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]",
+		"Runs a Lua script, and adds it to the script cache.").
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(scriptGrows).
+		signed(alwaysLogsClient).calls(lockScriptCalls).scripting(command.RunText).complexity("depends on the script"),
+	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]",
+		"Runs a cached Lua script by its SHA1.").
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(scriptGrows).
+		signed(alwaysLogsClient).calls(lockScriptCalls).scripting(command.RunSHA).complexity("depends on the script"),
+	write(EvalAs, -4, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]] builtin",
+		"Caches a script, and runs its built-in equivalent.").
+		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalNoOp).grows(scriptGrows).
+		scripting(command.RunText),
+	write(EvalSHAAs, -4, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]] builtin",
+		"Runs the built-in equivalent of a cached script.").
+		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalshaNoOp).grows(scriptGrows).
+		scripting(command.RunSHA),
+	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]",
+		"Runs a read-only Lua script.").
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
+		access("RO access").signed(alwaysLogsClient).scripting(command.RunText).complexity("depends on the script"),
+	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]",
+		"Runs a cached read-only Lua script by its SHA1.").
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
+		access("RO access").signed(alwaysLogsClient).scripting(command.RunSHA).complexity("depends on the script"),
 	write("fcall", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
 		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysLogsClient).
 		scripting(command.RunFunction).complexity("depends on the script"),
-	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a read-only function.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
-		scripting(command.RunFunction).complexity("depends on the script"),
+	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]",
+		"Calls a read-only function.").
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
+		access("RO access").signed(alwaysLogsClient).scripting(command.RunFunction).
+		complexity("depends on the script"),
 	container("script", "Manages the script cache.",
 		write("script|load", 3, 0, scriptLoadCmd, "script", "Adds a script to the script cache, and returns its SHA1.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").noOp(scriptLoadNoOp).scripting(command.LoadScript).complexity("O(M)"),
-		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]", "Reports which scripts are in the script cache.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).complexity("O(M)"),
+			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").noOp(scriptLoadNoOp).
+			scripting(command.LoadScript).complexity("O(M)"),
+		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]",
+			"Reports which scripts are in the script cache.").
+			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).
+			complexity("O(M)"),
 		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Clears the script cache.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").scripting(command.ForgetScripts).audit(command.AuditAlways).showArgs().complexity("O(M)"),
+			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").
+			scripting(command.ForgetScripts).audit(command.AuditAlways).showArgs().complexity("O(M)"),
 		read("script|kill", 2, 0, scriptKillCmd, "", "Kills long-running scripts, discarding their writes.").
-			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").scripting(command.KillScripts).audit(command.AuditAlways).complexity("O(1)"),
+			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").
+			scripting(command.KillScripts).audit(command.AuditAlways).complexity("O(1)"),
 	).since("2.6.0"),
 )
 

@@ -13,8 +13,8 @@ type editable[T any] interface {
 	Edit(h dict.Hasher, take bool) T
 }
 
-// edit returns a writable copy of c. The command must not use c afterwards. It must store the result under the same key,
-// store nothing, or fail.
+// edit returns a writable copy of c. The command must not use c afterwards. It must store the result under the same
+// key, store nothing, or fail.
 //
 // Copying nodes for every call would dominate a long transaction, so edit works in place when only the key can
 // reach the nodes. That is the case if the key was stored after machine.sharedVersion. Anything that may share

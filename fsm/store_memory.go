@@ -121,10 +121,13 @@ func (m *machine) DBSize(db int) (keys, expires int) {
 
 var memoryCommands = group("server",
 	container("memory", "Inspects the memory usage of keys.",
-		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]", "Estimates the memory usage of a key and its value in bytes, or returns nil.").since("4.0.0").access("RO").complexity("O(N)"),
+		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]",
+			"Estimates the memory usage of a key and its value in bytes, or returns nil.").
+			since("4.0.0").access("RO").complexity("O(N)"),
 	).since("4.0.0"),
 	// KEYSPACE is the internal command behind the keyspace section of INFO.
-	read("keyspace", 1, 0, keyspaceCmd, "", "Returns for each non-empty database its number, key count, count of keys with a TTL, and their mean TTL in ms.").
+	read("keyspace", 1, 0, keyspaceCmd, "",
+		"Returns for each non-empty database its number, key count, count of keys with a TTL, and their mean TTL in ms.").
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
@@ -154,7 +157,11 @@ func keyspaceCmd(v *view, _ [][]byte) resp.Value {
 	for i := range v.machine().ks {
 		if keys, expires := v.machine().DBSize(i); keys > 0 {
 			dbs.Elems = append(dbs.Elems, resp.List(
-				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].expiries.MeanTTL(v.instant()))))
+				resp.Int(i),
+				resp.Int(keys),
+				resp.Int(expires),
+				resp.Int64(v.machine().ks[i].expiries.MeanTTL(v.instant())),
+			))
 		}
 	}
 	return dbs

@@ -125,7 +125,8 @@ func oldestJob(h object.Hash) (j job, ok bool) {
 	return jobOf(h, prefix)
 }
 
-// replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was deleted.
+// replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was
+// deleted.
 func (r *recordRankings) replaceBacklog(name string, e *record) {
 	was, is := backlog{}, backlogOf(e)
 	if old := r.backlogs.Get([]byte(name)); old != nil {

@@ -83,9 +83,14 @@ func aclLog(c *Client, args [][]byte) resp.Value {
 	var list []resp.Value
 	for _, n := range d.latest[:min(int(min(count, 1<<30)), len(d.latest))] {
 		list = append(list, resp.Pairs(
-			resp.Str("count"), resp.Int(n.count), resp.Str("reason"), resp.Str(n.reason), resp.Str("context"), resp.Str(n.context),
-			resp.Str("object"), resp.Str(n.object), resp.Str("username"), resp.Str(n.user),
-			resp.Str("age-seconds"), resp.Str(fmt.Sprintf("%.3f", time.Since(n.last).Seconds())), resp.Str("client-info"), resp.Str(n.client)))
+			resp.Str("count"), resp.Int(n.count),
+			resp.Str("reason"), resp.Str(n.reason),
+			resp.Str("context"), resp.Str(n.context),
+			resp.Str("object"), resp.Str(n.object),
+			resp.Str("username"), resp.Str(n.user),
+			resp.Str("age-seconds"), resp.Str(fmt.Sprintf("%.3f", time.Since(n.last).Seconds())),
+			resp.Str("client-info"), resp.Str(n.client),
+		))
 	}
 	return resp.List(list...)
 }

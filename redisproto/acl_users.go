@@ -165,7 +165,8 @@ func (s *Server) ConfirmUsers() { s.users.confirmed.Store(true) }
 func (us *users) parse(name, rules string) *acl.User {
 	u, err := us.catalog.Parse(name, rules)
 	if err != nil {
-		us.log.Error("cannot parse a user's ACL rules; the user has no permissions on this node", "user", name, "error", err)
+		us.log.Error("cannot parse a user's ACL rules; the user has no permissions on this node",
+			"user", name, "error", err)
 		return us.catalog.New(name)
 	}
 	return u

@@ -39,7 +39,8 @@ func (c Command) AuditIfDenied() Command {
 	return c
 }
 
-// ShowArgs includes the arguments in the audit log and the slow log. Once redacted, none may contain a secret or a value.
+// ShowArgs includes the arguments in the audit log and the slow log. Once redacted, none may contain a secret or a
+// value.
 func (c Command) ShowArgs() Command {
 	c.Audit.Show = command.ShowAll
 	return c

@@ -44,8 +44,9 @@ func changesKeys(s *command.Spec) bool { return s.Has(command.Write) && !s.Has(c
 
 // categoryNames lists the ACL categories: Redis's in its order, then phonond's own.
 var categoryNames = []string{
-	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow",
-	"blocking", "dangerous", "connection", "transaction", "scripting", "lock", "session", "reference",
+	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
+	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+	"lock", "session", "reference",
 }
 
 // groupCategory maps command groups to ACL categories. An unlisted group has the category of the same name; ""

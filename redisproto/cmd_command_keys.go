@@ -68,7 +68,10 @@ func keySpecs(s *command.Spec) []resp.Value {
 			specs = append(specs, keyRange(first, s.FirstKey, 0, 1))
 		}
 		specs = append(specs, keySpec(others, s.NumKeys, "keynum", resp.Pairs(
-			resp.Str("keynumidx"), resp.Int(0), resp.Str("firstkey"), resp.Int(1), resp.Str("keystep"), resp.Int(1))))
+			resp.Str("keynumidx"), resp.Int(0),
+			resp.Str("firstkey"), resp.Int(1),
+			resp.Str("keystep"), resp.Int(1),
+		)))
 	case others != first && s.MoreKeys == nil:
 		specs = append(specs, keyRange(first, s.FirstKey, 0, 1), keyRange(others, s.FirstKey+1, last-max(min(last, 1), 0), s.KeyStep))
 	default:

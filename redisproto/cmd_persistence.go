@@ -16,15 +16,25 @@ func persistenceCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
 	return []Command{
-		categories(newCommand("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "", "Returns the current time: every acknowledged write is on disk."),
+		categories(newCommand("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "",
+			"Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		newCommand("save", 1, admin|command.NoMulti, replyOK, "1.0.0", "O(1)", "", "Does nothing: every acknowledged write is on disk.").Unaudited(),
-		newCommand("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]", "Does nothing: every acknowledged write is on disk.").Unaudited(),
-		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "", "Does nothing: nodes compact their logs automatically.").Unaudited(),
-		newCommand("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)", "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
+		newCommand("save", 1, admin|command.NoMulti, replyOK, "1.0.0", "O(1)", "",
+			"Does nothing: every acknowledged write is on disk.").
+			Unaudited(),
+		newCommand("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]",
+			"Does nothing: every acknowledged write is on disk.").
+			Unaudited(),
+		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "",
+			"Does nothing: nodes compact their logs automatically.").
+			Unaudited(),
+		newCommand("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)",
+			"[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
 			"Always fails: stop a node with a signal."),
-		newCommand("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster, "Accepts only NO ONE: every node accepts writes."),
-		newCommand("slaveof", 3, admin|command.Stale, replicaOf, "1.0.0", "O(1)", aboutMaster, "The old name of REPLICAOF."),
+		newCommand("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster,
+			"Accepts only NO ONE: every node accepts writes."),
+		newCommand("slaveof", 3, admin|command.Stale, replicaOf, "1.0.0", "O(1)", aboutMaster,
+			"The old name of REPLICAOF."),
 	}
 }
 

@@ -25,51 +25,83 @@ func serverCommands() []Command {
 		return rows
 	}
 	return group(append(persistenceCommands(),
-		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "", "Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."), "admin", "dangerous"),
-		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]", "Shows the Redis version that this server is compatible with."),
-		newCommand("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds", "Sleeps. Rejected unless enabled in the node's configuration."),
+		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "",
+			"Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."), "admin", "dangerous"),
+		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]",
+			"Shows the Redis version that this server is compatible with."),
+		newCommand("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds",
+			"Sleeps. Rejected unless enabled in the node's configuration."),
 		Command{
 			Spec: container("module", -2, "server", "4.0.0", "Accepted for compatibility: modules are not supported."),
 			Subs: []Command{
-				newCommand("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)", "", "Always an empty list.").Unaudited(),
-				newCommand("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "path [arg [arg ...]]", "Always fails: modules are not supported."),
-				newCommand("module|loadex", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "7.0.0",
-					"O(1)", "path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]", "Always fails: modules are not supported."),
-				newCommand("module|unload", 3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)", "name", "Always fails: modules are not supported."),
+				newCommand("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)",
+					"",
+					"Always an empty list.").
+					Unaudited(),
+				newCommand("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)",
+					"path [arg [arg ...]]",
+					"Always fails: modules are not supported."),
+				newCommand("module|loadex", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "7.0.0", "O(1)",
+					"path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]",
+					"Always fails: modules are not supported."),
+				newCommand("module|unload", 3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)",
+					"name",
+					"Always fails: modules are not supported."),
 			},
 		},
 		Command{
 			Spec: container("slowlog", -2, "server", "2.2.12", "Inspects this node's slow log."),
 			Subs: []Command{
-				newCommand("slowlog|get", -2, polls, slowlogGet, "2.2.12", "O(M)", "[count]", "Shows the last slow commands.").Unaudited(),
-				newCommand("slowlog|len", 2, polls, slowlogLen, "2.2.12", "O(1)", "", "Counts the entries of the slow log.").Unaudited(),
+				newCommand("slowlog|get", -2, polls, slowlogGet, "2.2.12", "O(M)", "[count]",
+					"Shows the last slow commands.").
+					Unaudited(),
+				newCommand("slowlog|len", 2, polls, slowlogLen, "2.2.12", "O(1)", "",
+					"Counts the entries of the slow log.").
+					Unaudited(),
 				newCommand("slowlog|reset", 2, polls, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
 			},
 		},
 		Command{
 			Spec: container("latency", -2, "server", "2.8.13", "Inspects command latency on this node."),
 			Subs: []Command{
-				newCommand("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "", "Returns a human-readable latency report.").Unaudited(),
-				newCommand("latency|graph", 3, admin, latencyGraph, "2.8.13", "O(1)", "event", "Draws the samples of an event.").Unaudited(),
-				newCommand("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]", "Returns the latency distribution of commands.").Unaudited(),
-				newCommand("latency|history", 3, admin, latencyHistory, "2.8.13", "O(1)", "event", "Shows the samples of an event.").Unaudited(),
-				newCommand("latency|latest", 2, admin, latencyLatest, "2.8.13", "O(M)", "", "Shows the last sample of every event.").Unaudited(),
-				newCommand("latency|reset", -2, admin, latencyReset, "2.8.13", "O(M)", "[event [event ...]]", "Deletes the samples of events."),
+				newCommand("latency|doctor", 2, admin, latencyDoctor, "2.8.13", "O(1)", "",
+					"Returns a human-readable latency report.").
+					Unaudited(),
+				newCommand("latency|graph", 3, admin, latencyGraph, "2.8.13", "O(1)", "event",
+					"Draws the samples of an event.").
+					Unaudited(),
+				newCommand("latency|histogram", -2, admin, latencyHistogram, "7.0.0", "O(M)", "[command [command ...]]",
+					"Returns the latency distribution of commands.").
+					Unaudited(),
+				newCommand("latency|history", 3, admin, latencyHistory, "2.8.13", "O(1)", "event",
+					"Shows the samples of an event.").
+					Unaudited(),
+				newCommand("latency|latest", 2, admin, latencyLatest, "2.8.13", "O(M)", "",
+					"Shows the last sample of every event.").
+					Unaudited(),
+				newCommand("latency|reset", -2, admin, latencyReset, "2.8.13", "O(M)", "[event [event ...]]",
+					"Deletes the samples of events."),
 			},
 		},
 		Command{
 			Spec: container("script", -2, "scripting", "2.6.0", "Manages Lua scripts."),
 			Subs: []Command{
-				newCommand("script|debug", 3, command.Local|command.NoScript, scriptDebug, "3.2.0", "O(1)", "YES|SYNC|NO", "Accepts only NO: script debugging is not supported."),
+				newCommand("script|debug", 3, command.Local|command.NoScript, scriptDebug, "3.2.0", "O(1)",
+					"YES|SYNC|NO",
+					"Accepts only NO: script debugging is not supported."),
 			},
 		},
 		Command{
 			Spec: container("memory", -2, "server", "4.0.0", "Inspects memory usage."),
 			Subs: []Command{
-				newCommand("memory|doctor", 2, command.Local, memoryDoctor, "4.0.0", "O(1)", "", "Returns a human-readable memory report for this node."),
-				newCommand("memory|malloc-stats", 2, command.Local, memoryMallocStats, "4.0.0", "O(1)", "", "Shows allocator statistics."),
-				newCommand("memory|purge", 2, command.Local, memoryPurge, "4.0.0", "O(1)", "", "Returns free memory to the operating system."),
-				newCommand("memory|stats", 2, command.Local, memoryStats, "4.0.0", "O(1)", "", "Shows what this node's memory is used for."),
+				newCommand("memory|doctor", 2, command.Local, memoryDoctor, "4.0.0", "O(1)", "",
+					"Returns a human-readable memory report for this node."),
+				newCommand("memory|malloc-stats", 2, command.Local, memoryMallocStats, "4.0.0", "O(1)", "",
+					"Shows allocator statistics."),
+				newCommand("memory|purge", 2, command.Local, memoryPurge, "4.0.0", "O(1)", "",
+					"Returns free memory to the operating system."),
+				newCommand("memory|stats", 2, command.Local, memoryStats, "4.0.0", "O(1)", "",
+					"Shows what this node's memory is used for."),
 			},
 		},
 	)...)

@@ -228,9 +228,9 @@ func helpCommand(e *entry) Command {
 
 const adminFlags = command.Admin | command.Local | command.Stale | command.NoScript
 
-// AdminCommand declares a cluster administration command that each node answers itself; package cluster/internal/commands/admin
-// implements them. By default it is audited without its arguments; see [Command.Unaudited] and
-// [Command.ShowArgs].
+// AdminCommand declares a cluster administration command that each node answers itself; package
+// cluster/internal/commands/admin implements them. By default it is audited without its arguments; see
+// [Command.Unaudited] and [Command.ShowArgs].
 func AdminCommand(name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value) Command {
 	return Command{
 		Spec: command.Spec{

@@ -187,7 +187,8 @@ func clientTrackingInfo(c *Client, _ [][]byte) resp.Value {
 	}
 	return resp.Pairs(
 		resp.Str("flags"), resp.Value{Kind: resp.Set, Elems: resp.Strs(flags...).Elems},
-		resp.Str("redirect"), resp.Int64(redirect), resp.Str("prefixes"), resp.Strs(prefixes...),
+		resp.Str("redirect"), resp.Int64(redirect),
+		resp.Str("prefixes"), resp.Strs(prefixes...),
 	)
 }
 

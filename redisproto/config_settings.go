@@ -164,7 +164,8 @@ func (s *Server) maxClients() Setting {
 	row.Set = func(value string) (func(context.Context) error, error) {
 		apply, err := set(value)
 		if n, _ := strconv.ParseInt(value, 10, 64); err == nil && limit > 0 && n > int64(limit) {
-			return nil, settingError(fmt.Sprintf("The operating system is not able to handle the specified number of clients, try with %d", limit))
+			return nil, settingError(fmt.Sprintf("The operating system is not able to handle the specified number of clients, try with %d",
+				limit))
 		}
 		return apply, err
 	}

@@ -172,7 +172,8 @@ func (c *Client) Kill() {
 }
 
 // SetPeerTimeout makes the operating system close the connection once the peer has been unresponsive for d. This
-// detects power loss and partitions; an idle peer still answers keepalive probes. The shortest timeout set so far applies.
+// detects power loss and partitions; an idle peer still answers keepalive probes. The shortest timeout set so far
+// applies.
 func (c *Client) SetPeerTimeout(d time.Duration) {
 	d = max(d, 2*time.Second) // keepalive times are whole seconds
 	if c.attrs.peerTimeout == 0 || d < c.attrs.peerTimeout {

@@ -93,7 +93,8 @@ func (c *Client) sendProtocolError(err error) (linger bool) {
 // panicked logs a recovered panic and closes the connection.
 func (c *Client) panicked(why any) {
 	c.srv.stats.Panics.Add(1)
-	c.srv.cfg.Logger.Error("command panicked; closing its connection", "client", c.addr, "panic", why, "stack", string(debug.Stack()))
+	c.srv.cfg.Logger.Error("command panicked; closing its connection",
+		"client", c.addr, "panic", why, "stack", string(debug.Stack()))
 	c.quit = true
 	c.Kill()
 }

@@ -44,8 +44,8 @@ func (c *Client) adoptSession(call command.Call) (errReply resp.Value) {
 	return errReply
 }
 
-// prepareSessions adopts the sessions of calls before they run, or returns an error reply. A session that has ended is no
-// error here: the call itself reports that.
+// prepareSessions adopts the sessions of calls before they run, or returns an error reply. A session that has ended is
+// no error here: the call itself reports that.
 func (c *Client) prepareSessions(calls ...command.Call) (errReply resp.Value) {
 	for _, call := range calls {
 		if v := c.adoptSession(call); v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
@@ -56,7 +56,8 @@ func (c *Client) prepareSessions(calls ...command.Call) (errReply resp.Value) {
 }
 
 // confirmGrant returns the reply to a call, unless it may be a grant that is about to be taken away. It repeats the
-// check of [Client.prepareSessions], because a connection that waits for a reply does not notice that its client has left.
+// check of [Client.prepareSessions], because a connection that waits for a reply does not notice that its client has
+// left.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value) resp.Value {
 	if reply.IsError() {
 		return reply

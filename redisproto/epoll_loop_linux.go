@@ -75,7 +75,8 @@ func (l *eventLoop) start() {
 		}
 	}
 	if err != nil {
-		l.srv.cfg.Logger.Warn("cannot start the event loop; falling back to one goroutine per client, which is slower", "error", os.NewSyscallError("epoll", err))
+		l.srv.cfg.Logger.Warn("cannot start the event loop; falling back to one goroutine per client, which is slower",
+			"error", os.NewSyscallError("epoll", err))
 		return
 	}
 	l.events = make([]unix.EpollEvent, maxEvents)

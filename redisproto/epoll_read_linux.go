@@ -131,7 +131,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	return batchKey, true
 }
 
-// parseSimple parses a client's buffered commands. It returns false if the last one is incomplete or any of them may block.
+// parseSimple parses a client's buffered commands. It returns false if the last one is incomplete or any of them may
+// block.
 func (l *eventLoop) parseSimple(c *Client, commands [][][]byte) ([][][]byte, bool) {
 	in := &c.wire.In
 	if l.srv.pause.active() != nil || c.wire.Draining() {

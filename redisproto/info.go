@@ -107,8 +107,9 @@ func (s *Server) InfoLatencyStats() (list []Field) {
 	for _, c := range s.meter.Commands() {
 		if c.Calls > 0 {
 			list = append(list, Field{
-				Name:  "latency_percentiles_usec_" + c.Name,
-				Value: fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", c.Percentile(0.5), c.Percentile(0.99), c.Percentile(0.999)),
+				Name: "latency_percentiles_usec_" + c.Name,
+				Value: fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f",
+					c.Percentile(0.5), c.Percentile(0.99), c.Percentile(0.999)),
 			})
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/respcodec"
 )
 
-// The functions in this file are the [command.Spec.Redact] of the commands that carry passwords. Each shows only what it
-// recognizes, because a malformed call may have its password anywhere.
+// The functions in this file are the [command.Spec.Redact] of the commands that carry passwords. Each shows only what
+// it recognizes, because a malformed call may have its password anywhere.
 
 // redacting sets the function that removes the secrets from each argument.
 func (c Command) redacting(redact func(args [][]byte, i int) []byte) Command {

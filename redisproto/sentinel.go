@@ -22,8 +22,9 @@ const (
 
 // sentinelShares lists the commands of the client port that the Sentinel port has too.
 var sentinelShares = []string{
-	"auth", "hello", "ping", "echo", "quit", "subscribe", "unsubscribe", "psubscribe", "punsubscribe",
-	"client", "client|id", "client|info", "client|getname", "client|setname", "client|setinfo", "client|no-evict", "client|no-touch",
+	"auth", "hello", "ping", "echo", "quit", "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "client",
+	"client|id", "client|info", "client|getname", "client|setname", "client|setinfo", "client|no-evict",
+	"client|no-touch",
 }
 
 // NewSentinel returns a server for the Sentinel port, with the given commands besides those that manage a
@@ -52,7 +53,8 @@ func sharedWithSentinel() []Command {
 	list := slices.DeleteFunc(connCommands(), private)
 	client := &list[slices.IndexFunc(list, func(c Command) bool { return c.Name == "client" })]
 	client.Subs = append(slices.DeleteFunc(client.Subs, private), // rueidis turns tracking on for every connection
-		early("client|tracking", -3, own, replyOK, "6.0.0", "O(1)", "ON|OFF [option ...]", "Accepted, without effect: this port serves no keys."))
+		early("client|tracking", -3, own, replyOK, "6.0.0", "O(1)", "ON|OFF [option ...]",
+			"Accepted, without effect: this port serves no keys."))
 	return list
 }
 
@@ -64,7 +66,8 @@ func (noData) SetSubscribers(Topic, int)                    {}
 func (noData) AnnounceSubscribers(context.Context)          {}
 
 // RejectClients closes all connections once their pending messages are sent, and closes new ones without a reply until
-// it is called with false. Client libraries try the next sentinel after a connection error, but not after an error reply.
+// it is called with false. Client libraries try the next sentinel after a connection error, but not after an error
+// reply.
 func (s *Server) RejectClients(reject bool) {
 	s.clients.rejecting.Store(reject)
 	if reject {

@@ -1,5 +1,6 @@
 // Package changefeed lists the keys that a state machine has changed, and turns their values into Redis commands.
-// Package fsm fills a [Feed], and cluster/internal/mirrortoredis drains it. Nothing here is replicated, or talks to Redis.
+// Package fsm fills a [Feed], and cluster/internal/mirrortoredis drains it. Nothing here is replicated, or talks to
+// Redis.
 package changefeed
 
 import (

@@ -238,8 +238,8 @@ func ParseNode(master string, elems []string) (node Node, ok bool) {
 // values, and streams that it cannot parse, are unchanged.
 //
 // It converts the formats of Redis 8.6, Valkey 9.1 and later to that of Redis 7.2, which drops the ids for idempotent
-// producers. It also corrects the inconsistencies that Redis tolerates: a wrong length, a last id before the last entry,
-// nodes without entries, and pending entries without a consumer. Those go to the group's first consumer, so that
+// producers. It also corrects the inconsistencies that Redis tolerates: a wrong length, a last id before the last
+// entry, nodes without entries, and pending entries without a consumer. Those go to the group's first consumer, so that
 // XAUTOCLAIM finds them.
 func RestorableStream(dump []byte) []byte {
 	value := dump[:max(len(dump)-TrailerLen, 0)]

@@ -237,7 +237,8 @@ func Decode(text string) (*State, error) {
 		return nil, fmt.Errorf("%w: %v", ErrState, err)
 	}
 	if s.Features > Features {
-		return nil, fmt.Errorf("%w: the cluster runs at feature level %d, but this release supports only %d: upgrade this node", ErrState, s.Features, Features)
+		return nil, fmt.Errorf("%w: the cluster runs at feature level %d, but this release supports only %d: upgrade this node",
+			ErrState, s.Features, Features)
 	}
 	if err := s.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrState, err)

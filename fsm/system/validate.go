@@ -66,10 +66,18 @@ func (s *State) validate() error {
 	nodes := names(s.Nodes, func(n *Node) string { return n.ID })
 	groups := names(s.Groups, func(g *Group) string { return g.Name })
 	return errors.Join(
-		unique("region", regions), unique("region", slices.Concat(s.Homes(), s.Witnesses)), unique("node", nodes), unique("group", groups),
+		unique("region", regions),
+		unique("region", slices.Concat(s.Homes(), s.Witnesses)),
+		unique("node", nodes),
+		unique("group", groups),
 		known("region", slices.Concat(regions, s.Witnesses), names(s.Nodes, func(n *Node) string { return n.Region })),
 		known("region", s.Homes(), names(s.Groups, func(g *Group) string { return g.Home })),
-		unique("prefix", s.Everywhere), places, s.validateGroups(nodes), s.validateSettings(), s.validateUsers(), s.validateLibraries(),
+		unique("prefix", s.Everywhere),
+		places,
+		s.validateGroups(nodes),
+		s.validateSettings(),
+		s.validateUsers(),
+		s.validateLibraries(),
 	)
 }
 
@@ -79,7 +87,11 @@ func (p KeyPlacement) validate(regions []string) error {
 	if p.Spread != nil {
 		ruled, spread = append([]string{""}, regions...), validateSlots(p.Spread, regions)
 	}
-	return errors.Join(validateSlots(p.Slots, regions), spread, known("region", ruled, names(p.Rules, func(r *Rule) string { return r.Region })))
+	return errors.Join(
+		validateSlots(p.Slots, regions),
+		spread,
+		known("region", ruled, names(p.Rules, func(r *Rule) string { return r.Region })),
+	)
 }
 
 func (r *Rollback) validate(level int, regions []string) error {
@@ -99,7 +111,8 @@ func validateSlots(ranges []Slots, regions []string) error {
 	next := 0
 	for _, r := range ranges {
 		if int(r.First) != next || r.Last < r.First {
-			return fmt.Errorf("slot range %d-%d is invalid or does not directly follow slot %d", r.First, r.Last, next-1)
+			return fmt.Errorf("slot range %d-%d is invalid or does not directly follow slot %d",
+				r.First, r.Last, next-1)
 		}
 		next = int(r.Last) + 1
 	}

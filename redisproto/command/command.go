@@ -281,8 +281,8 @@ type Call struct {
 	Spec *Spec
 	DB   int
 	Args [][]byte // Args[0] is the name as it was sent
-	// Client is the [Signature] of the client, or nil if the call is not [Spec.Signed]. It is not one of the arguments, so
-	// that no client can forge it.
+	// Client is the [Signature] of the client, or nil if the call is not [Spec.Signed]. It is not one of the arguments,
+	// so that no client can forge it.
 	Client *string
 }
 

@@ -19,10 +19,13 @@ var Missing = []MissingSet{
 	},
 	{
 		Kind: "Redis Cluster administration and internals",
-		Commands: []string{"cluster|addslots", "cluster|addslotsrange", "cluster|bumpepoch", "cluster|count-failure-reports",
-			"cluster|countkeysinslot", "cluster|delslots", "cluster|delslotsrange", "cluster|failover", "cluster|flushslots", "cluster|forget",
-			"cluster|getkeysinslot", "cluster|links", "cluster|meet", "cluster|replicas", "cluster|replicate", "cluster|reset",
-			"cluster|saveconfig", "cluster|set-config-epoch", "cluster|setslot", "cluster|slaves"},
+		Commands: []string{
+			"cluster|addslots", "cluster|addslotsrange", "cluster|bumpepoch", "cluster|count-failure-reports",
+			"cluster|countkeysinslot", "cluster|delslots", "cluster|delslotsrange", "cluster|failover",
+			"cluster|flushslots", "cluster|forget", "cluster|getkeysinslot", "cluster|links", "cluster|meet",
+			"cluster|replicas", "cluster|replicate", "cluster|reset", "cluster|saveconfig", "cluster|set-config-epoch",
+			"cluster|setslot", "cluster|slaves",
+		},
 		Why: "The system group assigns slots to regions. The other subcommands are views of it.",
 	},
 }

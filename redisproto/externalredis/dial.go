@@ -1,5 +1,6 @@
-// Package externalredis has the helpers that the mirror and phononctl share for talking to another Redis server: reading and
-// comparing values over RESP2, and reporting why the server closed a connection. It never writes data itself.
+// Package externalredis has the helpers that the mirror and phononctl share for talking to another Redis server:
+// reading and comparing values over RESP2, and reporting why the server closed a connection. It never writes data
+// itself.
 package externalredis
 
 import (

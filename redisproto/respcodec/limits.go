@@ -159,8 +159,8 @@ func (r *Reader) validateInline() (whole bool, err error) {
 	return true, nil
 }
 
-// number returns the number on the line at pos, after its first byte, and the position after the line. after is 0 if the line
-// end has not arrived.
+// number returns the number on the line at pos, after its first byte, and the position after the line. after is 0 if
+// the line end has not arrived.
 func (r *Reader) number(tooBig, invalid string) (n int64, after int, err error) {
 	line := r.buf[r.pos:]
 	if n, length := shortNumber(line); length > 0 {

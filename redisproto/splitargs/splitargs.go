@@ -1,5 +1,5 @@
-// Package splitargs splits a line into arguments like Redis's sdssplitargs, for inline commands and for the shebang lines
-// of scripts and libraries.
+// Package splitargs splits a line into arguments like Redis's sdssplitargs, for inline commands and for the shebang
+// lines of scripts and libraries.
 package splitargs
 
 // Split splits a line into words as Redis does. Blanks separate the words. The escapes

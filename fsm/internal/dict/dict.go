@@ -93,8 +93,8 @@ func (d *Dict[V]) Edit(take bool) *Dict[V] {
 	return &c
 }
 
-// FinishEdit commits or rolls back an edit: see [cowtree.Map.FinishEdit]. If undone is not nil, a rollback calls it for each
-// item that it removes (restored is false) or puts back.
+// FinishEdit commits or rolls back an edit: see [cowtree.Map.FinishEdit]. If undone is not nil, a rollback calls it for
+// each item that it removes (restored is false) or puts back.
 func (d *Dict[V]) FinishEdit(keep bool, undone func(n *Item[V], restored bool)) {
 	d.tree.FinishEdit(keep, func(from, to *Item[V]) {
 		for ; from != nil && undone != nil; from = from.next {

@@ -1,5 +1,5 @@
-// Package expiry represents when keys expire, on the cluster clock or in wall time, and orders keys by that. It reads no
-// clock: the state machine passes in the time.
+// Package expiry represents when keys expire, on the cluster clock or in wall time, and orders keys by that. It reads
+// no clock: the state machine passes in the time.
 package expiry
 
 import "math"

@@ -1,5 +1,5 @@
-// Package numeric parses and formats the numbers in commands and replies exactly as Redis does with C's library, and the
-// same on every CPU.
+// Package numeric parses and formats the numbers in commands and replies exactly as Redis does with C's library, and
+// the same on every CPU.
 package numeric
 
 import (

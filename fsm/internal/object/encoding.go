@@ -37,8 +37,8 @@ func (v *Value) Encode(e *codec.Encoder) {
 	}
 }
 
-// Decode reads what [Value.Encode] wrote. If sorted is true, the elements must be in the order of h, as in a snapshot of
-// the same cluster, and load faster. The result is meaningless if d has failed.
+// Decode reads what [Value.Encode] wrote. If sorted is true, the elements must be in the order of h, as in a snapshot
+// of the same cluster, and load faster. The result is meaningless if d has failed.
 func Decode(d *codec.Decoder, k Kind, h dict.Hasher, sorted bool) Value {
 	if k == KindString {
 		return Text(d.Text())

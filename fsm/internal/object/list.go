@@ -186,16 +186,16 @@ func (l List) EachBack(from int, f func(i int, element string) bool) {
 	}
 }
 
-// Overlap aligns two versions of a large list by their tree keys: the n elements from position inWas of the one correspond
-// to those from inNow of the other. n is not positive if there are none.
+// Overlap aligns two versions of a large list by their tree keys: the n elements from position inWas of the one
+// correspond to those from inNow of the other. n is not positive if there are none.
 func Overlap(was, now List) (inWas, inNow, n int) {
 	a, b := was.data().head, now.data().head
 	inWas, inNow = int(max(b-a, 0)), int(max(a-b, 0))
 	return inWas, inNow, min(was.Len()-inWas, now.Len()-inNow)
 }
 
-// DiffLists calls f for each element of now that differs from was, with its position in their [Overlap], until f returns
-// false. If now was derived from was, the cost is proportional to the changes.
+// DiffLists calls f for each element of now that differs from was, with its position in their [Overlap], until f
+// returns false. If now was derived from was, the cost is proportional to the changes.
 func DiffLists(was, now List, f func(i int, element string) bool) {
 	before, after := was.data(), now.data()
 	from := max(before.head, after.head)

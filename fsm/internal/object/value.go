@@ -117,8 +117,8 @@ func (v *Value) Packed() bool {
 }
 
 // Collection is a hash, list, set or sorted set. It is changed only through the result of its Edit method, which shares
-// the pack or the tree nodes of the original, and copies each on first write. If Edit's argument take is true, the nodes
-// are changed in place instead, and the original must not be read unless FinishEdit rolls the changes back.
+// the pack or the tree nodes of the original, and copies each on first write. If Edit's argument take is true, the
+// nodes are changed in place instead, and the original must not be read unless FinishEdit rolls the changes back.
 type Collection interface {
 	Object
 	// FinishEdit ends an edit. If keep is false, the original is rolled back.

@@ -164,8 +164,8 @@ func (c *Conn) Buffered() bool { return c.Pipelined() || c.tls != nil && c.tls.b
 // a command. Any goroutine may call it.
 func (c *Conn) Unread() bool { return c.tls == nil && c.Out.socket.unread() }
 
-// Await blocks, without an idle timeout, until Unread is true or the connection is closed. It returns false if it cannot
-// wait.
+// Await blocks, without an idle timeout, until Unread is true or the connection is closed. It returns false if it
+// cannot wait.
 func (c *Conn) Await() bool {
 	c.limitIdle(true)
 	return c.tls == nil && c.Out.socket.await()

@@ -237,7 +237,8 @@ func (s *socket) call(trap uintptr, b []byte) (int, error) {
 func (c *Conn) Detachable() bool { return c.Out.socket != nil }
 
 // Detach hands the socket to an epoll instance, which makes writes non-blocking until something is queued or Attach is
-// called. No input may be buffered. It returns false, changing nothing, if bytes are queued or the connection has failed.
+// called. No input may be buffered. It returns false, changing nothing, if bytes are queued or the connection has
+// failed.
 func (c *Conn) Detach(epoll int, event unix.EpollEvent) bool {
 	q := &c.Out
 	q.mu.Lock()
