@@ -43,10 +43,14 @@ func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool
 			whole:    r.Fragment.Whole,
 		})
 	}
-	if i < 0 || m.partialRequests[i].whole != r.Fragment.Whole || uint64(len(m.partialRequests[i].data)) != r.Fragment.From {
+	if i < 0 {
 		return nil, true, nil
 	}
 	u := &m.partialRequests[i]
+	continues := u.whole == r.Fragment.Whole && uint64(len(u.data)) == r.Fragment.From
+	if !continues {
+		return nil, true, nil
+	}
 	u.data = append(u.data, r.Fragment.Data...)
 	if uint64(len(u.data)) < u.whole {
 		return nil, false, nil

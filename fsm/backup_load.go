@@ -299,7 +299,8 @@ func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
 	}
 	if !i.more {
 		var has extras
-		i.deadline, i.record.token = d.Varint(), d.Uvarint()
+		i.deadline = d.Varint()
+		i.record.token = d.Uvarint()
 		if b&lockBit != 0 {
 			has.lock = decodeLock(d)
 			for range d.Repeat {
@@ -408,7 +409,8 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	for _, s := range sessions {
 		s.id += "@" + t.machine().cfg.Group
 		if t.session(s.id) == nil {
-			s.opened, s.incarnation = t.now(), int64(t.machine().epoch<<tokenBits|t.machine().index)
+			s.opened = t.now()
+			s.incarnation = int64(t.machine().epoch<<tokenBits | t.machine().index)
 			t.putSession(s)
 		}
 	}

@@ -134,7 +134,8 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 			op.kind = bitfieldIncrBy
 		case is(a, "OVERFLOW") && left >= 1:
 			var ok bool
-			if rule, ok = parseOverflow(args[1]); !ok {
+			rule, ok = parseOverflow(args[1])
+			if !ok {
 				return nil, 0, resp.Err("ERR Invalid OVERFLOW type specified")
 			}
 			args = args[2:]
@@ -183,7 +184,8 @@ func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 	n.signed = kind[0] == 'i'
 	digits, _, _ := bytes.Cut(kind[1:], []byte{0}) // Redis reads it as a C string
 	width, ok := numeric.ParseInt(digits)
-	if !ok || width < 1 || width > 64 || width == 64 && !n.signed {
+	tooWide := width > 64 || (width == 64 && !n.signed)
+	if !ok || width < 1 || tooWide {
 		return n, errBitfieldType
 	}
 	n.bits = uint(width)

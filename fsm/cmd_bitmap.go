@@ -107,6 +107,7 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 	case len(args) != 4:
 		return resp.Err("ERR BITOP NOT must be called with a single source key.")
 	}
+
 	sources, longest := make([]string, len(args)-3), 0
 	for i, key := range args[3:] {
 		var ok bool
@@ -120,6 +121,7 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 		t.delete(args[2])
 		return resp.Int(0)
 	}
+
 	result := zeroExtend(sources[0], longest)
 	if combine == nil {
 		for i := range result {
@@ -135,6 +137,7 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 			result[i] = combine(result[i], other)
 		}
 	}
+
 	t.putIn(t.db, args[2], record{Value: object.Text(string(result)), revision: editedInPlace})
 	t.notify(EventString, "set", args[2])
 	return resp.Int(longest)
@@ -193,7 +196,8 @@ func bitcountCmd(v *view, args [][]byte) resp.Value {
 		}
 		unit := int64(8)
 		if len(args) == 5 {
-			if unit, ok = parseBitUnit(args[4]); !ok {
+			unit, ok = parseBitUnit(args[4])
+			if !ok {
 				return resp.ErrSyntax
 			}
 		}
@@ -264,17 +268,20 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 	unit := int64(8)
 	ok := true
 	if len(args) > 0 {
-		if start, ok = numeric.ParseInt(args[0]); !ok {
+		start, ok = numeric.ParseInt(args[0])
+		if !ok {
 			return r, false, resp.ErrNotInteger
 		}
 	}
 	if len(args) > 2 {
-		if unit, ok = parseBitUnit(args[2]); !ok {
+		unit, ok = parseBitUnit(args[2])
+		if !ok {
 			return r, false, resp.ErrSyntax
 		}
 	}
 	if len(args) > 1 {
-		if end, ok = numeric.ParseInt(args[1]); !ok {
+		end, ok = numeric.ParseInt(args[1])
+		if !ok {
 			return r, false, resp.ErrNotInteger
 		}
 	}

@@ -192,7 +192,9 @@ var moveWait = &waitDef{
 
 // popsFrom sets the keys of a pop call: n arguments from first on.
 func (c *BlockingCall) popsFrom(kind object.Kind, first, n int) {
-	c.kind, c.first, c.Keys = kind, first, c.Args[first:first+n]
+	c.kind = kind
+	c.first = first
+	c.Keys = c.Args[first : first+n]
 }
 
 func undoBLPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("LPUSH", r, r.Elems[1]) }

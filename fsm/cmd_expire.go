@@ -129,10 +129,16 @@ func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value
 
 // allows reports whether the condition permits replacing the deadline current (0 for none) with at.
 func (c expireCondition) allows(current, at int64) bool {
-	return !(c.nx && current != 0 ||
-		c.xx && current == 0 ||
-		c.gt && (current == 0 || at <= current) ||
-		c.lt && current != 0 && at >= current)
+	expires := current != 0
+	switch {
+	case c.nx && expires, c.xx && !expires:
+		return false
+	case c.gt && (!expires || at <= current):
+		return false
+	case c.lt && expires && at >= current:
+		return false
+	}
+	return true
 }
 
 func persistCmd(t *txn, args [][]byte) resp.Value {

@@ -141,7 +141,8 @@ func geodistCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	case len(args) == 5:
 		var ok bool
-		if unit, ok = parseUnit(args[4]); !ok {
+		unit, ok = parseUnit(args[4])
+		if !ok {
 			return errGeoUnit
 		}
 	}

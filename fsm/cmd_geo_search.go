@@ -190,7 +190,9 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 			return errReply
 		case used > 0:
 		case mayStore && (is(args[0], "STORE") || is(args[0], "STOREDIST")) && len(args) > 1:
-			q.store, q.storeDist, used = args[1], is(args[0], "STOREDIST"), 2
+			q.store = args[1]
+			q.storeDist = is(args[0], "STOREDIST")
+			used = 2
 		default:
 			return resp.ErrSyntax
 		}
@@ -209,6 +211,7 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 	if !ok {
 		return q, resp.ErrWrongType
 	}
+
 	stores, name := key > 1, string(args[0])
 	args = args[key+1:]
 	var member, point, circle bool
@@ -246,6 +249,7 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 		}
 		args = args[used:]
 	}
+
 	switch {
 	case stores && q.withMore():
 		return q, resp.Err("ERR GEOSEARCHSTORE is not compatible with WITHDIST, WITHHASH and WITHCOORD options")

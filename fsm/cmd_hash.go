@@ -166,9 +166,11 @@ func hscanCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return scanWrongType(args)
 	}
-	return scanElements(v, h.Elements, args, encodingOf(h, &DefaultEncodingLimits) == "listpack", object.ByName, func(elems []resp.Value, name, value string) []resp.Value {
+	listpack := encodingOf(h, &DefaultEncodingLimits) == "listpack"
+	appendField := func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
-	})
+	}
+	return scanElements(v, h.Elements, args, listpack, object.ByName, appendField)
 }
 
 func hincrbyCmd(t *txn, args [][]byte) resp.Value {
@@ -182,7 +184,8 @@ func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 	}
 	n := int64(0)
 	if s, found := h.Get(args[2]); found {
-		if n, ok = numeric.ParseInt(s); !ok {
+		n, ok = numeric.ParseInt(s)
+		if !ok {
 			return resp.ErrHashNotInt
 		}
 	}
@@ -280,10 +283,12 @@ func randomElements[V any](v *view, d object.Elements[V], want randomOptions, va
 		}
 		return resp.EmptyArray
 	}
+
 	r := v.random()
 	if want.one {
 		return resp.Str(d.At(r.Next()).Name)
 	}
+
 	var elems []resp.Value
 	bytes := 0
 	add := func(n object.Element[V]) {
@@ -295,6 +300,7 @@ func randomElements[V any](v *view, d object.Elements[V], want randomOptions, va
 			bytes += len(val.Str)
 		}
 	}
+
 	switch {
 	case want.count < -maxRandom:
 		return errRandomTooMany
@@ -310,6 +316,7 @@ func randomElements[V any](v *view, d object.Elements[V], want randomOptions, va
 			add(n)
 		}
 	}
+
 	if want.values {
 		return resp.TupleList(elems...)
 	}

@@ -218,7 +218,10 @@ func flushallCmd(t *txn, args [][]byte) resp.Value {
 
 // validFlush accepts ASYNC and SYNC. They are equivalent here, because flushing a database does not block.
 func validFlush(args [][]byte) bool {
-	return len(args) == 0 || len(args) == 1 && (is(args[0], "ASYNC") || is(args[0], "SYNC"))
+	if len(args) == 1 {
+		return is(args[0], "ASYNC") || is(args[0], "SYNC")
+	}
+	return len(args) == 0
 }
 
 func timeCmd(v *view, _ [][]byte) resp.Value {

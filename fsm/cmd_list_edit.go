@@ -163,24 +163,28 @@ func lposCmd(v *view, args [][]byte) resp.Value {
 		var ok bool
 		switch arg := args[i+1]; {
 		case is(args[i], "RANK"):
-			if rank, ok = numeric.ParseInt(arg); !ok {
+			rank, ok = numeric.ParseInt(arg)
+			if !ok {
 				return resp.ErrNotInteger
 			}
 			if rank == 0 {
 				return resp.Err("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list")
 			}
 		case is(args[i], "COUNT"):
-			if count, ok = parseCount(arg); !ok {
+			count, ok = parseCount(arg)
+			if !ok {
 				return resp.Err("ERR COUNT can't be negative")
 			}
 		case is(args[i], "MAXLEN"):
-			if maxLen, ok = parseCount(arg); !ok {
+			maxLen, ok = parseCount(arg)
+			if !ok {
 				return resp.Err("ERR MAXLEN can't be negative")
 			}
 		default:
 			return resp.ErrSyntax
 		}
 	}
+
 	l, ok := get[object.List](v, args[1])
 	if !ok {
 		return resp.ErrWrongType

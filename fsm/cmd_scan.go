@@ -64,7 +64,10 @@ func scanCmd(v *view, args [][]byte) resp.Value {
 	}
 	var names []resp.Value
 	next := v.database(v.db).keys.Scan(cursor, o.count, func(key string, e record) {
-		if !v.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.Kind().String() == o.kind) {
+		if v.expired(&e) || !v.isListed(key) {
+			return
+		}
+		if o.matches(key) && (o.kind == "" || e.Kind().String() == o.kind) {
 			names = append(names, resp.Str(key))
 		}
 	})

@@ -209,7 +209,8 @@ func sscanCmd(v *view, args [][]byte) resp.Value {
 		return scanWrongType(args)
 	}
 	order := memberOrder(s) // nil unless Redis would use the intset encoding
-	return scanElements(v, s.Elements, args, order != nil, order, func(elems []resp.Value, member string, _ struct{}) []resp.Value {
+	appendMember := func(elems []resp.Value, member string, _ struct{}) []resp.Value {
 		return append(elems, resp.Str(member))
-	})
+	}
+	return scanElements(v, s.Elements, args, order != nil, order, appendMember)
 }

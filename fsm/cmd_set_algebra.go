@@ -91,7 +91,8 @@ func parseLimitOption(args [][]byte) (limit int64, errReply resp.Value) {
 			return 0, resp.ErrSyntax
 		}
 		var ok bool
-		if limit, ok = parseCount(args[i+1]); !ok {
+		limit, ok = parseCount(args[i+1])
+		if !ok {
 			return 0, resp.Err("ERR LIMIT can't be negative")
 		}
 	}

@@ -169,6 +169,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	case e.Kind() != object.KindSet && e.Kind() != object.KindList && e.Kind() != object.KindZSet:
 		return nil, resp.ErrWrongType
 	}
+
 	elems = make([]string, 0, e.Object().Len())
 	add := func(element string) bool {
 		elems = append(elems, element)
@@ -189,6 +190,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	case object.ZSet:
 		c.Each(func(m object.Member) bool { return add(m.Name) })
 	}
+
 	switch {
 	case sorted:
 		elems, errReply = v.sortElements(elems, o)
@@ -198,6 +200,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	case o.desc && e.Kind() != object.KindSet:
 		slices.Reverse(elems)
 	}
+
 	n := int64(len(elems))
 	from := min(max(o.offset, 0), n)
 	to := n

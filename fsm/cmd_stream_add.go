@@ -117,6 +117,7 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 		}
 		break
 	}
+
 	errReply = checkTrim(&a.trim, limited)
 	if errReply.IsError() {
 		return a, errReply

@@ -29,6 +29,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 	if !ok {
 		return c, resp.Err("ERR Invalid min-idle-time argument for XCLAIM")
 	}
+
 	i := 5
 	for ; i < len(args); i++ {
 		id, ok := streamid.Parse(args[i], 0)
@@ -37,11 +38,13 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 		}
 		c.ids = append(c.ids, id)
 	}
+
 	for ; i < len(args); i++ {
 		more := i+1 < len(args)
 		number := func(option string) (n int64) {
 			i++
-			if n, ok = numeric.ParseInt(args[i]); !ok {
+			n, ok = numeric.ParseInt(args[i])
+			if !ok {
 				errReply = resp.Err("ERR Invalid " + option + " option argument for XCLAIM")
 			}
 			return n
@@ -70,6 +73,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			return c, errReply
 		}
 	}
+
 	if c.at < 0 || c.at > now {
 		c.at = now
 	}
@@ -85,10 +89,12 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	g = g.Edit()
 	if g.Last.Before(o.last) {
 		g.Last = o.last
 	}
+
 	var to *stream.Consumer
 	list := []resp.Value{}
 	for _, id := range o.ids {
@@ -102,6 +108,7 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 		case !pending:
 			p = stream.PendingEntry{ID: id, Count: 1}
 		}
+
 		if to == nil {
 			to = t.useConsumer(args[1], g, args[3])
 		}
@@ -114,6 +121,7 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 		g.Deliver(p, to)
 		list = append(list, claimedEntryReply(s, id, o.justID))
 	}
+
 	t.setGroup(args[1], s, g, "")
 	return resp.List(list...)
 }
@@ -143,7 +151,8 @@ func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 		switch {
 		case is(args[i], "COUNT") && i+1 < len(args):
 			i++
-			if count, ok = numeric.ParseInt(args[i]); !ok || count < 1 || count > math.MaxInt64/16 {
+			count, ok = numeric.ParseInt(args[i])
+			if !ok || count < 1 || count > math.MaxInt64/16 {
 				return resp.Err("ERR COUNT must be > 0")
 			}
 		case is(args[i], "JUSTID"):
@@ -162,7 +171,9 @@ func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 
 // autoclaim transfers idle pending entries to the consumer in args. It returns their replies, the ids of
 // pending entries that were deleted from the stream, and the next cursor.
-func (t *txn) autoclaim(args [][]byte, s *stream.Stream, g *stream.Group, from streamid.ID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamid.ID) {
+func (t *txn) autoclaim(
+	args [][]byte, s *stream.Stream, g *stream.Group, from streamid.ID, minIdle, count int64, justID bool,
+) (claimed, deleted []resp.Value, next streamid.ID) {
 	var to *stream.Consumer
 	more := true // false once the scan has passed the maximum stream id
 	for looks := count * autoclaimScanFactor; more && looks > 0 && count > 0; looks-- {
@@ -289,7 +300,8 @@ func (v *view) listPending(args [][]byte) resp.Value {
 	minIdle := int64(0)
 	ok := true
 	if is(args[3], "IDLE") {
-		if minIdle, ok = numeric.ParseInt(args[4]); !ok {
+		minIdle, ok = numeric.ParseInt(args[4])
+		if !ok {
 			return resp.ErrNotInteger
 		}
 		if len(args) < 8 {
@@ -305,10 +317,12 @@ func (v *view) listPending(args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	_, g, errReply := v.pendingGroup(args)
 	if errReply.IsError() {
 		return errReply
 	}
+
 	list := []resp.Value{}
 	add := func(p stream.PendingEntry) bool {
 		if to.Before(p.ID) || int64(len(list)) >= count {
@@ -324,6 +338,7 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		}
 		return true
 	}
+
 	if len(rest) == 3 {
 		g.Pending.Ascend(stream.PendingEntry{ID: from}, add)
 	} else if c := g.Consumer(string(rest[3])); c != nil {

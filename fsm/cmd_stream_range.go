@@ -51,7 +51,8 @@ func (v *view) streamRange(args [][]byte, start, end []byte, back bool) resp.Val
 			return resp.ErrSyntax
 		}
 		ok := false
-		if count, ok = numeric.ParseInt(args[i+1]); !ok {
+		count, ok = numeric.ParseInt(args[i+1])
+		if !ok {
 			return resp.ErrNotInteger
 		}
 		count = max(count, 0)
@@ -110,14 +111,16 @@ func xsetidCmd(t *txn, args [][]byte) resp.Value {
 	for i := 3; i < len(args); i += 2 {
 		switch last := i+1 == len(args); {
 		case is(args[i], "ENTRIESADDED") && !last:
-			if added, ok = numeric.ParseInt(args[i+1]); !ok {
+			added, ok = numeric.ParseInt(args[i+1])
+			if !ok {
 				return resp.ErrNotInteger
 			}
 			if added < 0 {
 				return resp.Err("ERR entries_added must be positive")
 			}
 		case is(args[i], "MAXDELETEDID") && !last:
-			if deleted, ok = streamid.Parse(args[i+1], 0); !ok {
+			deleted, ok = streamid.Parse(args[i+1], 0)
+			if !ok {
 				return errStreamID
 			}
 			if id.Before(deleted) {
@@ -127,6 +130,7 @@ func xsetidCmd(t *txn, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
+
 	s, errReply := t.existingStream(args[1], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
@@ -137,6 +141,7 @@ func xsetidCmd(t *txn, args [][]byte) resp.Value {
 	case added >= 0 && added < int64(s.Len()):
 		return resp.Err("ERR The entries_added specified in XSETID is smaller than the target stream length")
 	}
+
 	s = s.Edit()
 	s.Last = id
 	if added >= 0 {
@@ -162,7 +167,8 @@ func parseStreamRange(start, end []byte) (from, to streamid.ID, errReply resp.Va
 		return from, to, errStreamID
 	}
 	if beyond {
-		if from, ok = from.Next(); !ok {
+		from, ok = from.Next()
+		if !ok {
 			return from, to, resp.Err("ERR invalid start ID for the interval")
 		}
 	}
@@ -171,7 +177,8 @@ func parseStreamRange(start, end []byte) (from, to streamid.ID, errReply resp.Va
 		return from, to, errStreamID
 	}
 	if beyond {
-		if to, ok = to.Previous(); !ok {
+		to, ok = to.Previous()
+		if !ok {
 			return from, to, resp.Err("ERR invalid end ID for the interval")
 		}
 	}

@@ -294,7 +294,9 @@ func (t *txn) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp
 
 // history redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
 // its fields.
-func (t *txn) history(s *stream.Stream, g *stream.Group, c *stream.Consumer, after streamid.ID, count int64) (list []resp.Value) {
+func (t *txn) history(
+	s *stream.Stream, g *stream.Group, c *stream.Consumer, after streamid.ID, count int64,
+) (list []resp.Value) {
 	from, _ := after.Next()
 	c.IDs.Ascend(from, func(id streamid.ID) bool {
 		entry := entryReplies(s, id, id, 1, false)

@@ -14,16 +14,19 @@ const maxGroupArgs = 8
 
 // errSubcommandSyntax is the reply to a subcommand of XGROUP or XINFO with invalid options.
 func errSubcommandSyntax(container string, args [][]byte) resp.Value {
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try " + container + " HELP.")
+	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) +
+		"'. Try " + container + " HELP.")
 }
 
 func errNoGroup(key, group []byte) resp.Value {
-	return resp.Err("NOGROUP No such key '" + sanitizeForError(key) + "' or consumer group '" + sanitizeForError(group) + "'")
+	return resp.Err("NOGROUP No such key '" + sanitizeForError(key) +
+		"' or consumer group '" + sanitizeForError(group) + "'")
 }
 
 // errNoGroupIn is the reply of XGROUP and XINFO if the stream has no such group.
 func errNoGroupIn(key, group []byte) resp.Value {
-	return resp.Err("NOGROUP No such consumer group '" + sanitizeForError(group) + "' for key name '" + sanitizeForError(key) + "'")
+	return resp.Err("NOGROUP No such consumer group '" + sanitizeForError(group) +
+		"' for key name '" + sanitizeForError(key) + "'")
 }
 
 // sanitizeForError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line

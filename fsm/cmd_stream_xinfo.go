@@ -17,10 +17,13 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	count := int64(streamInfoEntries)
 	full := len(args) > 3
 	switch {
-	case len(args) != 3 && len(args) != 4 && len(args) != 6, full && !is(args[3], "FULL"), len(args) == 6 && !is(args[4], "COUNT"):
+	case len(args) != 3 && len(args) != 4 && len(args) != 6,
+		full && !is(args[3], "FULL"),
+		len(args) == 6 && !is(args[4], "COUNT"):
 		return errSubcommandSyntax("XINFO", args)
 	case len(args) == 6:
 		n, ok := numeric.ParseInt(args[5])
@@ -34,6 +37,7 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 			count = math.MaxInt64
 		}
 	}
+
 	pairs := []resp.Value{
 		resp.Str("length"), resp.Int(s.Len()),
 		resp.Str("radix-tree-keys"), resp.Int(s.BlockCount()),
@@ -48,13 +52,17 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 			resp.Str("entries"), resp.List(entryReplies(s, streamid.ID{}, streamid.Max, count, false)...),
 			resp.Str("groups"), fullGroupsReply(s, count))...)
 	}
+
 	one := func(back bool) resp.Value {
 		if list := entryReplies(s, streamid.ID{}, streamid.Max, 1, back); len(list) > 0 {
 			return list[0]
 		}
 		return resp.Null
 	}
-	return resp.Pairs(append(pairs, resp.Str("groups"), resp.Int(s.Groups.Len()), resp.Str("first-entry"), one(false), resp.Str("last-entry"), one(true))...)
+	return resp.Pairs(append(pairs,
+		resp.Str("groups"), resp.Int(s.Groups.Len()),
+		resp.Str("first-entry"), one(false),
+		resp.Str("last-entry"), one(true))...)
 }
 
 // fullGroupsReply describes the consumer groups for XINFO STREAM FULL, with up to count pending entries per list.

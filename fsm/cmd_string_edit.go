@@ -38,7 +38,8 @@ func (t *txn) increment(key []byte, by int64) resp.Value {
 	}
 	n := int64(0)
 	if found {
-		if n, ok = numeric.ParseInt(s); !ok {
+		n, ok = numeric.ParseInt(s)
+		if !ok {
 			return resp.ErrNotInteger
 		}
 	}

@@ -163,10 +163,12 @@ func appendLower(dst, b []byte) []byte {
 var DataCommands = sync.OnceValue(func() Table {
 	return newTable(
 		stringCommands, keyCommands, expireCommands, scanCommands, objectCommands, memoryCommands, serverCommands,
-		hashCommands, listCommands, setCommands, zsetCommands, geoCommands, scriptCommands, versionCommands, positionCommands,
-		bitmapCommands, hyperloglogCommands, lcsCommands, sortCommands, swapdbCommands, dumpCommands, blockingCommands, compareCommands,
-		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, journalCommands, tokenCommands, timeCommands, levelCommands, backupCommands, restoreCommands, migrationCommands, everywhereCommands,
-		streamCommands,
+		hashCommands, listCommands, setCommands, zsetCommands, geoCommands, scriptCommands, versionCommands,
+		positionCommands, bitmapCommands, hyperloglogCommands, lcsCommands, sortCommands, swapdbCommands,
+		dumpCommands, blockingCommands, compareCommands,
+		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, journalCommands,
+		tokenCommands, timeCommands, levelCommands, backupCommands, restoreCommands, migrationCommands,
+		everywhereCommands, streamCommands,
 	)
 })
 
@@ -290,7 +292,8 @@ func (c commandDef) patterns(f func(args [][]byte) [][]byte) commandDef {
 
 // access overrides the key flags (such as RW): one value for the first key, and optionally one for the rest.
 func (c commandDef) access(first string, others ...string) commandDef {
-	c.Access, c.OtherAccess = first, strings.Join(others, "")
+	c.Access = first
+	c.OtherAccess = strings.Join(others, "")
 	return c
 }
 

@@ -42,7 +42,7 @@ func zaddCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	case o.nx && o.xx:
 		return resp.Err("ERR XX and NX options at the same time are not compatible")
-	case o.gt && o.nx || o.lt && o.nx || o.gt && o.lt:
+	case o.gt && o.nx, o.lt && o.nx, o.gt && o.lt:
 		return resp.Err("ERR GT, LT, and/or NX options at the same time are not compatible")
 	case o.incr && len(elems) > 2:
 		return resp.Err("ERR INCR option supports a single increment-element pair")
@@ -79,6 +79,7 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 	if !ok {
 		return resp.ErrWrongType
 	}
+
 	z = edit(t, z)
 	added, updated := 0, 0
 	for i, by := range scores {
@@ -91,7 +92,7 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 		switch {
 		case math.IsNaN(to):
 			return resp.Err("ERR resulting score is not a number (NaN)")
-		case found && (o.nx || o.gt && to <= old || o.lt && to >= old) || !found && o.xx:
+		case o.skips(found, old, to):
 			if o.incr {
 				return resp.Null
 			}
@@ -109,11 +110,20 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 			return score(to)
 		}
 	}
+
 	t.storeScores(key, z, added+updated, "zadd")
 	if o.ch {
 		added += updated
 	}
 	return resp.Int(added)
+}
+
+// skips reports whether the options forbid giving a member the score to. old is its score, if it was found.
+func (o *zaddOptions) skips(found bool, old, to float64) bool {
+	if !found {
+		return o.xx
+	}
+	return o.nx || (o.gt && to <= old) || (o.lt && to >= old)
 }
 
 // storeScores stores a sorted set if any of its members have changed.
@@ -164,12 +174,13 @@ func zscanCmd(v *view, args [][]byte) resp.Value {
 	}
 	// In the listpack encoding, Redis prints whole numbers as integers.
 	listpack := encodingOf(z, &DefaultEncodingLimits) == "listpack"
-	return scanElements(v, z.Scores, args, listpack, object.ScoreOrder, func(elems []resp.Value, name string, f float64) []resp.Value {
-		if listpack {
-			return append(elems, resp.Str(name), resp.Str(numeric.FormatNumber(f)))
-		}
-		return append(elems, resp.Str(name), resp.Str(numeric.FormatScore(f)))
-	})
+	return scanElements(v, z.Scores, args, listpack, object.ScoreOrder,
+		func(elems []resp.Value, name string, f float64) []resp.Value {
+			if listpack {
+				return append(elems, resp.Str(name), resp.Str(numeric.FormatNumber(f)))
+			}
+			return append(elems, resp.Str(name), resp.Str(numeric.FormatScore(f)))
+		})
 }
 
 func zrandmemberCmd(v *view, args [][]byte) resp.Value {

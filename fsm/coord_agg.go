@@ -101,7 +101,12 @@ func (s fieldSet) with(i int) fieldSet {
 }
 
 func (a *aggregator) encode() string {
-	items := []string{strconv.FormatUint(a.generation, 10), string(a.used), strconv.FormatBool(a.begun), strconv.FormatBool(a.checked)}
+	items := []string{
+		strconv.FormatUint(a.generation, 10),
+		string(a.used),
+		strconv.FormatBool(a.begun),
+		strconv.FormatBool(a.checked),
+	}
 	for _, f := range a.fields {
 		items = append(items, f.Name, string(f.Operator))
 	}

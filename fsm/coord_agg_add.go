@@ -96,7 +96,8 @@ func aggDeclareNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if errReply := q.extend(a); errReply.IsError() {
 		return errReply, true
 	}
-	return resp.OK, len(a.fields) == known && v.hasOwnReference(r) && (a.checked || !q.confirm)
+	unchanged := len(a.fields) == known && v.hasOwnReference(r) && (a.checked || !q.confirm)
+	return resp.OK, unchanged
 }
 
 // aggDeclareGrows lets a worker declare known fields in a full group, whose rows it is about to store.
@@ -315,6 +316,7 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 			}
 		}
 	})
+
 	if len(merged) > 0 {
 		t.begin(a)
 	}
@@ -322,6 +324,7 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		a.used = used
 		t.putHead(a)
 	}
+
 	if len(overflowed) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
 		return
 	}

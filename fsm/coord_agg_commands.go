@@ -93,7 +93,10 @@ func aggForgetCmd(t *txn, args [][]byte) resp.Value {
 		}
 		return resp.Flag(found)
 	}
-	if oldest, _ := t.unstored(a); oldest != 0 || deadLetters(t.hash(a.completions())) > 0 || t.hash(a.nodelist()).Len() > 1 {
+
+	oldest, _ := t.unstored(a)
+	hasRecords := oldest != 0 || deadLetters(t.hash(a.completions())) > 0
+	if hasRecords || t.hash(a.nodelist()).Len() > 1 {
 		return errtext.AggregatorInUse
 	}
 	t.deleteParts(a.resource)

@@ -73,7 +73,8 @@ func (d *deadRows) add(dead deadRow) {
 		d.letters.Set(prefix+".type", aggregatorType)
 	}
 	j := d.t.trackedJob(d.letters, prefix)
-	j.attempts, j.err = j.attempts+1, truncate(dead.err, maxJobError)
+	j.attempts = j.attempts + 1
+	j.err = truncate(dead.err, maxJobError)
 	d.letters.Set(prefix+jobSuffix, j.encode())
 	d.put(prefix, dead.key, aggregate.List(merged))
 }

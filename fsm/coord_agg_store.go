@@ -31,7 +31,8 @@ func aggClaimSession(args [][]byte) string {
 }
 
 func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
-	q.process, q.session = string(args[2]), aggClaimSession(args)
+	q.process = string(args[2])
+	q.session = aggClaimSession(args)
 	if q.session == "" || !is(args[5], "EVERY") || q.process == aggregatorOwner {
 		return q, resp.ErrSyntax
 	}
@@ -119,6 +120,7 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 			return errReply
 		}
 	}
+
 	if oldest, _ := t.unstored(q.aggregator); oldest == 0 || q.blocked(&t.view) {
 		return q.wait(&t.view, 0)
 	}
@@ -128,6 +130,7 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 	if errReply := q.checkFields(&t.view); errReply.IsError() {
 		return errReply
 	}
+
 	if !t.hasCompletion(r) {
 		t.endRows(q.aggregator, true)
 	}
@@ -203,7 +206,8 @@ func (v *view) claimedRows(args [][]byte) (a *aggregator, c completion, reply re
 		return nil, c, errReply, false
 	}
 	l := v.lockOfMode(a.completions(), completions)
-	if c, ok = v.oldestCompletion(a.resource); !ok || l.claimedWith(token) == nil {
+	c, ok = v.oldestCompletion(a.resource)
+	if !ok || l.claimedWith(token) == nil {
 		return nil, c, errtext.NoClaim, false
 	}
 	return a, c, reply, true
@@ -227,6 +231,7 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 	case len(rest) > 0:
 		return resp.ErrSyntax
 	}
+
 	// Each group orders a hash in its own way, so a cursor must not outlive a migration: rows would be skipped.
 	order := fmt.Sprintf("-%x", uint32(v.hasher().SumString(partInfix)))
 	text, sameOrder := strings.CutSuffix(string(args[3]), order)
@@ -234,6 +239,7 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 	if err != nil || !sameOrder && cursor != 0 {
 		return errtext.RowCursor
 	}
+
 	h := v.hash(a.rows(c.generation))
 	values := make([]string, len(a.fields))
 	cells := make([]resp.Value, 0, min(h.Len(), pageRows)*(1+len(columns)))
@@ -247,7 +253,8 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 			for _, i := range columns {
 				cells = append(cells, resp.Str(values[i]))
 			}
-			rows, size = rows+1, size+len(key)+len(row)
+			rows++
+			size += len(key) + len(row)
 		})
 		if cursor == 0 {
 			break

@@ -84,7 +84,10 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 // again. Below feature level 7 that removes the lock, like any other value.
 func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	e := v.find(key)
-	if e == nil || e.lock() == nil || e.lock().mode != exclusive && e.lock().mode != shared {
+	if e == nil || e.lock() == nil {
+		return l, false
+	}
+	if mode := e.lock().mode; mode != exclusive && mode != shared {
 		return l, false
 	}
 	l = e.lock().withoutExpired(v)
@@ -239,7 +242,8 @@ func decodeLock(d *codec.Decoder) *lock {
 		list = append(list, h)
 	}
 	l.holders = holder.SetOf(list...)
-	if d.Err == nil && (l.mode >= modes || l.delay < 0 || l.holders.Len() > maxHolders || l.holders.Len() > 1 && l.mode == exclusive) {
+	tooManyHolders := l.holders.Len() > maxHolders || (l.holders.Len() > 1 && l.mode == exclusive)
+	if d.Err == nil && (l.mode >= modes || l.delay < 0 || tooManyHolders) {
 		d.Failf("invalid lock record")
 	}
 	return l.seal()
@@ -269,9 +273,12 @@ func (d *digest) lock(l *lock) {
 
 func (d *digest) holder(h *holder.Holder) {
 	d.string(h.Owner)
-	for _, n := range []uint64{h.Token, uint64(h.Holds), uint64(h.Since), uint64(h.Until), uint64(h.Renewals), uint64(h.Repeats)} {
-		d.number(n)
-	}
+	d.number(h.Token)
+	d.number(uint64(h.Holds))
+	d.number(uint64(h.Since))
+	d.number(uint64(h.Until))
+	d.number(uint64(h.Renewals))
+	d.number(uint64(h.Repeats))
 	d.string(h.Meta())
 	d.string(h.Session())
 	d.string(h.Client())

@@ -47,8 +47,12 @@ func (v *view) lockPairs(e *record, l lock) []resp.Value {
 
 func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Value {
 	return []resp.Value{
-		resp.Str("mode"), resp.Str(l.mode.String()), resp.Str("native"), resp.Flag(e.lock() != nil), resp.Str("delay-ms"), resp.Int64(l.delay),
-		resp.Str("limit"), resp.Int64(l.limit), resp.Str("free-in-ms"), resp.Int64(remaining(v, v.deadline(e))), resp.Str("holders"), resp.List(holders...),
+		resp.Str("mode"), resp.Str(l.mode.String()),
+		resp.Str("native"), resp.Flag(e.lock() != nil),
+		resp.Str("delay-ms"), resp.Int64(l.delay),
+		resp.Str("limit"), resp.Int64(l.limit),
+		resp.Str("free-in-ms"), resp.Int64(remaining(v, v.deadline(e))),
+		resp.Str("holders"), resp.List(holders...),
 	}
 }
 

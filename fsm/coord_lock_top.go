@@ -90,17 +90,25 @@ func topLocksCmd(v *view, args [][]byte) resp.Value {
 // onlyLock returns a ranking of one key, or an empty one if the key is neither a ranked lock nor free and awaited.
 func (v *view) onlyLock(key string) []ranked {
 	e := v.find([]byte(key))
-	if lockRank(key, e) != 0 || e == nil && v.machine().cfg.Queue != nil && len(v.machine().cfg.Queue(v.db, key)) > 0 {
+	if lockRank(key, e) != 0 || (e == nil && v.hasWaiters(key)) {
 		return []ranked{{name: key}}
 	}
 	return nil
+}
+
+func (v *view) hasWaiters(key string) bool {
+	queue := v.machine().cfg.Queue
+	return queue != nil && len(queue(v.db, key)) > 0
 }
 
 // longestHeld ranks the locks by their negated age.
 func (v *view) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
 	for _, k := range v.machine().contendedLocks() {
-		if k.DB == v.db && q.client.Text != "" && slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
+		if k.DB != v.db || q.client.Text == "" {
+			continue
+		}
+		if slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
 			awaited[k.Key] = true
 		}
 	}
@@ -144,7 +152,11 @@ func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 			continue
 		}
 		queue := v.machine().cfg.Queue(k.DB, k.Key)
-		if len(queue) == 0 || q.client.Text != "" && !v.heldBy(e, q.client) && !slices.ContainsFunc(queue, q.client.matchesWaiter) {
+		if len(queue) == 0 {
+			continue
+		}
+		matches := q.client.Text == "" || v.heldBy(e, q.client) || slices.ContainsFunc(queue, q.client.matchesWaiter)
+		if !matches {
 			continue
 		}
 		rank := int64(len(queue))

@@ -201,10 +201,13 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	if !held {
 		return d, false
 	}
-	d.generation, d.modifications = t.find(key).token, t.counter(r.timesModified())
+
+	d.generation = t.find(key).token
+	d.modifications = t.counter(r.timesModified())
 	l := t.lockOfMode(key, references)
 	timer := l.timer()
 	d.merged = t.firstMerge(timer)
+
 	gone := &holder.Holder{Owner: process}
 	if known := l.reference(process); known != nil {
 		gone = known
@@ -215,12 +218,14 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	h.Delete([]byte(process))
 	t.putLockedHash(key, h, l, "hdel")
 	t.addLockEvent(lockReleased, key, gone, reason)
+
 	d.count = h.Len()
 	d.last = d.count == 0 || how == releaseComplete && d.session != ""
 	if !d.last {
 		t.addToCounter(r.refcount(), -1)
 		return d, true
 	}
+
 	if d.count > 0 {
 		t.addToCounter(r.refcount(), -1)
 		t.renumber(r)
@@ -231,6 +236,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		t.delete(r.refcount())
 	}
 	t.delete(r.timesModified())
+
 	if how == releaseCoalesced {
 		return d, true
 	}

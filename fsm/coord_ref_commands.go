@@ -419,6 +419,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	known := v.lockOfMode(r.nodelist(), references)
 	var processes, waiting []resp.Value
 	for process := range h.Each {
@@ -434,6 +435,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 			resp.Str("held-ms"), resp.Int64(v.heldFor(x)),
 		))
 	}
+
 	executing := v.lockOfMode(r.completions(), completions)
 	for i, c := range v.completions(r) {
 		x := &holder.Holder{}
@@ -450,6 +452,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 			resp.Str("type"), resp.Str(c.recordType),
 		))
 	}
+
 	return resp.Pairs(
 		resp.Str("count"), resp.Int(h.Len()),
 		resp.Str("generation"), resp.Int64(int64(generation)),
@@ -467,7 +470,8 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 	}
 	list := []resp.Value{}
 	v.machine().ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
-		if r := resourceOf(key, completionsSuffix); int64(len(list)) < count && v.find([]byte(key)) != nil && !v.isAggregator(r) {
+		r := resourceOf(key, completionsSuffix)
+		if int64(len(list)) < count && v.find([]byte(key)) != nil && !v.isAggregator(r) {
 			list = append(list, resp.Str(string(r)))
 		}
 		return int64(len(list)) < count

@@ -248,8 +248,10 @@ func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
 func (t *txn) putCompletions(r resource, h object.Hash, l lock, event string) {
-	if queue, indexed := t.queueOf(h); indexed && queue == "" || h.Len() == 1 && h.Has([]byte(typeField)) {
-		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
+	queue, indexed := t.queueOf(h)
+	nonePending := (indexed && queue == "") || (h.Len() == 1 && h.Has([]byte(typeField)))
+	if nonePending {
+		l = lock{mode: references} // an empty lock of this mode makes putLockedHash drop the lock record
 	}
 	t.putLockedHash(r.completions(), h, l, event)
 }
@@ -352,7 +354,9 @@ func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
 	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
 	kept := object.NewHash(m.hasher())
 	for name, value := range h.Each {
-		if isType := name == typeField || strings.HasSuffix(name, ".type"); name != deferredField && name != coalescingField && (keepTypes || !isType) {
+		isType := name == typeField || strings.HasSuffix(name, ".type")
+		omitted := name == deferredField || name == coalescingField || (isType && !keepTypes)
+		if !omitted {
 			kept.Set(name, value)
 		}
 	}

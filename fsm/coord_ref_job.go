@@ -66,7 +66,11 @@ func isCompletionsKey(key string) bool {
 }
 
 func isJobField(name string) bool {
-	return name == queueField || name == deadField || name == coalescingField || strings.HasSuffix(name, jobSuffix) || strings.HasSuffix(name, deadSuffix)
+	switch name {
+	case queueField, deadField, coalescingField:
+		return true
+	}
+	return strings.HasSuffix(name, jobSuffix) || strings.HasSuffix(name, deadSuffix)
 }
 
 // job is the history of a completion. Its times are wall times in Unix ms, which remain valid in another group or
@@ -213,7 +217,8 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	c, _ := t.oldestCompletion(r)
 	h, _ := get[object.Hash](&t.view, key)
 	j = t.trackedJob(h, c.prefix)
-	j.attempts, j.err = j.attempts+1, truncate(a.err, maxJobError)
+	j.attempts = j.attempts + 1
+	j.err = truncate(a.err, maxJobError)
 	if a.crashed {
 		j.crashes++
 	}

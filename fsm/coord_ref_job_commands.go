@@ -122,7 +122,8 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		resp.Int64(v.retryIn(&row)),
 		resp.Str(c.job.err),
 	)
-	return busy, row.state != stateReady || q.types != nil && !slices.Contains(q.types, row.recordType) && !slices.Contains(q.types, c.recordType)
+	wanted := q.types == nil || slices.Contains(q.types, row.recordType) || slices.Contains(q.types, c.recordType)
+	return busy, row.state != stateReady || !wanted
 }
 
 func refClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {

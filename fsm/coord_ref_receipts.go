@@ -78,7 +78,8 @@ func (s *receipts) empty() bool { return s.len() == 0 && s.evicted == 0 }
 func (s *receipts) clone() receipts {
 	c := *s
 	if s.byName != nil {
-		c.byName, c.byAge = s.byName.Copy(), s.byAge.Copy()
+		c.byName = s.byName.Copy()
+		c.byAge = s.byAge.Copy()
 	}
 	return c
 }
@@ -306,7 +307,8 @@ func (m *machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 				continue
 			}
 			last = r
-			if key := r.resource.nodelist(); !m.ks[r.db].keys.Has(key) && !yield(KeyName{DB: r.db, Key: string(key)}, r.bytes()) {
+			key := r.resource.nodelist()
+			if !m.ks[r.db].keys.Has(key) && !yield(KeyName{DB: r.db, Key: string(key)}, r.bytes()) {
 				return
 			}
 		}

@@ -91,7 +91,11 @@ func (d *database) lockKeys() (keys []string) {
 func (d *database) resources() (list []resource) {
 	for key := range d.keys.Each {
 		name, ok := ResourceOf(key)
-		if ok && (strings.HasSuffix(key, nodelistSuffix) || strings.HasSuffix(key, completionsSuffix) && !d.keys.Has(resource(name).nodelist())) {
+		if !ok {
+			continue
+		}
+		onlyCompletions := strings.HasSuffix(key, completionsSuffix) && !d.keys.Has(resource(name).nodelist())
+		if strings.HasSuffix(key, nodelistSuffix) || onlyCompletions {
 			list = append(list, resource(name))
 		}
 	}

@@ -175,7 +175,8 @@ func (t *txn) fireTimer(r resource, timer *holder.Holder) {
 	}
 	m := t.machine()
 	waiting, ok := get[object.Hash](&t.view, r.completions())
-	if !t.owns(r.nodelist()) || m.fencedKey(t.db, []byte(r)) || t.lockedByPhonon(r) || !ok || t.queueFull(waiting) {
+	writable := t.owns(r.nodelist()) && !m.fencedKey(t.db, []byte(r)) && !t.lockedByPhonon(r)
+	if !writable || !ok || t.queueFull(waiting) {
 		t.setTimer(r, timer.Since, t.now()+timerRetry)
 		return
 	}

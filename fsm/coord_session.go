@@ -61,7 +61,9 @@ func SessionGroup(id string) string {
 // ValidSessionName reports whether s can be the text before the @ in a session's id.
 func ValidSessionName(s string) bool {
 	return len(s) > 0 && len(s) <= maxSessionText && !strings.ContainsFunc(s, func(r rune) bool {
-		return !(r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '-' || r == '_')
+		digit := r >= '0' && r <= '9'
+		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		return !digit && !letter && r != '-' && r != '_'
 	})
 }
 

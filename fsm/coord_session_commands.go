@@ -58,6 +58,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	if ttl < MinSessionTTL || ttl > MaxSessionTTL || !ok || SessionGroup(id) == "" {
 		return resp.ErrSyntax
 	}
+
 	s := sessionState{
 		id:          id,
 		ttl:         ttl,
@@ -76,13 +77,15 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 			return resp.ErrSyntax
 		}
 	}
+
 	switch {
 	case t.draining(id): // the previous session with this id still has grants, which the new one would inherit
 		return resp.NullArray
 	case old == nil:
 	case isSubSession && old.incarnation > s.incarnation: // a delayed call for an earlier session with the same id
 		return errtext.NoSession
-	case isSubSession && old.incarnation < s.incarnation: // this group still has the sub-session of an earlier session with the same id
+	case isSubSession && old.incarnation < s.incarnation:
+		// This group still has the sub-session of an earlier session with the same id.
 		const reason = "its id is used again"
 		if len(args) == 9 {
 			t.endSession(*old, reason)

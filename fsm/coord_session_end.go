@@ -122,7 +122,8 @@ func (t *txn) endOrphans() {
 			}
 			t.releaseAll(func(yield func(grant) bool) {
 				index.each(id, func(key string, token uint64) bool {
-					return !t.migration.has(t.machine().cfg.Group, []byte(key)) || yield(grant{db: db, key: key, token: token})
+					owned := t.migration.has(t.machine().cfg.Group, []byte(key))
+					return !owned || yield(grant{db: db, key: key, token: token})
 				})
 			}, "its session has ended")
 		})

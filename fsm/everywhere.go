@@ -100,7 +100,8 @@ func (c *EverywhereKeys) Equal(o *EverywhereKeys) bool {
 
 // Guards reports whether c has exactly these prefixes, and writes to them need a write intent.
 func (c *EverywhereKeys) Guards(prefixes []string) bool {
-	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
+	same := func(p everywherePrefix, s string) bool { return p.prefix == s }
+	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, same)
 }
 
 // Contains reports whether key is under a read-everywhere prefix.
@@ -142,7 +143,8 @@ func encodeGuarded(e *codec.Encoder, m *machine) { e.Byte(byte(resp.Flag(m.every
 
 func decodeGuarded(d *codec.Decoder, m *machine) {
 	flag := d.Byte()
-	if d.Err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
+	valid := flag == 0 || (flag == 1 && len(m.everywhere.prefixes) > 0)
+	if d.Err == nil && !valid {
 		d.Failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))
 	}
 	m.everywhere.guarded = flag == 1

@@ -34,7 +34,10 @@ func (t *txn) missingIntents() (missing Buckets) {
 	switch {
 	case m.intents.Covers(AllKeys):
 		return nil
-	case t.swapped[0] != t.swapped[1], slices.Contains(t.flushed[:], true), t.everywhere != nil, t.migration != nil && t.migration.fences(m.migration),
+	case t.swapped[0] != t.swapped[1],
+		slices.Contains(t.flushed[:], true),
+		t.everywhere != nil,
+		t.migration != nil && t.migration.fences(m.migration),
 		t.restoring != nil && t.restoring.fences(m.restoring):
 		return Buckets{AllKeys}
 	}

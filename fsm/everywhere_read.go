@@ -29,7 +29,9 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 	replies = make([]resp.Value, len(calls))
 	var buf [8][]byte
 	for i, c := range calls {
-		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
+		keys, _ := c.Spec.Keys(buf[:0], c.Args)
+		namesItsKeys := len(keys) > 0 && !c.Spec.Has(command.EveryKey)
+		if !namesItsKeys || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
 		replies[i] = m.read(&view{untracked: m, db: c.DB, local: r}, c)

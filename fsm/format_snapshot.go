@@ -58,12 +58,14 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	encodeHeader(e, s.m)
 	encodeDeletions(e, s.m.deletions)
 	encodeProposers(e, s.m)
+
 	e.Uvarint(uint64(s.m.scripts.len()))
 	s.m.scripts.each(func(sha, text string) bool {
 		e.Text(sha)
 		e.Text(text)
 		return e.Err == nil
 	})
+
 	e.Uvarint(uint64(s.m.sessions.Len()))
 	s.m.sessions.Each(func(_ string, v sessionState) bool {
 		encodeSession(e, &v)
@@ -71,6 +73,7 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 		return e.Err == nil
 	})
 	encodeAudits(e, s.m)
+
 	for _, d := range s.m.ks {
 		e.Uvarint(uint64(d.keys.Len()))
 		d.keys.Each(func(key string, v record) bool {
@@ -78,6 +81,7 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 			return e.Err == nil
 		})
 	}
+
 	if s.m.snapshotVersion() > 1 {
 		encodeMigration(e, s.m.migration)
 	}
@@ -131,6 +135,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	version := decodeHeader(d, m)
 	decodeDeletions(d, m.deletions)
 	decodeProposers(d, m)
+
 	for range d.Repeat {
 		sha, text := d.Text(), d.Text()
 		if !m.scripts.add(sha, text) {
@@ -143,6 +148,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		m.rankSession(&v, true)
 	}
 	decodeAudits(d, m)
+
 	scratch := codec.NewEncoder(io.Discard)
 	for db := range m.ks {
 		for range d.Repeat {
@@ -156,11 +162,13 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 			d.Ordered(d.Err != nil || m.ks[db].load(n), "key")
 		}
 	}
+
 	if version > 1 {
 		m.migration = decodeMigration(d, m)
 	}
 	if version > 2 {
-		m.partialRequests, m.everywhere.prefixes = decodePartialRequests(d), decodeEverywhere(d)
+		m.partialRequests = decodePartialRequests(d)
+		m.everywhere.prefixes = decodeEverywhere(d)
 	}
 	if version > 3 {
 		decodeReceipts(d, m)
@@ -177,6 +185,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		}
 		decodeWatches(d, &m.watches)
 	}
+
 	if d.Err == nil && version != m.snapshotVersion() {
 		d.Failf("format version %d does not match the contents", version)
 	}
@@ -191,7 +200,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 
 // snapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) snapshotVersion() byte {
-	if s := m.migration; s != nil && (s.recovered() || len(s.attempts) > 0) || !m.watches.empty() {
+	s := m.migration
+	hasAttempts := s != nil && (s.recovered() || len(s.attempts) > 0)
+	if hasAttempts || !m.watches.empty() {
 		return 6
 	}
 	if m.level != 0 {
@@ -333,7 +344,8 @@ func decodeMigration(d *codec.Decoder, m *machine) *migration {
 	for range d.Repeat {
 		s.opened = append(s.opened, opened{from: d.Text(), slot: int(d.Uvarint())})
 	}
-	if d.Err != nil || s.number == 0 && s.text == "" && s.closed == 0 && s.cleared == 0 && s.opened == nil {
+	absent := s.number == 0 && s.text == "" && s.closed == 0 && s.cleared == 0 && s.opened == nil
+	if d.Err != nil || absent {
 		return nil
 	}
 	var err error
@@ -358,7 +370,9 @@ func encodeAttempts(e *codec.Encoder, s *migration) {
 }
 
 func decodeAttempts(d *codec.Decoder, s *migration) {
-	s.released, s.recovery, s.unconfirmed = int(d.Uvarint()), d.Uvarint(), d.Byte() == 1
+	s.released = int(d.Uvarint())
+	s.recovery = d.Uvarint()
+	s.unconfirmed = d.Byte() == 1
 	for range d.Repeat {
 		s.attempts = append(s.attempts, admitted{
 			from:     d.Text(),

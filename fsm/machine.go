@@ -109,7 +109,7 @@ type machine struct {
 	scripts         *scripts // the script cache of EVALSHA
 	sessions        *dict.Dict[sessionState]
 	sessionRankings sessionRankings
-	draining        *dict.Dict[string] // end reason by id of each ended session that still has grants: see [txn.stopSession]
+	draining        *dict.Dict[string] // end reasons of ended sessions that still have grants: see [txn.stopSession]
 	receipts        receipts           // records of applied REF.MERGE calls, which make retries idempotent
 	watches         watches            // the keys that clients have watched recently
 	journal         *journal

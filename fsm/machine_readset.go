@@ -73,7 +73,8 @@ func (r *ReadSet) noteCommand(spec *command.Spec, args [][]byte) {
 		return
 	}
 	r.exclusive = r.exclusive || IsExclusive(spec)
-	r.everyKey = r.everyKey || r.exclusive || spec.Has(command.EveryKey) || spec.Patterns != nil && len(spec.Patterns(args)) > 0
+	r.everyKey = r.everyKey || r.exclusive || spec.Has(command.EveryKey) ||
+		spec.Patterns != nil && len(spec.Patterns(args)) > 0
 }
 
 // readsKey records that a command has looked up a key, and found n. A write looks its key up too.

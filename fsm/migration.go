@@ -32,7 +32,8 @@ type migration struct {
 
 	// The remaining fields need feature level 7: see migration_recovery.go.
 
-	released    int        // the source has begun to delete the keys in slots below this one, so their targets have opened them
+	// released is the slot below which the source has begun to delete the keys, so their targets have opened them.
+	released    int
 	recovery    uint64     // the group's recovery generation if it was recovered during this migration, else 0
 	unconfirmed bool       // since that recovery, no outgoing key is served, because its target may have opened it
 	attempts    []admitted // the latest attempt of each source group, sorted by that group

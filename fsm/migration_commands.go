@@ -245,7 +245,10 @@ func movePartCmd(t *txn, args [][]byte) resp.Value {
 // missing key has expired or been flushed, and later parts do not bring it back.
 func (t *txn) overwritten(s *migration, db int, key, version []byte) bool {
 	e := t.findIn(db, key)
-	return e != nil && !s.has(t.machine().cfg.Group, key) && strconv.FormatUint(e.revision.version(), 10) != string(version)
+	if e == nil || s.has(t.machine().cfg.Group, key) {
+		return false
+	}
+	return strconv.FormatUint(e.revision.version(), 10) != string(version)
 }
 
 // moveWatchesCmd skips the keys that this group already serves, as [moveLoadCmd] does.

@@ -121,7 +121,8 @@ func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	a, named := parseAttempt(args[1])
 	released, validReleased := parseSlot(args[2])
 	closed, validClosed := parseSlot(args[3])
-	if !named || a.From == "" || !validReleased || !validClosed || m.migration == nil {
+	valid := named && a.From != "" && validReleased && validClosed
+	if !valid || m.migration == nil {
 		return errtext.Migration
 	}
 	s, earlier := *m.migration, m.migration.attemptOf(a.From)
@@ -171,7 +172,8 @@ func (t *txn) replaceMigration(next *migration, targetRecovered bool) {
 		t.dropKeys(func(key []byte) bool { return !next.has(group, key) })
 	}
 	// A registration that stayed behind would vouch for its key when that migrates back.
-	t.migration, t.unwatched = next, func(key []byte) bool { return !next.has(group, key) }
+	t.migration = next
+	t.unwatched = func(key []byte) bool { return !next.has(group, key) }
 }
 
 // dropKeys deletes keys that the group does not serve, with their receipts and registrations. It visits all keys, which

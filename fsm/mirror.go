@@ -17,7 +17,10 @@ func (m *machine) feedChange(c *changefeed.Feed, db int, key string, old *dict.I
 	}
 	c.Add(m.change(db, key), func() changefeed.Image {
 		// An old value stored by the current entry is not kept: its collection may have been edited in place.
-		if old == nil || m.owns(&old.Val) || old.Val.Bytes() < c.MinKept || m.expired(&old.Val) || old.Val.held() {
+		if old == nil || m.owns(&old.Val) {
+			return nil
+		}
+		if old.Val.Bytes() < c.MinKept || m.expired(&old.Val) || old.Val.held() {
 			return nil
 		}
 		return m.imageOf(&old.Val)
@@ -33,7 +36,8 @@ func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
 }
 
 func (m *machine) imageOf(e *record) changefeed.Image {
-	return changefeed.NewImage(e.Value, changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}, m.instant())
+	key := changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}
+	return changefeed.NewImage(e.Value, key, m.instant())
 }
 
 func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {

@@ -241,7 +241,10 @@ func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	if s.Phase == RestoreNone {
 		return nil
 	}
-	s.ID, s.Prefix, s.number, s.block = d.Text(), d.Text(), d.Uvarint(), d.Uvarint()
+	s.ID = d.Text()
+	s.Prefix = d.Text()
+	s.number = d.Uvarint()
+	s.block = d.Uvarint()
 	deleted := d.Uvarint()
 	hash := d.Uvarint()
 	stored := d.Byte()
@@ -278,7 +281,10 @@ func RestoreCovers(prefix, key string) bool {
 		return true
 	}
 	name, ok := ResourceOf(key)
-	return ok && strings.HasPrefix(name, prefix) && (strings.HasSuffix(key, completionsSuffix) || strings.HasSuffix(key, ".times_modified"))
+	if !ok || !strings.HasPrefix(name, prefix) {
+		return false
+	}
+	return strings.HasSuffix(key, completionsSuffix) || strings.HasSuffix(key, ".times_modified")
 }
 
 func (s *stagedRestore) covers(key []byte) bool { return RestoreCovers(s.Prefix, string(key)) }

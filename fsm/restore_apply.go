@@ -67,8 +67,11 @@ func (v *view) referencesIn(db int, r resource) *lock {
 // outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
 // backup's copy of its generation, which a guard skips once it has stored a later one.
 func (v *view) outlivesRestore(key string, e *record) bool {
+	if e.held() {
+		return true
+	}
 	h, isHash := e.Object().(object.Hash)
-	return e.held() || isHash && isCompletionsKey(key) && v.keepsJobs() && deadLetters(h) > 0
+	return isHash && isCompletionsKey(key) && v.keepsJobs() && deadLetters(h) > 0
 }
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
@@ -89,7 +92,8 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
-		case v.outlivesRestore(key, e) && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
+		case v.outlivesRestore(key, e) && (covered || nodelist):
+			// Report every resource with live references, whose payload may match the prefix.
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.footprint(key)
@@ -186,7 +190,8 @@ func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case l != nil && l.mode != completions:
 		return false
 	case nodelist:
-		i.record.token = t.newToken() // new generation id: the application may already have stored a payload under the old one
+		// New generation id: the application may already have stored a payload under the old one.
+		i.record.token = t.newToken()
 	case l != nil:
 		i.record.setLock(lock{mode: completions}.seal())
 		i.sessions = nil

@@ -24,7 +24,8 @@ func LockScriptAccepts(args [][]byte) bool {
 		return false
 	}
 	ttl, ok := numeric.ParseInt(arg(argv, 2))
-	return ok && 0 < ttl && ttl < maxLockScriptTTL || !strings.Contains(lockScriptOf(args).calls, "pexpire")
+	validTTL := ok && 0 < ttl && ttl < maxLockScriptTTL
+	return validTTL || !strings.Contains(lockScriptOf(args).calls, "pexpire")
 }
 
 func (m *machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {

@@ -65,6 +65,7 @@ func (t *txn) shares(k *stagedKey) bool {
 	if !ok || k.record.Packed() {
 		return false
 	}
-	kept := k.old != nil && k.old.Val.Object() == c && t.untracked.owns(&k.old.Val) // the command stored the same collection again, as EXPIRE does
+	// A command such as EXPIRE stores the same collection again.
+	kept := k.old != nil && k.old.Val.Object() == c && t.untracked.owns(&k.old.Val)
 	return !kept && !t.edited(c)
 }

@@ -47,7 +47,9 @@ func newRankings(h dict.Hasher) rankings {
 }
 
 func (r rankings) clone() rankings {
-	r.locks, r.resources, r.records = r.locks.Copy(), r.resources.Copy(), r.records.clone()
+	r.locks = r.locks.Copy()
+	r.resources = r.resources.Copy()
+	r.records = r.records.clone()
 	return r
 }
 
@@ -136,7 +138,8 @@ func (m *machine) rankSession(s *sessionState, open bool) {
 		ranking = m.sessionRankings.lossy
 		open = open && s.losses > 0
 	}
-	if entry := (ranked{rank: s.opened, name: s.id, clients: nameSetOf(s.id) | nameSetOf(s.name) | senderNames(s.client)}); open {
+	entry := ranked{rank: s.opened, name: s.id, clients: nameSetOf(s.id) | nameSetOf(s.name) | senderNames(s.client)}
+	if open {
 		ranking.Set(entry)
 	} else {
 		ranking.Delete(entry)

@@ -47,8 +47,13 @@ func newRecordRankings(h dict.Hasher) recordRankings {
 }
 
 func (r recordRankings) clone() recordRankings {
-	r.backlogs, r.readyIndex = r.backlogs.Clone(), readyIndex{r.readyIndex.Copy()}
-	r.timers, r.pending, r.queued, r.ready, r.dead = r.timers.Copy(), r.pending.Copy(), r.queued.Copy(), r.ready.Copy(), r.dead.Copy()
+	r.backlogs = r.backlogs.Clone()
+	r.readyIndex = readyIndex{r.readyIndex.Copy()}
+	r.timers = r.timers.Copy()
+	r.pending = r.pending.Copy()
+	r.queued = r.queued.Copy()
+	r.ready = r.ready.Copy()
+	r.dead = r.dead.Copy()
 	return r
 }
 
@@ -97,7 +102,9 @@ func backlogOf(e *record) (b backlog) {
 		}
 		return true
 	})
-	b.merged, b.ended, b.ready = rankUntracked, rankUntracked, b.pending > 0 && e.lock().abandoned()
+	b.merged = rankUntracked
+	b.ended = rankUntracked
+	b.ready = b.pending > 0 && e.lock().abandoned()
 	if b.ready {
 		b.class = classOf(h, prefix)
 	}
@@ -171,5 +178,6 @@ func (r *recordRankings) count(s *Stats, now, offset int64) {
 	s.Completions = r.completions
 	s.DeadLetters = r.deadLetters
 	s.Failing = r.failing
-	s.OldestRecord, s.OldestCompletion = max(age(r.timers, now), age(r.pending, now+offset)), age(r.queued, now+offset)
+	s.OldestRecord = max(age(r.timers, now), age(r.pending, now+offset))
+	s.OldestCompletion = age(r.queued, now+offset)
 }

@@ -81,7 +81,8 @@ func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
 
 func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 	cmd := t.lookup(args)
-	if cmd == nil || cmd.Waits == nil || cmd.Waits.undo == nil || reply.Kind != resp.Array || len(reply.Elems) < 2 {
+	undoable := cmd != nil && cmd.Waits != nil && cmd.Waits.undo != nil
+	if !undoable || reply.Kind != resp.Array || len(reply.Elems) < 2 {
 		return nil
 	}
 	return cmd.Waits.undo(args, reply)

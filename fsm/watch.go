@@ -115,7 +115,8 @@ func (m *machine) newStamp(origin byte, version uint64) uint64 {
 func (m *machine) stamp(db int, key []byte) (stamp uint64, fresh bool) {
 	version := m.Version(db, key)
 	r, generation := m.watches.find(watchName(nil, db, key))
-	registered := generation != nil && r.missing == (version == 0) // they differ for a key that has expired, until it is deleted
+	// The registration and the version disagree for a key that has expired, until it is deleted.
+	registered := generation != nil && r.missing == (version == 0)
 	switch {
 	case registered && r.stamp != 0:
 		stamp = r.stamp
@@ -146,7 +147,8 @@ func watchCmd(t *txn, args [][]byte) resp.Value {
 		if r.stamp == 0 {
 			r.stamp = m.newStamp(ofMissing, m.version)
 		}
-		t.watches, stamps[i] = append(t.watches, stagedWatch{dbKey: dbKey{db: t.db, key: string(key)}, registration: r}), resp.Int64(int64(r.stamp))
+		t.watches = append(t.watches, stagedWatch{dbKey: dbKey{db: t.db, key: string(key)}, registration: r})
+		stamps[i] = resp.Int64(int64(r.stamp))
 	}
 	return resp.List(stamps...)
 }

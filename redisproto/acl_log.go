@@ -30,9 +30,10 @@ type denials struct {
 // denial is an entry of ACL LOG.
 type denial struct {
 	reason, context, object, user string
-	client                        string // the client's CLIENT LIST line; "" for a script, whose client may be on another node
-	count                         int
-	last                          time.Time
+
+	client string // the client's CLIENT LIST line; "" for a script, whose client may be on another node
+	count  int
+	last   time.Time
 }
 
 // note records a denial.
@@ -47,7 +48,8 @@ func (d *denials) note(n denial) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, old := range d.latest {
-		if old.reason == n.reason && old.context == n.context && old.object == n.object && old.user == n.user && n.last.Sub(old.last) < sameDenial {
+		same := old.reason == n.reason && old.context == n.context && old.object == n.object && old.user == n.user
+		if same && n.last.Sub(old.last) < sameDenial {
 			n.count += old.count
 			d.latest = append(d.latest[:i], d.latest[i+1:]...)
 			break

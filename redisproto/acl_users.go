@@ -42,7 +42,10 @@ type account struct {
 
 // validFor reports whether the account's credentials would also be valid for u.
 func (a *account) validFor(u *acl.User) bool {
-	return a.inProcess != nil || u.On && (u.NoPassword || slices.Contains(u.Passwords, a.passwordHash))
+	if a.inProcess != nil {
+		return true
+	}
+	return u.On && (u.NoPassword || slices.Contains(u.Passwords, a.passwordHash))
 }
 
 // may reports whether the account has the given access to key. Any goroutine may call it.
@@ -124,7 +127,8 @@ func (us *users) replace(change func(*userSet), clients func() []*Client) (gone 
 	defer us.mu.Unlock()
 	next := *us.current.Load()
 	change(&next)
-	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, us.current.Load().rules) // clients may have logged in under stale rules
+	// Clients may have logged in under stale rules.
+	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, us.current.Load().rules)
 	next.byName = map[string]*acl.User{}
 	for name, rules := range next.rules {
 		next.byName[name] = us.parse(name, rules)
@@ -219,7 +223,8 @@ func (us *users) login(a *account, source *users, name, password string) bool {
 	if source != us {
 		u = us.parse(name, acl.Default) // on the Sentinel port, only [Server.Restrict] applies ACL rules
 	}
-	a.passwordHash, a.configured = acl.HashPassword(password), name == defaultUser && slices.Contains(set.passwords, password)
+	a.passwordHash = acl.HashPassword(password)
+	a.configured = name == defaultUser && slices.Contains(set.passwords, password)
 	a.perms.Store(u)
 	return true
 }

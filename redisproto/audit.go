@@ -103,7 +103,8 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	}
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
-	if entry.User == "" && s.supports(command.LevelMerge) { // at feature level LevelMerge or above, a call without a user name comes from the default user
+	// From this feature level on, a call without a user name comes from the default user.
+	if entry.User == "" && s.supports(command.LevelMerge) {
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied
@@ -115,7 +116,9 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 
 func (s *Server) audit(spec *command.Spec, args [][]byte, e AuditEntry, outcome string) {
 	if s.cfg.Audit != nil && spec.Audits(args, outcome == AuditDenied) {
-		e.Name, e.Command, e.Outcome = spec.Name, spec.AuditText(args), outcome
+		e.Name = spec.Name
+		e.Command = spec.AuditText(args)
+		e.Outcome = outcome
 		s.cfg.Audit(e)
 	}
 }

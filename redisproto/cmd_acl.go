@@ -125,7 +125,10 @@ func (s *Server) hasAdmin(rules map[string]string) bool {
 	may := func(name, rules string) bool {
 		u := s.users.parse(name, rules)
 		why, _ := s.table.check(u, setUser, nil)
-		return why == acl.Allowed && u.On && (u.NoPassword || len(u.Passwords) > 0 || s.users.hasConfiguredPassword(name))
+		if why != acl.Allowed || !u.On {
+			return false
+		}
+		return u.NoPassword || len(u.Passwords) > 0 || s.users.hasConfiguredPassword(name)
 	}
 	if _, ok := rules[defaultUser]; !ok {
 		return true
@@ -199,14 +202,21 @@ func aclGetUser(c *Client, args [][]byte) resp.Value {
 		flags = append(flags, resp.Str("nopass"))
 	}
 	describe := func(r acl.Permissions) []resp.Value {
-		return []resp.Value{resp.Str("commands"), resp.Str(r.Commands), resp.Str("keys"), resp.Str(r.Keys), resp.Str("channels"), resp.Str(r.Channels)}
+		return []resp.Value{
+			resp.Str("commands"), resp.Str(r.Commands),
+			resp.Str("keys"), resp.Str(r.Keys),
+			resp.Str("channels"), resp.Str(r.Channels),
+		}
 	}
 	perms := u.Permissions()
 	var selectors []resp.Value
 	for _, r := range perms[1:] {
 		selectors = append(selectors, resp.Pairs(describe(r)...))
 	}
-	fields := []resp.Value{resp.Str("flags"), {Kind: resp.Set, Elems: flags}, resp.Str("passwords"), resp.Strs(u.Passwords...)}
+	fields := []resp.Value{
+		resp.Str("flags"), {Kind: resp.Set, Elems: flags},
+		resp.Str("passwords"), resp.Strs(u.Passwords...),
+	}
 	fields = append(fields, describe(perms[0])...)
 	return resp.Pairs(append(fields, resp.Str("selectors"), resp.List(selectors...))...)
 }

@@ -53,6 +53,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 		}
 		proto = int(n)
 	}
+
 	for args = args[min(2, len(args)):]; len(args) > 0; {
 		switch {
 		case bytes.EqualFold(args[0], []byte("AUTH")) && len(args) > 2:
@@ -72,6 +73,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 	if c.account.perms.Load() == nil {
 		return errHelloNoAuth
 	}
+
 	if c.receivesMessages() {
 		c.box.hold() // no message in the new protocol version may precede the reply to HELLO
 	}

@@ -31,8 +31,11 @@ func (f *clientFilter) fits(c *Client) bool {
 	if c.box.subs.total() > 0 {
 		kind = "pubsub"
 	}
-	return (f.ids == nil || f.ids[c.id]) && (f.kind == "" || f.kind == kind) &&
-		(f.user == "" || f.user == c.User()) && (f.addr == "" || f.addr == c.addr) && (f.laddr == "" || f.laddr == c.laddr)
+	return (f.ids == nil || f.ids[c.id]) &&
+		(f.kind == "" || f.kind == kind) &&
+		(f.user == "" || f.user == c.User()) &&
+		(f.addr == "" || f.addr == c.addr) &&
+		(f.laddr == "" || f.laddr == c.laddr)
 }
 
 // named reports whether the filter names its clients, by id or address. They may be on any node.
@@ -48,7 +51,8 @@ func clientList(c *Client, args [][]byte) resp.Value {
 		return c.listByID(args, &f)
 	}
 	answers, errReply := c.survey(args...)
-	if !errReply.IsError() && len(args) == 2 && slices.ContainsFunc(answers, resp.Value.IsError) { // release 0.4.0 needs a filter
+	if !errReply.IsError() && len(args) == 2 && slices.ContainsFunc(answers, resp.Value.IsError) {
+		// Release 0.4.0 needs a filter.
 		normal, first := c.survey(args[0], args[1], []byte("TYPE"), []byte("normal"))
 		subscribers, second := c.survey(args[0], args[1], []byte("TYPE"), []byte("pubsub"))
 		answers = append(normal, subscribers...)

@@ -62,7 +62,8 @@ func keySpecs(s *command.Spec) []resp.Value {
 	var specs []resp.Value
 	switch {
 	case s.KeywordKeys != nil:
-		specs = append(specs, keysAfterWord(first, s.Keyword, s.KeywordFrom, -1, 2)) // the first half of the rest, as in XREAD
+		// The first half of the rest, as in XREAD.
+		specs = append(specs, keysAfterWord(first, s.Keyword, s.KeywordFrom, -1, 2))
 	case s.NumKeys > 0:
 		if s.FirstKey > 0 {
 			specs = append(specs, keyRange(first, s.FirstKey, 0, 1))
@@ -73,7 +74,9 @@ func keySpecs(s *command.Spec) []resp.Value {
 			resp.Str("keystep"), resp.Int(1),
 		)))
 	case others != first && s.MoreKeys == nil:
-		specs = append(specs, keyRange(first, s.FirstKey, 0, 1), keyRange(others, s.FirstKey+1, last-max(min(last, 1), 0), s.KeyStep))
+		specs = append(specs,
+			keyRange(first, s.FirstKey, 0, 1),
+			keyRange(others, s.FirstKey+1, last-max(min(last, 1), 0), s.KeyStep))
 	default:
 		specs = append(specs, keyRange(first, s.FirstKey, last, s.KeyStep))
 	}

@@ -128,7 +128,9 @@ type runFunc = func(c *Client, args [][]byte) resp.Value
 
 // newCommand declares a command that runs after all earlier commands of the pipeline. A subcommand inherits its
 // container's group.
-func newCommand(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
+func newCommand(
+	name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string,
+) Command {
 	return Command{
 		Spec: command.Spec{
 			Name:       name,

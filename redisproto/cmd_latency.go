@@ -118,12 +118,15 @@ func latencyGraph(c *Client, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Err("ERR No samples available for event " + quoted(args[2]))
 	}
+
 	high, low := e.spikes[0].ms, e.spikes[0].ms
 	for _, s := range e.spikes {
 		high, low = max(high, s.ms), min(low, s.ms)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n", args[2], high, low, e.max, strings.Repeat("-", 80))
+	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n",
+		args[2], high, low, e.max, strings.Repeat("-", 80))
+
 	const rows = 4
 	for row := rows; row > 0; row-- {
 		for _, s := range e.spikes {
@@ -139,6 +142,7 @@ func latencyGraph(c *Client, args [][]byte) resp.Value {
 		b.WriteByte('\n')
 	}
 	b.WriteByte('\n')
+
 	now := time.Now().Unix()
 	ages := []string{}
 	width := 0

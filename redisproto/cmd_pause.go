@@ -74,10 +74,15 @@ func clientUnpause(c *Client, _ [][]byte) resp.Value {
 func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 	for {
 		p := c.srv.pause.active()
-		// In-process clients (the watchdog and the console) must be able to read during a pause.
-		if p == nil || (!p.all || c.account.inProcess != nil) && !mayWrite(spec) {
+		if p == nil {
 			return true
 		}
+		// In-process clients (the watchdog and the console) must be able to read during a pause.
+		mayRead := !p.all || c.account.inProcess != nil
+		if mayRead && !mayWrite(spec) {
+			return true
+		}
+
 		c.executePending()
 		cause := c.block(max(time.Until(p.until), 1), func(ctx context.Context) {
 			select {

@@ -26,7 +26,8 @@ func serverCommands() []Command {
 	}
 	return group(append(persistenceCommands(),
 		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "",
-			"Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."), "admin", "dangerous"),
+			"Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."),
+			"admin", "dangerous"),
 		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]",
 			"Shows the Redis version that this server is compatible with."),
 		newCommand("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds",
@@ -35,8 +36,7 @@ func serverCommands() []Command {
 			Spec: container("module", -2, "server", "4.0.0", "Accepted for compatibility: modules are not supported."),
 			Subs: []Command{
 				newCommand("module|list", 2, command.Local|command.NoScript|command.Admin, moduleList, "4.0.0", "O(1)",
-					"",
-					"Always an empty list.").
+					"", "Always an empty list.").
 					Unaudited(),
 				newCommand("module|load", -3, command.Local|command.NoScript|command.Admin, moduleLoad, "4.0.0", "O(1)",
 					"path [arg [arg ...]]",
@@ -219,7 +219,8 @@ func memoryDoctor(*Client, [][]byte) resp.Value {
 func memoryMallocStats(*Client, [][]byte) resp.Value {
 	var b strings.Builder
 	for _, d := range metrics.All() {
-		if s := []metrics.Sample{{Name: d.Name}}; strings.HasPrefix(d.Name, "/memory/classes/") || strings.HasPrefix(d.Name, "/gc/") {
+		if strings.HasPrefix(d.Name, "/memory/classes/") || strings.HasPrefix(d.Name, "/gc/") {
+			s := []metrics.Sample{{Name: d.Name}}
 			metrics.Read(s)
 			if s[0].Value.Kind() == metrics.KindUint64 {
 				fmt.Fprintf(&b, "%s %d\n", d.Name, s[0].Value.Uint64())

@@ -108,7 +108,8 @@ func newEntry(row Command) *entry {
 		early:    row.Early,
 		unqueued: row.Unqueued,
 		dataless: row.Early || spec.Name == "exec" || spec.Name == "readonly" || spec.Name == "readwrite",
-		simple:   row.Early && spec.Group == "connection" && !spec.Has(command.NoAuth) && !strings.HasPrefix(spec.Name, "command"),
+		simple: row.Early && spec.Group == "connection" &&
+			!spec.Has(command.NoAuth) && !strings.HasPrefix(spec.Name, "command"),
 	}
 	if row.Run == nil && (len(row.Subs) == 0 || spec.ArityOK(1)) {
 		panic("redisproto: command " + spec.Name + " has nothing to run")
@@ -231,7 +232,9 @@ const adminFlags = command.Admin | command.Local | command.Stale | command.NoScr
 // AdminCommand declares a cluster administration command that each node answers itself; package
 // cluster/internal/commands/admin implements them. By default it is audited without its arguments; see
 // [Command.Unaudited] and [Command.ShowArgs].
-func AdminCommand(name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value) Command {
+func AdminCommand(
+	name string, arity int, complexity, syntax, summary string, run func(args [][]byte) resp.Value,
+) Command {
 	return Command{
 		Spec: command.Spec{
 			Name:       name,

@@ -78,7 +78,8 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 				return o, nil, resp.Err("ERR A client can only redirect to a single other client")
 			case !ok:
 				return o, nil, resp.ErrNotInteger
-			case to == nil, !c.MayUseAll() && c.User() != to.User(): // only an unrestricted user may target another's client
+			case to == nil, !c.MayUseAll() && c.User() != to.User():
+				// Only an unrestricted user may target another's client.
 				return o, nil, resp.Err("ERR The client ID you want redirect to does not exist")
 			}
 			o.redirect = id
@@ -100,7 +101,7 @@ func (o *trackOptions) fits(old *trackOptions, prefixes []string) (errReply resp
 		return resp.Err("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	case o.optIn && o.optOut:
 		return resp.Err("ERR You can't specify both OPTIN mode and OPTOUT mode")
-	case o.optIn && old.optOut || o.optOut && old.optIn:
+	case o.optIn && old.optOut, o.optOut && old.optIn:
 		return resp.Err("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 	case len(prefixes)+len(old.prefixes) > maxPrefixes:
 		return resp.Err(fmt.Sprintf("ERR too many tracking prefixes (limit %d per client)", maxPrefixes))
@@ -122,7 +123,8 @@ func (o *trackOptions) fits(old *trackOptions, prefixes []string) (errReply resp
 }
 
 func errOverlap(prefix, which, other string) resp.Value {
-	return resp.Err("ERR Prefix " + quoted([]byte(prefix)) + " overlaps with " + which + " prefix " + quoted([]byte(other)) + ". Prefixes for a single client must not overlap.")
+	return resp.Err("ERR Prefix " + quoted([]byte(prefix)) + " overlaps with " + which + " prefix " +
+		quoted([]byte(other)) + ". Prefixes for a single client must not overlap.")
 }
 
 // track turns tracking on, or changes its options.
@@ -177,8 +179,13 @@ func clientTrackingInfo(c *Client, _ [][]byte) resp.Value {
 			name string
 			set  bool
 		}{
-			{"bcast", o.bcast}, {"optin", o.optIn}, {"caching-yes", o.optIn && caching}, {"optout", o.optOut}, {"caching-no", o.optOut && caching},
-			{"noloop", o.noLoop}, {"broken_redirect", t.broken.Load()},
+			{"bcast", o.bcast},
+			{"optin", o.optIn},
+			{"caching-yes", o.optIn && caching},
+			{"optout", o.optOut},
+			{"caching-no", o.optOut && caching},
+			{"noloop", o.noLoop},
+			{"broken_redirect", t.broken.Load()},
 		} {
 			if f.set {
 				flags = append(flags, f.name)

@@ -81,7 +81,8 @@ func multi(c *Client, _ [][]byte) resp.Value {
 	if c.tx.open {
 		return resp.Err("ERR MULTI calls can not be nested")
 	}
-	c.tx.open, c.tx.perms = true, c.account.perms.Load()
+	c.tx.open = true
+	c.tx.perms = c.account.perms.Load()
 	c.tx.length.Store(1)
 	return resp.OK
 }
@@ -189,11 +190,12 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		for _, cmd := range queue {
 			if why, _ := c.srv.table.check(u, cmd.entry, cmd.args); why != acl.Allowed {
 				c.auditDenied(cmd.spec, cmd.args)
-				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" + cmd.spec.Name +
-					"' with these arguments, so the transaction did not run")
+				return resp.Err("NOPERM this user's permissions have changed since MULTI: it may not execute '" +
+					cmd.spec.Name + "' with these arguments, so the transaction did not run")
 			}
 		}
 	}
+
 	calls := c.plan(queue)
 	var replies []resp.Value
 	var took time.Duration // the backend's time per data command
@@ -222,6 +224,14 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		}
 		replies = outcome.Elems
 	}
+
+	c.replyToQueue(queue, calls, replies, took)
+	return resp.Value{}
+}
+
+// replyToQueue writes the reply to EXEC. It runs the queued commands that the node answers itself, in their places
+// among the backend's replies to calls. took is the backend's time per call.
+func (c *Client) replyToQueue(queue []queuedCommand, calls []command.Call, replies []resp.Value, took time.Duration) {
 	c.tx.executing = true
 	if slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Has(command.PubSub) }) {
 		c.tx.cause = firstWithKeys(calls)
@@ -232,6 +242,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	if !c.out.drop.now() {
 		c.out.buf = respcodec.AppendArray(c.out.buffer(), len(queue))
 	}
+
 	for _, cmd := range queue {
 		if cmd.run != nil {
 			c.execute(cmd.entry, cmd.args)
@@ -246,10 +257,10 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		c.reply(c.filterReply(cmd.spec, cmd.args, replies[0]))
 		replies = replies[1:]
 	}
+
 	c.executePending()
 	c.tx.executing = false
 	c.tx.cause = nil
-	return resp.Value{}
 }
 
 // firstWithKeys returns the first call that names a key, or nil.

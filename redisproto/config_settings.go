@@ -151,7 +151,11 @@ func (s *Server) newSettings() map[string]Setting {
 		Number("slowlog-max-len", &s.slowlog.length, 0, math.MaxInt64),
 		Number("latency-monitor-threshold", &s.latency.threshold, 0, math.MaxInt64),
 	)
-	add(Fixed("aclfile", ""), Fixed("acl-pubsub-default", "resetchannels"), Number("acllog-max-len", &s.users.denials.max, 0, 1<<20))
+	add(
+		Fixed("aclfile", ""),
+		Fixed("acl-pubsub-default", "resetchannels"),
+		Number("acllog-max-len", &s.users.denials.max, 0, 1<<20),
+	)
 	add(c.Settings...)
 	return rows
 }

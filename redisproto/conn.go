@@ -128,7 +128,8 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	if in, ok := conn.(*inProcessConn); ok {
 		c.account.inProcess = in
 		if in.addr != "" {
-			c.addr, c.attrs.name = in.addr, "console:"+cmp.Or(in.user, defaultUser)
+			c.addr = in.addr
+			c.attrs.name = "console:" + cmp.Or(in.user, defaultUser)
 		}
 	}
 	c.ctx, c.cancel = context.WithCancel(s.life.ctx)
@@ -193,11 +194,13 @@ func (c *Client) infoLine(now time.Time) string {
 	tracked := c.srv.trackingTable.of(c.id)
 	c.attrs.mu.Lock()
 	defer c.attrs.mu.Unlock()
+
 	cmd := "NULL"
 	if spec := c.lastCmd.Load(); spec != nil {
 		cmd = spec.Name
 	}
 	user := cmp.Or(c.User(), defaultUser) // like Redis, show the default user before AUTH
+
 	flags := ""
 	if c.box.monitoring.Load() {
 		flags += "O"
@@ -226,12 +229,15 @@ func (c *Client) infoLine(now time.Time) string {
 	if flags == "" {
 		flags = "N"
 	}
+
 	idle := max(now.UnixMilli()-c.lastActive.Load(), 0) / 1000
 	waiting := c.wire.Out.Len()
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
-		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s "+
-		"redir=%d resp=%d lib-name=%s lib-ver=%s",
-		c.id, c.addr, c.laddr, c.wire.Descriptor(), c.attrs.name, int64(now.Sub(c.created)/time.Second), idle, flags, c.attrs.db,
-		c.box.subs.counts[channels].Load(), c.box.subs.counts[patterns].Load(), c.box.subs.counts[shards].Load(), queued,
+	age := int64(now.Sub(c.created) / time.Second)
+	subs := &c.box.subs.counts
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d "+
+		"sub=%d psub=%d ssub=%d multi=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 "+
+		"oll=%d omem=%d tot-mem=%d events=r cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s",
+		c.id, c.addr, c.laddr, c.wire.Descriptor(), c.attrs.name, age, idle, flags, c.attrs.db,
+		subs[channels].Load(), subs[patterns].Load(), subs[shards].Load(), queued,
 		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.wire.Proto(), c.attrs.libName, c.attrs.libVer)
 }

@@ -66,7 +66,8 @@ func (o *outageState) knowsPhonond(library string) bool {
 // repeat it after a broken connection. A connection to which a session is bound stays, because only phonond's own
 // commands bind one.
 func (c *Client) closeInsteadOf(reply resp.Value) bool {
-	if c.tx.executing || !c.srv.cfg.CloseOnOutage || c.account.inProcess != nil || c.outage.knowsPhonond(c.attrs.libName) {
+	mayClose := !c.tx.executing && c.srv.cfg.CloseOnOutage && c.account.inProcess == nil
+	if !mayClose || c.outage.knowsPhonond(c.attrs.libName) {
 		return false
 	}
 	c.outage.closing = true

@@ -57,7 +57,8 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(nil, unknown(e, args))
 	case !e.spec.ArityOK(len(args)):
 		if e.spec.Name == "exec" {
-			c.feedMonitors(e.spec, c.attrs.db, args) // monitors see an invalid EXEC, because it still discards the transaction
+			// Monitors see an invalid EXEC, because it still discards the transaction.
+			c.feedMonitors(e.spec, c.attrs.db, args)
 		}
 		c.reject(e.spec, resp.ErrArity(e.spec.Name))
 	case c.tx.open && e.spec.Has(command.NoMulti):

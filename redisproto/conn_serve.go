@@ -26,10 +26,12 @@ func (c *Client) readLoop() (looped bool) {
 			c.panicked(r)
 		}
 	}()
+
 	if replies := c.inLoop.longReplies; replies != nil {
 		c.inLoop.longReplies = nil
 		c.deliver(replies)
 	}
+
 	for !c.quit {
 		args, err := c.wire.In.Next()
 		if args != nil {
@@ -41,10 +43,12 @@ func (c *Client) readLoop() (looped bool) {
 		if !c.quit && err == nil && c.batch.len() > 0 && c.wire.FillNow() {
 			continue
 		}
+
 		if c.out.commands > 0 {
 			c.executePending()
 			c.sendReplies(time.Now())
 		}
+
 		switch {
 		case c.quit:
 		case err != nil:
@@ -61,6 +65,7 @@ func (c *Client) readLoop() (looped bool) {
 			}
 		}
 	}
+
 	if c.outage.closing {
 		c.delayClose()
 	}

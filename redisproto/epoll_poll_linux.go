@@ -47,7 +47,8 @@ func (l *eventLoop) poll() int { return pollNow(uintptr(l.epoll), l.events) }
 // pollNow is epoll_wait with a timeout of zero. It cannot block, so it bypasses Go's scheduler, which would wake the
 // runtime's monitor thread for every command of a lone client.
 func pollNow(epoll uintptr, events []unix.EpollEvent) int {
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT,
+		epoll, uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {
 		return 0
 	}
@@ -60,7 +61,8 @@ func (l *eventLoop) sleep() bool {
 	return l.wait.Read(func(wakeFD uintptr) bool {
 		if !armed {
 			armed = true
-			unix.EpollCtl(int(wakeFD), unix.EPOLL_CTL_MOD, l.epoll, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT})
+			event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLONESHOT}
+			unix.EpollCtl(int(wakeFD), unix.EPOLL_CTL_MOD, l.epoll, &event)
 		}
 		return pollNow(wakeFD, l.events[:1]) > 0
 	}) == nil

@@ -124,7 +124,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	}
 
 	batchKey = c.srv.backend.BatchKey(c.batch.calls)
-	if batchKey == (BatchKey{}) || c.localReads.reader != nil || batchKey.Local && c.tracked != nil {
+	readsAlone := c.localReads.reader != nil || (batchKey.Local && c.tracked != nil)
+	if batchKey == (BatchKey{}) || readsAlone {
 		l.handOff(c)
 		return BatchKey{}, false
 	}

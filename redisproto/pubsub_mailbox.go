@@ -46,7 +46,8 @@ func (b *mailbox) send(f frame) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	proto := b.wire.Proto()
-	if !b.held && len(b.queue) == 0 && (b.blocked || proto == 2 || b.subs.total() == 0 || !b.wire.Unread()) {
+	isNext := !b.held && len(b.queue) == 0
+	if isNext && (b.blocked || proto == 2 || b.subs.total() == 0 || !b.wire.Unread()) {
 		b.wire.Write(f.in(proto)) // a write error closes the connection by itself
 		return
 	}
@@ -144,7 +145,8 @@ func (c *Client) receivesMessages() bool {
 // non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
 	c.wire.Out.SetQueued(c.box.listening() || c.tracked != nil)
-	if c.box.redirects.Load() { // check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently
+	// Check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently.
+	if c.box.redirects.Load() {
 		c.wire.Out.SetQueued(true)
 	}
 	c.wire.Out.SetSubscriber(c.box.subs.total() > 0)

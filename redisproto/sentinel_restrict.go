@@ -17,7 +17,8 @@ func (s *Server) Restrict(cmd Command, equivalent string) Command {
 	cmd.Run = func(c *Client, args [][]byte) resp.Value {
 		entry := AuditEntry{Client: c.addr}
 		u := s.users.named(c.User())
-		if u == nil || !c.account.validFor(u) { // changes of users do not close this port's connections, so each call checks again
+		// Changes of users do not close this port's connections, so each call checks again.
+		if u == nil || !c.account.validFor(u) {
 			s.audit(&audited, args, entry, AuditDenied)
 			return resp.ErrNoAuth
 		}

@@ -26,7 +26,7 @@ type tracker struct {
 	caching atomic.Bool
 
 	mu     sync.Mutex
-	busy   bool     // invalidations are being held back until pending replies are sent; only the client's goroutine changes this
+	busy   bool     // invalidations wait until pending replies are sent; only the client's goroutine changes this
 	missed []string // keys whose invalidations are being held back
 	bytes  int      // total size of the keys in missed
 	all    bool     // an invalidation of all keys is being held back
@@ -59,7 +59,9 @@ func (t *tracker) hold() {
 func (t *tracker) note(spec *command.Spec, args [][]byte, caching bool) {
 	t.hold()
 	o := t.options.Load()
-	if o.bcast || o.optIn && !caching && !t.caching.Load() || o.optOut && t.caching.Load() || !spec.Has(command.ReadOnly) && !spec.RunsScript() {
+	optedOut := (o.optIn && !caching && !t.caching.Load()) || (o.optOut && t.caching.Load())
+	reads := spec.Has(command.ReadOnly) || spec.RunsScript()
+	if o.bcast || optedOut || !reads {
 		return
 	}
 	if keys, _ := spec.Keys(nil, args); len(keys) > 0 {

@@ -32,7 +32,8 @@ type trackingTable struct {
 }
 
 func (t *trackingTable) init(limit int, clients *registry) {
-	t.clients, t.run = clients, strconv.FormatUint(rand.Uint64(), 36)
+	t.clients = clients
+	t.run = strconv.FormatUint(rand.Uint64(), 36)
 	t.limit.Store(int64(limit))
 	t.trackers = map[int64]*tracker{}
 	t.readers = map[string][]int64{}

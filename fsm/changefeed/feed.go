@@ -213,7 +213,8 @@ func (c *Feed) AddDatabase(ch Change) {
 		return
 	}
 	d := &c.dbs[ch.DB]
-	*d, ch.All = changedKeys{}, true
+	*d = changedKeys{}
+	ch.All = true
 	d.add(ch, 0)
 	c.signal()
 }
@@ -256,7 +257,10 @@ func (c *Feed) oldest() (first *changedKey) {
 // insert puts a change from Take back into the list, unless a newer change supersedes it.
 func (c *Feed) insert(back Change) {
 	d := &c.dbs[back.DB]
-	if d.all() && d.at(d.first).Version > back.Version || !back.All && d.byName[back.Key] != 0 {
+	if d.all() && d.at(d.first).Version > back.Version {
+		return
+	}
+	if !back.All && d.byName[back.Key] != 0 {
 		return
 	}
 	for back.All && d.first != 0 && d.at(d.first).Version < back.Version {

@@ -187,7 +187,8 @@ func (b *builder) add(name string, args ...string) {
 	for _, a := range args {
 		size += len(a)
 	}
-	if b.elements == MaxCommandElements || b.elements > 0 && (b.bytes+size > MaxCommandBytes || b.command[0] != name) {
+	needsOwnCommand := b.elements > 0 && (b.bytes+size > MaxCommandBytes || b.command[0] != name)
+	if b.elements == MaxCommandElements || needsOwnCommand {
 		b.flush()
 	}
 	if b.elements == 0 {

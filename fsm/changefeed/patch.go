@@ -20,10 +20,10 @@ const minPatchedTTL = 60_000
 
 func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was, _ := c.Old.(*image)
-	if was == nil || was.value.Kind() != i.value.Kind() || was.value.Packed() || i.value.Packed() || // a pack is smaller than Feed.MinKept
-		was.key.Expiry != 0 && was.key.Expiry != i.key.Expiry && i.taken.ClockOf(was.key.Expiry) < i.taken.Clock+minPatchedTTL {
+	if was == nil || !i.patchableFrom(was) {
 		return nil, false
 	}
+
 	p := patch{left: i.Len() / 2}
 	if !i.value.IsString() {
 		p.left = min(p.left, maxPatchElements)
@@ -41,7 +41,9 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	case object.List:
 		p.list(was.value.Object().(object.List), now)
 	case object.Set:
-		difference(&p, was.value.Object().(object.Set).Elements, now.Elements, "SREM", func(n *dict.Item[struct{}]) { p.add("SADD", n.Key) })
+		difference(&p, was.value.Object().(object.Set).Elements, now.Elements, "SREM", func(n *dict.Item[struct{}]) {
+			p.add("SADD", n.Key)
+		})
 	case object.Hash:
 		difference(&p, was.value.Object().(object.Hash).Elements, now.Elements, "HDEL", func(n *dict.Item[string]) {
 			p.add("HSET", n.Key, n.Val)
@@ -55,6 +57,18 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	}
 	p.flush()
 	return commands, p.left >= 0
+}
+
+// patchableFrom reports whether a patch may turn the earlier image into i.
+func (i *image) patchableFrom(was *image) bool {
+	if was.value.Kind() != i.value.Kind() {
+		return false
+	}
+	if was.value.Packed() || i.value.Packed() { // a pack is smaller than Feed.MinKept
+		return false
+	}
+	expiryChanged := was.key.Expiry != 0 && was.key.Expiry != i.key.Expiry
+	return !expiryChanged || i.taken.ClockOf(was.key.Expiry) >= i.taken.Clock+minPatchedTTL
 }
 
 func (i *image) PatchDeadline(c *Change) int64 {

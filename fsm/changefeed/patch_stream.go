@@ -25,6 +25,7 @@ func (p *patch) stream(was, now *stream.Stream) {
 		p.left = -1
 		return
 	}
+
 	if create && len(added) == 0 {
 		id, _ := streamid.ID{}.Next()
 		p.addCommand("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // creates an empty stream
@@ -43,6 +44,7 @@ func (p *patch) stream(was, now *stream.Stream) {
 		p.add("XDEL", id.String())
 		p.left--
 	}
+
 	for i := range added {
 		command := []any{"XADD", p.key, added[i].ID.String()}
 		for _, text := range added[i].Elems() {
@@ -54,6 +56,7 @@ func (p *patch) stream(was, now *stream.Stream) {
 		}
 		p.addCommand(command...)
 	}
+
 	p.streamState(now)
 	p.streamGroups(was, now)
 }
@@ -108,7 +111,9 @@ func (p *patch) streamGroup(s *stream.Stream, was, now *stream.Group) {
 	var claim []any
 	send := func() {
 		if claim != nil {
-			p.addCommand(append(claim, "TIME", strconv.FormatInt(last.At, 10), "RETRYCOUNT", strconv.FormatInt(last.Count, 10), "FORCE", "JUSTID")...)
+			at := strconv.FormatInt(last.At, 10)
+			count := strconv.FormatInt(last.Count, 10)
+			p.addCommand(append(claim, "TIME", at, "RETRYCOUNT", count, "FORCE", "JUSTID")...)
 		}
 		claim = nil
 	}

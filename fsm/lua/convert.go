@@ -79,6 +79,7 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 			}
 		}
 	}
+
 	if m := t.Get(mapName).Table(); m != nil {
 		reply := resp.Value{Kind: resp.Map}
 		for k, v, _ := m.Next(vm.Nil); !k.IsNil(); k, v, _ = m.Next(k) {
@@ -93,6 +94,7 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 		}
 		return reply
 	}
+
 	reply := resp.Value{Kind: resp.Array}
 	for i := 1; ; i++ {
 		v := t.GetInt(i)
@@ -131,6 +133,7 @@ func (r *run) value(v resp.Value) vm.Value {
 	case resp.Array, resp.Push:
 		return r.array(v.Elems)
 	}
+
 	if r.proto == 2 {
 		switch v.Kind {
 		case resp.Map, resp.Set, resp.Tuples:
@@ -144,6 +147,7 @@ func (r *run) value(v resp.Value) vm.Value {
 		}
 		return vm.Bool(false)
 	}
+
 	switch v.Kind {
 	case resp.Tuples:
 		return r.pairList(v.Elems)

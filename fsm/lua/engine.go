@@ -110,7 +110,9 @@ var (
 //
 // completed is false if ctx or one of the [Limits] aborted the script. The host must then roll back its
 // effects.
-func (e *Engine) Run(ctx context.Context, host Host, sha, text string, keys, argv [][]byte) (reply resp.Value, completed bool) {
+func (e *Engine) Run(
+	ctx context.Context, host Host, sha, text string, keys, argv [][]byte,
+) (reply resp.Value, completed bool) {
 	s := e.script(sha, text)
 	if s.errReply.IsError() {
 		return s.errReply, true

@@ -129,7 +129,9 @@ func (e *Engine) Functions(ctx context.Context, host Host, l *Library) (list []F
 
 // Call calls a function of a library. It reloads the library first, so that no state survives between calls,
 // which may run concurrently or on different nodes. completed is as for [Engine.Run].
-func (e *Engine) Call(ctx context.Context, host Host, l *Library, name string, keys, argv [][]byte) (reply resp.Value, completed bool) {
+func (e *Engine) Call(
+	ctx context.Context, host Host, l *Library, name string, keys, argv [][]byte,
+) (reply resp.Value, completed bool) {
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state
 	err := st.Protect(func() {
@@ -213,6 +215,7 @@ func (r *run) namedArguments(arg vm.Value) (f Function, callback vm.Value) {
 	if t == nil {
 		r.raise("calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).")
 	}
+
 	for k, v, _ := t.Next(vm.Nil); !k.IsNil(); k, v, _ = t.Next(k) {
 		key, isText := k.ToText()
 		if !isText {
@@ -241,6 +244,7 @@ func (r *run) namedArguments(arg vm.Value) (f Function, callback vm.Value) {
 			r.raise("unknown argument given to redis.register_function")
 		}
 	}
+
 	switch {
 	case t.Get(vm.Const("function_name")).IsNil():
 		r.raise("redis.register_function must get a function name argument")

@@ -87,6 +87,7 @@ func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 	if !strings.HasPrefix(text, "#!") {
 		return flags, text, errReply
 	}
+
 	flags.Shebang = true
 	end := strings.IndexByte(text, '\n')
 	if end < 0 {
@@ -99,6 +100,7 @@ func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 	if string(parts[0]) != "#!lua" {
 		return flags, "", resp.Err(oneLine("ERR Unexpected engine in script shebang: " + string(parts[0])))
 	}
+
 	for _, part := range parts[1:] {
 		names, ok := strings.CutPrefix(string(part), "flags=")
 		if !ok {

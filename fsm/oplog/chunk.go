@@ -38,7 +38,8 @@ func (p *Fragment) append(b []byte) []byte {
 
 func (d *decoder) chunk(p *Fragment) {
 	*p = Fragment{Whole: d.uvarint(), From: d.uvarint(), Data: d.bytes()}
-	if left := p.Whole - p.From; d.err == nil && (p.From > p.Whole || uint64(len(p.Data)) > left || len(p.Data) == 0) {
+	fits := p.From <= p.Whole && uint64(len(p.Data)) <= p.Whole-p.From
+	if d.err == nil && (!fits || len(p.Data) == 0) {
 		d.fail("invalid chunk: offset %d, length %d, request length %d", p.From, len(p.Data), p.Whole)
 	}
 }

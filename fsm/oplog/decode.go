@@ -164,7 +164,9 @@ func (d *decoder) database(n uint64) int {
 
 func (d *decoder) request(r *Request) {
 	r.Kind = RequestKind(d.byte())
-	r.ProposerID, r.Seq, r.Acked = d.uint64(), d.uvarint(), d.uvarint()
+	r.ProposerID = d.uint64()
+	r.Seq = d.uvarint()
+	r.Acked = d.uvarint()
 	switch r.Kind {
 	case RegisterProposer:
 		r.Node = string(d.bytes())
@@ -194,7 +196,8 @@ func (d *decoder) reply(v *resp.Value) {
 		d.fail("malformed reply")
 		return
 	}
-	*v, d.b = reply, rest
+	*v = reply
+	d.b = rest
 }
 
 func (d *decoder) number(n *uint64) { *n = d.uvarint() }
@@ -210,7 +213,8 @@ func (d *decoder) call(c *command.Call) {
 	if db&clientBit != 0 {
 		c.Client = new(string(d.bytes()))
 	}
-	c.DB, c.Args = d.database(db&^clientBit), d.strings()
+	c.DB = d.database(db &^ clientBit)
+	c.Args = d.strings()
 }
 
 // strings reads the arguments of a call. Short argument lists are carved from a shared slab.

@@ -57,5 +57,9 @@ func (w *Writer) Seal(version uint16) []byte {
 // Sealed reports whether b ends with a valid DUMP trailer of at most [Version].
 func Sealed(b []byte) bool {
 	n := len(b) - TrailerLen
-	return n >= 0 && binary.LittleEndian.Uint16(b[n:]) <= Version && binary.LittleEndian.Uint64(b[n+2:]) == Checksum(0, b[:n+2])
+	if n < 0 {
+		return false
+	}
+	version := binary.LittleEndian.Uint16(b[n:])
+	return version <= Version && binary.LittleEndian.Uint64(b[n+2:]) == Checksum(0, b[:n+2])
 }

@@ -146,7 +146,8 @@ func (r *Reader) Intset(s string) (list []string) {
 func (r *Reader) WalkIntset(b []byte, visit func(string)) {
 	in := Reader{B: b}
 	width, n := int(in.Uint(4)), in.Uint(4)
-	if width != 2 && width != 4 && width != 8 || uint64(len(in.B)) != n*uint64(width) {
+	validWidth := width == 2 || width == 4 || width == 8
+	if !validWidth || uint64(len(in.B)) != n*uint64(width) {
 		r.Bad = true
 		return
 	}

@@ -70,10 +70,13 @@ func ReadStream(r Source, rdbType byte, node func(master string)) (s Stream) {
 		return streamid.ID{Ms: bits.ReverseBytes64(r.Uint(8)), Seq: bits.ReverseBytes64(r.Uint(8))}
 	}
 	repeat(func() { node(r.Text()) })
-	s.Length, s.Last = r.Number(), id()
+	s.Length = r.Number()
+	s.Last = id()
 	s.Added = s.Length
 	if rdbType >= Stream2 {
-		s.First, s.MaxDeleted, s.Added = id(), id(), r.Number()
+		s.First = id()
+		s.MaxDeleted = id()
+		s.Added = r.Number()
 	}
 	repeat(func() {
 		g := Group{Name: r.Text(), Last: id()}
@@ -202,7 +205,8 @@ func ParseNode(master string, elems []string) (node Node, ok bool) {
 	seq := binary.BigEndian.Uint64([]byte(master[8:]))
 	ok = true
 	take := func(n int64) (taken []string) {
-		if ok = ok && n >= 0 && n <= int64(len(elems)); ok {
+		ok = ok && n >= 0 && n <= int64(len(elems))
+		if ok {
 			taken, elems = elems[:n], elems[n:]
 		}
 		return taken
@@ -213,7 +217,8 @@ func ParseNode(master string, elems []string) (node Node, ok bool) {
 		return n
 	}
 	integer() // the number of entries
-	node.Deleted, node.Names = integer(), take(integer())
+	node.Deleted = integer()
+	node.Names = take(integer())
 	integer() // a terminator
 	for ok && len(elems) > 0 {
 		flags, n := integer(), int64(len(node.Names))
@@ -246,6 +251,7 @@ func RestorableStream(dump []byte) []byte {
 	if len(value) == 0 || !slices.Contains([]byte{Stream1, Stream2, Stream3, Stream4, Stream5}, value[0]) {
 		return value
 	}
+
 	var nodes Writer
 	var kept, length uint64
 	var newest streamid.ID
@@ -269,11 +275,13 @@ func RestorableStream(dump []byte) []byte {
 			nodes.Text(string(older))
 		}
 	})
+
 	s.Length = length
 	s.Added = max(s.Added, length)
 	if s.Last.Before(newest) {
 		s.Last = newest
 	}
+
 	for i := range s.Groups {
 		g := &s.Groups[i]
 		unowned, err := g.Unowned()
@@ -289,6 +297,7 @@ func RestorableStream(dump []byte) []byte {
 	if r.Bad || len(r.B) > 0 {
 		return value
 	}
+
 	w := Writer{B: []byte{min(value[0], Stream3)}}
 	w.Length(kept)
 	w.B = append(w.B, nodes.B...)

@@ -37,27 +37,10 @@ func (s *State) validate() error {
 			return fmt.Errorf("region %q has invalid epoch %d", r.Name, r.Epoch)
 		}
 	}
-	if s.Spread != nil && s.Features < FeatureSpread {
-		return fmt.Errorf("feature level %d does not support spreading keys over regions", s.Features)
+	if err := s.validateFeatures(); err != nil {
+		return err
 	}
-	if len(s.Users) > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("feature level %d does not support ACL users", s.Features)
-	}
-	if len(s.Libraries) > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("feature level %d does not support functions", s.Features)
-	}
-	if s.LastMigration > 0 && s.Features < FeatureMembers {
-		return fmt.Errorf("feature level %d does not support key migration", s.Features)
-	}
-	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
-		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
-	}
-	if s.Features < FeatureRepair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
-		return fmt.Errorf("feature level %d does not support dead nodes", s.Features)
-	}
-	if s.Features < FeatureRepair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
-		return fmt.Errorf("feature level %d does not support pinned leaders", s.Features)
-	}
+
 	regions := names(s.Regions, func(r *Region) string { return r.Name })
 	places := s.KeyPlacement().validate(regions)
 	if places == nil && s.Migration != nil {
@@ -79,6 +62,32 @@ func (s *State) validate() error {
 		s.validateUsers(),
 		s.validateLibraries(),
 	)
+}
+
+// validateFeatures checks that the state uses nothing above its feature level.
+func (s *State) validateFeatures() error {
+	if s.Spread != nil && s.Features < FeatureSpread {
+		return fmt.Errorf("feature level %d does not support spreading keys over regions", s.Features)
+	}
+	if len(s.Users) > 0 && s.Features < FeatureMembers {
+		return fmt.Errorf("feature level %d does not support ACL users", s.Features)
+	}
+	if len(s.Libraries) > 0 && s.Features < FeatureMembers {
+		return fmt.Errorf("feature level %d does not support functions", s.Features)
+	}
+	if s.LastMigration > 0 && s.Features < FeatureMembers {
+		return fmt.Errorf("feature level %d does not support key migration", s.Features)
+	}
+	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
+		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
+	}
+	if s.Features < FeatureRepair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
+		return fmt.Errorf("feature level %d does not support dead nodes", s.Features)
+	}
+	if s.Features < FeatureRepair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
+		return fmt.Errorf("feature level %d does not support pinned leaders", s.Features)
+	}
+	return nil
 }
 
 func (p KeyPlacement) validate(regions []string) error {
@@ -137,7 +146,12 @@ func (s *State) validateGroups(nodes []string) error {
 		if g.RecoveryGen > s.LastNumber {
 			return fmt.Errorf("group %q: recovery generation %d exceeds the last replica number", g.Name, g.RecoveryGen)
 		}
-		if err := errors.Join(unique("replica", replicas), known("node", nodes, replicas), known("voter", g.Voters, g.Leaders)); err != nil {
+		err := errors.Join(
+			unique("replica", replicas),
+			known("node", nodes, replicas),
+			known("voter", g.Voters, g.Leaders),
+		)
+		if err != nil {
 			return fmt.Errorf("group %q: %w", g.Name, err)
 		}
 	}

@@ -226,7 +226,13 @@ func (k keyPattern) covers(key Key) bool {
 
 func (s *selector) maySubscribe(name string, pattern bool) bool {
 	return slices.ContainsFunc(s.channels, func(p string) bool {
-		return p == every || pattern && p == name || !pattern && glob.Match(p, name)
+		switch {
+		case p == every:
+			return true
+		case pattern:
+			return p == name
+		}
+		return glob.Match(p, name)
 	})
 }
 

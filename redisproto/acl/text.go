@@ -45,7 +45,8 @@ func Join(words []string) ([]string, error) {
 		}
 	}
 	if open != "" {
-		return nil, redisError("Unmatched parenthesis in acl selector starting at '" + hidePasswords(strings.Fields(open)[0]) + "'.")
+		start := hidePasswords(strings.Fields(open)[0])
+		return nil, redisError("Unmatched parenthesis in acl selector starting at '" + start + "'.")
 	}
 	return rules, nil
 }
@@ -113,7 +114,8 @@ func (l Line) mayBePassword(i int) bool {
 	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool {
 		return IsPassword(r) || strings.EqualFold(r, "nopass")
 	})
-	return Redact(l.Rules[i]) == "" && (!needsNone || i > 0 && IsPassword(l.Rules[i-1]))
+	followsPassword := i > 0 && IsPassword(l.Rules[i-1])
+	return Redact(l.Rules[i]) == "" && (!needsNone || followsPassword)
 }
 
 // hidePasswords returns a rule, which may be a selector, without its passwords and hashes.

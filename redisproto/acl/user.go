@@ -74,7 +74,9 @@ func (u *User) Apply(rule string) error {
 		return &Error{Rule: rule, Err: err}
 	}
 	u.unlimited = slices.ContainsFunc(u.selectors, func(s selector) bool {
-		return s.mayUse(Key{Access: Read | Write, Prefix: true}) && s.maySubscribe(every, true) && s.allowed.count() == len(u.catalog.commands)
+		return s.mayUse(Key{Access: Read | Write, Prefix: true}) &&
+			s.maySubscribe(every, true) &&
+			s.allowed.count() == len(u.catalog.commands)
 	})
 	return nil
 }

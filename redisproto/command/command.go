@@ -40,7 +40,7 @@ const (
 	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
 	VersionGated                     // unknown to the first release: rejected below feature level LevelVersionGated
 	NoMulti                          // not allowed in a transaction
-	NeedsEveryKey                    // requires permission for all keys, since it shows or changes keys that it does not name
+	NeedsEveryKey                    // requires permission for all keys, since it uses keys that it does not name
 	Random                           // chooses elements at random
 )
 

@@ -88,7 +88,8 @@ func (c *conn) record(b []byte) {
 	}
 	c.received = append(c.received, b...)
 	end := bytes.IndexByte(c.received, '\n')
-	if behind := end >= 0 && end < len(c.received)-1; behind || c.received[0] != '-' || len(c.received) > maxReason {
+	secondLine := end >= 0 && end < len(c.received)-1
+	if secondLine || c.received[0] != '-' || len(c.received) > maxReason {
 		c.received = nil
 		c.more = true
 	}
@@ -98,7 +99,8 @@ func (c *conn) record(b []byte) {
 func (c *conn) explain(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil || !bytes.HasSuffix(c.received, []byte("\n")) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
+	local := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed)
+	if err == nil || local || !bytes.HasSuffix(c.received, []byte("\n")) {
 		return err
 	}
 	return &Error{Reason: strings.TrimSpace(string(c.received[1:])), Err: err}

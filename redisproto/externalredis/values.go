@@ -71,7 +71,12 @@ func Equal(kind string, a, b []string) bool {
 		values[e[0]] = e[len(e)-1]
 	}
 	for e := range slices.Chunk(b, width) {
-		if v, ok := values[e[0]]; !ok || v != e[len(e)-1] && (kind != "zset" || !sameNumber(v, e[1])) {
+		v, ok := values[e[0]]
+		if !ok {
+			return false
+		}
+		same := v == e[len(e)-1] || (kind == "zset" && sameNumber(v, e[1]))
+		if !same {
 			return false
 		}
 	}

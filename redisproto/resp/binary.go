@@ -94,7 +94,8 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 			if err != nil {
 				return Value{}, nil, err
 			}
-			if len(v.Elems) == maxPrealloc { // extrapolate the size: repeatedly growing a huge slice would stall the garbage collector
+			if len(v.Elems) == maxPrealloc {
+				// Extrapolate the size: repeatedly growing a huge slice would stall the garbage collector.
 				like := uint64(len(b)) * maxPrealloc / uint64(whole-len(b))
 				v.Elems = slices.Grow(v.Elems, int(min(n-maxPrealloc, like+like/16+1)))
 			}

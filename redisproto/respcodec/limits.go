@@ -201,7 +201,9 @@ func shortNumber(line []byte) (n int64, length int) {
 	for ; i < len(line) && i <= 8 && line[i]-'0' <= 9; i++ {
 		n = n*10 + int64(line[i]-'0')
 	}
-	if i == 1 || i+1 >= len(line) || line[i] != '\r' || line[i+1] != '\n' || line[1] == '0' && i > 2 {
+	terminated := i+1 < len(line) && line[i] == '\r' && line[i+1] == '\n'
+	leadingZero := i > 2 && line[1] == '0'
+	if i == 1 || !terminated || leadingZero {
 		return 0, 0
 	}
 	return n, i + 2

@@ -36,8 +36,10 @@ type Counters struct {
 func (s *Counters) reset() {
 	for _, n := range []*atomic.Int64{
 		&s.Connections, &s.Rejected, &s.Commands, &s.InputBytes, &s.OutputBytes, &s.ProtocolErrors,
-		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.Outages, &s.KeyLimit, &s.ValueLimit, &s.OutputLimit,
-		&s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands, &s.ErrorReplies, &s.KeyspaceHits, &s.KeyspaceMisses,
+		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.Outages,
+		&s.KeyLimit, &s.ValueLimit, &s.OutputLimit,
+		&s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands, &s.ErrorReplies,
+		&s.KeyspaceHits, &s.KeyspaceMisses,
 	} {
 		n.Store(0)
 	}

@@ -58,7 +58,8 @@ func (m *Meter) Record(spec *command.Spec, args [][]byte, reply *resp.Value, too
 	case reply.IsError():
 		s.failed.Add(1)
 		m.countError(reply.Str)
-		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // match by prefix, since script errors append the position
+		// Match by prefix, since script errors append the position.
+		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) {
 			m.totals.ValueLimit.Add(1)
 		}
 	case spec.Has(command.ReadOnly) && spec.HasKeys():
@@ -94,7 +95,8 @@ var separators = strings.NewReplacer("#", "_", ":", "_")
 func (m *Meter) countError(errText string) {
 	m.totals.ErrorReplies.Add(1)
 	kind, _, _ := strings.Cut(errText, " ")
-	if kind == "" || len(kind) > maxErrorPrefix || strings.ContainsFunc(kind, func(r rune) bool { return r < '!' || r > '~' }) {
+	unprintable := func(r rune) bool { return r < '!' || r > '~' }
+	if kind == "" || len(kind) > maxErrorPrefix || strings.ContainsFunc(kind, unprintable) {
 		kind = "ERR"
 	}
 	kind = separators.Replace(kind) // sanitized for use as a metric label and INFO field name

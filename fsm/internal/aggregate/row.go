@@ -64,7 +64,8 @@ func (fs Fields) Merge(dst []byte, row List, values []string) (merged []byte, ov
 		default:
 			n, _ := parseNumber(value)
 			if before, ok := parseNumber(old); ok {
-				if n, ok = op.apply(before, n); !ok {
+				n, ok = op.apply(before, n)
+				if !ok {
 					return dst, &fs[i]
 				}
 			}

@@ -23,7 +23,9 @@ func Diff[K int64 | uint64, V any](a, b *btree.Map[K, V]) []Span[K] {
 		return []Span[K]{{min(first, other), max(last, end)}}
 	}
 	var c comparison[K]
-	c.compareNodes(reflect.ValueOf(a).Elem().FieldByName("root"), reflect.ValueOf(b).Elem().FieldByName("root"), Span[K]{From: min(first, other), To: max(last, end)})
+	rootA := reflect.ValueOf(a).Elem().FieldByName("root")
+	rootB := reflect.ValueOf(b).Elem().FieldByName("root")
+	c.compareNodes(rootA, rootB, Span[K]{From: min(first, other), To: max(last, end)})
 	return c.spans
 }
 

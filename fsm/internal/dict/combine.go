@@ -16,6 +16,7 @@ func (d *Dict[V]) Combine(o *Dict[V], keep Parts) *Dict[V] {
 			result.tree.Load(hash, chain)
 		}
 	}
+
 	a, b := d.tree.Iter(), o.tree.Iter()
 	inA, inB := a.First(), b.First()
 	for inA || inB {
@@ -38,6 +39,7 @@ func (d *Dict[V]) Combine(o *Dict[V], keep Parts) *Dict[V] {
 			inA, inB = a.Next(), b.Next()
 		}
 	}
+
 	if keep.First {
 		result.n = result.n + d.n - common
 		result.bytes = result.bytes + d.bytes - bytes
@@ -63,11 +65,18 @@ func combineChains[V any](a, b *Item[V], keep Parts, common func(n *Item[V])) *I
 		return nil
 	case a != nil && b != nil && a.Key == b.Key:
 		common(a)
-		n, wanted, a, b = a, keep.Both, a.next, b.next
+		n = a
+		wanted = keep.Both
+		a = a.next
+		b = b.next
 	case b == nil || a != nil && a.Key < b.Key:
-		n, wanted, a = a, keep.First, a.next
+		n = a
+		wanted = keep.First
+		a = a.next
 	default:
-		n, wanted, b = b, keep.Second, b.next
+		n = b
+		wanted = keep.Second
+		b = b.next
 	}
 	rest := combineChains(a, b, keep, common)
 	switch {
@@ -97,9 +106,11 @@ func Diff[V comparable](was, now *Dict[V], f func(n *Item[V], exists bool) bool)
 	}
 	a, b := was.tree.Iter(), now.tree.Iter()
 	for _, in := range cowtree.Diff(&was.tree.Map, &now.tree.Map) {
-		old, more := a.Seek(in.From) && a.Key() <= in.To, b.Seek(in.From) && b.Key() <= in.To
+		old := a.Seek(in.From) && a.Key() <= in.To
+		more := b.Seek(in.From) && b.Key() <= in.To
 		for (old || more) && wanted {
-			at, with := !more || old && a.Key() <= b.Key(), !old || more && b.Key() <= a.Key()
+			at := !more || old && a.Key() <= b.Key()
+			with := !old || more && b.Key() <= a.Key()
 			switch {
 			case !with:
 				compare(a.Value(), nil)

@@ -24,7 +24,8 @@ func Distance(a, b Point) float64 {
 // Has reports whether the area contains a point, and returns the distance of the point from the center.
 func (a *Area) Has(p Point) (distance float64, ok bool) {
 	if a.Box {
-		if Distance(p, Point{Lon: a.Center.Lon, Lat: p.Lat}) > a.Width/2 || Distance(p, Point{Lon: p.Lon, Lat: a.Center.Lat}) > a.Height/2 {
+		if Distance(p, Point{Lon: a.Center.Lon, Lat: p.Lat}) > a.Width/2 ||
+			Distance(p, Point{Lon: p.Lon, Lat: a.Center.Lat}) > a.Height/2 {
 			return 0, false
 		}
 		return Distance(a.Center, p), true
@@ -108,7 +109,9 @@ func (c cell) ranges(b bounds, all bool) []Range {
 	south, north := latitudes.ends(c.lat, c.level)
 	// Skip a neighbour if the bounding box does not extend past the cell on that side.
 	needs := func(lon, lat int) bool {
-		return all || !(lat < 0 && south < b.south || lat > 0 && north > b.north || lon < 0 && west < b.west || lon > 0 && east > b.east)
+		skipsRow := (lat < 0 && south < b.south) || (lat > 0 && north > b.north)
+		skipsColumn := (lon < 0 && west < b.west) || (lon > 0 && east > b.east)
+		return all || (!skipsRow && !skipsColumn)
 	}
 	list := []Range{c.scores()}
 	for _, to := range [...]struct{ lon, lat int }{{0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}} {

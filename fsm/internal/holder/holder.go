@@ -312,7 +312,8 @@ func (s *Set) Add(h *Holder) {
 		return
 	}
 	x := *s.many()
-	x.byToken, x.byOwner = x.byToken.with(&trie{key: tokenKey(h.Token), holder: h}), x.byOwner.with(&trie{key: h.ownerKey()})
+	x.byToken = x.byToken.with(&trie{key: tokenKey(h.Token), holder: h})
+	x.byOwner = x.byOwner.with(&trie{key: h.ownerKey()})
 	x.add(h, 1)
 	*s = indexedSet(&x)
 }
@@ -327,7 +328,8 @@ func (s *Set) Remove(h *Holder) {
 		*s = smallSet(slices.Concat(s.few()[:at], s.few()[at+1:]))
 	default:
 		x := *s.many()
-		x.byToken, x.byOwner = x.byToken.without(tokenKey(h.Token)), x.byOwner.without(h.ownerKey())
+		x.byToken = x.byToken.without(tokenKey(h.Token))
+		x.byOwner = x.byOwner.without(h.ownerKey())
 		x.add(h, -1)
 		*s = indexedSet(&x)
 	}

@@ -32,7 +32,11 @@ func ParseLongDouble[T string | []byte](arg T) (*big.Float, bool) {
 		return new(big.Float).SetInf(s[0] == '-'), true
 	}
 	f, _, err := big.ParseFloat(s, 0, longDoubleBits, big.ToNearestEven)
-	if err != nil || f.IsInf() || f.MantExp(nil) > longDoubleMax || f.Sign() != 0 && f.MantExp(nil) < longDoubleMin {
+	if err != nil || f.IsInf() {
+		return nil, false
+	}
+	exponent := f.MantExp(nil)
+	if exponent > longDoubleMax || (f.Sign() != 0 && exponent < longDoubleMin) {
 		return nil, false
 	}
 	return f, f.Sign() != 0 || !hasMantissa(strings.TrimLeft(s, "+-"))

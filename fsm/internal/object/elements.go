@@ -150,7 +150,11 @@ func (d *elementsData[V]) setInDraft(name string, val V) (added, ok bool) {
 	if i < p.Len() {
 		old := p.At(int(offsets[i]))
 		if found {
-			return false, old.Name == name && d.draft.Put(old.Span, name, packValue(val), weight-weighElement(name, unpackValue[V](old.Value)))
+			if old.Name != name {
+				return false, false
+			}
+			growth := weight - weighElement(name, unpackValue[V](old.Value))
+			return false, d.draft.Put(old.Span, name, packValue(val), growth)
 		}
 		at = old.Before()
 	}

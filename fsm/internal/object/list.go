@@ -108,7 +108,8 @@ func (l List) append(element string) { l.Push(Right, element) }
 func (l List) Set(i int64, element string) {
 	d := l.data()
 	if !d.large {
-		if old := l.peek().Nth(int(i)); d.draft.Put(old.Span, element, "", elementWeight(element)-elementWeight(old.Name)) {
+		old := l.peek().Nth(int(i))
+		if d.draft.Put(old.Span, element, "", elementWeight(element)-elementWeight(old.Name)) {
 			return
 		}
 		l.unpack()

@@ -45,7 +45,9 @@ func (b *Builder) Put(at Span, name, value string, weight int64) bool {
 	if value != "" {
 		lengths = binary.AppendUvarint(lengths, uint64(len(value)))
 	}
-	size, added, p := len(lengths)+len(name)+len(value), 0, b.Peek()
+	size := len(lengths) + len(name) + len(value)
+	added := 0
+	p := b.Peek()
 	if at.Start == at.End {
 		added = 1
 	}

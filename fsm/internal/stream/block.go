@@ -254,7 +254,9 @@ func readBlock(first streamid.ID, data []byte, deleted uint64) *block {
 	b := &block{first: first, last: first, data: data}
 	r := b.reader()
 	for e, ok := r.next(); ok; e, ok = r.next() {
-		if b.n == 0 && e.ID != first || b.n > 0 && !b.last.Before(e.ID) || e.own == 0 && len(e.names) == 0 {
+		misplaced := (b.n == 0 && e.ID != first) || (b.n > 0 && !b.last.Before(e.ID))
+		noFields := e.own == 0 && len(e.names) == 0
+		if misplaced || noFields {
 			return nil
 		}
 		b.last = e.ID

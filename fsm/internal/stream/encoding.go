@@ -58,7 +58,9 @@ func decodeID(d *codec.Decoder) streamid.ID { return streamid.ID{Ms: d.Uvarint()
 // Decode reads what [Stream.Encode] wrote for a stream of n entries. The result is meaningless if d has failed.
 func Decode(d *codec.Decoder, n uint64) *Stream {
 	s := New()
-	s.Added, s.Last, s.MaxDeleted = d.Uvarint(), decodeID(d), decodeID(d)
+	s.Added = d.Uvarint()
+	s.Last = decodeID(d)
+	s.MaxDeleted = decodeID(d)
 	for range d.Repeat {
 		first := decodeID(d)
 		deleted := d.Uvarint()

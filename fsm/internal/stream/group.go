@@ -89,7 +89,8 @@ func NewGroup(name string, last streamid.ID, read int64) *Group {
 // Edit returns a writable copy, to be stored with [Stream.SetGroup].
 func (g *Group) Edit() *Group {
 	c := *g
-	c.Pending, c.Consumers = cowtree.Edit(c.Pending), cowtree.Edit(c.Consumers)
+	c.Pending = cowtree.Edit(c.Pending)
+	c.Consumers = cowtree.Edit(c.Consumers)
 	c.edits++
 	return &c
 }

@@ -41,7 +41,8 @@ func (s *Stream) Edit() *Stream {
 		return New()
 	}
 	c := *s
-	c.blocks, c.Groups = cowtree.Edit(c.blocks), cowtree.Edit(c.Groups)
+	c.blocks = cowtree.Edit(c.blocks)
+	c.Groups = cowtree.Edit(c.Groups)
 	return &c
 }
 
@@ -205,10 +206,18 @@ const (
 func (s *Stream) Trim(o *Trim) (removed int64) {
 	for {
 		b, some := s.blocks.Min()
-		if !some || o.By == TrimNothing || o.By == TrimByLength && int64(s.n) <= o.MaxLen || o.Limit > 0 && removed+int64(b.n) > o.Limit {
+		if !some || o.By == TrimNothing {
 			return removed
 		}
-		if o.By == TrimByLength && int64(s.n-b.n) >= o.MaxLen || o.By == TrimByID && b.last.Before(o.MinID) {
+		shortEnough := o.By == TrimByLength && int64(s.n) <= o.MaxLen
+		overLimit := o.Limit > 0 && removed+int64(b.n) > o.Limit
+		if shortEnough || overLimit {
+			return removed
+		}
+
+		wholeBlock := (o.By == TrimByLength && int64(s.n-b.n) >= o.MaxLen) ||
+			(o.By == TrimByID && b.last.Before(o.MinID))
+		if wholeBlock {
 			s.replace(b, nil)
 			removed += int64(b.n)
 			continue

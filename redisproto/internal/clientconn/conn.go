@@ -97,7 +97,8 @@ func (c *Conn) Fill(listening bool) error {
 
 // limitInput passes the current size limits to the parser.
 func (c *Conn) limitInput() {
-	c.In.Bulk, c.In.Query = int(c.t.Limits.Bulk.Load()), int(c.t.Limits.Query.Load())
+	c.In.Bulk = int(c.t.Limits.Bulk.Load())
+	c.In.Query = int(c.t.Limits.Query.Load())
 }
 
 // advance records that n bytes were read into the read buffer.

@@ -91,6 +91,7 @@ func (q *Queue) Write(b []byte) (int, error) {
 	if q.err != nil {
 		return 0, q.err
 	}
+
 	rest := b
 	if !q.sending && !q.queued {
 		n, err := q.writeSoon(b)
@@ -107,6 +108,7 @@ func (q *Queue) Write(b []byte) (int, error) {
 			return n, nil
 		}
 	}
+
 	extra := int64(len(rest))
 	if q.full(extra) {
 		q.fail(errOutputFull, &q.t.Stats.OutputLimit)
@@ -116,6 +118,7 @@ func (q *Queue) Write(b []byte) (int, error) {
 		q.fail(errBuffersFull, &q.t.Stats.Evicted)
 		return len(b) - len(rest), q.err
 	}
+
 	q.waiting.Add(extra)
 	q.queue = q.queue.add(rest)
 	if !q.sending {
@@ -289,7 +292,8 @@ func (q *Queue) writeSome(b []byte) (int, error) {
 	if !q.closeBy.IsZero() {
 		grace := time.Now().Add(closeGrace)
 		if q.t.Open.Err() != nil && !q.draining {
-			q.draining, q.closeBy = true, earlier(q.closeBy, grace)
+			q.draining = true
+			q.closeBy = earlier(q.closeBy, grace)
 		}
 		by = earlier(by, earlier(grace, q.closeBy))
 	}

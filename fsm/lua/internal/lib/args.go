@@ -136,6 +136,7 @@ func (b *buffer) addByte(c byte) {
 func (b *buffer) value() vm.Value {
 	s := string(b.b)
 	b.st.Pin(-b.cap)
-	b.b, b.cap = nil, 0
+	b.b = nil
+	b.cap = 0
 	return b.st.NewString(s)
 }

@@ -20,6 +20,7 @@ func Bit() *vm.Table {
 			return bitResult(st, f(bitArg(st, args, 1)))
 		}))
 	}
+
 	many := map[string]func(a, b uint32) uint32{
 		"band": func(a, b uint32) uint32 { return a & b },
 		"bor":  func(a, b uint32) uint32 { return a | b },
@@ -34,6 +35,7 @@ func Bit() *vm.Table {
 			return bitResult(st, r)
 		}))
 	}
+
 	shifts := map[string]func(a uint32, n int) uint32{
 		"lshift":  func(a uint32, n int) uint32 { return a << n },
 		"rshift":  func(a uint32, n int) uint32 { return a >> n },
@@ -47,6 +49,7 @@ func Bit() *vm.Table {
 			return bitResult(st, f(a, int(bitArg(st, args, 2)&31)))
 		}))
 	}
+
 	define(t, map[string]native{"tohex": toHex})
 	return t
 }

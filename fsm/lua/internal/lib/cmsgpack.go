@@ -128,7 +128,9 @@ func (e *msgpackEncoder) number(v vm.Value) {
 }
 
 func (e *msgpackEncoder) table(t *vm.Table, depth int) {
-	most, count, list := 0.0, 0, true
+	most := 0.0
+	count := 0
+	list := true
 	for k, _, _ := t.Next(vm.Nil); !k.IsNil(); k, _, _ = t.Next(k) {
 		e.st.Spend(1)
 		f, ok := k.Number()

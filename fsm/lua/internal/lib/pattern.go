@@ -278,7 +278,9 @@ func (m *matcher) balance(s, p int) int {
 	if m.at(s) != m.pat[p] || s >= len(m.src) {
 		return -1
 	}
-	opening, closing, open := m.pat[p], m.pat[p+1], 1
+	opening := m.pat[p]
+	closing := m.pat[p+1]
+	open := 1
 	for s++; s < len(m.src); s++ {
 		m.st.Spend(1)
 		switch m.src[s] {

@@ -180,7 +180,11 @@ func (st *State) newCell(v Value) Value {
 // PCall calls a function and catches an error that it raises. The results are valid until the next
 // call. It does not catch an [*Abort].
 func (st *State) PCall(f Value, args []Value) (rets []Value, caught *Error) {
-	depth, weight, nested, pinned, m := st.depth, st.weight, st.nested, st.pinned, st.stack.mark()
+	depth := st.depth
+	weight := st.weight
+	nested := st.nested
+	pinned := st.pinned
+	m := st.stack.mark()
 	st.nest()
 	defer func() {
 		if r := recover(); r != nil {

@@ -242,7 +242,9 @@ func (c *compiler) table(e *tableExpr) eval {
 	itemEvals := c.exprs(items)
 	keys, values := c.exprs(e.keys), c.exprs(e.values)
 	at := &site{line: e.line}
-	order, arrayHint, hashHint := e.order, sizeHint(len(items)), sizeHint(len(keys))
+	order := e.order
+	arrayHint := sizeHint(len(items))
+	hashHint := sizeHint(len(keys))
 	if rest != nil {
 		order = order[:len(order)-1]
 	}

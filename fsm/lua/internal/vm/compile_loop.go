@@ -81,7 +81,7 @@ func (c *compiler) numericFor(s *numericFor) exec {
 		from := loopNumber(fr, at, start, "initial")
 		to := loopNumber(fr, at, limit, "limit")
 		by := loopNumber(fr, at, step, "step")
-		if by > 0 && !(from <= to) || by <= 0 && !(to <= from) {
+		if pastLimit(from, to, by) {
 			return proceed
 		}
 		for i := from; ; {
@@ -93,11 +93,17 @@ func (c *compiler) numericFor(s *numericFor) exec {
 				return sig
 			}
 			i += by
-			if by > 0 && !(i <= to) || by <= 0 && !(to <= i) {
+			if pastLimit(i, to, by) {
 				return proceed
 			}
 		}
 	}
+}
+
+// pastLimit reports whether a numeric for loop ends at i. The comparisons are negated so that NaN as i or as the
+// limit ends it.
+func pastLimit(i, limit, step float64) bool {
+	return (step > 0 && !(i <= limit)) || (step <= 0 && !(limit <= i))
 }
 
 func loopNumber(fr *frame, at *site, e eval, what string) float64 {

@@ -174,7 +174,9 @@ func (f *analyzer) value(e expression, p *path, after with) *step {
 			break
 		}
 		return f.value(e.operand, p, func(p *path, v string) *step {
-			return f.test(v, p, func(p *path) *step { return after(p, "false") }, func(p *path) *step { return after(p, "true") })
+			yes := func(p *path) *step { return after(p, "false") }
+			no := func(p *path) *step { return after(p, "true") }
+			return f.test(v, p, yes, no)
 		})
 	case *binaryExpr:
 		return f.binary(e, p, after)
@@ -205,8 +207,9 @@ func element(e *indexExpr) string {
 	}
 	n, isNumber := key.v.Number()
 	name, _ := key.v.Text()
+	isIndex := isNumber && n >= 1 && n == float64(int(n))
 	switch {
-	case (table.name == "KEYS" || table.name == "ARGV") && isNumber && n >= 1 && n == float64(int(n)):
+	case (table.name == "KEYS" || table.name == "ARGV") && isIndex:
 		return table.name + "[" + strconv.Itoa(int(n)) + "]"
 	case table.name == "redis" && (name == "call" || name == "pcall"):
 		return "redis.call"
@@ -251,7 +254,8 @@ func (f *analyzer) binary(e *binaryExpr, p *path, after with) *step {
 
 // equal analyses both outcomes of the comparison of two values.
 func (f *analyzer) equal(a, b string, p *path, yes, no then) *step {
-	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' { // canonical operand order: a constant goes on the right
+	// Canonical operand order: a constant goes on the right.
+	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' {
 		a, b = b, a
 	}
 	fixed := func(v string) bool { return !isResult(v) && (!isText(v) || v[0] == '"') && v[0] != '(' }
@@ -278,8 +282,11 @@ func (f *analyzer) test(v string, p *path, yes, no then) *step {
 	}
 	s := f.decide(v, p, yes, no)
 	// Reduce "if v and v == 'text'" to the comparison alone, which implies that v is true.
-	if t := s.next; s.no != nil && s.what == v && t.no != nil && strings.HasPrefix(t.what, v+" == ") && isText(t.what[len(v+" == "):]) {
-		return f.choose(t.what, t.next, f.choose(v, t.no, s.no))
+	if t := s.next; s.no != nil && s.what == v && t.no != nil {
+		other, compared := strings.CutPrefix(t.what, v+" == ")
+		if compared && isText(other) {
+			return f.choose(t.what, t.next, f.choose(v, t.no, s.no))
+		}
 	}
 	return s
 }
@@ -293,11 +300,15 @@ func (f *analyzer) decide(condition string, p *path, yes, no then) *step {
 		return no(p)
 	}
 	is, not := p.clone(), p.clone()
-	is.decided[condition], not.decided[condition] = true, false
+	is.decided[condition] = true
+	not.decided[condition] = false
 	v, other, compared := strings.Cut(condition, " == ")
 	command, key, _ := strings.Cut(p.from[v], " ")
-	if command == "get" && (!compared || isText(other)) || command == "setnx" && other == "1" {
-		is.there[key], is.decided[v] = true, true
+	found := command == "get" && (!compared || isText(other))
+	created := command == "setnx" && other == "1"
+	if found || created {
+		is.there[key] = true
+		is.decided[v] = true
 	}
 	return f.choose(condition, yes(is), no(not))
 }

@@ -11,7 +11,10 @@ func FormatNumber(f float64) string { return FormatG(f, 14) }
 
 // FormatG formats a number like C's %.{prec}g.
 func FormatG(f float64, prec int) string {
-	if n := int64(f); f == float64(n) && n > -1e14 && n < 1e14 && prec >= 14 && (n != 0 || !math.Signbit(f)) {
+	n := int64(f)
+	shortInteger := f == float64(n) && n > -1e14 && n < 1e14
+	negativeZero := n == 0 && math.Signbit(f)
+	if shortInteger && prec >= 14 && !negativeZero {
 		return strconv.FormatInt(n, 10)
 	}
 	return string(AppendFloat(nil, f, 'g', prec))

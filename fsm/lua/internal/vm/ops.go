@@ -267,7 +267,8 @@ func (st *State) lessEqual(a, b Value) bool {
 	}
 	r, ok := st.compare(metaLe, a, b)
 	if !ok {
-		if r, ok = st.compare(metaLt, b, a); !ok {
+		r, ok = st.compare(metaLt, b, a)
+		if !ok {
 			st.compareError(a, b)
 		}
 		r = !r

@@ -158,8 +158,11 @@ func (p *parser) upvalue(f *function, name string) int {
 		v.captured = true
 		up.local = true
 		up.index = v.slot
-	} else if up.index = p.upvalue(f.parent, name); up.index < 0 {
-		return -1
+	} else {
+		up.index = p.upvalue(f.parent, name)
+		if up.index < 0 {
+			return -1
+		}
 	}
 	for i, u := range f.upvalues {
 		if u == up {

@@ -62,7 +62,8 @@ func (p *parser) binary(op string, left, right expression) expression {
 	if okl && okr {
 		a, oka := l.v.Number()
 		b, okb := r.v.Number()
-		if fold := foldable[op]; oka && okb && fold != nil && !(b == 0 && (op == "/" || op == "%")) {
+		dividesByZero := b == 0 && (op == "/" || op == "%")
+		if fold := foldable[op]; oka && okb && fold != nil && !dividesByZero {
 			if f := fold.fn(a, b); f == f {
 				return &constExpr{Num(f)}
 			}
