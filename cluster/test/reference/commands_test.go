@@ -284,6 +284,9 @@ func rows(t *testing.T, path string, names []string, n int) (rows [][]string) {
 		}
 		row := make([]string, n)
 		for i, a := range args {
+			if field, ok := a.(*ast.KeyValueExpr); ok {
+				a = field.Value
+			}
 			if lit, ok := a.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 				row[i], err = strconv.Unquote(lit.Value)
 				if err != nil {
