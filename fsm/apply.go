@@ -8,6 +8,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -191,7 +192,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 				if r.Kind == oplog.Run {
 					break
 				}
-				if !wrote && a.level >= command.LevelAttempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
+				if !wrote && a.level >= feature.Attempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
 					// The writes may delete what the client has not received, as in LRANGE followed by DEL.
 					return failAll(r, errtext.RepliesTooLong)
 				}
@@ -203,7 +204,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 		if r.Kind == oplog.Run {
 			a.serve()
 		}
-		if r.Kind == oplog.Run && writes && a.level >= command.LevelJobs {
+		if r.Kind == oplog.Run && writes && a.level >= feature.Jobs {
 			writeBudget -= a.canonical(reply).Size()
 			if writeBudget < 0 {
 				break

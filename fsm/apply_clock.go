@@ -8,6 +8,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -150,7 +151,7 @@ func (m *machine) expireHolders(db int, key string) {
 	}
 	// A key in transit only has its timer postponed, or loses grants that its source loses too. It keeps its version,
 	// by which a migration tells that no other sender has replaced it: see [movePartCmd].
-	t.keepVersions = m.level >= command.LevelAttempts && !t.owns([]byte(key))
+	t.keepVersions = m.level >= feature.Attempts && !t.owns([]byte(key))
 	if timer := e.lock().timer(); timer != nil {
 		m.expireTimer(key, e, timer)
 		return

@@ -3,6 +3,7 @@ package fsm
 import (
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -11,7 +12,7 @@ import (
 // feature level, from [FirstLoggedLevel] on.
 
 // FirstLoggedLevel is the first feature level that supports [SetLevel].
-const FirstLoggedLevel = command.LevelJobs
+const FirstLoggedLevel = feature.Jobs
 
 // SetLevel is the command that raises a group's feature level.
 const SetLevel = "level.set"
@@ -35,7 +36,7 @@ func (m *machine) Level() int { return m.level }
 // canonical returns a reply in the form that is the same in all releases, however they word their errors. Whatever
 // replicas must agree on, such as the digest or where a request stops, may depend on a reply only through this form.
 func (m *machine) canonical(reply resp.Value) resp.Value {
-	if m.level < command.LevelJobs {
+	if m.level < feature.Jobs {
 		return errtext.Released(reply)
 	}
 	return errtext.Prefixes(reply)

@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -251,7 +252,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 
 func TestExecThatCannotReturnItsReadsDeletesNothing(t *testing.T) {
 	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", command.LevelAttempts))
+	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
 	r.do("SET", "k", strings.Repeat("x", 9<<20))
 	replies := r.apply(r.next(oplog.Exec, "GET k", "GET k", "DEL k"))[0].Replies
 	wantReply(t, resp.List(replies...), resp.List(errtext.RepliesTooLong, errtext.RepliesTooLong, errtext.RepliesTooLong))

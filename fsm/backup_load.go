@@ -19,6 +19,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -80,9 +81,9 @@ func (i *BackupItem) Level() int {
 		switch timer := item.record.lock().timer(); {
 		case err != nil || !isHash:
 		case timer != nil && timer.Owner == aggregatorOwner:
-			return command.LevelAttempts
+			return feature.Attempts
 		case timer != nil || !i.Nodelist() && hasJobs(h):
-			return command.LevelJobs
+			return feature.Jobs
 		}
 	}
 	return 0

@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -40,7 +41,7 @@ func dumpCmd(v *view, args [][]byte) resp.Value {
 // streams.
 func restoreLevel(args [][]byte) int {
 	if len(args) >= 4 && object.IsStreamDump(args[3]) {
-		return command.LevelVersionGated
+		return feature.Members
 	}
 	return 0
 }

@@ -7,6 +7,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -49,7 +50,7 @@ func objectRefcountCmd(v *view, args [][]byte) resp.Value { return v.objectNumbe
 // objectIdletimeCmd fails, as in Redis under an LFU policy: a program that removes idle keys would find none. Replicas
 // below feature level 7 reply 0.
 func objectIdletimeCmd(v *view, args [][]byte) resp.Value {
-	if v.find(args[2]) != nil && v.hasLevel(command.LevelAttempts) {
+	if v.find(args[2]) != nil && v.hasLevel(feature.Attempts) {
 		return errtext.IdleTime
 	}
 	return v.objectNumber(args[2], 0)

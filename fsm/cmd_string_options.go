@@ -5,7 +5,7 @@ import (
 
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/numeric"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -71,7 +71,7 @@ func (o *setOptions) compares() bool { return o.ifeq || o.ifne }
 func (o *setOptions) conditional() bool { return o.nx || o.xx || o.compares() }
 
 // supported reports whether all replicas know the options. Older releases reply to IFNE with a syntax error.
-func (o *setOptions) supported(v *view) bool { return !o.ifne || v.hasLevel(command.LevelAttempts) }
+func (o *setOptions) supported(v *view) bool { return !o.ifne || v.hasLevel(feature.Attempts) }
 
 // allows reports whether SET may replace the record old, which is nil if the key does not exist.
 func (o *setOptions) allows(old *record) bool {

@@ -5,6 +5,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -13,7 +14,7 @@ var versionCommands = group("transactions",
 	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
 		lastKey(-1, 1).flags(command.Internal),
 	write(Watch, -2, 1, watchCmd, "key [key ...]", "Registers watched keys, and returns their stamps.").
-		lastKey(-1, 1).flags(command.Internal).precheck(watchNoOp).level(atLevel(command.LevelAttempts)),
+		lastKey(-1, 1).flags(command.Internal).precheck(watchNoOp).level(atLevel(feature.Attempts)),
 )
 
 func keyversionCmd(v *view, args [][]byte) resp.Value {

@@ -11,7 +11,7 @@ import (
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -142,7 +142,7 @@ func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(),
 // isAggregator reports whether a resource is an aggregator, even if its node list was deleted, or imported without the
 // timer.
 func (v *view) isAggregator(r resource) bool {
-	if !v.hasLevel(command.LevelAttempts) {
+	if !v.hasLevel(feature.Attempts) {
 		return false
 	}
 	if timer := v.timerOf(r); timer != nil {
@@ -155,7 +155,7 @@ func (v *view) isAggregator(r resource) bool {
 func (v *view) hasOwnReference(r resource) bool { return v.marksAggregator(v.timerOf(r)) }
 
 func (v *view) marksAggregator(timer *holder.Holder) bool {
-	return timer != nil && timer.Owner == aggregatorOwner && v.hasLevel(command.LevelAttempts)
+	return timer != nil && timer.Owner == aggregatorOwner && v.hasLevel(feature.Attempts)
 }
 
 // aggregator returns the aggregator with a name, or the error for a command that needs it.

@@ -4,6 +4,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -43,7 +44,7 @@ var aggregatorCommands = aggregatorGroup(
 
 func aggregatorGroup(cmds ...commandDef) []commandDef {
 	for i := range cmds {
-		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys).level(atLevel(command.LevelAttempts))
+		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys).level(atLevel(feature.Attempts))
 	}
 	return group("aggregator", cmds...)
 }

@@ -9,6 +9,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -17,7 +18,7 @@ type viewsHarness struct{ *harness }
 
 func newViews(t testing.TB) viewsHarness {
 	r := viewsHarness{newHarness(t)}
-	r.m.level = command.LevelAttempts
+	r.m.level = feature.Attempts
 	r.must("AGG.DECLARE views n SUM who last CONFIRM")
 	r.do("AGG.DONE", "views", fmt.Sprint(r.ask("x").Elems[3].Int), "")
 	return r
@@ -272,7 +273,7 @@ func TestPositionsFollowTheDatabaseAfterTheClusterHasGoneBack(t *testing.T) {
 		},
 		"restore into a new cluster": func(r viewsHarness) viewsHarness {
 			fresh := viewsHarness{newHarness(t)}
-			fresh.m.level = command.LevelAttempts
+			fresh.m.level = feature.Attempts
 			fresh.do(RaiseTokens, fmt.Sprint(r.m.LastToken()+100))
 			for _, command := range []string{LoadBackup, RestoreReferences} {
 				for _, b := range blocksOf(t, r.m, 1) {

@@ -8,7 +8,7 @@ import (
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -91,7 +91,7 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 		return l, false
 	}
 	l = e.lock().withoutExpired(v)
-	return l, l.holders.Len() > 0 && l.holders.First().Owner == owner && v.hasLevel(command.LevelAttempts)
+	return l, l.holders.Len() > 0 && l.holders.First().Owner == owner && v.hasLevel(feature.Attempts)
 }
 
 // withoutExpired removes the holders whose grants have expired. A node list's timer stays until it has fired.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -20,7 +20,7 @@ func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 		"SET k me KEEPTTL": 5000, "SET k me": -1, "GETSET k me": -1, "MSET k me": -1,
 	} {
 		t.Run(renewal, func(t *testing.T) {
-			r := harnessAtLevel(t, command.LevelAttempts)
+			r := harnessAtLevel(t, feature.Attempts)
 			r.must("SESSION.PUT s@eu 60000 me - cli - 0")
 			token := r.must("LOCK.ACQUIRE k me 5000 SESSION s@eu DELAY 1000").Elems[0].Int
 			r.must(renewal)
@@ -35,7 +35,7 @@ func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 }
 
 func TestSettingALockRevokesItForAnotherValueOrBelowLevel7(t *testing.T) {
-	for value, level := range map[string]int{"other": command.LevelAttempts, "me": command.LevelJobs} {
+	for value, level := range map[string]int{"other": feature.Attempts, "me": feature.Jobs} {
 		r := harnessAtLevel(t, level)
 		token := r.must("LOCK.ACQUIRE k me 5000").Elems[0].Int
 		r.must("SET k " + value + " PX 9000")
@@ -44,8 +44,8 @@ func TestSettingALockRevokesItForAnotherValueOrBelowLevel7(t *testing.T) {
 }
 
 func TestSetIfNotEqual(t *testing.T) {
-	wantReply(t, harnessAtLevel(t, command.LevelJobs).line("SET k a IFNE b"), resp.ErrSyntax)
-	r := harnessAtLevel(t, command.LevelAttempts)
+	wantReply(t, harnessAtLevel(t, feature.Jobs).line("SET k a IFNE b"), resp.ErrSyntax)
+	r := harnessAtLevel(t, feature.Attempts)
 	r.must("RPUSH list a")
 	for _, step := range []struct {
 		line string

@@ -7,13 +7,13 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 func coalescingHarness(t *testing.T) *harness {
 	r := newHarness(t)
-	r.m.level = command.LevelAttempts
+	r.m.level = feature.Attempts
 	return r
 }
 

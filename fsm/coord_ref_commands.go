@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,7 +40,7 @@ var refCommands = group("reference",
 	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
 		"Replaces REF.MERGE with COALESCE or the digest * in the log.").
 		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).
-		level(atLevel(command.LevelAttempts)),
+		level(atLevel(feature.Attempts)),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).moreKeys(refKeys).
@@ -60,7 +61,7 @@ var refCommands = group("reference",
 		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]",
 		"Lists the referenced resources, with their reference counts.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(command.LevelChunks)).
+		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(feature.Chunks)).
 		complexity("O(M)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]",
 		"Lists the resources whose completions have no executor.").
@@ -177,7 +178,7 @@ func hasDefer(args [][]byte) bool { return len(args) == 4 && is(args[3], "DEFER"
 
 func refReleaseLevel(args [][]byte) int {
 	if hasDefer(args) {
-		return command.LevelMerge
+		return feature.Merge
 	}
 	return 0
 }

@@ -9,7 +9,7 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -87,7 +87,7 @@ func (t *txn) deleteGeneration(h object.Hash, prefix string) {
 	if t.keepsJobs() {
 		h.Delete([]byte(prefix + jobSuffix))
 	}
-	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && t.hasLevel(command.LevelAttempts) {
+	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && t.hasLevel(feature.Attempts) {
 		h.Delete([]byte(coalescingField))
 	}
 	t.setQueued(h, prefix, false)

@@ -9,7 +9,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -43,13 +43,13 @@ const (
 )
 
 // keepsJobs reports whether the fields of jobs have a meaning.
-func (v *view) keepsJobs() bool { return v.hasLevel(command.LevelJobs) }
+func (v *view) keepsJobs() bool { return v.hasLevel(feature.Jobs) }
 
 // sparingJobs makes a hash command reject the fields of jobs, from feature level 7. The command's fields are the
 // arguments 2, 2+step, and so on.
 func sparingJobs(step int, f writeFunc) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
-		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(command.LevelAttempts) {
+		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(feature.Attempts) {
 			for i := 2; i < len(args); i += step {
 				// Deleting the queue is harmless, and repairs one that a client has written at an earlier level.
 				if name := string(args[i]); isJobField(name) && (name != queueField || !is(args[0], "HDEL")) {
@@ -266,7 +266,7 @@ func truncate(s string, n int) string {
 // SESSION.CLOSE, which counts from feature level 7.
 func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 	r := resourceOf(string(key), completionsSuffix)
-	if reason == "" && t.hasLevel(command.LevelAttempts) {
+	if reason == "" && t.hasLevel(feature.Attempts) {
 		reason = "it was closed"
 	}
 	if c, _ := t.oldestCompletion(r); reason == "" || !c.tracked {

@@ -8,6 +8,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -40,7 +41,7 @@ var jobCommands = group("reference",
 		flags(command.NoScript|command.NoMulti).scatter(command.AllGroups).level(jobsLevel).complexity("O(M)"),
 )
 
-var jobsLevel = atLevel(command.LevelJobs)
+var jobsLevel = atLevel(feature.Jobs)
 
 const unlimitedAttempts = math.MaxInt64
 

@@ -8,14 +8,14 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // jobsHarness returns a group whose log has reached feature level 6.
 func jobsHarness(t *testing.T) *harness {
 	r := newHarness(t)
-	r.m.level = command.LevelJobs
+	r.m.level = feature.Jobs
 	return r
 }
 
@@ -274,7 +274,7 @@ func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
 func TestMaxAgeWaitsUntilMigratedKeysAreComplete(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock, to.clock = 1000, 50
-	from.m.level, to.m.level = command.LevelJobs, command.LevelJobs
+	from.m.level, to.m.level = feature.Jobs, feature.Jobs
 	from.m.migration = nil // the test's plan separates a resource's keys, so they are written before it applies
 	from.do("REF.ACQUIRE", "mine", "phonon")
 	from.track("mine", "1", "MAXAGE", "1000")

@@ -7,7 +7,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -46,15 +46,15 @@ type merge struct {
 }
 
 func refMergeLevel(args [][]byte) int {
-	level := command.LevelMerge
+	level := feature.Merge
 	for i := 5; i < len(args); i++ {
 		switch {
 		case is(args[i], "TYPE"):
 			i++
 		case is(args[i], "COALESCE"), is(args[i], "SPLIT") && string(args[3]) == anyDigest:
-			return command.LevelAttempts
+			return feature.Attempts
 		case is(args[i], "MAXAGE"), is(args[i], "NOCLAIM"), is(args[i], "SPLIT"):
-			level = command.LevelJobs
+			level = feature.Jobs
 		}
 	}
 	return level
@@ -62,9 +62,9 @@ func refMergeLevel(args [][]byte) int {
 
 func refMergeRewrite(args [][]byte) [][]byte {
 	switch refMergeLevel(args) {
-	case command.LevelJobs:
+	case feature.Jobs:
 		return slices.Concat([][]byte{[]byte(refTrack)}, args[1:])
-	case command.LevelAttempts:
+	case feature.Attempts:
 		return slices.Concat([][]byte{[]byte(refCoalesce)}, args[1:])
 	}
 	return args
@@ -235,10 +235,10 @@ func (t *txn) mergeOpen(q *merge) (releaseResult, resp.Value) {
 		how = releaseComplete
 	}
 	released, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
-	if q.tracked && !released.last && t.hasLevel(command.LevelAttempts) {
+	if q.tracked && !released.last && t.hasLevel(feature.Attempts) {
 		t.ensureTimer(r, q.maxAge)
 	}
-	if q.coalesce && released.last && t.hasLevel(command.LevelAttempts) {
+	if q.coalesce && released.last && t.hasLevel(feature.Attempts) {
 		t.allowCoalescing(r, released.generation)
 	}
 	return released, reply

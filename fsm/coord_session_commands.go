@@ -8,6 +8,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -38,7 +39,7 @@ var sessionCommands = group("session",
 		flags(command.Internal|command.KeepAlive),
 	read(SessionBound, 2, 0, sessionBoundCmd, "id",
 		"Returns the name of the connection to which a session is bound, or an empty string.").
-		flags(command.Internal).level(atLevel(command.LevelAttempts)),
+		flags(command.Internal).level(atLevel(feature.Attempts)),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
 		flags(command.Internal|command.Clock),
 	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").

@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -143,7 +144,7 @@ func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 		t.db = g.db
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
-		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(command.LevelAttempts) {
+		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(feature.Attempts) {
 			// A client deleted this reference's hash field, and the previous release then deleted the hash.
 			// Releases up to 0.4.0 panic here, and replaying their logs must have the same effect.
 			panic(ReleasedPanic)

@@ -6,6 +6,7 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 // ReadSet records what one request reads on a fork. The log can validate only keys, by their versions. Everything
@@ -137,7 +138,7 @@ func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 
 // keepsAbsoluteDeadlines reports whether a Unix time is stored as such, or converted to the cluster clock. Both forms
 // give the same replies until the wall time is corrected.
-func (v *view) keepsAbsoluteDeadlines() bool { return v.untracked.level >= command.LevelJobs }
+func (v *view) keepsAbsoluteDeadlines() bool { return v.untracked.level >= feature.Jobs }
 
 // inScript describes the call, not the state.
 func (v *view) inScript() bool { return v.untracked.scripted }

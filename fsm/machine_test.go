@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -385,7 +386,7 @@ func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 
 // The write that exceeds the limit keeps its reply. Older releases have no limit, so it depends on the log's level.
 func TestPipelineStopsAfterWriteReplyLimit(t *testing.T) {
-	for level, want := range map[int]int{0: 3, command.LevelJobs: 2} {
+	for level, want := range map[int]int{0: 3, feature.Jobs: 2} {
 		r := newHarness(t)
 		r.m.cfg.ReadReplyBytes, r.m.level = 1000, level
 		element := strings.Repeat("v", writeReplyFactor*1000/2)

@@ -10,6 +10,7 @@ import (
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -25,10 +26,10 @@ var migrationCommands = group("server",
 		flags(command.Internal),
 	write(MoveAttempt, -4, 0, moveAttemptCmd, "attempt released closed [RECOVERED]",
 		"Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
-		flags(command.Internal).level(atLevel(command.LevelAttempts)),
+		flags(command.Internal).level(atLevel(feature.Attempts)),
 	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot",
 		"Lets a recovered source serve its outgoing keys from the given slot on.").
-		flags(command.Internal).level(atLevel(command.LevelAttempts)),
+		flags(command.Internal).level(atLevel(feature.Attempts)),
 	write("move.close", 3, 0, moveCloseCmd, "number slot",
 		"Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
 		flags(command.Internal),
@@ -45,7 +46,7 @@ var migrationCommands = group("server",
 		flags(command.Internal),
 	write(MoveWatches, 3, 0, moveWatchesCmd, "number chunk",
 		"Stores the registrations of watched keys migrated from another group.").
-		flags(command.Internal).level(atLevel(command.LevelAttempts)),
+		flags(command.Internal).level(atLevel(feature.Attempts)),
 	write("move.open", -4, 0, moveOpenCmd, "number group slot [database key version ...]",
 		"Opens the keys incoming from a group, in all slots below the given one, unless a listed key has changed.").
 		flags(command.Internal),

@@ -7,7 +7,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -22,7 +22,7 @@ func fromEU(source, target uint64) string { return Attempt{1, "eu", source, targ
 // machineWithAttempts returns a recovered group that has admitted an attempt, and has not confirmed its own.
 func machineWithAttempts(t *testing.T) *machine {
 	r := migratingHarness(t, "eu")
-	r.must(fmt.Sprint(SetLevel, " ", command.LevelAttempts))
+	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
 	r.recoverDuringMigration(9)
 	wantReply(t, r.do(MoveAttempt, Attempt{1, "us", 4, 9}.String(), "2", "5"), resp.Int(2))
 	r.must("SET existing v", Watch+" existing absent")
@@ -105,7 +105,7 @@ func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 	wantReply(t, r.do("HGET", "phonon_doc.completions", "queue"), resp.Str("7"))
 	wantReply(t, r.do("REF.DONE", "doc", fmt.Sprint(released[4].Int)), resp.Int(1))
 
-	r.must(fmt.Sprint(SetLevel, " ", command.LevelAttempts))
+	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
 	for _, line := range []string{"HSET ? x 1 queue 1", "HMSET ? dead 1", "HSETNX ? 5.job 1", "HDEL ? x 5.dead", "HINCRBY ? dead 1", "HINCRBYFLOAT ? dead 1"} {
 		wantReply(t, r.do(strings.Fields(strings.Replace(line, "?", "phonon_doc.completions", 1))...), errtext.JobField)
 		r.must(strings.Replace(line, "?", "jobs", 1))
@@ -116,7 +116,7 @@ func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 func TestMaxAgeHoldsForAFullNodeList(t *testing.T) {
 	for _, merger := range []string{"0", "without a session"} {
 		r := newHarness(t)
-		r.must(fmt.Sprint(SetLevel, " ", command.LevelAttempts), "SESSION.PUT s@eu 5000 me - cli - 0")
+		r.must(fmt.Sprint(SetLevel, " ", feature.Attempts), "SESSION.PUT s@eu 5000 me - cli - 0")
 		var joins []string
 		for i := range maxHolders {
 			joins = append(joins, fmt.Sprint("REF.ACQUIRE doc ", i, " SESSION s@eu"))
@@ -133,7 +133,7 @@ func TestMaxAgeHoldsForAFullNodeList(t *testing.T) {
 
 func TestSessionEndsAlthoughAClientHasDeletedItsReference(t *testing.T) {
 	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", command.LevelAttempts), "SESSION.PUT s@eu 5000 me - cli - 0")
+	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts), "SESSION.PUT s@eu 5000 me - cli - 0")
 	r.must("REF.ACQUIRE doc a SESSION s@eu", "REF.ACQUIRE doc b SESSION s@eu", "HDEL phonon_doc.nodelist b")
 	out := r.apply(oplog.Request{Kind: oplog.FromLeader, Calls: Call(SessionStop, "s@eu", "expired", "100")})
 	if reply := out[0].Replies[0]; reply.IsError() || r.m.SessionCount() != 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/oplog"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -191,7 +191,7 @@ func newWorld(t *testing.T) *world {
 		cfg.Group, cfg.ParsePlan = name, func(text string) (MigrationPlan, error) { return searchPlan(text), nil }
 		cfg.OnPanic = func(command string, p any) { t.Fatalf("%s panicked: %v", command, p) }
 		w.machines[g], w.owned[g] = newMachine(cfg), true
-		w.must(g, SetLevel, strconv.Itoa(command.LevelAttempts))
+		w.must(g, SetLevel, strconv.Itoa(feature.Attempts))
 		w.must(g, "SESSION.PUT", "s@eu", "3600000", "s", "", "client", "", "0")
 	}
 	for _, process := range []string{"idle", "also idle"} { // so that the node list outlasts generations, and has several parts

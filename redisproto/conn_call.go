@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -13,7 +14,7 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	}
 	if e.spec.Strict != nil {
 		mayRead := c.MayUseAll() || c.mayGet(string(args[1]))
-		if name := e.spec.Strict(mayRead); name != "" && c.srv.supports(command.LevelMerge) {
+		if name := e.spec.Strict(mayRead); name != "" && c.srv.supports(feature.Merge) {
 			call.Args = append([][]byte{[]byte(name)}, args[1:]...)
 		}
 	}
@@ -36,7 +37,7 @@ func (c *Client) signature(spec *command.Spec, trackingID string) string {
 		return command.Signature(c.addr, c.attrs.name, u.Name, trackingID)
 	}
 	signature := command.Signature(c.addr, c.attrs.name, "", trackingID)
-	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(command.LevelMerge) {
+	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(feature.Merge) {
 		return command.WithAccount(signature, u.Name)
 	}
 	return signature

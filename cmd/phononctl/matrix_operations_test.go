@@ -10,7 +10,7 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // operation is a long-running administrative operation, and a row of the test matrix.
@@ -125,7 +125,7 @@ var operations = []operation{
 		name:        "upgrade",
 		regions:     topology(2, 2, 2),
 		goal:        config.GoalRegion,
-		level:       system.FeatureChunks,
+		level:       feature.Chunks,
 		first:       "east-1",
 		target:      "west-1",
 		otherRegion: "west",

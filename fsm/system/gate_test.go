@@ -14,6 +14,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 var record = flag.Bool("record", false, "add the commands of an unreleased feature level to "+commandsFile)
@@ -79,16 +80,16 @@ var rejectedByState = map[string]bool{"set IFNE": true}
 func (r released) checkGate(s *command.Spec) error {
 	need, gate := r.level(s.Name), s.Level(shortestCall(s))
 	switch {
-	case gate > Features:
+	case gate > feature.Highest:
 		return fmt.Errorf("no cluster can reach its level %d: declare it in package feature", gate)
 	case s.Has(command.Internal) && r.lines[s.Name] != "": // the node that sends it checks the level
 		return nil
 	case s.Scripting == command.RunFunction: // only its effects are logged
 		return nil
-	case need > FeatureBase && gate < need && s.Has(command.Internal):
+	case need > feature.Base && gate < need && s.Has(command.Internal):
 		return fmt.Errorf("nodes below feature level %d halt on it: declare .level(atLevel(%[1]d)), and send it only if the "+
 			"cluster supports that level, which nothing checks for an internal command", need)
-	case need > FeatureBase && gate < need:
+	case need > feature.Base && gate < need:
 		return fmt.Errorf("nodes below feature level %d halt on it, even if it is a read: add .level(atLevel(%[1]d)) to its spec", need)
 	case r.level(fmt.Sprint(s.Name, " ", s.Arity)) > need:
 		return errors.New("older nodes have another arity, so they would reply differently and diverge: add a new command instead")
@@ -128,9 +129,9 @@ func TestCommandsThatOlderNodesLackAreGated(t *testing.T) {
 			}
 		}
 	}
-	if *record && !t.Failed() && Features > r.last {
+	if *record && !t.Failed() && feature.Highest > r.last {
 		text, _ := os.ReadFile(commandsFile) // readReleased has checked it
-		text = fmt.Appendf(text, "level %d\n%s", Features, strings.Join(slices.Compact(slices.Sorted(slices.Values(added))), ""))
+		text = fmt.Appendf(text, "level %d\n%s", feature.Highest, strings.Join(slices.Compact(slices.Sorted(slices.Values(added))), ""))
 		if err := os.WriteFile(commandsFile, text, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -139,7 +140,7 @@ func TestCommandsThatOlderNodesLackAreGated(t *testing.T) {
 
 func TestGateCheckFindsEachMistake(t *testing.T) {
 	r := readReleased(t)
-	r.last = Features - 1 // as if the highest level were unreleased
+	r.last = feature.Highest - 1 // as if the highest level were unreleased
 	at := func(level int) func([][]byte) int { return func([][]byte) int { return level } }
 	rename := func([][]byte) [][]byte { return [][]byte{[]byte("incr.twice")} }
 	const write, twice = command.Write, "[TWICE]"
@@ -147,19 +148,19 @@ func TestGateCheckFindsEachMistake(t *testing.T) {
 		spec command.Spec
 		want string
 	}{
-		"gated write":       {command.Spec{Name: "new", Arity: 2, Flags: write, CallLevel: at(Features)}, "<nil>"},
+		"gated write":       {command.Spec{Name: "new", Arity: 2, Flags: write, CallLevel: at(feature.Highest)}, "<nil>"},
 		"ungated write":     {command.Spec{Name: "new", Arity: 2, Flags: write}, "halt on it"},
 		"ungated read":      {command.Spec{Name: "new", Arity: 2}, "halt on it"},
 		"subcommand":        {command.Spec{Name: "script|new", Arity: 2}, "halt on it"},
 		"internal command":  {command.Spec{Name: "new", Arity: 2, Flags: write | command.Internal}, "send it only if"},
 		"released level":    {command.Spec{Name: "new", Arity: 2, Flags: write | command.VersionGated}, "halt on it"},
-		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(Features + 1)}, "declare it in package feature"},
+		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(feature.Highest + 1)}, "declare it in package feature"},
 		"removed gate":      {command.Spec{Name: "xlen", Arity: 2}, "below feature level 3"},
 		"other arity":       {command.Spec{Name: "incr", Arity: -2}, "another arity"},
 		"ungated option":    {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, Rewrite: rename}, "option TWICE"},
-		"logged option":     {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(Features)}, "option TWICE"},
+		"logged option":     {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(feature.Highest)}, "option TWICE"},
 		"gated option": {
-			command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(Features), Rewrite: rename}, "<nil>",
+			command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(feature.Highest), Rewrite: rename}, "<nil>",
 		},
 	} {
 		if err := r.checkGate(&tt.spec); !strings.Contains(fmt.Sprint(err), tt.want) {

@@ -20,19 +20,6 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Aliases of the levels in package feature.
-const (
-	Features        = feature.Highest
-	FeatureBase     = feature.Base
-	FeatureSpread   = feature.Spread
-	FeatureMembers  = feature.Members
-	FeatureChunks   = feature.Chunks
-	FeatureMerge    = feature.Merge
-	FeatureJobs     = feature.Jobs
-	FeatureRepair   = feature.Repair
-	FeatureAttempts = feature.Attempts
-)
-
 // State is the state of the system group.
 type State struct {
 	Features  int      `json:"features"`
@@ -46,16 +33,16 @@ type State struct {
 	// Slots assigns the keys that match no rule to regions. A single region may own all slots.
 	Slots []Slots `json:"slots"`
 	Rules []Rule  `json:"rules,omitempty"`
-	// Spread assigns the keys that match a rule without a region. It requires [FeatureSpread].
+	// Spread assigns the keys that match a rule without a region. It requires [feature.Spread].
 	Spread []Slots `json:"spread,omitempty"`
 	Groups []Group `json:"groups"`
-	// Everywhere lists the read-everywhere prefixes, sorted. It requires [FeatureChunks].
+	// Everywhere lists the read-everywhere prefixes, sorted. It requires [feature.Chunks].
 	Everywhere []string `json:"everywhere,omitempty"`
 	// Settings are the settings that all nodes share, by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Users maps user names to ACL rules: see package redisproto/acl. It requires [FeatureMembers].
+	// Users maps user names to ACL rules: see package redisproto/acl. It requires [feature.Members].
 	Users map[string]string `json:"users,omitempty"`
-	// Libraries holds the function libraries, sorted by name. It requires [FeatureMembers].
+	// Libraries holds the function libraries, sorted by name. It requires [feature.Members].
 	Libraries []Library `json:"libraries,omitempty"`
 	// LastNumber is the highest replica number ever assigned: see [Group.Numbers].
 	LastNumber uint64 `json:"last_number,omitempty"`
@@ -109,7 +96,7 @@ type Node struct {
 	// Leaving is set while the node's replicas are being moved to other nodes.
 	Leaving bool `json:"leaving,omitempty"`
 	// Dead is set while the node has been down for longer than repair_after. It stays a member, but the plan
-	// does without its votes. It requires [FeatureRepair].
+	// does without its votes. It requires [feature.Repair].
 	Dead bool `json:"dead,omitempty"`
 }
 
@@ -135,7 +122,7 @@ type Group struct {
 	Learners []string `json:"learners,omitempty"`
 	Leaders  []string `json:"leaders"` // the voters that should lead, in order of preference
 	// Pinned names the voter to which an operator has transferred leadership. While it leads, leadership does
-	// not return to the home region. It requires [FeatureRepair].
+	// not return to the home region. It requires [feature.Repair].
 	Pinned string `json:"pinned,omitempty"`
 	// Numbers maps node ids to replica numbers, which tell successive replicas on one node apart. Replicas
 	// created at cluster bootstrap have none.
@@ -236,9 +223,9 @@ func Decode(text string) (*State, error) {
 	if err := json.Unmarshal([]byte(text), s); err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrState, err)
 	}
-	if s.Features > Features {
+	if s.Features > feature.Highest {
 		return nil, fmt.Errorf("%w: the cluster runs at feature level %d, but this release supports only %d: upgrade this node",
-			ErrState, s.Features, Features)
+			ErrState, s.Features, feature.Highest)
 	}
 	if err := s.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrState, err)

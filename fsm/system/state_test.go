@@ -13,6 +13,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -62,7 +63,7 @@ func TestDecodeReadsGoldenStateWithMigrationRollback(t *testing.T) {
 	if err != nil || s.Encode()+"\n" != string(text) || s.Migration.RollbackStep() != RollbackReturn {
 		t.Fatalf("round trip (error %v): %s decoded as %+v", err, text, s)
 	}
-	s.Features = FeatureChunks
+	s.Features = feature.Chunks
 	if _, err := Decode(s.Encode()); err == nil {
 		t.Error("Decode accepted a rollback at feature level 4, whose nodes would ignore it")
 	}
@@ -70,7 +71,7 @@ func TestDecodeReadsGoldenStateWithMigrationRollback(t *testing.T) {
 
 func TestDecodeRejectsInconsistentState(t *testing.T) {
 	for what, spoil := range map[string]func(*State){
-		"a newer level":            func(s *State) { s.Features = Features + 1 },
+		"a newer level":            func(s *State) { s.Features = feature.Highest + 1 },
 		"no level":                 func(s *State) { s.Features = 0 },
 		"a negative level":         func(s *State) { s.Features = -1 },
 		"a short id":               func(s *State) { s.ID = "abcd" },
@@ -280,14 +281,14 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 		level     int
 		ok        bool
 	}{
-		{[]Library{one}, FeatureMembers, true},
-		{[]Library{one}, FeatureSpread, false},
-		{[]Library{one, one}, FeatureMembers, false},
-		{[]Library{one, {Name: "two", Functions: []Function{{Name: "h"}}}}, FeatureMembers, true},
-		{[]Library{one, {Name: "two", Functions: []Function{{Name: "F"}}}}, FeatureMembers, false},
-		{[]Library{{Name: ""}}, FeatureMembers, false},
-		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries-1000)}}, FeatureMembers, true},
-		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries)}}, FeatureMembers, false},
+		{[]Library{one}, feature.Members, true},
+		{[]Library{one}, feature.Spread, false},
+		{[]Library{one, one}, feature.Members, false},
+		{[]Library{one, {Name: "two", Functions: []Function{{Name: "h"}}}}, feature.Members, true},
+		{[]Library{one, {Name: "two", Functions: []Function{{Name: "F"}}}}, feature.Members, false},
+		{[]Library{{Name: ""}}, feature.Members, false},
+		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries-1000)}}, feature.Members, true},
+		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries)}}, feature.Members, false},
 	} {
 		s := sample()
 		s.Libraries, s.Features = tt.libraries, tt.level
@@ -302,12 +303,12 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 
 // An older replica would drop these fields, and its digest would diverge.
 func TestDeadNodesAndPinsNeedTheirFeatureLevel(t *testing.T) {
-	for _, level := range []int{FeatureMerge, FeatureRepair} {
+	for _, level := range []int{feature.Merge, feature.Repair} {
 		dead, pinned := sample(), sample()
 		dead.Nodes[0].Dead, pinned.Groups[0].Pinned = true, "w1"
 		for _, s := range []*State{dead, pinned} {
 			s.Features = level
-			if _, err := Decode(s.Encode()); (err == nil) != (level == FeatureRepair) {
+			if _, err := Decode(s.Encode()); (err == nil) != (level == feature.Repair) {
 				t.Errorf("Decode(%s): error %v", s.Encode(), err)
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"unicode/utf8"
+
+	"phonond/redisproto/feature"
 )
 
 // slots is the number of hash slots. The regions' slot ranges must cover them all.
@@ -66,25 +68,25 @@ func (s *State) validate() error {
 
 // validateFeatures checks that the state uses nothing above its feature level.
 func (s *State) validateFeatures() error {
-	if s.Spread != nil && s.Features < FeatureSpread {
+	if s.Spread != nil && s.Features < feature.Spread {
 		return fmt.Errorf("feature level %d does not support spreading keys over regions", s.Features)
 	}
-	if len(s.Users) > 0 && s.Features < FeatureMembers {
+	if len(s.Users) > 0 && s.Features < feature.Members {
 		return fmt.Errorf("feature level %d does not support ACL users", s.Features)
 	}
-	if len(s.Libraries) > 0 && s.Features < FeatureMembers {
+	if len(s.Libraries) > 0 && s.Features < feature.Members {
 		return fmt.Errorf("feature level %d does not support functions", s.Features)
 	}
-	if s.LastMigration > 0 && s.Features < FeatureMembers {
+	if s.LastMigration > 0 && s.Features < feature.Members {
 		return fmt.Errorf("feature level %d does not support key migration", s.Features)
 	}
-	if len(s.Everywhere) > 0 && s.Features < FeatureChunks {
+	if len(s.Everywhere) > 0 && s.Features < feature.Chunks {
 		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
 	}
-	if s.Features < FeatureRepair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
+	if s.Features < feature.Repair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
 		return fmt.Errorf("feature level %d does not support dead nodes", s.Features)
 	}
-	if s.Features < FeatureRepair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
+	if s.Features < feature.Repair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
 		return fmt.Errorf("feature level %d does not support pinned leaders", s.Features)
 	}
 	return nil
@@ -107,7 +109,7 @@ func (r *Rollback) validate(level int, regions []string) error {
 	switch {
 	case r == nil:
 		return nil
-	case level < FeatureMerge:
+	case level < feature.Merge:
 		return fmt.Errorf("feature level %d does not support cancelling a migration", level)
 	case r.Step != RollbackHalt && r.Step != RollbackSettle && r.Step != RollbackReturn:
 		return fmt.Errorf("unknown rollback step %q", r.Step)

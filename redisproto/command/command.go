@@ -38,7 +38,7 @@ const (
 	PubSub                           // is a Pub/Sub command
 	LostIsZero                       // replies 0 if the client has lost its lock, permits or reference
 	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
-	VersionGated                     // unknown to the first release: rejected below feature level LevelVersionGated
+	VersionGated                     // unknown to the first release: rejected below feature level feature.Members
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it uses keys that it does not name
 	Random                           // chooses elements at random
@@ -135,7 +135,7 @@ type Spec struct {
 	// option without checking CallLevel, so the option itself must remain a syntax error in the log.
 	Rewrite func(args [][]byte) [][]byte
 	// Strict, if not nil, names an internal command to run with the same arguments in place of the client's, or
-	// returns "". It needs feature level [LevelMerge]. mayRead is whether the client may GET the first key.
+	// returns "". It needs feature level [feature.Merge]. mayRead is whether the client may GET the first key.
 	Strict func(mayRead bool) string
 	// TooLong, if not nil, returns the error text for a call with an oversized name or metadata, or "". The
 	// client's node checks this, because the state machine must still apply longer ones from old logs.
@@ -183,15 +183,6 @@ type Spec struct {
 // Has reports whether all of the given flags are set.
 func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 
-// Aliases of the levels in package feature.
-const (
-	LevelVersionGated = feature.Members
-	LevelChunks       = feature.Chunks
-	LevelMerge        = feature.Merge
-	LevelJobs         = feature.Jobs
-	LevelAttempts     = feature.Attempts
-)
-
 // Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the
 // call is rejected, because an older node would halt on its log entry.
 func (s *Spec) Level(args [][]byte) int {
@@ -199,7 +190,7 @@ func (s *Spec) Level(args [][]byte) int {
 	case s.CallLevel != nil:
 		return s.CallLevel(args)
 	case s.Has(VersionGated):
-		return LevelVersionGated
+		return feature.Members
 	}
 	return 0
 }
@@ -326,7 +317,7 @@ func (c *Call) User() string { return c.signed(1) }
 func (c *Call) TrackingID() string { return c.signed(2) }
 
 // WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing. It requires
-// feature level [LevelMerge]: older nodes would parse the name as part of the tracking id.
+// feature level [feature.Merge]: older nodes would parse the name as part of the tracking id.
 func WithAccount(signature, user string) string {
 	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
 }
@@ -337,7 +328,7 @@ func (c *Call) Account() string {
 }
 
 // RoutedAfter returns c with the number of the latest migration that its sender knows of. A call without keys needs
-// that, because only its sender knows to which other groups it goes. It requires feature level [LevelAttempts].
+// that, because only its sender knows to which other groups it goes. It requires feature level [feature.Attempts].
 func (c Call) RoutedAfter(migration uint64) Call {
 	fields := []string{c.Sender(), c.User(), c.TrackingID(), c.signed(3), strconv.FormatUint(migration, 10)}
 	c.Client = new(strings.Join(fields, "\x00"))

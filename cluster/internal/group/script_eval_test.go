@@ -17,6 +17,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -633,14 +634,14 @@ func TestScriptIsAppliedAtTheFeatureLevelAtWhichItRan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runGroup(t, func(r *harness) {
 				var level atomic.Int64
-				level.Store(command.LevelJobs)
+				level.Store(feature.Jobs)
 				r.config = func(cfg *Config) {
 					cfg.Scripts.Engine, cfg.Features.Level = lineScripts{}, func() int { return int(level.Load()) }
 				}
 				n := r.open("v")
 				r.leader()
 				n.must("SET", "other", "1")
-				out := run(n, func() { level.Store(command.LevelAttempts) })
+				out := run(n, func() { level.Store(feature.Attempts) })
 				if stored := n.must("HLEN", key).Int; out.err != nil || !out.replies[0].IsError() || stored != 0 {
 					t.Errorf("the script got %+v, and %d fields are stored; want the refusal of level 7, and none", out, stored)
 				}

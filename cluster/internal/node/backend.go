@@ -22,6 +22,7 @@ import (
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -132,7 +133,7 @@ func (b *backend) Track(ctx context.Context) resp.Value {
 		return errReply
 	}
 	switch {
-	case b.state.Supports(system.FeatureMembers):
+	case b.state.Supports(feature.Members):
 	case metadata.UpgradeHeld(b.state.Load()):
 		return errUpgradeHeld
 	default:

@@ -9,8 +9,8 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/fsm"
-	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -102,10 +102,10 @@ func (n *Node) scriptHost(name string, publish func([]scripts.Message)) scripts.
 func (n *Node) features(name string) group.Features {
 	f := group.Features{
 		CanDrain: n.canDrainSessions,
-		CanChunk: func() bool { return n.state.Supports(system.FeatureChunks) },
+		CanChunk: func() bool { return n.state.Supports(feature.Chunks) },
 	}
 	if name != placement.System {
-		f.CanRaiseTokens = func() bool { return n.state.Supports(system.FeatureMembers) }
+		f.CanRaiseTokens = func() bool { return n.state.Supports(feature.Members) }
 		f.Level = func() int { return n.state.Load().Features }
 	}
 	return f

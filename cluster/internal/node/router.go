@@ -5,7 +5,7 @@ import (
 
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/route/sessionlease"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // newRouter registers the RPC handlers, and returns a router with its session service.
@@ -46,14 +46,14 @@ func (n *Node) newRouter() *route.Router {
 		Log:        n.log,
 		CanDrain:   n.canDrainSessions,
 		Peers:      n.peers,
-		CanAdopt:   func() bool { return n.state.Supports(system.FeatureAttempts) },
+		CanAdopt:   func() bool { return n.state.Supports(feature.Attempts) },
 	})
 	n.peers.Register(r.Sessions.Handlers())
 	return r
 }
 
 // canDrainSessions reports whether closing a session may be spread over several log entries.
-func (n *Node) canDrainSessions() bool { return n.state.Supports(system.FeatureMerge) }
+func (n *Node) canDrainSessions() bool { return n.state.Supports(feature.Merge) }
 
 // homeGroup returns the group in which this node's clients open sessions: the local region's group or, if that
 // region stores no keys, the first group that does.

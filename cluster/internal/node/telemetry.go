@@ -17,7 +17,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // telemetry records what a node does, for operators.
@@ -104,7 +104,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Backup:          func() time.Time { return backup.LastBackup(n.state.Load()) },
 		Clocks:          n.controllers.clock.Clocks.Comparison,
 		Deadlocks:       n.countDeadlocks,
-		TracksRecords:   func() bool { return n.state.Supports(system.FeatureJobs) },
+		TracksRecords:   func() bool { return n.state.Supports(feature.Jobs) },
 		LocalReads:      n.backend.localReads.Answered,
 		EverywhereReads: n.backend.localReads.AnsweredLatest,
 		FencingRejects:  n.backend.fencing.Load,

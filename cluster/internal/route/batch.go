@@ -5,6 +5,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 // Kind classifies calls by how a group executes them.
@@ -55,7 +56,7 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 	case c.Spec.Has(command.Write):
 		// A remote leader drops replies that are too large. For a write that returns data, such as LPOP, that would
 		// lose the data. From this feature level on, the state machine ends a request before its replies add up to that.
-		if r.cfg.Supports(command.LevelJobs) || !returnsData(c) {
+		if r.cfg.Supports(feature.Jobs) || !returnsData(c) {
 			return Writes
 		}
 		if g := r.cfg.Groups()[group]; g != nil && g.IsLeader() {

@@ -8,6 +8,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -40,14 +41,14 @@ func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 			{[]string{"FCALL", release, "1", key, "me"}, Unbatched, Unbatched},
 			{[]string{"EVAL", other, "1", key, "me"}, Unbatched, Unbatched},
 		} {
-			for level, want := range map[int]Kind{command.LevelMerge: tt.older, command.LevelJobs: tt.newest} {
+			for level, want := range map[int]Kind{feature.Merge: tt.older, feature.Jobs: tt.newest} {
 				x.cfg.Supports = func(needed int) bool { return needed <= level }
 				if _, got := x.BatchKey(calls(tt.args)); got != want {
 					t.Errorf("level %d: the kind of %.45q is %d, want %d", level, tt.args, got, want)
 				}
 			}
 		}
-		x.cfg.Supports = func(needed int) bool { return needed < command.LevelJobs }
+		x.cfg.Supports = func(needed int) bool { return needed < feature.Jobs }
 		if known := x.withBuiltins(calls([]string{"EVAL", release, "1", key, "me"})); known != nil {
 			t.Errorf("a script was rewritten to %q, which older nodes cannot apply", known[0].Args)
 		}

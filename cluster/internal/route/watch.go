@@ -6,6 +6,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -15,7 +16,7 @@ const keyVersion = "keyversion"
 // Watch returns the current versions of keys for [Router.Exec], or an error reply.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	name := keyVersion
-	if r.cfg.Supports(command.LevelAttempts) {
+	if r.cfg.Supports(feature.Attempts) {
 		name = fsm.Watch
 	}
 	calls := []command.Call{r.callOn(name, db, keys...)}

@@ -19,7 +19,7 @@ import (
 	restore "phonond/cluster/internal/commands/backup"
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -448,7 +448,7 @@ func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 
 func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{system.FeatureMembers, system.FeatureChunks} {
+	for _, level := range []int{feature.Members, feature.Chunks} {
 		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
 			defer admin.Close()

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // oneNode is the cheapest cluster for tests that let much virtual time pass.
@@ -353,7 +353,7 @@ func TestHotRecordIsStoredWithinHardTimeout(t *testing.T) {
 // Only records that do not coalesce fill a queue.
 func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 	t.Parallel()
-	atLevel(t, system.FeatureJobs, func(t *testing.T, c *Cluster) {
+	atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		d := newDatabase(func(_ context.Context, name string) error {
 			if name == "hot" {
@@ -621,7 +621,7 @@ func TestCacheFallsBackForEachForbiddenCommand(t *testing.T) {
 // Its two records must not coalesce.
 func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 	t.Parallel()
-	atLevel(t, system.FeatureJobs, func(t *testing.T, c *Cluster) {
+	atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {
 		d := newDatabase(nil)
 		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
 		defer w.cl.Close()

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // The records are in two groups, so that every figure has to be combined.
@@ -57,7 +57,7 @@ func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) {
 		c.Configure = withConsole
-		c.Level = system.FeatureMerge
+		c.Level = feature.Merge
 	}, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -121,7 +121,7 @@ func TestRestrictedUserListsOnlyItsOwnRecords(t *testing.T) {
 
 func TestJobsAreRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = system.FeatureMerge }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Level = feature.Merge }, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		client.mustDo("PHONON.UPGRADE", "HOLD")

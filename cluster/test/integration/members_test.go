@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // waitLevel waits until the cluster reaches the highest feature level, which allows membership changes.
 func (c *Cluster) waitLevel(client *Client) {
-	c.Wait("the highest feature level", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
+	c.Wait("the highest feature level", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == feature.Highest })
 }
 
 // TestWipedNodeRegainsReplicas checks that a node that restarts with an empty disk automatically gets new

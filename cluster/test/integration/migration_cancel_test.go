@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -242,7 +242,7 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 // release does not support rollbacks.
 func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
 		r.must("PHONON.UPGRADE", "HOLD")

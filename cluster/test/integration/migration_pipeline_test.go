@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // The tests in this file scale chunks and data down by the same factor, so that they need little CPU.
@@ -312,7 +312,7 @@ func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 	t.Parallel()
 	older := func(c *Cluster) {
-		c.Level = system.FeatureMerge
+		c.Level = feature.Merge
 		c.Net.Latency("east", "west", 0) // so that it starts in time to hold the upgrade
 		c.Net.Latency("east", "north", 0)
 		c.Net.Latency("west", "north", 0)

@@ -8,7 +8,7 @@ import (
 
 	"phonond/cluster/internal/group"
 	"phonond/fsm"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -184,7 +184,7 @@ func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 // released in one log entry, because the previous release cannot release them in batches.
 func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		admin.mustDo("PHONON.UPGRADE", "HOLD")
@@ -194,7 +194,7 @@ func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
 		if !s.released() {
 			t.Error("the session is draining, want it closed in one entry")
 		}
-		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != system.FeatureChunks {
+		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != feature.Chunks {
 			t.Fatalf("feature level = %d, want it held", level)
 		}
 		s.finish()

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt checks that an upgraded cluster writes nothing that its old release
@@ -13,7 +13,7 @@ import (
 // the new release fail with an error that says how to finish the upgrade.
 func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 	t.Parallel()
-	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
+	for _, old := range []int{feature.Base, feature.Members, feature.Chunks} {
 		withSetup(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
@@ -38,7 +38,7 @@ func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 					t.Errorf("%s: %+v", args, v)
 				}
 			}
-			if old < system.FeatureMembers {
+			if old < feature.Members {
 				for _, command := range []string{
 					"PFADD k a", "EVAL return{redis.call('PFADD',KEYS[1],'a')} 1 k", "CLIENT TRACKING ON", "PHONON.NODE LEAVE solo-3 FORCE", "PHONON.RAISE-TOKENS 1000000",
 					"PHONON.RESTORE BEGIN id 1", "ACL SETUSER app on >x",
@@ -55,7 +55,7 @@ func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 				})
 			}
 			client.Do("PHONON.UPGRADE", "FINISH")
-			c.Wait("the upgrade to finish", func() bool { return level() == system.Features })
+			c.Wait("the upgrade to finish", func() bool { return level() == feature.Highest })
 			if v := client.Do("PHONON.UPGRADE", "STATUS"); v.IsError() || v.Field("held").Int != 0 || v.Field("back_to").Str != "" {
 				t.Errorf("PHONON.UPGRADE STATUS = %+v", v)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"phonond/cluster/test/clustertest"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // TestRaisingFencingTokensIsRejectedDuringUpgrade checks that PHONON.RAISE-TOKENS is rejected until all nodes are upgraded,
@@ -15,7 +15,7 @@ func TestRaisingFencingTokensIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) {
 		c.Configure = clustertest.Spread
-		c.Level = system.FeatureBase
+		c.Level = feature.Base
 	}, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

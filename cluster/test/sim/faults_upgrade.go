@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/fsm/system"
 	"phonond/redisproto/feature"
 	"phonond/scripts/lab/history/suite"
 )
@@ -34,7 +33,7 @@ func (r *run) upgraded() bool { return !r.upgrade.held.Load() || r.upgrade.done.
 func (r *run) holdUpgrade() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
-	for client.Do("PHONON.STATUS").Field("features").Int < system.Features && !r.upgrade.held.Load() {
+	for client.Do("PHONON.STATUS").Field("features").Int < feature.Highest && !r.upgrade.held.Load() {
 		r.upgrade.held.Store(!client.Do("PHONON.UPGRADE", "HOLD").IsError())
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -50,13 +49,13 @@ func (r *run) finishUpgrade() {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
 	}
 	v, err = r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1")
-	if err == nil && !v.IsError() && r.plan.heldLevel < system.FeatureJobs {
+	if err == nil && !v.IsError() && r.plan.heldLevel < feature.Jobs {
 		r.monitor.violation("REF.MERGE with MAXAGE was accepted during a held upgrade: %+v", v)
 	}
 
 	err = r.retry(rng, func() error {
 		v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "FINISH")
-		if err == nil && v.Field("features").Int != system.Features {
+		if err == nil && v.Field("features").Int != feature.Highest {
 			err = fmt.Errorf("%+v", v)
 		}
 		return err

@@ -26,7 +26,7 @@ import (
 	"phonond/cluster/test/sim/witness"
 	"phonond/cluster/test/simdisk"
 	"phonond/cluster/test/simnet"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
 )
@@ -137,7 +137,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		c.DefaultPlacement = p.keys
 		c.Reads = p.reads
 		c.RepairAfter = p.repairAfter
-		if !r.has("upgrade-hold") || p.heldLevel >= system.FeatureChunks { // older releases lack read-everywhere rules
+		if !r.has("upgrade-hold") || p.heldLevel >= feature.Chunks { // older releases lack read-everywhere rules
 			for _, prefix := range p.everywhere {
 				c.PlacementRules = append(c.PlacementRules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
@@ -312,7 +312,7 @@ func (r *run) waitLevel() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
 	r.cluster.Wait("all nodes support the newest features", func() bool {
-		return client.Do("PHONON.STATUS").Field("features").Int == system.Features
+		return client.Do("PHONON.STATUS").Field("features").Int == feature.Highest
 	})
 }
 

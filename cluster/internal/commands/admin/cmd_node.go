@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -68,7 +69,7 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // the node being removed may be the only one whose old release keeps the feature level low
+	if c.State.Load().Features < feature.Members { // the node being removed may be the only one whose old release keeps the feature level low
 		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
 	node := c.State.Load().Node(string(args[2]))

@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/shared/input"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -62,7 +63,7 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 		return resp.ErrSyntax
 	}
 	_, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CheckFeatureLevel(s, system.FeatureChunks); err != nil {
+		if err := metadata.CheckFeatureLevel(s, feature.Chunks); err != nil {
 			return err
 		}
 		return metadata.SetReadScope(s, prefix, where)
@@ -90,7 +91,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
-		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not support the commands that the migration's pre-check sends
+		if err := metadata.CheckFeatureLevel(s, feature.Members); err != nil { // older nodes do not support the commands that the migration's pre-check sends
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -139,7 +140,7 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 	if !ok || rate > 0 && rate < minMigrationRate {
 		return resp.Err("ERR invalid rate: must be unlimited, or a size per second of at least 1kb, such as 10mb")
 	}
-	if err := metadata.CheckFeatureLevel(c.latest(), system.FeatureJobs); err != nil { // an older leader would ignore the limit
+	if err := metadata.CheckFeatureLevel(c.latest(), feature.Jobs); err != nil { // an older leader would ignore the limit
 		return changeFailed(err)
 	}
 	return c.set(metadata.MigrationRate, strconv.FormatInt(rate, 10))(args)

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -23,7 +24,7 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 		if err := metadata.CancelMigration(s, c.HasMirror); err != nil {
 			return err
 		}
-		return metadata.CheckFeatureLevel(s, system.FeatureMerge)
+		return metadata.CheckFeatureLevel(s, feature.Merge)
 	})
 	if err != nil {
 		return changeFailed(err)
@@ -78,7 +79,7 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	switch {
 	case state.Migration.Rollback != nil:
 		what = "the rollback of the cancelled key migration"
-	case state.Features >= system.FeatureMerge:
+	case state.Features >= feature.Merge:
 		back = `; "phononctl place --cancel" moves the keys back`
 	}
 	if why := blockingGroups(groups); why != "" {

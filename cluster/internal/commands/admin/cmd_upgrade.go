@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"phonond/cluster/internal/control/metadata"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -13,10 +13,10 @@ import (
 func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	s := c.State.Load()
 	var behind []string
-	if s.Features < system.Features {
+	if s.Features < feature.Highest {
 		behind = c.Membership.Levels("").Behind(s)
 	}
-	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
+	return resp.Fields("features", s.Features, "newest", feature.Highest, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
 }
 
 // holdUpgrade implements PHONON.UPGRADE HOLD.
@@ -58,7 +58,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 			return resp.Err("ERR " + resp.OneLine(err.Error()))
 		}
 	}
-	if s := c.State.Load(); s.Features < system.Features {
+	if s := c.State.Load(); s.Features < feature.Highest {
 		c.Membership.RaiseLevel()
 		c.State.AwaitAll(ctx, c.State.Load().Epoch)
 	}

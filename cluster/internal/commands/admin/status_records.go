@@ -6,7 +6,7 @@ import (
 
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/peer/rpc"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // lateCompletion is how long a completion may wait before status warns. The alert PhonondCompletionLate has the
@@ -38,7 +38,7 @@ func (c *Commands) localRecords() map[string]recordCounts {
 // queryRecords returns the counts by node and group. It asks the nodes directly: a read through the router would
 // delay the status while a group has no leader.
 func (c *Commands) queryRecords() map[string]map[string]recordCounts {
-	if !c.State.Supports(system.FeatureJobs) {
+	if !c.State.Supports(feature.Jobs) {
 		return nil
 	}
 	return rpc.CallAllJSON[map[string]recordCounts](c.Peers, "records", nil)

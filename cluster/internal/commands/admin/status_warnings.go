@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
@@ -208,7 +209,7 @@ func (c *Commands) clockWarnings() (list []string) {
 
 // upgradeWarnings reports the nodes that an upgrade is waiting for.
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Features < system.Features && systemHasLeader(groups) { // without a leader in the system group, the upgrade cannot be finished anyway
+	if state.Features < feature.Highest && systemHasLeader(groups) { // without a leader in the system group, the upgrade cannot be finished anyway
 		if text := c.Membership.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}

@@ -11,6 +11,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -227,7 +228,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if metadata.CheckFeatureLevel(c.State.Load(), system.FeatureMerge) != nil {
+	if metadata.CheckFeatureLevel(c.State.Load(), feature.Merge) != nil {
 		return c.sendItems(items, fsm.LoadBackup)
 	}
 	keys, nodelists := fsm.SplitNodelists(items)

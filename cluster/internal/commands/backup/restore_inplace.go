@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -17,7 +18,7 @@ import (
 
 // begin records an in-place restore in s, if the cluster can accept one.
 func begin(s *system.State, r inPlaceRestore) error {
-	if err := metadata.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
+	if err := metadata.CheckFeatureLevel(s, feature.Merge); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
 	}
 	if s.Migration != nil {
@@ -49,7 +50,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if err := metadata.CheckFeatureLevel(c.State.Load(), system.FeatureMerge); err != nil {
+	if err := metadata.CheckFeatureLevel(c.State.Load(), feature.Merge); err != nil {
 		return errReply(err)
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))

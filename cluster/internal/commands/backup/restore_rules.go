@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -93,7 +94,7 @@ func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) 
 	case everywhere && slices.Contains(s.Everywhere, prefix):
 		return nil
 	case everywhere:
-		return errors.Join(metadata.CheckFeatureLevel(s, system.FeatureChunks), metadata.SetReadScope(s, prefix, where))
+		return errors.Join(metadata.CheckFeatureLevel(s, feature.Chunks), metadata.SetReadScope(s, prefix, where))
 	case slices.ContainsFunc(s.Rules, func(r system.Rule) bool { return r.Prefix == prefix }), prefix == "" && metadata.DefaultOwner(s) == "":
 		return nil
 	case s.Settings[metadata.MigrationPaused] != "":

@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -37,7 +38,7 @@ func (c *Commands) source(args [][]byte) resp.Value {
 			return errEnded
 		}
 		// Older nodes would copy to a mirror before their replicas are complete.
-		if r.Cluster != s.ID && s.Features >= system.FeatureJobs {
+		if r.Cluster != s.ID && s.Features >= feature.Jobs {
 			s.Settings[sourceSetting] = r.String()
 		}
 		return nil

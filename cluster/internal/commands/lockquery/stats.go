@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"phonond/fsm/system"
 	"phonond/redisproto"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -13,7 +13,7 @@ import (
 var statsFields = []struct {
 	name    string
 	age     bool // the groups' values are combined by maximum, not by sum
-	records bool // known only at [system.FeatureJobs]
+	records bool // known only at [feature.Jobs]
 }{
 	{name: "keys"}, {name: "locks"}, {name: "waiters"}, {name: "resources"}, {name: "references"}, {name: "completions"},
 	{name: "dead-letters", records: true}, {name: "failing", records: true},
@@ -26,7 +26,7 @@ func (c *Commands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	return combineStats(replies, c.State.Supports(system.FeatureJobs))
+	return combineStats(replies, c.State.Supports(feature.Jobs))
 }
 
 // combineStats combines the groups' replies to LOCK.COUNTS. A field that is not known for every group is omitted,

@@ -18,6 +18,7 @@ import (
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
@@ -94,7 +95,7 @@ func (r replyError) Error() string { return r.reply.Str }
 // changes.
 func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (errReply resp.Value) {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // a new cluster may not have raised its feature level yet
+	if c.State.Load().Features < feature.Members { // a new cluster may not have raised its feature level yet
 		level = c.Supported()
 	}
 	s, err := c.State.Change(ctx, func(s *system.State) error {

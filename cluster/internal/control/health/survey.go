@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // Survey collects the status of replicas from all nodes.
@@ -258,7 +259,7 @@ func NodeWarnings(groups []GroupView) (list []string) {
 // not. A node exits if it finds an unknown command in its log. From the level of repair on, no node need be asked.
 func (s *Survey) CheckSetTime() error {
 	const command = fsm.SetTime
-	if s.State.Supports(system.FeatureRepair) {
+	if s.State.Supports(feature.Repair) {
 		return nil
 	}
 	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // This file admits nodes that arrive with an empty data directory: new nodes, and nodes that have lost their
@@ -46,9 +47,9 @@ func (m *Membership) admit(a *hello, h hello) bool {
 		return true
 	}
 	level := state.Features
-	if level < system.FeatureMembers {
+	if level < feature.Members {
 		level = min(h.Features, m.Supported(node.ID))
-		if level < system.FeatureMembers {
+		if level < feature.Members {
 			return false
 		}
 		if metadata.UpgradeHeld(state) {

@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/identity"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 const genesisFile = "cluster.json"
@@ -148,7 +149,7 @@ func waitReasons(replies []hello) (waits []string) {
 // decide returns the bootstrap record of the cluster to join or create, or nil to repeat the handshakes.
 func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
 	nodes := map[string]system.Node{}
-	features := cmp.Or(m.Level, system.Features)
+	features := cmp.Or(m.Level, feature.Highest)
 	for _, a := range replies {
 		if a.Rejected != "" {
 			return nil, fmt.Errorf("%w: %s", errRejected, a.Rejected)

@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // completeInterval is how often the system group's leader checks for changes to complete.
@@ -25,7 +26,7 @@ func (m *Membership) CompleteChanges() {
 		if g := m.Groups()[placement.System]; g == nil || !g.IsLeader() {
 			continue
 		}
-		if s := m.State.Load(); s.Features < system.Features && !metadata.UpgradeHeld(s) {
+		if s := m.State.Load(); s.Features < feature.Highest && !metadata.UpgradeHeld(s) {
 			m.RaiseLevel()
 		}
 		for _, node := range m.State.Load().Nodes {
@@ -40,7 +41,7 @@ func (m *Membership) CompleteChanges() {
 // RaiseLevel raises the feature level to the highest one that all nodes support.
 func (m *Membership) RaiseLevel() {
 	level := m.Supported("")
-	if level < system.FeatureMembers || level <= m.State.Load().Features {
+	if level < feature.Members || level <= m.State.Load().Features {
 		return
 	}
 	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
@@ -67,7 +68,7 @@ func (m *Membership) Levels(lost string) metadata.FeatureLevels {
 		case lost:
 			return 0, metadata.ErrStarting
 		case m.Self().ID:
-			return system.Features, nil
+			return feature.Highest, nil
 		}
 		return rpc.CallJSON[int](ctx, m.Peers, node, "features", nil)
 	})

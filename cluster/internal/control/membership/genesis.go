@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 // Genesis records how the cluster was bootstrapped. Every node stores it. It determines each group's initial
@@ -38,7 +39,7 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 	rand.Read(seed[:]) // never fails
 	g = &Genesis{
 		State: system.State{
-			Features:  system.FeatureBase,
+			Features:  feature.Base,
 			Name:      conf.Cluster.Name,
 			ID:        randomHex(16),
 			Epoch:     1,
@@ -54,7 +55,7 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 	placeKeys(&g.State, conf)
 	if len(users) > 0 {
 		g.State.Users = users
-		g.State.Features = max(g.State.Features, system.FeatureMembers)
+		g.State.Features = max(g.State.Features, feature.Members)
 	}
 	for _, p := range plan.Groups {
 		g.State.Groups = append(g.State.Groups, system.Group{
@@ -84,12 +85,12 @@ func placeKeys(s *system.State, conf *config.Config) {
 		s.Rules = append(s.Rules, system.Rule(r))
 		if r.Region == "" {
 			s.Spread = metadata.SlotRanges(regions)
-			s.Features = max(s.Features, system.FeatureSpread)
+			s.Features = max(s.Features, feature.Spread)
 		}
 	}
 	slices.Sort(s.Everywhere)
 	if len(s.Everywhere) > 0 { // older releases reject read-everywhere rules in the configuration, so require a higher level
-		s.Features = system.FeatureChunks
+		s.Features = feature.Chunks
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // regionOf returns the group that owns key according to s.
@@ -84,10 +85,10 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 		features int
 		where    map[string]string
 	}{
-		"nothing set": {"", nil, system.FeatureBase, map[string]string{"foo": "east", "bar": "east"}},
-		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, system.FeatureBase, map[string]string{"foo": "east", "eu:1": "west"}},
-		"spread":      {config.PlacementSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
-		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{
+		"nothing set": {"", nil, feature.Base, map[string]string{"foo": "east", "bar": "east"}},
+		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, feature.Base, map[string]string{"foo": "east", "eu:1": "west"}},
+		"spread":      {config.PlacementSpread, nil, feature.Base, map[string]string{"foo": "west", "bar": "east"}},
+		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, feature.Spread, map[string]string{
 			"foo":            "west",
 			"bar":            "east",
 			"queue:critical": "east",

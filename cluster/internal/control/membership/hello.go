@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // hello is the handshake message between nodes, which works even before they share a cluster. The caller sends
@@ -134,7 +135,7 @@ func (m *Membership) hello() hello {
 		Node:      m.Self(),
 		Plan:      m.settingsHash(),
 		Settings:  m.bootstrapSettings(),
-		Features:  system.Features,
+		Features:  feature.Highest,
 		Positions: m.Positions.all(),
 	}
 	if g := m.Genesis.Load(); g != nil {

@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -105,8 +106,8 @@ func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
 // Only a node of release 0.1.0, which reports no feature level, keeps a new cluster at the base level.
 func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 	n := newMembership(t, testNode("e1", "east"))
-	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
-		replies := []hello{{Node: three[0], Features: system.Features}, {Node: three[1], Features: oldest}, {Node: three[2], Features: system.Features}}
+	for oldest, want := range map[int]int{0: feature.Base, feature.Highest: feature.Highest} {
+		replies := []hello{{Node: three[0], Features: feature.Highest}, {Node: three[1], Features: oldest}, {Node: three[2], Features: feature.Highest}}
 		g, err := n.decide(replies, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // Membership is one node's side of the membership protocol.
@@ -62,7 +63,7 @@ type Membership struct {
 func (m *Membership) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// returns the highest feature level that this node supports
-		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
+		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, feature.Highest, 10), nil },
 		// returns the last log position of a local replica
 		"end": m.handleLogEnd,
 		// returns how long ago this node last heard from each of the given nodes

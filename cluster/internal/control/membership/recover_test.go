@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // The surviving replica may lag behind the metadata that its node has learned from others. Recovering from the
@@ -12,7 +13,7 @@ import (
 func TestSystemGroupRecoveryUsesNewestKnownMetadata(t *testing.T) {
 	at := func(epoch, generation uint64, voters ...string) *system.State {
 		s := &system.State{
-			Features:   system.FeatureMembers,
+			Features:   feature.Members,
 			Name:       "test",
 			ID:         strings.Repeat("ab", 16),
 			Epoch:      epoch,

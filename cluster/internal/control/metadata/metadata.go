@@ -20,6 +20,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -92,7 +93,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 		if now.Encode() == before {
 			return now, nil
 		}
-		if err := CheckFeatureLevel(now, system.FeatureMembers); err != nil {
+		if err := CheckFeatureLevel(now, feature.Members); err != nil {
 			return nil, err
 		}
 		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", strconv.FormatUint(now.Epoch, 10), now.Encode()))
@@ -119,7 +120,7 @@ func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(befor
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // report a too low feature level here, because Decode's error would not help an operator
+		if early := CheckFeatureLevel(now, feature.Members); early != nil && now.Encode() != before.Encode() { // report a too low feature level here, because Decode's error would not help an operator
 			return early
 		}
 		if after, err = system.Decode(now.Encode()); dry && err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 func noMirrors(string) bool { return false }
@@ -22,7 +23,7 @@ func node(id string) system.Node {
 // region.
 func newState(t *testing.T, ids ...string) *system.State {
 	t.Helper()
-	s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
+	s := &system.State{Features: feature.Members, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
 	var regions []string
 	for _, id := range ids {
 		s.Nodes = append(s.Nodes, node(id))

@@ -7,13 +7,14 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // RepairSuspended returns why no node may be marked dead or alive at present, or "".
 func RepairSuspended(s *system.State) string {
 	recovered, _ := recovering(s)
 	switch {
-	case s.Features < system.FeatureRepair:
+	case s.Features < feature.Repair:
 		return "repair needs the upgrade to be finished on all nodes"
 	case s.Settings[MembersPaused] != "":
 		return "membership changes are paused: phononctl node resume"

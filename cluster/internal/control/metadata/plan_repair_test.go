@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // shaped returns a cluster with the given numbers of nodes in the regions a, b, c and so on, or nil if they cannot
@@ -24,7 +25,7 @@ func shaped(t *testing.T, goal placement.Goal, shape ...int) *system.State {
 		}
 	}
 	s := newState(t, ids...)
-	s.Features, s.Goal = system.FeatureRepair, string(goal)
+	s.Features, s.Goal = feature.Repair, string(goal)
 	if plan(s, noMirrors, s.RegionNames()...) != nil {
 		return nil
 	}
@@ -395,7 +396,7 @@ func TestRepairOutlookSaysWhyNot(t *testing.T) {
 		down, want string
 		change     func(s *system.State)
 	}{
-		{"a1", "upgrade", func(s *system.State) { s.Features = system.FeatureMerge }},
+		{"a1", "upgrade", func(s *system.State) { s.Features = feature.Merge }},
 		{"a1", "paused", func(s *system.State) { s.Settings = map[string]string{MembersPaused: "yes"} }},
 		{"a1", "restore", func(s *system.State) { s.Settings = map[string]string{InPlaceRestoreSetting: "1"} }},
 		{"a1", "recovery", func(s *system.State) { s.Group("a").RecoveredFrom = "a2" }},

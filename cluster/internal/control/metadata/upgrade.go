@@ -11,12 +11,12 @@ import (
 )
 
 // UpgradeHeldSetting is non-empty after "phononctl upgrade hold": the feature level is then not raised, so
-// nodes can roll back. Every release stores it, but only those with [system.FeatureChunks] honor it.
+// nodes can roll back. Every release stores it, but only those with [feature.Chunks] honor it.
 const UpgradeHeldSetting = "upgrade-held"
 
 // RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.
 func RollbackRelease(s *system.State) string {
-	if s.Features >= system.Features {
+	if s.Features >= feature.Highest {
 		return ""
 	}
 	return feature.Release(s.Features)
@@ -24,7 +24,7 @@ func RollbackRelease(s *system.State) string {
 
 // UpgradeHeld reports whether an operator has frozen the feature level, to keep a rollback possible.
 func UpgradeHeld(s *system.State) bool {
-	return s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features
+	return s.Settings[UpgradeHeldSetting] != "" && s.Features < feature.Highest
 }
 
 // RaiseFeatureLevel raises the feature level to level, which all nodes must support, unless the upgrade is
@@ -41,7 +41,7 @@ type FeatureLevels map[string]int
 
 // Supported returns the highest level that all nodes support, ignoring the node named lost, if any.
 func (l FeatureLevels) Supported(s *system.State, lost string) int {
-	lowest := system.Features
+	lowest := feature.Highest
 	for _, node := range s.Nodes {
 		if node.ID != lost {
 			lowest = min(lowest, l[node.ID])
@@ -52,20 +52,20 @@ func (l FeatureLevels) Supported(s *system.State, lost string) int {
 
 // Behind returns the nodes that have not confirmed support for this release's highest feature level.
 func (l FeatureLevels) Behind(s *system.State) []string {
-	return slices.DeleteFunc(s.NodeIDs(), func(id string) bool { return l[id] >= system.Features })
+	return slices.DeleteFunc(s.NodeIDs(), func(id string) bool { return l[id] >= feature.Highest })
 }
 
 // CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.
 func (l FeatureLevels) CheckHold(s *system.State) error {
-	if s.Features >= system.Features {
+	if s.Features >= feature.Highest {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
-			feature.Release(system.Features-1))
+			feature.Release(feature.Highest-1))
 	}
 
 	// These nodes ignore "upgrade hold": as leaders of the system group, they would raise the feature level.
 	var unaware []string
 	for _, node := range s.Nodes {
-		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
+		if level := l[node.ID]; level > s.Features && level < feature.Chunks {
 			unaware = append(unaware, node.ID)
 		}
 	}
@@ -98,19 +98,19 @@ func CheckFeatureLevel(s *system.State, level int) error {
 func RequiredFeatureLevel(command string) int {
 	switch command {
 	case "move.tokens", "backup.load": // added in release 0.2.0
-		return system.FeatureMembers
+		return feature.Members
 	}
-	return system.FeatureChunks
+	return feature.Chunks
 }
 
 // Warning describes an upgrade in progress for PHONON.STATUS, or returns "".
 func (l FeatureLevels) Warning(s *system.State) string {
-	if s.Features >= system.Features {
+	if s.Features >= feature.Highest {
 		return ""
 	}
 	behind := strings.Join(l.Behind(s), ", ")
 	missing := "the newest release's features are disabled"
-	if s.Features < system.FeatureMembers {
+	if s.Features < feature.Members {
 		missing = "members cannot be changed and backups cannot be restored"
 	}
 

@@ -19,7 +19,7 @@ func stateOf(level int, held string) *system.State {
 
 // Each case is one stage of an upgrade from an older release.
 func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
-	newest := system.Features
+	newest := feature.Highest
 	all := FeatureLevels{"a": newest, "b": newest, "c": newest}
 	for name, tt := range map[string]struct {
 		level   int

@@ -8,7 +8,7 @@ import (
 
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // nodeActivity is what a node reports during a migration.
@@ -43,7 +43,7 @@ const (
 // followActivity keeps m.activity current while this node may have keys to migrate.
 func (m *Migrator) followActivity() {
 	for m.Tasks.Pause(activityPollInterval, false) {
-		if s := m.State.Load(); s.Migration == nil || s.Features < system.FeatureJobs || !m.leadsDataGroup() {
+		if s := m.State.Load(); s.Migration == nil || s.Features < feature.Jobs || !m.leadsDataGroup() {
 			continue
 		}
 		for _, node := range m.Peers.Nodes() {

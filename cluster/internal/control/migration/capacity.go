@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // Check returns an error if the migration planned in s, which has not started yet, could not complete under
@@ -60,7 +61,7 @@ func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) 
 			return sizes, nil
 		}
 	}
-	if s.Features < system.FeatureMerge { // the leader may run a release without this RPC
+	if s.Features < feature.Merge { // the leader may run a release without this RPC
 		return nil, nil
 	}
 	return nil, fmt.Errorf("timed out waiting for the leader of group %s to measure its keys: try again", from)

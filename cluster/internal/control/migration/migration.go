@@ -10,7 +10,7 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/fsm"
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -132,7 +132,7 @@ func (m *migration) migrateChunks() (failure error) {
 // mayContinue reports whether this node should work on a chunk. A pause does not stop one that is closed already.
 func (m *migration) mayContinue(closed bool) bool {
 	s := m.State.Load()
-	if m.generations == nil && s.Features >= system.FeatureAttempts { // the next attempt has a name
+	if m.generations == nil && s.Features >= feature.Attempts { // the next attempt has a name
 		return false
 	}
 	return m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil && (closed || !m.paused())
@@ -141,7 +141,7 @@ func (m *migration) mayContinue(closed bool) bool {
 // conditions returns what limits the migration's pace at present.
 func (m *migration) conditions() conditions {
 	s := m.State.Load()
-	if s.Features < system.FeatureJobs { // older nodes report no activity, and would take over a wide window in one chunk
+	if s.Features < feature.Jobs { // older nodes report no activity, and would take over a wide window in one chunk
 		return conditions{load: 1, held: true}
 	}
 	a := m.activity.summary(m.move)

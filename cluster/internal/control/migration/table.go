@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/internal/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // RoutingTable builds the routing table for s. It keeps the progress in the table now, which may be nil.
@@ -20,7 +21,7 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	for _, g := range s.Groups {
 		homes[g.Name] = g.Home
 	}
-	if s.Features >= system.FeatureAttempts {
+	if s.Features >= feature.Attempts {
 		table = table.WithStamps()
 	}
 	return table.WithHomes(homes), nil

@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // pinTimeout bounds the change of a pin, which needs the system group. A transfer does not.
@@ -93,7 +94,7 @@ func atHome(s *system.State, g *system.Group, id string) bool {
 
 // changePin lets change set a group's pin, and logs a failure. It does nothing until all nodes support pins.
 func (l *Leader) changePin(name string, change func(*system.State, *system.Group)) {
-	if !l.State.Supports(system.FeatureRepair) {
+	if !l.State.Supports(feature.Repair) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, pinTimeout)

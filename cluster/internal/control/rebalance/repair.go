@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // Repairer marks nodes as dead when nobody has heard from them for a delay, and as alive when they have returned.
@@ -115,7 +116,7 @@ func (r *Repairer) check(g *group.Group) error {
 		}
 		held = cmp.Or(held, err)
 	}
-	if len(suspects) > 0 && s.Features >= system.FeatureRepair {
+	if len(suspects) > 0 && s.Features >= feature.Repair {
 		r.askPeers(suspects)
 	}
 	if metadata.LargeOutage(s, silent) {

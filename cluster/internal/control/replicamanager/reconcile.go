@@ -14,6 +14,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -91,7 +92,7 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 
 // matches reports whether this node hosts exactly the replicas that s assigns to it.
 func (m *Manager) matches(s *system.State) bool {
-	if s.Features < system.FeatureMembers {
+	if s.Features < feature.Members {
 		return true
 	}
 	set := m.set.Load()

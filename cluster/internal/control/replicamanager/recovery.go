@@ -14,6 +14,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -59,7 +60,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if old == nil || old.Replica() != q.Replica {
 		return errors.New("another operator has just recovered the system group")
 	}
-	if err := metadata.CheckFeatureLevel(m.State.Load(), system.FeatureMembers); err != nil {
+	if err := metadata.CheckFeatureLevel(m.State.Load(), feature.Members); err != nil {
 		return err
 	}
 	text := old.Read(metadata.Call("SYS.STATE"))[0].Str
@@ -126,10 +127,10 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 	}
 	facts.Known = m.Survey.LastToken()
 	s := m.State.Load()
-	if s.Features >= system.FeatureJobs {
+	if s.Features >= feature.Jobs {
 		facts.Wall = time.Now().UnixMilli()
 	}
-	if s.Features >= system.FeatureAttempts {
+	if s.Features >= feature.Attempts {
 		facts.Generation = s.Group(name).RecoveryGen
 	}
 	facts.Migration, err = migration.Latest(s)

@@ -12,8 +12,8 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
-	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,7 +39,7 @@ func New(n Node) *Reads {
 		MaxAge:   n.MaxAge,
 		Uptime:   n.Uptime,
 		Position: n.Peers.Commands.Call("position"),
-		Enabled:  func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
+		Enabled:  func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(feature.Chunks) },
 		Replica: func(group string) Replica {
 			if g := n.Groups()[group]; g != nil {
 				return g
@@ -78,7 +78,7 @@ func New(n Node) *Reads {
 // level 5, where a node of an earlier release in this region would serve multi-key reads unsafely.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
-	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)
+	return covered > 0 && covered == all && n.State.Supports(feature.Merge)
 }
 
 // WaitsForIntent reports whether c is a write that may have to notify the replicas that read locally: it names
@@ -127,7 +127,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Groups() {
-			if name == placement.System || !g.IsLeader() || !n.State.Supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
+			if name == placement.System || !g.IsLeader() || !n.State.Supports(feature.Merge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
 				continue
 			}
 			s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale

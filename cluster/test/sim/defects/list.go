@@ -298,7 +298,7 @@ var typical = []Defect{
 		Sign: `held upgrade finished on its own`,
 		File: "cluster/internal/control/metadata/upgrade.go",
 		Edits: []Edit{{
-			`s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features`,
+			`s.Settings[UpgradeHeldSetting] != "" && s.Features < feature.Highest`,
 			`s.Settings[UpgradeHeldSetting] != "" && s.Features < 0`,
 		}},
 		Faults: "upgrade-hold",

@@ -36,7 +36,7 @@ var procedures = []Defect{
 	{
 		Name: "field-enables-jobs", What: "a hash field that a client can write switches on the behaviour of a later release",
 		File: "fsm/coord_ref_job.go", Sign: `the digests differ`, Test: mixedReleases,
-		Edits: []Edit{{"{ return v.hasLevel(command.LevelJobs) }", "{ return true }"}},
+		Edits: []Edit{{"{ return v.hasLevel(feature.Jobs) }", "{ return true }"}},
 	},
 	{
 		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",

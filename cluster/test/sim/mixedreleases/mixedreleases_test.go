@@ -24,6 +24,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/suite"
@@ -45,8 +46,8 @@ type release struct {
 }
 
 var releases = []release{
-	{"0.3.0", command.LevelMerge, strings.NewReplacer(`"phonond/fsm/oplog"`, "", "oplog.", "fsm.")},
-	{"0.4.0", command.LevelJobs, strings.NewReplacer()},
+	{"0.3.0", feature.Merge, strings.NewReplacer(`"phonond/fsm/oplog"`, "", "oplog.", "fsm.")},
+	{"0.4.0", feature.Jobs, strings.NewReplacer()},
 }
 
 func TestReleasesApplyLogsAsTodaysCodeDoes(t *testing.T) {

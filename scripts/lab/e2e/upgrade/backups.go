@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -20,7 +20,7 @@ import (
 var noBackups = regexp.MustCompile(`release 0\.1\.0, which has no backups|the leader of group \w+ does not support this command; it may run an older release`)
 
 // hasBackups reports whether the old release has PHONON.BACKUP.
-func (r *rolling) hasBackups() bool { return r.oldLevel > system.FeatureBase }
+func (r *rolling) hasBackups() bool { return r.oldLevel > feature.Base }
 
 // checkBackups takes a backup with the current phononctl through a node of each version, and checks it.
 func (r *rolling) checkBackups(ctx context.Context, when string) error {

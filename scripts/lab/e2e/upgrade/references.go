@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -107,10 +107,10 @@ func (c *openResources) checkRejected(s *script, level int64) {
 	merge := cmd("REF.MERGE", referenced, "first", oldDigest, "too early")
 	tracked := slices.Concat(merge, cmd("MAXAGE", "1"))
 	gated := [][]string{slices.Concat(tracked, cmd("COALESCE"))}
-	if level < system.FeatureJobs {
+	if level < feature.Jobs {
 		gated = append(gated, tracked, cmd("REF.FAIL", executing, c.token, "too early"), cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session))
 	}
-	if level < system.FeatureMerge {
+	if level < feature.Merge {
 		gated = append(gated, merge, cmd("REF.RELEASE", referenced, "second", "DEFER"))
 	}
 	for _, args := range gated {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/scripts/harness/collections"
 	"phonond/scripts/harness/proctest"
 )
@@ -52,7 +52,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	r.oldLevel = v.Field("features").Int
-	r.hold = r.topology.hold && r.oldLevel < system.Features
+	r.hold = r.topology.hold && r.oldLevel < feature.Highest
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	r.serial = &serializable{
 		cluster:  r.cluster,
 		old:      r.from,
-		staleOld: r.oldLevel == system.FeatureChunks,
+		staleOld: r.oldLevel == feature.Chunks,
 		witness:  r.topology.witness,
 		began:    time.Now(),
 	}
@@ -124,7 +124,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err := r.checkBackups(ctx, "after the upgrade"); err != nil {
 		return err
 	}
-	if r.oldLevel == system.Features { // no format has changed, so a node can still be downgraded
+	if r.oldLevel == feature.Highest { // no format has changed, so a node can still be downgraded
 		if err := r.restart(ctx, nodes[0], r.from, func() {}); err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 // checkFeatureGated returns an error if an upgraded node accepts a level 4 feature while the cluster is below
 // that level.
 func checkFeatureGated(n *proctest.Node) error {
-	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureChunks {
+	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= feature.Chunks {
 		return err
 	}
 	switch _, err := proctest.Call(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
@@ -347,7 +347,7 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 // checkVersionGate checks that every node rejects the new REF commands before the upgrade has finished. An old
 // node does not recognize REF.RELEASE DEFER, and forwards it to a leader of either version.
 func (r *rolling) checkVersionGate() error {
-	if r.ended || r.oldLevel >= system.Features {
+	if r.ended || r.oldLevel >= feature.Highest {
 		return nil
 	}
 	for _, n := range r.cluster.Nodes() {

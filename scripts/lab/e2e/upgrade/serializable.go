@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history"
@@ -55,7 +55,7 @@ func (s *serializable) place(ctx context.Context) error {
 		if err != nil && !strings.Contains(v.Str, "unknown command") {
 			return err
 		}
-		if v.Field("features").Int < system.FeatureChunks {
+		if v.Field("features").Int < feature.Chunks {
 			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
 			return nil
 		}
