@@ -70,6 +70,7 @@ type batch struct {
 	messages []Message // the messages of pipelined PUBLISH commands
 	bytes    int       // total size of the batched arguments
 	locals   []localReply
+	spent    time.Duration // how long the first call has waited for [Client.prepareSessions]
 }
 
 // len returns the number of calls, or of messages to publish.

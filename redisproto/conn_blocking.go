@@ -108,7 +108,10 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.inLoop.needsGoroutine = true
 	c.executePending()
 	c.lastCmd.Store(call.Spec)
-	c.prepareSessions(call) // a blocking call outwaits an outage, so a failure is left to confirmGrant
+	spent, _ := c.prepareSessions(call) // a blocking call outwaits an outage, so a failure is left to confirmGrant
+	if timeout > 0 {
+		timeout = max(timeout-spent, time.Millisecond)
+	}
 
 	var reply resp.Value
 	served := false

@@ -71,7 +71,8 @@ func (r *localReads) enable(newReader func() LocalReader) {
 func (c *Client) do(calls []command.Call) []resp.Value {
 	replies, ok := c.tryLocalRead(calls, false)
 	if !ok {
-		replies = c.srv.do(c.ctx, calls)
+		replies = c.srv.do(command.WithSpent(c.ctx, c.batch.spent), calls)
+		c.batch.spent = 0
 		for i := range min(len(calls), len(replies)) {
 			if calls[i].Spec.Has(command.SessionAware) {
 				replies[i] = c.confirmGrant(calls[i], replies[i])
@@ -90,10 +91,12 @@ func (c *Client) exec(calls []command.Call) resp.Value {
 		}
 	}
 	defer c.localReads.sawLatest()
-	if errReply := c.prepareSessions(calls...); errReply.IsError() {
+	spent, errReply := c.prepareSessions(calls...)
+	if errReply.IsError() {
 		return errReply
 	}
-	return c.confirmTransaction(calls, c.srv.backend.Exec(c.ctx, c.tx.watched.versions, calls))
+	outcome := c.srv.backend.Exec(command.WithSpent(c.ctx, spent), c.tx.watched.versions, calls)
+	return c.confirmTransaction(calls, outcome)
 }
 
 // sawLatest records that the client may have seen the latest state, so that local reads do not go back in time.

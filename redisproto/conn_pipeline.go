@@ -177,10 +177,12 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	}
 	if !c.inLoop.executes && c.unsettledSession(call) != "" { // the event loop executes only calls in settled sessions
 		c.executePending()
-		if errReply := c.prepareSessions(call); errReply.IsError() {
+		spent, errReply := c.prepareSessions(call)
+		if errReply.IsError() {
 			c.reject(e.spec, errReply)
 			return false
 		}
+		c.batch.spent = spent
 	}
 
 	c.batch.calls = append(c.batch.calls, call)

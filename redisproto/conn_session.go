@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"strings"
+	"time"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -45,14 +46,16 @@ func (c *Client) adoptSession(call command.Call) (errReply resp.Value) {
 }
 
 // prepareSessions adopts the sessions of calls before they run, or returns an error reply. A session that has ended is
-// no error here: the call itself reports that.
-func (c *Client) prepareSessions(calls ...command.Call) (errReply resp.Value) {
+// no error here: the call itself reports that. The time spent counts against the calls' timeout.
+func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, errReply resp.Value) {
+	began := time.Now()
 	for _, call := range calls {
 		if v := c.adoptSession(call); v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
-			return v
+			errReply = v
+			break
 		}
 	}
-	return errReply
+	return time.Since(began), errReply
 }
 
 // confirmGrant returns the reply to a call, unless it may be a grant that is about to be taken away. It repeats the

@@ -58,7 +58,7 @@ func (s *Sessions) Adopt(c Conn, id string) (settled bool, errReply resp.Value) 
 	case connUnknown: // if it is open, adopting would end its locks when c closes
 		return false, errConnUnknown
 	}
-	if reply := s.KeepAlive(c, [][]byte{nil, []byte(id), []byte("CONN")}); reply.IsError() {
+	if reply := s.rebind(ctx, c, id); reply.IsError() {
 		return false, reply
 	}
 	return true, errReply

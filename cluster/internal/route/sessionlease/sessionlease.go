@@ -214,8 +214,16 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
+	if len(args) < 3 {
+		return s.keepAlive(ctx, id)
+	}
+	return s.rebind(ctx, c, id)
+}
+
+// rebind keeps a session alive, and binds it to c.
+func (s *Sessions) rebind(ctx context.Context, c Conn, id string) resp.Value {
 	reply := s.keepAlive(ctx, id)
-	if len(args) < 3 || reply.IsError() {
+	if reply.IsError() {
 		return reply
 	}
 	group, _ := s.groupOf(id)
