@@ -10,14 +10,15 @@ import (
 
 	"phonond/cluster/internal/commands/backup"
 	"phonond/cluster/internal/commands/pubsub"
-	"phonond/cluster/internal/commands/scripting"
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/metrics"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/route/followerread"
+	"phonond/cluster/internal/route/sessionlease"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -31,38 +32,52 @@ type backend struct {
 	log        *slog.Logger
 	state      *metadata.State
 	memory     *health.Memory
-	leads      func(group string) bool
-	loading    func() resp.Value // the reply while the node is starting
+	groups     *localReplicas
+	startup    *startupStatus
 	localReads *followerread.Reads
-	everywhere followerread.Node // keeps the groups informed of read-everywhere keys
+	everywhere *followerread.Node // keeps the groups informed of read-everywhere keys
 	broker     *pubsub.Broker
-	scripts    scripting.Scripts
 	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
 	restoreGate *backup.Gate
 
-	table   atomic.Pointer[route.Table]
-	router  atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
-	fencing metrics.FencingRejects
+	table   *atomic.Pointer[route.Table]
+	router  *late.Value[*route.Router] // empty until the node is running
+	fencing *metrics.FencingRejects
 }
 
-func (b *backend) isRunning() bool { return b.router.Load() != nil }
+func (n *Node) newBackend() *backend {
+	return &backend{
+		log:         n.log,
+		state:       n.state,
+		memory:      n.memory,
+		groups:      n.groups,
+		startup:     n.startup,
+		localReads:  n.localReads,
+		everywhere:  n.everywhere,
+		broker:      n.broker,
+		restoreGate: n.restoreGate,
+		table:       &n.table,
+		router:      &n.late.router,
+		fencing:     &n.fencing,
+	}
+}
 
 func (b *backend) Specs() []*command.Spec { return dataCommands.Specs() }
 
 func (b *backend) Loading() (errReply resp.Value, loading bool) {
-	if b.isRunning() {
+	if b.groups.Running() {
 		return errReply, false
 	}
 	// Not an outage reply: Redis answers PING with LOADING too, and the text tells an operator what the node waits for.
-	return resp.Err(b.loading().Str), true
+	return resp.Err(b.startup.loading().Str), true
 }
 
 // serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
 func (b *backend) serving() (r *route.Router, errReply resp.Value) {
-	r = b.router.Load()
+	r = b.router.Get()
 	switch {
 	case r == nil:
-		return nil, b.loading()
+		return nil, b.startup.loading()
 	case b.restoreGate.Load():
 		return nil, backup.ErrRestoring
 	}
@@ -77,7 +92,8 @@ func (b *backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	}
 	group, kind := r.BatchKey(calls)
 	s := b.state.Load()
-	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.localReads.Covers(calls)
+	hasEverywhereKeys := s != nil && len(s.Everywhere) > 0
+	near := kind == route.Reads && hasEverywhereKeys && b.localReads.Covers(calls)
 	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}
 }
 
@@ -171,7 +187,7 @@ func (b *backend) Undo(call command.Call, reply resp.Value) {
 	b.restoreGate.Enter()
 	defer b.restoreGate.Exit()
 	args := dataCommands.Undo(call.Args, reply)
-	r := b.router.Load()
+	r := b.router.Get()
 	if args == nil || r == nil {
 		return
 	}
@@ -205,6 +221,8 @@ func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, 
 	return b.broker.Query(ctx, args)
 }
 
+func (b *backend) sessions() *sessionlease.Sessions { return b.router.Get().Sessions }
+
 func (b *backend) adoptSession(c *redisproto.Client, id string) (settled bool, errReply resp.Value) {
 	r, errReply := b.serving()
 	if r == nil {
@@ -219,12 +237,12 @@ func (b *backend) rejectsOOM(c command.Call) bool {
 	if !b.memory.Full() {
 		return false
 	}
-	r := b.router.Load()
+	r := b.router.Get()
 	if r == nil {
 		return false
 	}
 	group, ok := r.Owner(c)
-	return ok && b.leads(group)
+	return ok && b.groups.leads(group)
 }
 
 // checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
@@ -233,8 +251,8 @@ func (b *backend) checkFeatureLevel(level int) (errReply resp.Value) {
 	switch {
 	case b.state.Supports(level):
 		return errReply
-	case !b.isRunning():
-		return b.loading()
+	case !b.groups.Running():
+		return b.startup.loading()
 	case metadata.UpgradeHeld(b.state.Load()):
 		return errUpgradeHeld
 	}
@@ -248,7 +266,7 @@ var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.
 func (b *backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
-	if !b.isRunning() {
+	if !b.groups.Running() {
 		return metadata.ErrStarting
 	}
 	s, err := b.state.Change(ctx, func(s *system.State) error {

@@ -5,6 +5,11 @@ import (
 	"path/filepath"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/commands/admin"
+	"phonond/cluster/internal/commands/backup"
+	"phonond/cluster/internal/commands/info"
+	"phonond/cluster/internal/commands/lockquery"
+	"phonond/cluster/internal/commands/scripting"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/group/storage"
 	"phonond/redisproto"
@@ -46,8 +51,19 @@ func CheckNew(conf *config.Config) (warnings []string, err error) { return nil, 
 
 // checkUsers returns an error if the configured users are invalid as the initial users of a new cluster.
 func checkUsers(conf *config.Config) error {
-	n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
-	server, err := redisproto.New(n.respConfig(), &n.backend)
+	// ACL rules name commands, so parsing them takes a server that knows all commands. It never runs one.
+	commands := localCommands{
+		admin:     new(admin.Commands),
+		backup:    new(backup.Commands),
+		info:      new(info.Commands),
+		locks:     new(lockquery.Commands),
+		functions: new(scripting.Commands),
+	}
+	idle := new(backend)
+	rc := respSettings(conf, slog.New(slog.DiscardHandler))
+	rc.Commands = commands.all(idle)
+
+	server, err := redisproto.New(rc, idle)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/internal/commands/sentinel"
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/console"
 	"phonond/cluster/internal/observe/httpserver"
 	"phonond/cluster/internal/peer/transport"
@@ -23,14 +24,21 @@ type clientPorts struct {
 	log     *slog.Logger
 	tasks   *tasks.Tasks
 
-	server  *redisproto.Server
-	local   *transport.PipeListener // listener for client connections from within the process
-	http    *httpserver.Server      // nil if http.listen is off
+	server  *late.Value[*redisproto.Server] // set by open
+	local   *transport.PipeListener         // listener for client connections from within the process
+	http    *httpserver.Server              // nil if http.listen is off
 	console console.Console
 }
 
-// Server returns the Redis server, or nil until its port is open.
-func (c *clientPorts) Server() *redisproto.Server { return c.server }
+func (n *Node) newClientPorts() *clientPorts {
+	return &clientPorts{
+		network: n.cfg.Network,
+		log:     n.log,
+		tasks:   &n.tasks,
+		server:  &n.late.server,
+		local:   transport.NewPipeListener(),
+	}
+}
 
 // open opens the RESP ports, and serves them with server.
 func (c *clientPorts) open(server *redisproto.Server, conf *config.RESP, tls *tls.Config) error {
@@ -46,7 +54,8 @@ func (c *clientPorts) open(server *redisproto.Server, conf *config.RESP, tls *tl
 		}
 		listeners = append(listeners, redisproto.ReadOnlyListener(near))
 	}
-	c.server, c.local = server, transport.NewPipeListener()
+
+	c.server.Set(server)
 	c.tasks.Go(func() { server.Serve(c.local) })
 	for _, ln := range listeners {
 		c.serve(server, ln, tls)
@@ -74,11 +83,11 @@ func (c *clientPorts) openSentinel(s *sentinel.Sentinel, conf *config.Sentinel, 
 	if conf.TLS == config.Off {
 		tls = nil
 	}
-	c.serve(s.Open(c.server), ln, tls)
+	c.serve(s.Open(c.server.Get()), ln, tls)
 	return nil
 }
 
-// openHTTP opens the port for probes, metrics and the console, and adds the console and the logins to conf. The node
+// openHTTP opens the port for probes, metrics and the console, and adds the console to conf. The node
 // works without the port, so failing to listen is not fatal.
 func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
 	if addr == config.Off {
@@ -91,10 +100,6 @@ func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
 	}
 	c.console = console.New(c.dialLocal)
 	conf.Console = c.console
-	conf.Log = c.log
-	conf.HasPassword = c.server.HasPassword
-	conf.Login = c.server.Authenticate
-	conf.Allowed = c.server.MayRun
 	c.http = httpserver.New(conf)
 	c.tasks.Go(func() {
 		if err := c.http.Serve(ln); err != nil {

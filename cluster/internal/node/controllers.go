@@ -1,125 +1,103 @@
 package node
 
 import (
-	"context"
-	"time"
-
+	"phonond/cluster/internal/commands/admin"
 	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/control/rebalance"
-	"phonond/cluster/internal/observe/history"
-	"phonond/cluster/internal/peer/rpc"
-	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/tasks"
-	"phonond/fsm"
-	"phonond/redisproto/command"
 )
 
 // controllers are the loops with which a node steers the groups that it leads: their wall time, leadership, replicas
 // and keys.
 type controllers struct {
-	clock    clocksync.Monitor
-	leader   rebalance.Leader
-	repairer rebalance.Repairer
-	migrator migration.Migrator
+	clock    *clocksync.Monitor
+	leader   *rebalance.Leader
+	repairer *rebalance.Repairer
+	migrator *migration.Migrator
 }
 
-// handlers returns the RPC handlers that the controllers call on other nodes.
-func (c *controllers) handlers() []map[string]rpc.Handler {
-	return []map[string]rpc.Handler{c.clock.Handlers(), c.leader.Handlers(), c.migrator.Handlers()}
+func (n *Node) newControllers() *controllers {
+	return &controllers{
+		clock:    n.newClockMonitor(),
+		leader:   n.newLeader(),
+		repairer: n.newRepairer(),
+		migrator: n.newMigrator(),
+	}
 }
 
 func (c *controllers) start(tasks *tasks.Tasks) {
-	for _, run := range []func(){
-		c.clock.Run, c.migrator.Run, c.repairer.Run,
-		c.leader.ReturnToPreferred, c.leader.TransferIfUnfit, c.leader.TransferIfDiskSlow, c.leader.TransferIfUnreachable,
-		c.leader.ChangeMembers,
-	} {
-		tasks.Go(run)
+	tasks.Go(c.clock.Run)
+	tasks.Go(c.migrator.Run)
+	tasks.Go(c.repairer.Run)
+	tasks.Go(c.leader.ReturnToPreferred)
+	tasks.Go(c.leader.TransferIfUnfit)
+	tasks.Go(c.leader.TransferIfDiskSlow)
+	tasks.Go(c.leader.TransferIfUnreachable)
+	tasks.Go(c.leader.ChangeMembers)
+}
+
+func (n *Node) newClockMonitor() *clocksync.Monitor {
+	return &clocksync.Monitor{
+		Clocks:  n.clocks,
+		Peers:   n.peers,
+		Tasks:   &n.tasks,
+		Log:     n.log,
+		Uptime:  n.cfg.Uptime,
+		Local:   n.localClock,
+		Greeter: n.membership,
+		Survey:  n.survey,
+		State:   n.state,
 	}
 }
 
-func (n *Node) wireControllers(clocks *clocksync.Clocks) {
-	c, conf := &n.controllers, n.cfg.Config
-	c.clock = clocksync.Monitor{
-		Clocks:     clocks,
-		Peers:      n.peers,
-		Tasks:      &n.tasks,
-		Log:        n.log,
-		Wall:       n.cfg.Wall,
-		Uptime:     n.cfg.Uptime,
-		GroupTimes: n.groupTimes,
-		SetTime:    n.setTime,
-		CanSetTime: n.survey.CheckSetTime,
-		Greet: func(ctx context.Context, node string) {
-			if addr, ok := n.ports.book.Addr(node); ok {
-				_, _ = n.membership.Greet(ctx, addr)
-			}
-		},
-	}
-	c.leader = rebalance.Leader{
+func (n *Node) newLeader() *rebalance.Leader {
+	return &rebalance.Leader{
 		Node:      n.ID(),
-		Region:    conf.Region,
+		Region:    n.cfg.Config.Region,
 		HomeDelay: n.cfg.Settle,
 		Log:       n.log,
 		Tasks:     &n.tasks,
-		State:     &n.state,
+		State:     n.state,
 		Peers:     n.peers,
-		Survey:    &n.survey,
-		Writes:    &n.disk.Writes,
-		Space:     n.disk.Space,
-		Groups:    n.localGroups,
-		DialledBy: func(node string, within time.Duration) bool { return n.ports.mux.DialledBy(node, within) },
+		Survey:    n.survey,
+		Disk:      n.dir.disk,
+		Slow:      &n.slowDisk,
+		Groups:    n.groups,
+		Mux:       &n.late.mux,
 	}
-	c.repairer = rebalance.Repairer{
+}
+
+func (n *Node) newRepairer() *rebalance.Repairer {
+	return &rebalance.Repairer{
 		Node:      n.ID(),
-		Delay:     conf.RepairAfter,
+		Delay:     n.cfg.Config.RepairAfter,
 		Log:       n.log,
 		Tasks:     &n.tasks,
-		State:     &n.state,
-		Survey:    &n.survey,
-		HasMirror: conf.Mirror.Has,
-		LastHeard: n.membership.LastHeard,
-		Record: func(node, what string) {
-			n.telemetry.sampler.AddEvent(history.Event{At: time.Now().UnixMilli(), Node: node, What: what})
-		},
+		State:     n.state,
+		Survey:    n.survey,
+		HasMirror: n.cfg.Config.Mirror.Has,
+		Witnesses: n.membership,
+		History:   &n.telemetry.sampler.Recorder,
 	}
-	c.migrator = migration.Migrator{
-		Log:         n.log,
-		Tasks:       &n.tasks,
-		State:       &n.state,
-		Table:       &n.backend.table,
-		Peers:       n.peers,
-		Survey:      &n.survey,
-		Router:      n.backend.router.Load,
-		Groups:      n.localGroups,
-		OnFinish:    n.commands.admin.AnnounceMigration,
-		Limits:      migration.DefaultLimits(),
-		KeyCommands: func() int64 { return n.clients.server.Meter().KeyCommands() },
-	}
+}
+
+func (n *Node) newMigrator() *migration.Migrator {
+	limits := migration.DefaultLimits()
 	if hook := n.cfg.Hooks.Migration; hook != nil {
-		hook(&c.migrator.Limits)
+		hook(&limits)
 	}
-}
-
-// groupTimes yields the replicated wall-clock time of each group that this node leads, if it has been set.
-func (n *Node) groupTimes(yield func(string, time.Time) bool) {
-	for name := range n.localGroups() {
-		if at, ok := n.Time(name); ok && !yield(name, at) {
-			return
-		}
+	return &migration.Migrator{
+		Log:      n.log,
+		Tasks:    &n.tasks,
+		State:    n.state,
+		Table:    &n.table,
+		Peers:    n.peers,
+		Survey:   n.survey,
+		Router:   &n.late.router,
+		Groups:   n.groups,
+		Server:   &n.late.server,
+		Limits:   limits,
+		OnFinish: func() { admin.AnnounceMigration(n.peers) },
 	}
-}
-
-// setTime sets a group's wall time to the time that most nodes agree on, and returns the adjustment.
-func (n *Node) setTime(name string) (by time.Duration, err error) {
-	table := dataCommands
-	if name == placement.System {
-		table = systemCommands
-	}
-	replies, err := n.state.Run(n.tasks.Ctx, name, []command.Call{table.Call(fsm.SetTime)})
-	if err != nil {
-		return 0, err
-	}
-	return time.Duration(replies[0].Int) * time.Millisecond, nil
 }

@@ -23,10 +23,10 @@ type secrets struct {
 	gossipKeys     [][]byte
 }
 
-// expiry returns the expiry time of each certificate by use. USE_ca is the first of that use's issuers to expire.
-func (s *secrets) expiry() map[string]time.Time {
+// Expiry returns the expiry time of each certificate by use. USE_ca is the first of that use's issuers to expire.
+func (c *credentials) Expiry() map[string]time.Time {
 	expiry := map[string]time.Time{}
-	for _, cert := range s.certificates {
+	for _, cert := range c.Load().certificates {
 		use := cert.Use
 		if cert.Issuer {
 			use += "_ca"
@@ -78,6 +78,12 @@ func (c *credentials) clientTLS() *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return c.Load().clients, nil
 	}}
+}
+
+// needsClientCertificate reports whether clients must present a certificate. A renewal cannot change that.
+func (c *credentials) needsClientCertificate() bool {
+	clients := c.Load().clients
+	return clients != nil && clients.ClientCAs != nil
 }
 
 // watchExpiry logs certificate expiry warnings once a day, until the node stops.

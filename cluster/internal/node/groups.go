@@ -1,68 +1,132 @@
 package node
 
 import (
+	"log/slog"
+	"sync/atomic"
+
+	"phonond/cluster/internal/commands/backup"
+	"phonond/cluster/internal/commands/pubsub"
+	"phonond/cluster/internal/commands/scripting"
+	"phonond/cluster/internal/commands/sentinel"
+	"phonond/cluster/internal/commands/settings"
+	"phonond/cluster/internal/control/clocksync"
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/control/rebalance"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/late"
+	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
+	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// openGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
-func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
-	source := n.backend.broker.Source(conf.Name, conf.Replica)
-	events := source.Notifier(n.commands.settings.EventClasses)
-	n.setMachine(&conf.Machine, conf.Name, g.Seed)
+// groupOpener connects each replica that the replica manager opens to the node's services.
+type groupOpener struct {
+	cfg       *Config
+	log       *slog.Logger
+	tasks     *tasks.Tasks
+	state     *metadata.State
+	table     *atomic.Pointer[route.Table]
+	server    *late.Value[*redisproto.Server]
+	peers     *rpc.Peers
+	disk      *storage.SpaceMonitor
+	memory    *health.Memory
+	clock     *clocksync.Monitor
+	shared    *settings.Shared
+	scripts   scripting.Scripts
+	broker    *pubsub.Broker
+	backend   *backend
+	backup    *backup.Commands
+	telemetry *telemetry
+	sentinel  *sentinel.Sentinel
+}
+
+func (n *Node) newGroupOpener() *groupOpener {
+	return &groupOpener{
+		cfg:       &n.cfg,
+		log:       n.log,
+		tasks:     &n.tasks,
+		state:     n.state,
+		table:     &n.table,
+		server:    &n.late.server,
+		peers:     n.peers,
+		disk:      n.dir.disk,
+		memory:    n.memory,
+		clock:     n.controllers.clock,
+		shared:    &n.shared,
+		scripts:   n.scripts,
+		broker:    n.broker,
+		backend:   n.backend,
+		backup:    n.commands.backup,
+		telemetry: n.telemetry,
+		sentinel:  n.sentinel,
+	}
+}
+
+// OpenGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
+func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
+	source := o.broker.Source(conf.Name, conf.Replica)
+	events := source.Notifier(o.shared.EventClasses)
+	o.setMachine(&conf.Machine, conf.Name, g.Seed)
 	conf.Events = events.Add
-	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.telemetry.timers(conf.Name, &n.disk.Writes)
-	conf.Space = n.disk.Space
-	conf.MemoryFull = n.memory.Full
+	conf.Limits = o.limits(len(g.State.Groups))
+	conf.Timers = o.telemetry.timers(conf.Name, &o.disk.Writes)
+	conf.Space = o.disk.Space
+	conf.MemoryFull = o.memory.Full
 	if conf.Name != placement.System {
 		conf.Feed = source
 	}
-	n.setElections(conf)
-	conf.Scripts, conf.Features = n.scriptHost(conf.Name, source.Publish), n.features(conf.Name)
-	if hook := n.cfg.Hooks.Group; hook != nil {
+	o.setElections(conf)
+	conf.Scripts = o.scriptHost(conf.Name, source.Publish)
+	conf.Features = o.features(conf.Name)
+	if hook := o.cfg.Hooks.Group; hook != nil {
 		hook(conf)
 	}
+
 	opened, err := group.Open(*conf)
 	if err == nil {
-		n.tasks.Go(func() { events.Run(n.tasks.Ctx) })
+		o.tasks.Go(func() { events.Run(o.tasks.Ctx) })
 	}
 	return opened, err
 }
 
 // setMachine configures the state machine of a group.
-func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
+func (o *groupOpener) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	conf.Group = name
 	conf.Seed = seed
 	conf.Table = systemCommands
-	conf.EncodingLimits = n.commands.settings.Packing
-	conf.OpenBackup = n.commands.backup.OpenReader
+	conf.EncodingLimits = o.shared.Packing
+	conf.OpenBackup = o.backup.OpenReader
 	conf.ParsePlan = migration.ParsePlan
 	conf.Tag = route.Tag
 	conf.OnPanic = func(command string, p any) {
-		n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
+		o.log.Error("a command panicked, which is a defect; it changed nothing",
+			"group", name, "command", command, "panic", p)
 	}
 	if name != placement.System { // the system group holds no client keys
 		conf.Table = dataCommands
-		conf.Events = n.commands.settings.WantedEvents
+		conf.Events = o.shared.WantedEvents
 	}
 }
 
 // limits returns the limits of one replica, given how many groups share the disk.
-func (n *Node) limits(groups int) group.Limits {
-	snapshot, limits := n.cfg.Config.Snapshot, group.DefaultLimits()
+func (o *groupOpener) limits(groups int) group.Limits {
+	snapshot := o.cfg.Config.Snapshot
+	limits := group.DefaultLimits()
 	limits.SnapshotInterval = snapshot.Interval
 	limits.SnapshotEntries = int64(snapshot.Entries)
 	limits.SnapshotBytes = int64(snapshot.Bytes)
-	if share := n.disk.LogShare(groups); share > 0 { // only a small disk restricts the size of the Raft log
+	if share := o.disk.LogShare(groups); share > 0 { // only a small disk restricts the size of the Raft log
 		limits.TrailingBytes = min(limits.TrailingBytes, share)
 		limits.SnapshotBytes = min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
@@ -71,42 +135,42 @@ func (n *Node) limits(groups int) group.Limits {
 }
 
 // setElections configures a group's clocks, its connections to the other replicas, and its failover order.
-func (n *Node) setElections(conf *group.Config) {
+func (o *groupOpener) setElections(conf *group.Config) {
 	name := conf.Name
-	conf.Clocks.WallTime = n.controllers.clock.Clocks.Time
-	conf.Clocks.SyncWallTime = n.controllers.clock.Learn
-	conf.Peers = n.peers.ForGroup(name)
-	conf.OnLeaderChange = n.sentinel.LeaderChanged
-	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
+	conf.Clocks.WallTime = o.clock.Clocks.Time
+	conf.Clocks.SyncWallTime = o.clock.Learn
+	conf.Peers = o.peers.ForGroup(name)
+	conf.OnLeaderChange = o.sentinel.LeaderChanged
+	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(o.state.Load(), name, leader) }
 }
 
 // scriptHost returns how a group's leader runs scripts and checks their commands.
-func (n *Node) scriptHost(name string, publish func([]scripts.Message)) scripts.Host {
+func (o *groupOpener) scriptHost(name string, publish func([]scripts.Message)) scripts.Host {
 	return scripts.Host{
-		Engine:            n.backend.scripts,
+		Engine:            o.scripts,
 		Publish:           publish,
-		Subscribers:       n.backend.broker.Subscribers,
-		CheckFeatureLevel: n.backend.checkFeatureLevel,
-		WrongGroup:        func(c *command.Call) string { return n.backend.table.Load().WrongGroup(name, c) },
-		Stamp:             func(c command.Call) command.Call { return n.backend.table.Load().Stamp(c) },
+		Subscribers:       o.broker.Subscribers,
+		CheckFeatureLevel: o.backend.checkFeatureLevel,
+		WrongGroup:        func(c *command.Call) string { return o.table.Load().WrongGroup(name, c) },
+		Stamp:             func(c command.Call) command.Call { return o.table.Load().Stamp(c) },
 		CheckACL: func(user string, args [][]byte) resp.Value {
-			return n.clients.server.CheckScriptCall(user, args)
+			return o.server.Get().CheckScriptCall(user, args)
 		},
 		Audit: func(c command.Call, reply resp.Value, denied bool) {
-			n.clients.server.AuditScript(c, reply, denied)
+			o.server.Get().AuditScript(c, reply, denied)
 		},
 	}
 }
 
 // features returns what a group's leader may assume of the other nodes.
-func (n *Node) features(name string) group.Features {
-	f := group.Features{
-		CanDrain: n.canDrainSessions,
-		CanChunk: func() bool { return n.state.Supports(feature.Chunks) },
+func (o *groupOpener) features(name string) group.Features {
+	features := group.Features{
+		CanDrain: func() bool { return o.state.Supports(feature.Merge) },
+		CanChunk: func() bool { return o.state.Supports(feature.Chunks) },
 	}
 	if name != placement.System {
-		f.CanRaiseTokens = func() bool { return n.state.Supports(feature.Members) }
-		f.Level = func() int { return n.state.Load().Features }
+		features.CanRaiseTokens = func() bool { return o.state.Supports(feature.Members) }
+		features.Level = func() int { return o.state.Load().Features }
 	}
-	return f
+	return features
 }

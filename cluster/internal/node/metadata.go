@@ -1,13 +1,26 @@
 package node
 
 import (
-	"context"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"phonond/cluster/internal/commands/backup"
+	"phonond/cluster/internal/commands/pubsub"
+	"phonond/cluster/internal/commands/scripting"
+	"phonond/cluster/internal/commands/settings"
+	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/migration"
+	"phonond/cluster/internal/control/replicamanager"
+	"phonond/cluster/internal/late"
+	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/route/followerread"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
+	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
@@ -15,75 +28,139 @@ import (
 // times as often.
 const metadataPollInterval = time.Second
 
-// followSystem registers this node's addresses with the system group, and applies metadata changes until the
+// metadataFollower implements [metadata.Follower]: it applies new cluster metadata to the parts of the node.
+type metadataFollower struct {
+	cfg        *Config
+	log        *slog.Logger
+	started    time.Time
+	tasks      *tasks.Tasks
+	state      *metadata.State
+	table      *atomic.Pointer[route.Table]
+	router     *late.Value[*route.Router]
+	server     *late.Value[*redisproto.Server]
+	groups     *localReplicas
+	replicas   *replicamanager.Manager
+	membership *membership.Membership
+	ports      *peerPorts
+	peers      *rpc.Peers
+	clocks     *clocksync.Clocks
+	shared     *settings.Shared
+	scripts    scripting.Scripts
+	localReads *followerread.Reads
+	broker     *pubsub.Broker
+	gate       *backup.Gate
+	backup     *backup.Commands
+
+	mu tasks.Mutex // serializes the application of new metadata
+}
+
+func (n *Node) newMetadataFollower() *metadataFollower {
+	return &metadataFollower{
+		cfg:        &n.cfg,
+		log:        n.log,
+		started:    n.started,
+		tasks:      &n.tasks,
+		state:      n.state,
+		table:      &n.table,
+		router:     &n.late.router,
+		server:     &n.late.server,
+		groups:     n.groups,
+		replicas:   n.replicas,
+		membership: n.membership,
+		ports:      n.ports,
+		peers:      n.peers,
+		clocks:     n.clocks,
+		shared:     &n.shared,
+		scripts:    n.scripts,
+		localReads: n.localReads,
+		broker:     n.broker,
+		gate:       n.restoreGate,
+		backup:     n.commands.backup,
+	}
+}
+
+// startRouting publishes the router, and thereby makes the node run. It first retires the replicas left over from
+// before their group was recovered. From then on Follow does that, and the lock leaves no gap between the two.
+func (f *metadataFollower) startRouting(router *route.Router) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.replicas.RetireOutdated(f.state.Load())
+	f.router.Set(router)
+}
+
+// run registers this node's addresses with the system group, and applies metadata changes until the
 // node stops.
-func (n *Node) followSystem() {
-	done := false
+func (f *metadataFollower) run() {
+	registered := false
 	var seen uint64
-	for n.tasks.Pause(metadataPollInterval, !done) {
-		if local := n.state.Local(); local != nil {
+	for f.tasks.Pause(metadataPollInterval, !registered) {
+		if local := f.state.Local(); local != nil {
 			if index, _ := local.Digest(); index != seen {
 				seen = index
-				n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
+				f.Follow(local.Read(metadata.Call("SYS.STATE"))[0])
 			}
 		} else {
-			_, _ = n.state.Refresh(n.tasks.Ctx) // fetch the metadata from the leader: the system group was recovered while this node was down
+			// The system group was recovered while this node was down, so ask its leader.
+			_, _ = f.state.Refresh(f.tasks.Ctx)
 		}
-		if !done {
-			done = n.membership.Register() && n.confirmUsers()
+		if !registered {
+			registered = f.membership.Register() && f.confirmUsers()
 		}
 	}
 }
 
-// follow applies a reply to SYS.STATE, unless this node already has newer metadata.
-func (n *Node) follow(text resp.Value) {
+// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
+func (f *metadataFollower) Follow(text resp.Value) {
 	if text.Kind != resp.Bulk {
 		return
 	}
-	n.following.Lock()
-	defer n.following.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
 	s, err := system.Decode(text.Str)
-	if old := n.state.Load(); err == nil && s.Newer(old) {
-		if n.isRunning() { // first, so that no request that is routed by s reaches a replica that s replaces
-			n.replicas.RetireOutdated(s)
+	if old := f.state.Load(); err == nil && s.Newer(old) {
+		if f.groups.Running() { // first, so that no request that is routed by s reaches a replica that s replaces
+			f.replicas.RetireOutdated(s)
 		}
-		err = n.setState(s)
+		err = f.apply(s)
 		if s.Epoch != old.Epoch || s.RecoveryGen() != old.RecoveryGen() {
-			n.membership.SaveState(s)
+			f.membership.SaveState(s)
 		}
 	}
 	if err != nil {
-		n.cfg.Fatal(err) // with stale metadata, this node would route commands to the wrong groups
+		f.cfg.Fatal(err) // with stale metadata, this node would route commands to the wrong groups
 	}
-	if err == nil && membership.IdentityRevoked(s, n.me()) {
-		n.cfg.Fatal(membership.ErrLeft)
-	}
-}
-
-// refreshState fetches and applies the latest metadata. It gives up quickly if the system group has no leader.
-func (n *Node) refreshState() {
-	if !n.isRunning() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(n.tasks.Ctx, metadata.FollowTimeout)
-	defer cancel()
-	_, _ = n.state.Refresh(ctx)
-}
-
-// invalidateReplicas makes READONLY reads wait for newer local replica state if the metadata s starts or ends a
-// restore or a key migration.
-func (n *Node) invalidateReplicas(s *system.State) {
-	old := n.state.Load()
-	if old != nil && (metadata.Restoring(s.Settings) != metadata.Restoring(old.Settings) ||
-		s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
-		n.backend.localReads.Invalidate()
+	if err == nil && membership.IdentityRevoked(s, f.membership.Self()) {
+		f.cfg.Fatal(membership.ErrLeft)
 	}
 }
 
-// setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
-func (n *Node) setState(s *system.State) error {
-	previous := n.backend.table.Load()
-	recovered := metadata.HasNewRecovery(n.state.Load(), s)
+// Busy delays this node's confirmation of a metadata change while requests that the change forbids are running:
+// PHONON.RESTORE LOAD of a stopped restore, or any client request once a restore has shut clients out. They could
+// otherwise race with the restore's next step, such as a FLUSHALL.
+func (f *metadataFollower) Busy(s *system.State) bool {
+	if f.backup.HasStaleLoads(s) {
+		return true
+	}
+	clientsShutOut := s.Settings[metadata.RestoreSetting] != ""
+	return clientsShutOut && !f.gate.Drained()
+}
+
+// outdatesLocalReads reports whether next starts or ends a restore or a key migration. READONLY reads must then wait
+// for newer local replica state.
+func outdatesLocalReads(old, next *system.State) bool {
+	if old == nil {
+		return false
+	}
+	restoreChanged := metadata.Restoring(next.Settings) != metadata.Restoring(old.Settings)
+	migrationChanged := next.LastMigration != old.LastMigration || (next.Migration == nil) != (old.Migration == nil)
+	return restoreChanged || migrationChanged
+}
+
+// apply applies cluster metadata: key placement, node addresses, users, functions and shared settings.
+func (f *metadataFollower) apply(s *system.State) error {
+	previous := f.table.Load()
+	recovered := metadata.HasNewRecovery(f.state.Load(), s)
 	if recovered { // a recovered source may serve slots again that it had closed
 		previous = nil
 	}
@@ -91,31 +168,35 @@ func (n *Node) setState(s *system.State) error {
 	if err != nil {
 		return err
 	}
+
 	for _, node := range s.Nodes {
-		n.membership.Learn(node)
+		f.membership.Learn(node)
 	}
-	n.ports.setMembers(s.Nodes)
-	n.commands.settings.Apply(n.tasks.Ctx, s.Settings, n.log)
-	n.clients.server.SetNode(membership.ClientIDPrefix(s.Nodes, n.ID()), n.started)
-	n.clients.server.SetUsers(s.Users)
-	n.backend.scripts.Follow(s.Libraries)
-	n.invalidateReplicas(s)
-	n.backend.restoreGate.Set(s.Settings[metadata.RestoreSetting] != "")
-	n.membership.Positions.Forget(s.Revoked)
-	n.controllers.clock.Clocks.SetNodes(s.NodeIDs())
-	n.backend.broker.SetNodes(s.NodeIDs())
+	f.ports.setMembers(s.Nodes)
+	f.shared.Apply(f.tasks.Ctx, s.Settings, f.log)
+	f.server.Get().SetNode(membership.ClientIDPrefix(s.Nodes, f.peers.Self), f.started)
+	f.server.Get().SetUsers(s.Users)
+	f.scripts.Follow(s.Libraries)
+	if outdatesLocalReads(f.state.Load(), s) {
+		f.localReads.Invalidate()
+	}
+	f.gate.Set(s.Settings[metadata.RestoreSetting] != "")
+	f.membership.Positions.Forget(s.Revoked)
+	f.clocks.SetNodes(s.NodeIDs())
+	f.broker.SetNodes(s.NodeIDs())
+
 	if recovered { // before any frame that depends on s is sent
-		n.peers.AnnounceRecovery([]byte(s.Encode()))
+		f.peers.AnnounceRecovery([]byte(s.Encode()))
 	}
-	n.state.Store(s)
-	n.backend.table.Store(table)
+	f.state.Store(s)
+	f.table.Store(table)
 	if recovered {
-		n.backend.localReads.Invalidate()
-		n.backend.broker.Recovered()
+		f.localReads.Invalidate()
+		f.broker.Recovered()
 	}
-	for name, g := range n.localGroups() {
+	for name, g := range f.groups.All() {
 		if spec := s.Group(name); spec != nil {
-			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)
+			g.SetElectionTimeout(f.replicas.Timing(spec.Home).Election)
 		}
 	}
 	return nil
@@ -123,10 +204,10 @@ func (n *Node) setState(s *system.State) error {
 
 // confirmUsers fetches the current ACL users, and reports whether it succeeded. Until then the node has only
 // the users saved by its previous run.
-func (n *Node) confirmUsers() bool {
-	if _, err := n.state.Refresh(n.tasks.Ctx); err != nil {
+func (f *metadataFollower) confirmUsers() bool {
+	if _, err := f.state.Refresh(f.tasks.Ctx); err != nil {
 		return false
 	}
-	n.clients.server.ConfirmUsers()
+	f.server.Get().ConfirmUsers()
 	return true
 }

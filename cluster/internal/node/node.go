@@ -1,7 +1,3 @@
-// Package node wires the other areas into a [Node], one process of a phonond cluster. Packages cluster and launch and
-// the test harness call it. A node opens its data directory and ports, joins or bootstraps its cluster, opens
-// its replicas, and closes them all in reverse order. The package has no global state, so a test can run many
-// nodes in one process.
 package node
 
 import (
@@ -10,8 +6,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net/netip"
-	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,15 +13,23 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/commands/backup"
+	"phonond/cluster/internal/commands/lockquery"
+	"phonond/cluster/internal/commands/pubsub"
+	"phonond/cluster/internal/commands/scripting"
 	"phonond/cluster/internal/commands/sentinel"
+	"phonond/cluster/internal/commands/settings"
+	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/control/rebalance"
 	"phonond/cluster/internal/control/replicamanager"
-	"phonond/cluster/internal/group"
-	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/observe/metrics"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/peer/transport"
+	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/route/followerread"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/fsm"
@@ -61,35 +63,70 @@ type Config struct {
 	Hooks Hooks
 }
 
-// Node is one process of the cluster. It connects its parts, and starts and stops them in order. No part holds the
-// Node: each gets the parts and functions that it needs.
+func (cfg Config) withDefaults() Config {
+	if cfg.Network == nil {
+		cfg.Network = transport.TCP()
+	}
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
+	}
+	if cfg.Uptime == nil {
+		cfg.Uptime = clocksync.Uptime
+	}
+	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
+	return cfg
+}
+
+// Node is one process of the cluster. It owns the parts, and starts and stops them in order.
 type Node struct {
-	cfg     Config
-	log     *slog.Logger
-	started time.Time
-	self    atomic.Pointer[system.Node] // this node's record; joining may raise its incarnation
+	cfg         Config
+	log         *slog.Logger
+	started     time.Time
+	dir         *dataDir
+	credentials *credentials
 
-	lock        *os.File // the data directory lock
-	disk        *storage.SpaceMonitor
-	memory      health.Memory
-	credentials credentials
-	clients     clientPorts
-	ports       peerPorts
+	// State that several parts share.
+	self     atomic.Pointer[system.Node] // this node's record; joining may raise its incarnation
+	table    atomic.Pointer[route.Table] // nil until the node has joined its cluster
+	shared   settings.Shared             // what CONFIG SET has stored for all nodes
+	slowDisk rebalance.SlowDisk
+	fencing  metrics.FencingRejects
+	late     lateParts
 
-	peers       *rpc.Peers
-	membership  *membership.Membership
-	state       metadata.State
-	following   tasks.Mutex // serializes the application of new metadata
-	replicas    *replicamanager.Manager
-	controllers controllers
+	// The parts, in the order in which newNode constructs them.
+	memory      *health.Memory
+	restoreGate *backup.Gate
+	groups      *localReplicas
+	clocks      *clocksync.Clocks
+	localClock  *clocksync.Reader
 
-	backend  backend
-	commands localCommands
-	sentinel *sentinel.Sentinel // runs even if its port is off
+	clients *clientPorts
+	ports   *peerPorts
+	links   peerLinks
+	peers   *rpc.Peers
+	state   *metadata.State
 
-	survey    health.Survey
-	probes    health.Probes
-	telemetry telemetry
+	home       *homeGroups
+	reporter   *reporter
+	survey     *health.Survey
+	probes     *health.Probes
+	membership *membership.Membership
+	startup    *startupStatus
+
+	broker     *pubsub.Broker
+	everywhere *followerread.Node
+	localReads *followerread.Reads
+	scripts    scripting.Scripts
+	backend    *backend
+
+	locks       *lockquery.Commands
+	telemetry   *telemetry
+	controllers *controllers
+	commands    *localCommands
+	sentinel    *sentinel.Sentinel // runs even if its port is off
+
+	replicas *replicamanager.Manager
+	follower *metadataFollower
 
 	tasks tasks.Tasks
 	// starting is done when startup has succeeded or failed. A stop waits for it, because startup may still
@@ -114,61 +151,25 @@ func (n *Node) ID() string { return n.self.Load().ID }
 func (n *Node) RESPAddr() string { return n.self.Load().RESPAddr }
 
 // Clients returns how many clients are connected.
-func (n *Node) Clients() int { return n.clients.server.ClientCount() }
+func (n *Node) Clients() int { return n.late.server.Get().ClientCount() }
 
 // MaxMemory returns the current value of max_memory in bytes, or 0 if there is no limit.
 func (n *Node) MaxMemory() int64 { return n.memory.Limit.Load() }
 
-// isRunning reports whether the node has joined its cluster and opened its replicas.
-func (n *Node) isRunning() bool { return n.backend.isRunning() }
-
-// localGroups returns the local replicas by group name, or nil until the node is running.
-func (n *Node) localGroups() map[string]*group.Group {
-	if n.isRunning() {
-		return n.replicas.Groups()
-	}
-	return nil
-}
-
 // Owner returns the group to which this node would send a command on key, or "" while the node is starting.
 func (n *Node) Owner(key []byte) string {
-	if table := n.backend.table.Load(); table != nil {
+	if table := n.table.Load(); table != nil {
 		return table.Region(key)
 	}
 	return ""
 }
 
 // Leads reports whether this node is the leader of a group and is serving its requests.
-func (n *Node) Leads(name string) bool {
-	g := n.localGroups()[name]
-	return g != nil && g.IsLeader()
-}
+func (n *Node) Leads(name string) bool { return n.groups.leads(name) }
 
 // Statuses returns the status of each local replica, sorted by group name.
-func (n *Node) Statuses() []status.Status {
-	var all []status.Status
-	full := n.memory.Full()
-	used := n.memory.Used().Live
-	for _, g := range n.localGroups() {
-		s := g.Status()
-		s.SlowDisk = n.controllers.leader.Slow.Recently()
-		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.Limit.Load(), full
-		if err := n.rejectsClients(); err != nil {
-			s.ClientRefusal = err.Error()
-		}
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b status.Status) int { return cmp.Compare(a.Group, b.Group) })
-	return all
-}
+func (n *Node) Statuses() []status.Status { return n.reporter.Statuses() }
 
 // Time returns the wall-clock time that a group's replicas share. ok is false unless this node leads the group
 // and that time has been set.
-func (n *Node) Time(group string) (at time.Time, ok bool) {
-	g := n.localGroups()[group]
-	if g == nil || !g.IsLeader() {
-		return at, false
-	}
-	ms, ok := g.WallTime()
-	return time.UnixMilli(ms), ok
-}
+func (n *Node) Time(group string) (at time.Time, ok bool) { return n.localClock.GroupTime(group) }

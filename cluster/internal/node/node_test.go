@@ -31,8 +31,7 @@ func TestClientCADisablesProtectedMode(t *testing.T) {
 	for ca, protected := range map[string]bool{"": true, "clients-ca.crt": false} {
 		conf := config.Default()
 		conf.RESP.TLS.ClientCA = ca
-		n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
-		if got := n.respConfig().Protected; got != protected {
+		if got := respSettings(conf, slog.New(slog.DiscardHandler)).Protected; got != protected {
 			t.Errorf("resp.tls.client_ca %q: protected mode = %v, want %v", ca, got, protected)
 		}
 	}

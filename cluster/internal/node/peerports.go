@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/fsm/system"
@@ -16,9 +17,19 @@ type peerPorts struct {
 	log  *slog.Logger
 	book *gossip.AddressBook
 
-	mux    *transport.Mux
-	gossip *gossip.Gossip // nil until the node belongs to a cluster
-	open   atomic.Bool    // set once other goroutines may use mux
+	mux    *late.Value[*transport.Mux] // set by openMux
+	gossip *late.Value[*gossip.Gossip] // set by openGossip, once the node belongs to a cluster
+	open   atomic.Bool                 // set once openPeerPorts has succeeded
+}
+
+func (n *Node) newPeerPorts() *peerPorts {
+	return &peerPorts{
+		cfg:    &n.cfg,
+		log:    n.log,
+		book:   n.dir.book,
+		mux:    &n.late.mux,
+		gossip: &n.late.gossip,
+	}
 }
 
 // muxConfig returns the configuration of a cluster port that dials nobody.
@@ -34,17 +45,18 @@ func (p *peerPorts) muxConfig(node string) transport.Config {
 }
 
 // openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
-func (p *peerPorts) openMux(m *membership.Membership) (err error) {
+func (p *peerPorts) openMux(m *membership.Membership) error {
 	conf := p.muxConfig(m.Self().ID)
 	conf.Resolve = p.book.Addr
 	conf.Trust = m.ExchangePositions
 	conf.Relay = p.cfg.Config.Cluster.Relay
-	p.mux, err = transport.New(conf)
+	mux, err := transport.New(conf)
 	if err != nil {
 		return err
 	}
-	m.Mux = p.mux
-	hellos := p.mux.Handle(transport.Hello, "")
+	p.mux.Set(mux)
+
+	hellos := mux.Handle(transport.Hello, "")
 	m.Tasks.Go(func() { m.ServeHellos(hellos) })
 	return nil
 }
@@ -55,15 +67,20 @@ func (p *peerPorts) setMembers(members []system.Node) {
 	for _, m := range members {
 		regions[m.ID] = m.Region
 	}
-	p.mux.SetMembers(regions)
+	p.mux.Get().SetMembers(regions)
 }
 
 // openGossip starts gossip, unless it is running.
-func (p *peerPorts) openGossip(self system.Node) (err error) {
-	if p.gossip == nil {
-		p.gossip, err = gossip.Start(p.gossipConfig(self))
+func (p *peerPorts) openGossip(self system.Node) error {
+	if p.gossip.Get() != nil {
+		return nil
 	}
-	return err
+	g, err := gossip.Start(p.gossipConfig(self))
+	if err != nil {
+		return err
+	}
+	p.gossip.Set(g)
+	return nil
 }
 
 func (p *peerPorts) gossipConfig(self system.Node) gossip.Config {
@@ -105,12 +122,12 @@ func (p *peerPorts) seeds(self string) []string {
 
 // close closes what has been opened.
 func (p *peerPorts) close() {
-	if p.gossip != nil {
-		p.gossip.Stop()
+	if g := p.gossip.Get(); g != nil {
+		g.Stop()
 	} else if p.cfg.Gossip != nil {
 		p.cfg.Gossip.Shutdown()
 	}
-	if p.mux != nil {
-		p.mux.Close()
+	if mux := p.mux.Get(); mux != nil {
+		mux.Close()
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
@@ -22,7 +21,9 @@ func (n *Node) Alive() error {
 		return err
 	}
 	defer client.Close()
-	go io.WriteString(client, "PING\r\n") // write in a goroutine, because the server does not read from a client that it rejects
+
+	// Write in a goroutine, because the server does not read from a client that it rejects.
+	go io.WriteString(client, "PING\r\n")
 	// Any reply proves that the server works, even NOAUTH or a max-clients error.
 	if _, err := bufio.NewReader(client).ReadString('\n'); err != nil {
 		return err
@@ -37,19 +38,6 @@ func (n *Node) Retire() { n.probes.Stop() }
 // ReadyNow returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
 // instead returns nil if that group is readable and writable.
 func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.probes.Ready(ctx, name) }
-
-// rejectsClients returns an error if this node is under CLIENT PAUSE or at maxclients, and nil otherwise.
-func (n *Node) rejectsClients() error {
-	return cmp.Or(n.clients.server.Paused(), n.clients.server.Saturated())
-}
-
-// essentialGroups returns the groups that clients cannot do without: the group that stores keys by default, and
-// the group that stores new sessions. If keys are spread across regions, it returns only the latter; otherwise
-// losing one region would take every node out of service.
-func (n *Node) essentialGroups() []string {
-	home := n.homeGroup()
-	return slices.Compact([]string{cmp.Or(n.backend.table.Load().Primary(), home), home})
-}
 
 // Ready blocks until this node can reach a leader of every group. If startup failed, it returns that error.
 func (n *Node) Ready(ctx context.Context) error {
@@ -70,7 +58,7 @@ func (n *Node) Ready(ctx context.Context) error {
 }
 
 func (n *Node) checkLeaders(ctx context.Context) error {
-	if !n.isRunning() {
+	if !n.groups.Running() {
 		return metadata.ErrStarting
 	}
 	text, err := n.state.Refresh(ctx)

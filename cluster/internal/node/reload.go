@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 )
 
@@ -27,7 +28,8 @@ func (n *Node) Renew(conf *config.Config) error {
 	if err != nil {
 		return err
 	}
-	if !n.isRunning() {
+
+	if !n.groups.Running() {
 		return metadata.ErrStarting
 	}
 	next := &secrets{
@@ -40,18 +42,20 @@ func (n *Node) Renew(conf *config.Config) error {
 	if err := n.credentials.checkRenewal(next); err != nil {
 		return err
 	}
+
 	if nodes != nil {
-		if err := n.ports.mux.Renew(nodes); err != nil {
+		if err := n.late.mux.Get().Renew(nodes); err != nil {
 			return err
 		}
 	}
 	n.credentials.Store(next)
-	n.clients.server.SetPasswords(conf.RESP.Passwords())
+	n.late.server.Get().SetPasswords(conf.RESP.Passwords())
 	if len(keys) > 0 {
-		if err := n.ports.gossip.SetKeys(keys); err != nil {
+		if err := n.late.gossip.Get().SetKeys(keys); err != nil {
 			return err
 		}
 	}
+
 	// The addresses change only with a restart. Until then, the old Redis must not get another one's credentials.
 	inUse := func(addr string) bool { return slices.Contains(n.replicas.MirrorTarget.Addresses, addr) }
 	if n.replicas.Mirror != nil && mirrorConf != nil && slices.ContainsFunc(mirrorConf.Addresses, inUse) {
@@ -60,25 +64,40 @@ func (n *Node) Renew(conf *config.Config) error {
 	return nil
 }
 
-// fileWarnings reports the certificates that are due for replacement, and the settings that await a restart.
-func (n *Node) fileWarnings() []string {
-	list := n.credentials.Load().expiryWarnings(n.cfg.Wall())
-	if keys := n.awaitingRestart(); len(keys) > 0 {
+// configFiles compares the node's files with what it is running with.
+type configFiles struct {
+	cfg         *Config
+	credentials *credentials
+	memory      *health.Memory
+}
+
+func (n *Node) newConfigFiles() *configFiles {
+	return &configFiles{
+		cfg:         &n.cfg,
+		credentials: n.credentials,
+		memory:      n.memory,
+	}
+}
+
+// Warnings reports the certificates that are due for replacement, and the settings that await a restart.
+func (f *configFiles) Warnings() []string {
+	list := f.credentials.Load().expiryWarnings(f.cfg.Wall())
+	if keys := f.awaitingRestart(); len(keys) > 0 {
 		list = append(list, "changed settings await a restart: "+strings.Join(keys, ", "))
 	}
 	return list
 }
 
-func (n *Node) awaitingRestart() []string {
-	if n.cfg.LoadConfig == nil {
+func (f *configFiles) awaitingRestart() []string {
+	if f.cfg.LoadConfig == nil {
 		return nil
 	}
-	next, err := n.cfg.LoadConfig()
+	next, err := f.cfg.LoadConfig()
 	if err != nil { // CheckConfig reports it
 		return nil
 	}
-	running := *n.cfg.Config
-	if int64(next.MaxMemory) == n.memory.Limit.Load() { // CONFIG SET has applied it
+	running := *f.cfg.Config
+	if int64(next.MaxMemory) == f.memory.Limit.Load() { // CONFIG SET has applied it
 		running.MaxMemory = next.MaxMemory
 	}
 	return running.AwaitingRestart(next)

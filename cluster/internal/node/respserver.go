@@ -1,16 +1,14 @@
 package node
 
 import (
-	"context"
 	"fmt"
-	"net"
+	"log/slog"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/commands/info"
 	"phonond/cluster/internal/commands/settings"
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
-	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/observe/httpserver"
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -25,12 +23,11 @@ const maxCommand = 63 << 20
 // commandOverhead is the size allowed for a command in addition to its longest argument.
 const commandOverhead = 64 << 10
 
-// respConfig returns the configuration of the Redis server.
-func (n *Node) respConfig() redisproto.Config {
-	conf := n.cfg.Config
+// respSettings returns the part of the Redis server's configuration that needs no node.
+func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc := redisproto.DefaultConfig()
 	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
-	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, n.log)
+	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
 	rc.MaxPubSubOutput = int(conf.RESP.PubsubBuffer)
@@ -43,39 +40,43 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.Debug = conf.RESP.Debug
 	rc.CloseOnOutage = conf.RESP.CloseOnOutage
 	rc.Databases = command.Databases
-	rc.Logger = n.log
+	rc.Mode = info.Mode(conf)
+	rc.Version = conf.RESP.RedisVersion
+	rc.Logger = log
+	return rc
+}
+
+// respConfig returns the configuration of the Redis server.
+func (n *Node) respConfig() redisproto.Config {
+	conf := n.cfg.Config
+	rc := respSettings(conf, n.log)
 	rc.Audit = n.telemetry.audit.Record
-	rc.Commands, rc.Mode = n.commands.all(&n.backend), info.Mode(conf)
+	rc.Commands = n.commands.all(n.backend)
 	rc.Settings = settings.Params{
 		Config:    conf,
 		Log:       n.log,
 		LogLevel:  n.cfg.LogLevel,
 		MaxMemory: &n.memory.Limit,
-		Shared:    &n.commands.settings,
-		Share: func(ctx context.Context, name, value string) error {
-			if !n.isRunning() {
-				return metadata.ErrStarting
-			}
-			return n.state.Share(ctx, name, value)
-		},
+		Shared:    &n.shared,
+		Cluster:   n.state,
 	}.Settings()
-	rc.Version = conf.RESP.RedisVersion
+
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.backend.rejectsOOM
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel
-	rc.NewLocalReader = func() redisproto.LocalReader { return n.backend.localReads.Begin() }
-	rc.ReadLatest = n.backend.localReads.ReadLatest
+	rc.NewLocalReader = func() redisproto.LocalReader { return n.localReads.Begin() }
+	rc.ReadLatest = n.localReads.ReadLatest
 	if conf.Sentinel.Replicas {
 		rc.Master = n.sentinel.Master
 	}
 	return rc
 }
 
-// openResp opens the client ports and the HTTP port.
-func (n *Node) openResp() error {
-	server, err := redisproto.New(n.respConfig(), &n.backend)
+// openClientPorts opens the client ports and the HTTP port.
+func (n *Node) openClientPorts() error {
+	server, err := redisproto.New(n.respConfig(), n.backend)
 	if err != nil {
 		return err
 	}
@@ -84,40 +85,21 @@ func (n *Node) openResp() error {
 	if err := n.loadUsers(server); err != nil {
 		return err
 	}
+
 	if err := n.clients.open(server, &n.cfg.Config.RESP, n.credentials.clientTLS()); err != nil {
 		return err
 	}
 	n.clients.openHTTP(n.cfg.Config.HTTP.Listen, httpserver.Config{
-		TLS:     n.credentials.clientTLS(),
-		Alive:   n.Alive,
-		Serves:  n.probes.Serving,
-		Ready:   n.ReadyNow,
-		Metrics: n.telemetry.metrics.Handler(n.log),
-		Targets: n.httpAddrs,
-		NeedsCertificate: func() bool {
-			c := n.credentials.Load().clients
-			return c != nil && c.ClientCAs != nil
-		},
+		TLS:              n.credentials.clientTLS(),
+		Alive:            n.Alive,
+		Probes:           n.probes,
+		Accounts:         server,
+		Metrics:          n.telemetry.metrics.Handler(n.log),
+		Members:          n.membership,
+		NeedsCertificate: n.credentials.needsClientCertificate(),
+		Log:              n.log,
 	})
 	return n.clients.openSentinel(n.sentinel, &n.cfg.Config.Sentinel, n.credentials.clientTLS())
-}
-
-// httpAddrs returns the HTTP address of each member. Nodes do not announce it, so it assumes this node's port.
-func (n *Node) httpAddrs() (addrs []string) {
-	if !n.isRunning() {
-		return nil
-	}
-	_, port, _ := net.SplitHostPort(n.cfg.Config.HTTP.Listen) // the settings are validated
-	for _, id := range n.state.Load().NodeIDs() {
-		addr, _ := n.ports.book.Addr(id)
-		if id == n.ID() {
-			addr = n.me().ClusterAddr
-		}
-		if host, _, err := net.SplitHostPort(addr); err == nil {
-			addrs = append(addrs, net.JoinHostPort(host, port))
-		}
-	}
-	return addrs
 }
 
 // loadUsers sets the ACL users before the first client connects: from the saved metadata if there is any,
@@ -131,7 +113,7 @@ func (n *Node) loadUsers(server *redisproto.Server) error {
 	if err != nil {
 		return err
 	}
-	n.membership.Users = users
+	n.late.users.Set(users)
 	server.SetUsers(users)
 	return nil
 }

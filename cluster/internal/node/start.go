@@ -1,25 +1,11 @@
 package node
 
 import (
-	"cmp"
-	"context"
-	"crypto/tls"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
-	"phonond/cluster/config"
-	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/membership"
-	"phonond/cluster/internal/group/storage"
-	"phonond/cluster/internal/mirrortoredis"
-	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/transport"
-	"phonond/cluster/internal/route"
 	"phonond/cluster/status"
-	"phonond/fsm/system"
 )
 
 // Start starts a node and returns once its ports are open. The node then joins its cluster in the background,
@@ -27,129 +13,66 @@ import (
 //
 // If the disk is full, the ports only report that. Startup continues when space is freed.
 func Start(cfg Config) (_ *Node, err error) {
-	if cfg.Network == nil {
-		cfg.Network = transport.TCP()
+	n, err := load(cfg.withDefaults())
+	if err != nil {
+		if cfg.Gossip != nil {
+			cfg.Gossip.Shutdown() // the node owns the transport
+		}
+		return nil, err
 	}
-	if cfg.Wall == nil {
-		cfg.Wall = time.Now
-	}
-	if cfg.Uptime == nil {
-		cfg.Uptime = clocksync.Uptime
-	}
-	cfg.Settle = cmp.Or(cfg.Settle, 30*time.Second)
-	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
-	n.ports.cfg = &n.cfg
-	n.memory.Measure = cfg.Memory
-	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
-	n.tasks.Ctx, n.tasks.Cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			n.Kill()
 		}
 	}()
-	if err := n.load(); err != nil {
+
+	if err := n.openClientPorts(); err != nil {
 		return nil, err
 	}
-	if err := n.openResp(); err != nil {
-		return nil, err
-	}
-	if n.disk.Space().Level == status.SpaceFull {
+	if n.dir.disk.Space().Level == status.SpaceFull {
 		n.starting.Go(func() {
 			err := n.awaitSpace()
 			if err == nil {
-				err = n.openPorts()
+				err = n.openPeerPorts()
 			}
 			n.finishStart(err)
 		})
 		return n, nil
 	}
-	if err := n.openPorts(); err != nil {
+	if err := n.openPeerPorts(); err != nil {
 		return nil, err
 	}
 	n.starting.Go(func() { n.finishStart(nil) })
 	return n, nil
 }
 
-// mirrorTarget returns the Redis that m describes, or nil if m is nil.
-func mirrorTarget(m *config.Mirror, tls *tls.Config) *mirrortoredis.Target {
-	if m == nil {
-		return nil
-	}
-	return &mirrortoredis.Target{
-		Addresses: m.Addresses,
-		Username:  m.Username,
-		Password:  string(m.Password),
-		TLS:       tls,
-		Databases: m.Databases,
-		Include:   m.Include,
-		Exclude:   m.Exclude,
-		Prefix:    m.Prefix,
-		RateLimit: m.RateLimit,
-	}
-}
-
-// load locks the data directory, and wires the node from its files.
-func (n *Node) load() error {
-	conf := n.cfg.Config
+// load locks the data directory, and constructs the node from its files.
+func load(cfg Config) (*Node, error) {
+	started := time.Now()
+	conf := cfg.Config
 	mirror, mirrorTLS, err := conf.OwnMirror()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	nodes := n.cfg.ClusterTLS
-	clients := n.cfg.ClientTLS
-	n.credentials.Store(&secrets{
-		nodes:        nodes,
-		clients:      clients,
-		certificates: conf.Certificates(nodes, clients, mirrorTLS),
+	creds := new(credentials)
+	creds.Store(&secrets{
+		nodes:        cfg.ClusterTLS,
+		clients:      cfg.ClientTLS,
+		certificates: conf.Certificates(cfg.ClusterTLS, cfg.ClientTLS, mirrorTLS),
 		resp:         &conf.RESP,
-		gossipKeys:   n.cfg.GossipKeys,
+		gossipKeys:   cfg.GossipKeys,
 	})
-	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
-		return err
-	}
-	n.lock, err = storage.LockDir(conf.DataDir)
+
+	dir, err := openDataDir(cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	stat := n.cfg.Space
-	if stat == nil && n.cfg.Hooks.Storage == nil {
-		stat = func() (free, total uint64, err error) { return storage.StatDisk(conf.DataDir) }
-	}
-	n.disk = storage.NewSpaceMonitor(conf.DataDir, uint64(conf.Disk.Low), uint64(conf.Disk.Reserve), stat, n.log)
-	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
-	if err != nil {
-		return err
-	}
-	n.log = n.log.With("node", id.Node)
-	n.ports.log = n.log
-	n.self.Store(&system.Node{
-		ID:          id.Node,
-		Region:      id.Region,
-		Identity:    id.Mark,
-		Incarnation: id.Incarnation,
-		Version:     n.cfg.Version,
-		ClusterAddr: conf.ClusterAddr(),
-		RESPAddr:    conf.RESPAddr(),
-		GossipAddr:  conf.GossipAddr(),
-	})
-	n.ports.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
-	if errors.Is(err, gossip.ErrInvalidAddressBook) {
-		return fmt.Errorf("%w: delete the file; the node will then find its peers from its configuration", err)
-	}
-	if err != nil {
-		return err
-	}
-	positions, err := membership.OpenPositions(conf.DataDir, id.Mark)
-	if err != nil {
-		return err
-	}
-	n.wire(id, positions, mirrorTarget(mirror, mirrorTLS))
-	return nil
+	return newNode(cfg, started, dir, creds, mirrorTarget(mirror, mirrorTLS)), nil
 }
 
-// openPorts records this start in the identity file, and opens the ports for other nodes. It must follow openResp, which
-// loads the initial ACL users that the peer handshake needs.
-func (n *Node) openPorts() error {
+// openPeerPorts records this start in the identity file, and opens the ports for other nodes. It must follow
+// openClientPorts, which loads the initial ACL users that the peer handshake needs.
+func (n *Node) openPeerPorts() error {
 	if err := n.replicas.RecordStart(n.me().Incarnation); err != nil {
 		return err
 	}
@@ -162,25 +85,32 @@ func (n *Node) openPorts() error {
 		}
 	}
 	n.ports.open.Store(true)
-	n.serveStartup(n.ports.mux)
-	n.tasks.Go(func() { n.disk.Run(n.tasks.Ctx) })
+
+	n.serveStartup(n.late.mux.Get())
+	n.tasks.Go(func() { n.dir.disk.Run(n.tasks.Ctx) })
 	n.tasks.Go(func() { n.credentials.watchExpiry(&n.tasks, n.log, n.cfg.Wall) })
 	n.telemetry.start(&n.tasks)
 	return nil
 }
 
-// finishStart joins the cluster, unless err reports that an earlier step failed. Any failure is fatal.
+// finishStart joins the cluster and runs the node, unless err reports that an earlier step failed. A failure is fatal
+// unless the node is stopping anyway.
 func (n *Node) finishStart(err error) {
 	if err == nil {
-		err = n.findAndJoin()
+		err = n.join()
 	}
-	if err != nil && n.tasks.Ctx.Err() == nil {
+	if err == nil {
+		n.run()
+		return
+	}
+	if n.tasks.Ctx.Err() == nil {
 		n.failed <- err
 		n.cfg.Fatal(err)
 	}
 }
 
-func (n *Node) findAndJoin() error {
+// join finds the node's cluster, and opens its replicas.
+func (n *Node) join() error {
 	g, id, err := n.membership.Find(n.tasks.Ctx)
 	if err != nil {
 		return err
@@ -192,6 +122,7 @@ func (n *Node) findAndJoin() error {
 	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
 		n.log.Warn(text)
 	}
+
 	if err := n.adoptIncarnation(g); err != nil {
 		return err
 	}
@@ -199,23 +130,21 @@ func (n *Node) findAndJoin() error {
 	if err := n.ports.openGossip(n.me()); err != nil {
 		return err
 	}
-	n.ports.mux.SetCluster(id)
+	n.late.mux.Get().SetCluster(id)
 	n.membership.Enter(g)
-	if err := n.setState(state); err != nil {
+
+	if err := n.follower.apply(state); err != nil {
 		return err
 	}
-	if err := n.replicas.Open(g, &n.backend.table); err != nil {
-		return err
-	}
-	n.run(n.newRouter())
-	return nil
+	return n.replicas.Open(g, &n.table)
 }
 
 // adoptIncarnation raises this node's incarnation (start count) to the value in the cluster metadata. An empty
 // data directory counts from 1 again, and peers prefer the addresses with the highest count, so they would
 // otherwise keep using the node's old addresses.
 func (n *Node) adoptIncarnation(g *membership.Genesis) error {
-	self, member := n.me(), g.State.Node(n.ID())
+	self := n.me()
+	member := g.State.Node(n.ID())
 	if member.Incarnation <= self.Incarnation {
 		return nil
 	}
@@ -228,21 +157,25 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 }
 
 // run starts serving clients and peers, and starts the background tasks.
-func (n *Node) run(r *route.Router) {
-	n.following.Lock()
-	n.replicas.RetireOutdated(n.state.Load()) // never serve from replicas left over from before their group was recovered
-	n.backend.router.Store(r)
-	n.following.Unlock()
-	links := n.ports.mux.Handle(transport.Link, "")
+func (n *Node) run() {
+	n.registerHandlers()
+	router := n.newRouter()
+	n.follower.startRouting(router)
+
+	links := n.late.mux.Get().Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
-	n.tasks.Go(func() { r.KeepWaitsRegistered(n.tasks.Ctx) })
-	n.backend.broker.Start()
+	n.tasks.Go(func() { router.KeepWaitsRegistered(n.tasks.Ctx) })
+	n.broker.Start()
 	n.controllers.start(&n.tasks)
-	reads := &n.backend.everywhere
-	for _, task := range []func(){
-		n.followSystem, n.probes.Run, n.replicas.Run, n.commands.backup.Run, reads.SyncPrefixes, reads.KeepRegistered,
-		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges, n.sentinel.Run,
-	} {
-		n.tasks.Go(task)
-	}
+
+	n.tasks.Go(n.follower.run)
+	n.tasks.Go(n.probes.Run)
+	n.tasks.Go(n.replicas.Run)
+	n.tasks.Go(n.commands.backup.Run)
+	n.tasks.Go(n.everywhere.SyncPrefixes)
+	n.tasks.Go(n.everywhere.KeepRegistered)
+	n.tasks.Go(n.membership.ReportPositions)
+	n.tasks.Go(n.membership.Rediscover)
+	n.tasks.Go(n.membership.CompleteChanges)
+	n.tasks.Go(n.sentinel.Run)
 }

@@ -15,17 +15,17 @@ const leaveTimeout = time.Second
 // progress, and closes everything. It returns no later than when ctx is done. The node remains a member of the
 // cluster.
 func (n *Node) Stop(ctx context.Context) {
-	if !n.isRunning() { // no leadership to transfer
+	if !n.groups.Running() { // no leadership to transfer
 		n.stop(ctx)
 		return
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if err := n.ports.gossip.Leave(leaveTimeout); err != nil {
+		if err := n.late.gossip.Get().Leave(leaveTimeout); err != nil {
 			n.log.Debug("failed to announce the shutdown by gossip", "error", err)
 		}
 	})
-	for _, g := range n.localGroups() {
+	for _, g := range n.groups.All() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
 	}
 	if n.transferLeaderships(ctx) && n.sentinel.AwaitSwitch(ctx) {
@@ -38,7 +38,7 @@ func (n *Node) Stop(ctx context.Context) {
 // transferLeaderships tries to give up the leadership of every group, and reports whether it led a region group.
 func (n *Node) transferLeaderships(ctx context.Context) (led bool) {
 	var wg sync.WaitGroup
-	for _, g := range n.localGroups() {
+	for _, g := range n.groups.All() {
 		if g.IsLeader() {
 			led = led || g.Name() != placement.System
 			wg.Go(func() {
@@ -55,7 +55,7 @@ func (n *Node) transferLeaderships(ctx context.Context) (led bool) {
 // Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
 func (n *Node) Kill() {
 	if n.ports.open.Load() {
-		n.ports.mux.Close()
+		n.late.mux.Get().Close()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -67,26 +67,23 @@ func (n *Node) Kill() {
 func (n *Node) stop(ctx context.Context) {
 	n.tasks.Cancel()
 	n.starting.Wait()
+
 	n.stopClients(ctx)
-	if r := n.backend.router.Load(); r != nil {
+	if r := n.late.router.Get(); r != nil {
 		n.membership.ReportFinalPosition(ctx)
 		r.AbortDetached()
 		n.peers.Close()
 		r.Sessions.Close()
 	}
-	if n.replicas != nil {
-		n.drain(ctx)
-	}
+	n.drain(ctx)
+
 	n.ports.close()
 	n.clients.closeHTTP()
 	n.tasks.Wait()
+
 	n.commands.backup.Readers.CloseAll()
-	if n.replicas != nil {
-		n.replicas.Close()
-	}
-	if n.lock != nil {
-		n.lock.Close()
-	}
+	n.replicas.Close()
+	n.dir.lock.Close()
 }
 
 // closeReserve is the part of the shutdown deadline reserved for the steps after client commands have finished.
@@ -95,7 +92,8 @@ const closeReserve = time.Second
 // stopClients ends all client commands, including blocked ones. It waits for their outcome, so that no element
 // is popped for a client that has been disconnected.
 func (n *Node) stopClients(ctx context.Context) {
-	if n.clients.server == nil {
+	server := n.late.server.Get()
+	if server == nil {
 		return
 	}
 	n.sentinel.Close() // first, so that the clients ask another node for the master
@@ -104,10 +102,10 @@ func (n *Node) stopClients(ctx context.Context) {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
 		defer cancel()
 	}
-	if r := n.backend.router.Load(); r != nil {
+	if r := n.late.router.Get(); r != nil {
 		defer context.AfterFunc(ctx, r.AbortDetached)()
 	}
-	n.clients.server.Shutdown(ctx)
+	server.Shutdown(ctx)
 }
 
 // drain waits until no entry is in flight. An entry that cannot reach a quorum (for example on full disks)
@@ -116,8 +114,8 @@ func (n *Node) drain(ctx context.Context) {
 	closed := make(chan struct{})
 	inTime := context.AfterFunc(ctx, func() {
 		defer close(closed)
-		if n.ports.mux != nil {
-			n.ports.mux.Close()
+		if mux := n.late.mux.Get(); mux != nil {
+			mux.Close()
 		}
 	})
 	var drains sync.WaitGroup

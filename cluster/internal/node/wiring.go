@@ -2,11 +2,10 @@ package node
 
 import (
 	"context"
-	"net"
-	"slices"
 	"time"
 
 	"phonond/cluster/internal/commands/backup"
+	"phonond/cluster/internal/commands/lockquery"
 	"phonond/cluster/internal/commands/pubsub"
 	"phonond/cluster/internal/commands/scripting"
 	"phonond/cluster/internal/commands/sentinel"
@@ -15,188 +14,201 @@ import (
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/replicamanager"
-	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/mirrortoredis"
 	"phonond/cluster/internal/peer/gossip"
-	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/peer/transport"
-	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/route/followerread"
-	"phonond/cluster/status"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
-	"phonond/redisproto/resp"
+	"phonond/redisproto"
 )
 
-// wire creates the parts of a node and connects them. It starts nothing.
-func (n *Node) wire(id membership.Identity, positions *membership.Positions, mirror *mirrortoredis.Target) {
-	conf, clocks := n.cfg.Config, clocksync.New(id.Node, n.cfg.Uptime)
-	n.clients = clientPorts{network: n.cfg.Network, log: n.log, tasks: &n.tasks}
-	n.wirePeers()
-	n.wireBackend()
-	n.membership = &membership.Membership{
-		Config:    conf,
+// lateParts are the parts that do not exist yet when some of their users are constructed.
+type lateParts struct {
+	// newNode sets these, so they are never seen empty. Each closes a dependency cycle.
+	state    late.Value[*metadata.State]         // makes RPCs, and tells the RPC endpoint who the nodes are
+	probes   late.Value[*health.Probes]          // use the survey, which reports their result
+	replicas late.Value[*replicamanager.Manager] // opens replicas with the parts that use them
+	follower late.Value[metadata.Follower]       // applies metadata to the parts that change it
+
+	// Startup sets these, in this order.
+	users  late.Value[map[string]string]  // openClientPorts, unless the node has saved metadata
+	server late.Value[*redisproto.Server] // openClientPorts
+	mux    late.Value[*transport.Mux]     // openPeerPorts
+	gossip late.Value[*gossip.Gossip]     // openPeerPorts for a member, otherwise join
+	router late.Value[*route.Router]      // run
+}
+
+// newNode constructs the parts of a node, and starts nothing. Each part may use those above it, and [lateParts].
+func newNode(cfg Config, started time.Time, dir *dataDir, creds *credentials, mirror *mirrortoredis.Target) *Node {
+	ctx, cancel := context.WithCancel(context.Background())
+	n := &Node{
+		cfg:         cfg,
+		log:         dir.log,
+		started:     started,
+		dir:         dir,
+		credentials: creds,
+		tasks:       tasks.Tasks{Ctx: ctx, Cancel: cancel},
+		failed:      make(chan error, 1),
+	}
+	n.self.Store(nodeRecord(cfg, dir.identity))
+
+	// What the node knows by itself.
+	n.memory = health.NewMemory(int64(cfg.Config.MaxMemory), cfg.Memory)
+	n.restoreGate = backup.NewGate()
+	n.groups = &localReplicas{router: &n.late.router, manager: &n.late.replicas}
+	n.clocks = clocksync.New(n.ID(), cfg.Uptime)
+	n.localClock = &clocksync.Reader{Wall: cfg.Wall, Groups: n.groups}
+
+	// The network, and the metadata that arrives through it.
+	n.clients = n.newClientPorts()
+	n.ports = n.newPeerPorts()
+	n.links = peerLinks{mux: &n.late.mux, groups: n.groups}
+	n.peers = n.newPeers()
+	n.state = n.newState()
+	n.late.state.Set(n.state)
+
+	// Health and membership.
+	n.home = n.newHomeGroups()
+	n.reporter = n.newReporter()
+	n.survey = n.newSurvey()
+	n.probes = n.newProbes()
+	n.late.probes.Set(n.probes)
+	n.membership = n.newMembership()
+	n.startup = n.newStartupStatus()
+
+	// The path of client commands.
+	n.broker = n.newBroker()
+	n.everywhere = n.newEverywhere()
+	n.localReads = followerread.New(n.everywhere)
+	n.scripts = scripting.New(cfg.Config.Scripts, n.log, &n.late.server, n.state)
+	n.backend = n.newBackend()
+
+	// Observing and steering the cluster.
+	n.locks = &lockquery.Commands{State: n.state, Table: &n.table, Router: &n.late.router}
+	n.telemetry = n.newTelemetry()
+	n.controllers = n.newControllers()
+	n.commands = n.newLocalCommands()
+	n.sentinel = n.newSentinel()
+
+	// Replicas and new metadata involve nearly all of the above.
+	n.replicas = n.newReplicaManager(mirror)
+	n.late.replicas.Set(n.replicas)
+	n.follower = n.newMetadataFollower()
+	n.late.follower.Set(n.follower)
+	return n
+}
+
+// nodeRecord returns the node's entry in the cluster metadata.
+func nodeRecord(cfg Config, id membership.Identity) *system.Node {
+	return &system.Node{
+		ID:          id.Node,
+		Region:      id.Region,
+		Identity:    id.Mark,
+		Incarnation: id.Incarnation,
+		Version:     cfg.Version,
+		ClusterAddr: cfg.Config.ClusterAddr(),
+		RESPAddr:    cfg.Config.RESPAddr(),
+		GossipAddr:  cfg.Config.GossipAddr(),
+	}
+}
+
+func (n *Node) newState() *metadata.State {
+	return &metadata.State{
+		Router:   &n.late.router,
+		Follower: &n.late.follower,
+		Groups:   n.groups,
+		Peers:    n.peers,
+		Log:      n.log,
+	}
+}
+
+func (n *Node) newSurvey() *health.Survey {
+	return &health.Survey{
+		Peers:  n.peers,
+		State:  n.state,
+		Local:  n.reporter,
+		Gate:   n.restoreGate,
+		Server: &n.late.server,
+		Mux:    &n.late.mux,
+	}
+}
+
+func (n *Node) newProbes() *health.Probes {
+	return &health.Probes{
+		Tasks:      &n.tasks,
+		Survey:     n.survey,
+		Groups:     n.groups,
+		Server:     &n.late.server,
+		Assignment: n.groups,
+		Placement:  n.home,
+	}
+}
+
+func (n *Node) newMembership() *membership.Membership {
+	return &membership.Membership{
+		Config:    n.cfg.Config,
 		Level:     n.cfg.Level,
+		Users:     &n.late.users,
 		Log:       n.log,
 		Fatal:     n.cfg.Fatal,
 		Uptime:    n.cfg.Uptime,
 		Tasks:     &n.tasks,
+		Mux:       &n.late.mux,
+		Book:      n.dir.book,
+		Clocks:    n.clocks,
+		Positions: n.dir.positions,
+		State:     n.state,
 		Peers:     n.peers,
-		Book:      n.ports.book,
-		Clocks:    clocks,
-		Positions: positions,
-		State:     &n.state,
-		Survey:    &n.survey,
-		Self:      n.me,
-		Running:   n.isRunning,
-		Groups:    n.localGroups,
-		Clock:     n.controllers.clock.Local,
-		DiskFull:  func() bool { return n.disk.Space().Level == status.SpaceFull },
-	}
-	n.replicas = replicamanager.NewManager(replicamanager.Config{
-		Settings:     conf,
-		Log:          n.log,
-		Fatal:        n.cfg.Fatal,
-		Uptime:       n.cfg.Uptime,
-		Tasks:        &n.tasks,
-		State:        &n.state,
-		Survey:       &n.survey,
-		Membership:   n.membership,
-		MirrorTarget: mirror,
-		OpenStorage:  n.cfg.Hooks.Storage,
-		OpenGroup:    n.openGroup,
-		OnRetire:     n.probes.Reset,
-	}, id)
-	n.wireHealth()
-	n.wireControllers(clocks)
-	n.wireTelemetry()
-	n.wireCommands()
-	n.sentinel = sentinel.New(sentinel.Config{
-		Settings: conf,
-		Log:      n.log,
-		Tasks:    &n.tasks,
-		Peers:    n.peers,
-		State:    &n.state,
-		Survey:   &n.survey,
-		Groups:   n.localGroups,
-		Nodes:    n.membership.Nodes,
-		Region:   conf.Region,
-		Started:  n.started,
-		Dial:     n.cfg.Network.Dial,
-		Transfer: n.controllers.leader.Failover,
-	})
-}
-
-// wirePeers creates the RPC endpoint, and the copy of the metadata that it keeps current.
-func (n *Node) wirePeers() {
-	n.peers = rpc.New(rpc.Config{
-		Self:     n.ID(),
-		Ctx:      n.tasks.Ctx,
-		Nodes:    func() []string { return n.state.Load().NodeIDs() },
-		Started:  n.isRunning,
-		Commands: dataCommands,
-		System:   systemCommands,
-		Log:      n.log,
-		Replica: func(name string) (rpc.Replica, bool) {
-			g, ok := n.localGroups()[name]
-			return g, ok
-		},
-		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.ports.mux.DialNode(ctx, node, transport.Link, "")
-		},
-		Heard: func(node string) bool { return n.ports.mux.DialledBy(node, transport.InboundWindow) },
-		OnRecovery: func(text []byte) {
-			if n.state.Load() != nil { // otherwise the node has not joined yet, and gets the metadata in a hello
-				n.follow(resp.Str(string(text)))
-			}
-		},
-		Outdated: func(group string, number uint64) bool {
-			return metadata.NumberOutdated(n.state.Load(), group, number)
-		},
-	})
-	n.state.Peers = n.peers
-	n.state.Log = n.log
-	n.state.Follow = n.follow
-	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }
-	// Busy delays this node's confirmation of a metadata change while requests that the change forbids are
-	// running: PHONON.RESTORE LOAD of a stopped restore, or any client request once a restore has shut clients
-	// out. They could otherwise race with the restore's next step, such as a FLUSHALL.
-	n.state.Busy = func(s *system.State) bool {
-		return n.commands.backup.HasStaleLoads(s) || s.Settings[metadata.RestoreSetting] != "" && !n.backend.restoreGate.Drained()
+		Survey:    n.survey,
+		Record:    &n.self,
+		Groups:    n.groups,
+		Clock:     n.localClock,
+		Disk:      n.dir.disk,
 	}
 }
 
-func (n *Node) wireBackend() {
-	b := &n.backend
-	*b = backend{
-		log:         n.log,
-		state:       &n.state,
-		memory:      &n.memory,
-		leads:       n.Leads,
-		loading:     n.loading,
-		restoreGate: backup.NewGate(),
-	}
-	b.broker = pubsub.New(pubsub.Config{
+func (n *Node) newBroker() *pubsub.Broker {
+	return pubsub.New(pubsub.Config{
 		Peers:  n.peers,
-		Groups: n.localGroups,
-		State:  &n.state,
+		Groups: n.groups,
+		State:  n.state,
 		Tasks:  &n.tasks,
+		Gossip: &n.late.gossip,
 		Uptime: n.cfg.Uptime,
-		Server: n.clients.Server,
-		Alive: func(node string) bool {
-			return slices.ContainsFunc(n.ports.gossip.Members(), func(m gossip.Member) bool {
-				return m.ID == node && m.Alive
-			})
-		},
+		Server: &n.late.server,
 	})
-	b.everywhere = followerread.Node{
-		Region:    n.cfg.Config.Region,
-		MaxAge:    n.cfg.Config.MaxStaleness,
-		Uptime:    n.cfg.Uptime,
-		Peers:     n.peers,
-		Groups:    n.localGroups,
-		State:     &n.state,
-		Tasks:     &n.tasks,
-		Router:    b.router.Load,
-		Restoring: b.restoreGate.Load,
-	}
-	b.localReads = followerread.New(b.everywhere)
-	mayCall := func(user string, args [][]byte) (allowed, known bool) { return n.clients.server.MayCall(user, args) }
-	b.scripts = scripting.New(n.cfg.Config.Scripts, n.log, mayCall, n.refreshState)
 }
 
-func (n *Node) wireHealth() {
-	n.survey = health.Survey{
+func (n *Node) newEverywhere() *followerread.Node {
+	return &followerread.Node{
+		Region: n.cfg.Config.Region,
+		MaxAge: n.cfg.Config.MaxStaleness,
+		Uptime: n.cfg.Uptime,
 		Peers:  n.peers,
-		State:  &n.state,
-		Local:  n.Statuses,
-		Gated:  n.backend.restoreGate.Err,
-		Paused: func() error { return n.clients.server.Paused() },
-		Report: func() health.NodeReport {
-			return health.NodeReport{
-				Uptime:    time.Since(n.started),
-				Links:     n.failedLinks(),
-				Relays:    n.cfg.Config.Cluster.Relay,
-				Unready:   n.probes.Unready(),
-				Passwords: health.PasswordDigests(n.state.Load().ID, n.credentials.Load().resp.Passwords()),
-			}
-		},
-		Starting: func(ctx context.Context, node string) string { return health.AskStartup(ctx, n.ports.mux, node) },
-	}
-	n.probes = health.Probes{
-		Tasks:          &n.tasks,
-		Survey:         &n.survey,
-		Running:        n.isRunning,
-		Groups:         n.localGroups,
-		Complete:       n.replicas.CheckComplete,
-		Essential:      n.essentialGroups,
-		RejectsClients: n.rejectsClients,
+		Groups: n.groups,
+		State:  n.state,
+		Tasks:  &n.tasks,
+		Router: &n.late.router,
+		Gate:   n.restoreGate,
 	}
 }
 
-// failedLinks returns this node's failed links, or nil until it is running.
-func (n *Node) failedLinks() []transport.FailedLink {
-	if !n.isRunning() {
-		return nil
-	}
-	return n.ports.mux.FailedLinks()
+func (n *Node) newSentinel() *sentinel.Sentinel {
+	return sentinel.New(sentinel.Config{
+		Settings:   n.cfg.Config,
+		Region:     n.cfg.Config.Region,
+		Started:    n.started,
+		Log:        n.log,
+		Tasks:      &n.tasks,
+		Peers:      n.peers,
+		State:      n.state,
+		Survey:     n.survey,
+		Groups:     n.groups,
+		Membership: n.membership,
+		Leadership: n.controllers.leader,
+		Network:    n.cfg.Network,
+	})
 }

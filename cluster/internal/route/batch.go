@@ -29,7 +29,7 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	if known := r.withBuiltins(calls); known != nil {
 		calls = known
 	}
-	table := r.cfg.Table()
+	table := r.cfg.Table.Load()
 	for i := range calls {
 		c := &calls[i]
 		name, whole := "", false
@@ -56,10 +56,10 @@ func (r *Router) kindOf(c *command.Call, group string) Kind {
 	case c.Spec.Has(command.Write):
 		// A remote leader drops replies that are too large. For a write that returns data, such as LPOP, that would
 		// lose the data. From this feature level on, the state machine ends a request before its replies add up to that.
-		if r.cfg.Supports(feature.Jobs) || !returnsData(c) {
+		if r.cfg.Metadata.Supports(feature.Jobs) || !returnsData(c) {
 			return Writes
 		}
-		if g := r.cfg.Groups()[group]; g != nil && g.IsLeader() {
+		if g := r.cfg.Groups.All()[group]; g != nil && g.IsLeader() {
 			return Writes
 		}
 		return Unbatched

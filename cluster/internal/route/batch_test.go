@@ -19,7 +19,7 @@ func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 		x, key := r.nodes["x"], r.keyIn("east", 0)
 		const release, other = "DEL KEYS[1]", "GET KEYS[1]"
 		builtin := fsm.LockScripts()[1]
-		x.cfg.LockScript = func(_, text string) string { return map[string]string{release: builtin}[text] }
+		scriptsOf(x.cfg).lockScript = func(_, text string) string { return map[string]string{release: builtin}[text] }
 		for _, text := range []string{release, other, builtin} {
 			x.do("EVAL", text, "1", key, "me")
 		}
@@ -42,13 +42,13 @@ func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 			{[]string{"EVAL", other, "1", key, "me"}, Unbatched, Unbatched},
 		} {
 			for level, want := range map[int]Kind{feature.Merge: tt.older, feature.Jobs: tt.newest} {
-				x.cfg.Supports = func(needed int) bool { return needed <= level }
+				metadataOf(x.cfg).supports = func(needed int) bool { return needed <= level }
 				if _, got := x.BatchKey(calls(tt.args)); got != want {
 					t.Errorf("level %d: the kind of %.45q is %d, want %d", level, tt.args, got, want)
 				}
 			}
 		}
-		x.cfg.Supports = func(needed int) bool { return needed < feature.Jobs }
+		metadataOf(x.cfg).supports = func(needed int) bool { return needed < feature.Jobs }
 		if known := x.withBuiltins(calls([]string{"EVAL", release, "1", key, "me"})); known != nil {
 			t.Errorf("a script was rewritten to %q, which older nodes cannot apply", known[0].Args)
 		}
@@ -62,7 +62,7 @@ func TestLockScriptsShareARequestWithExclusiveCommands(t *testing.T) {
 		r.start("e", "w", "x")
 		x, east := r.nodes["x"], r.nodes["e"].groups["east"]
 		const release = "DEL KEYS[1]"
-		x.cfg.LockScript = func(string, string) string { return fsm.LockScripts()[1] }
+		scriptsOf(x.cfg).lockScript = func(string, string) string { return fsm.LockScripts()[1] }
 		x.do("SCRIPT", "LOAD", release)
 		var batch []command.Call
 		for i := 0; i < 20; i += 2 {
@@ -90,8 +90,8 @@ func TestFailedLockScriptStaysCachedBesideAnInterpretedOne(t *testing.T) {
 		bubble(t, func(r *harness) {
 			r.start("e", "w", "x")
 			x, lock, hash := r.nodes["x"], r.keyIn("east", 0), r.keyIn("east", 1)
-			x.cfg.LockScript = func(_, text string) string { return map[string]string{release: builtin}[text] }
-			x.cfg.FailScript = func(_, _ string, _, _ [][]byte, errReply resp.Value) resp.Value { return errReply }
+			scriptsOf(x.cfg).lockScript = func(_, text string) string { return map[string]string{release: builtin}[text] }
+			scriptsOf(x.cfg).failScript = func(_, _ string, _, _ [][]byte, errReply resp.Value) resp.Value { return errReply }
 			x.scriptsAfter.Store(math.MaxInt64) // as with one group, only EVAL itself caches its script
 			x.do("SET", lock, "me")
 			x.do("HSET", hash, "field", "value")

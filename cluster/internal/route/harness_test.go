@@ -96,7 +96,7 @@ func (r *harness) start(names ...string) {
 		}
 		n.ln = ln
 		conf := r.config(name, n.groups)
-		conf.Generation = func(string) uint64 { return n.generation.Load() }
+		metadataOf(conf).generation = func(string) uint64 { return n.generation.Load() }
 		n.Router = New(conf)
 		n.served.Go(func() { n.peers.Serve(ln) })
 	}
@@ -113,30 +113,30 @@ func addr(name string) string { return fmt.Sprintf("%s:%d", name, linkPort) }
 
 func (r *harness) config(name string, groups map[string]*group.Group) Config {
 	peers := rpc.New(rpc.Config{
-		Self: name, Commands: dataTable, Log: slog.New(slog.DiscardHandler), Started: func() bool { return groups != nil },
-		Replica: func(group string) (rpc.Replica, bool) { return groups[group], groups[group] != nil },
-		Dial: func(ctx context.Context, to string) (net.Conn, error) {
+		Self: name, Commands: dataTable, Log: slog.New(slog.DiscardHandler), Replicas: localGroups(groups),
+		Links: dialer(func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := r.net.Host(name, "").Dial(ctx, addr(to))
 			if err == nil && r.wrap != nil {
 				c = r.wrap(name, c)
 			}
 			return c, err
-		},
+		}),
 	})
 	members := func(g string) []string { return []string{r.leads[g]} }
 	return Config{
-		Peers:      peers,
-		Groups:     func() map[string]*group.Group { return groups },
-		Home:       "east",
-		Table:      r.table.Load,
-		Replicas:   members,
-		Voters:     members,
-		Regions:    func() []string { return []string{"east", "west"} },
-		Generation: func(string) uint64 { return 0 },
-		Commands:   dataTable,
-		Compile:    oneLine{}.Compile,
-		Timeout:    10 * time.Second,
-		Supports:   func(int) bool { return true },
+		Peers:  peers,
+		Groups: localGroups(groups),
+		Home:   "east",
+		Table:  &r.table,
+		Metadata: &fakeMetadata{
+			leaderCandidates: members,
+			voters:           members,
+			generation:       func(string) uint64 { return 0 },
+			supports:         func(int) bool { return true },
+		},
+		Commands: dataTable,
+		Scripts:  &fakeScripts{compile: oneLine{}.Compile, lockScript: func(_, _ string) string { return "" }},
+		Timeout:  10 * time.Second,
 	}
 }
 
@@ -272,3 +272,9 @@ func (r *harness) keyIn(region string, n int) string {
 		}
 	}
 }
+
+// dialer provides links over which no other node is ever heard.
+type dialer func(ctx context.Context, node string) (net.Conn, error)
+
+func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
+func (dialer) Heard(string) bool                                         { return false }

@@ -91,7 +91,7 @@ func TestNotificationsStayOrderedAndUniqueOnLossyNetwork(t *testing.T) {
 	withLossyNetwork(t, 10, 4, func(t *testing.T, r *harness, l *lossy) {
 		r.start("e", "x")
 		confirmed, received := map[int]bool{}, make(chan string, 600)
-		r.nodes["e"].peers.OnNotify = func(in []byte) ([]byte, error) { received <- string(in); return nil, nil }
+		r.nodes["e"].peers.RegisterNotify(func(in []byte) ([]byte, error) { received <- string(in); return nil, nil })
 		for i := range 300 {
 			done := make(chan error, 1)
 			r.nodes["x"].peers.Notify("e", rpc.Origin{}, fmt.Append(nil, i), func(_ []byte, err error) { done <- err })

@@ -195,7 +195,7 @@ func outdated(c command.Call, redirect *fsm.WrongGroup) bool {
 // awaitTable returns this node's table once it includes the given migration, or nil if ctx is done first.
 func (r *Router) awaitTable(ctx context.Context, migration uint64) *Table {
 	for ctx.Err() == nil {
-		if table := r.cfg.Table(); table.latest >= migration {
+		if table := r.cfg.Table.Load(); table.latest >= migration {
 			return table
 		}
 		tasks.Sleep(ctx, maxRedirectDelay)

@@ -21,7 +21,7 @@ var errNoLeader = fmt.Errorf("%w: no leader is known", rpc.ErrUnreachable)
 // isPartitioned reports whether a quorum of the group has been unreachable for half the request timeout. It
 // relies on [Router.probeVoters].
 func (r *Router) isPartitioned(name string) bool {
-	voters := r.cfg.Voters(name)
+	voters := r.cfg.Metadata.Voters(name)
 	lost := 0
 	for _, node := range voters {
 		if node != r.peers.Self && r.peers.Peer(node).LostFor(r.cfg.Timeout/2) {
@@ -33,7 +33,7 @@ func (r *Router) isPartitioned(name string) bool {
 
 // busyCause returns why too many requests to a group are in flight: it is overloaded, or they all wait for a leader.
 func (r *Router) busyCause(name string) error {
-	if g := r.cfg.Groups()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
+	if g := r.cfg.Groups.All()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
 		return fmt.Errorf("%w: %w", groupapi.ErrBusy, errNoLeader)
 	}
 	return groupapi.ErrBusy
@@ -53,12 +53,12 @@ func (r *Router) worthAsking(node string, q *request) bool {
 // servesDespitePartition reports whether a group seems partitioned, and yet answers a linearizable read. A blocking
 // call asks this first, because it cannot fail fast once it has reached a replica, such as a deposed leader.
 func (r *Router) servesDespitePartition(ctx context.Context, name string) bool {
-	return leaderUnknown(r.cfg.Groups()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
+	return leaderUnknown(r.cfg.Groups.All()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
 }
 
 // probeVoters pings the voters of a group in the background.
 func (r *Router) probeVoters(name string) {
-	for _, node := range r.cfg.Voters(name) {
+	for _, node := range r.cfg.Metadata.Voters(name) {
 		if node != r.peers.Self {
 			r.peers.Peer(node).Probe()
 		}

@@ -124,7 +124,7 @@ func TestLeaderIsReachedWhileThePlannedVotersAreDown(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)
-		x.cfg.Voters = func(string) []string { return []string{"w"} }
+		metadataOf(x.cfg).voters = func(string) []string { return []string{"w"} }
 		r.net.Cut("w", "x")
 		for !x.isPartitioned("east") {
 			x.probeVoters("east")
@@ -147,8 +147,8 @@ func TestBlockingCallFailsFastBesideADeposedLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x", "deposed")
 		x := r.nodes["x"]
-		x.cfg.Voters = func(string) []string { return []string{"deposed", "e", "w"} }
-		x.cfg.Replicas, x.leaders["east"] = x.cfg.Voters, "deposed"
+		metadataOf(x.cfg).voters = func(string) []string { return []string{"deposed", "e", "w"} }
+		metadataOf(x.cfg).leaderCandidates, x.leaders["east"] = metadataOf(x.cfg).voters, "deposed"
 		r.net.Cut("w", "x")
 		r.net.Cut("e", "x")
 		for !x.isPartitioned("east") || !x.peers.Peer("deposed").Alive() {

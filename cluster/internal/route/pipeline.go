@@ -105,7 +105,7 @@ func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
 	for p.next < len(p.calls) || len(p.retry) > 0 {
 		if p.unit != nil {
-			p.dispatchUnit(p.router.cfg.Table())
+			p.dispatchUnit(p.router.cfg.Table.Load())
 		} else {
 			p.fillRound()
 		}
@@ -130,7 +130,7 @@ func (p *pipeline) run() []resp.Value {
 
 // fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
 func (p *pipeline) fillRound() {
-	table := p.router.cfg.Table().frozen()
+	table := p.router.cfg.Table.Load().frozen()
 	again := p.retry
 	p.retry = nil
 	for p.size < maxCalls && p.bytes < maxBytes {
@@ -297,7 +297,7 @@ func (p *pipeline) handleResult(q *request) {
 			p.fail(rest[0], &Error{Group: q.group, Cause: redirect})
 			return
 		}
-		p.redirects.note(p.router.cfg.Table(), redirect)
+		p.redirects.note(p.router.cfg.Table.Load(), redirect)
 		p.retry = append(p.retry, rest...)
 		return
 	}

@@ -109,7 +109,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		defer q.ids.finish(q.decoded.Seq)
 	}
 	firstSent, backoff := time.Now(), minBackoff
-	generation := r.cfg.Generation(q.group)
+	generation := r.cfg.Metadata.Generation(q.group)
 	registered := false // whether the previous attempt ended by registering the proposer id
 	for {
 		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
@@ -134,7 +134,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			return
 		}
 		q.recordFailure(is)
-		if leaderUnknown(r.cfg.Groups()[q.group]) && is != permanent {
+		if leaderUnknown(r.cfg.Groups.All()[q.group]) && is != permanent {
 			r.probeVoters(q.group)
 		}
 		if ctx.Err() != nil || is == permanent || is == conflict || is == partitioned && !q.maybeApplied {
@@ -229,7 +229,7 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 		case <-changed:
 			// A remote node may hang while the group elects a new leader. The local replica always replies, so
 			// only remote attempts are abandoned.
-			g := r.cfg.Groups()[q.group]
+			g := r.cfg.Groups.All()[q.group]
 			if g == nil { // the local replica was removed
 				return nil, groupapi.ErrUncertain
 			}
@@ -250,7 +250,7 @@ func (r *Router) await(ctx context.Context, q *request, a *attempt) ([]resp.Valu
 
 // handleReply validates the reply to an attempt and returns its values or its error.
 func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Value, error) {
-	if r.cfg.Generation(q.group) != a.generation {
+	if r.cfg.Metadata.Generation(q.group) != a.generation {
 		// The group was recovered during the attempt. The reply may come from a leader that predates the
 		// recovery and has not learned of it; the writes that it acknowledges are lost.
 		return nil, groupapi.ErrUncertain
@@ -271,7 +271,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 
 // noteLeader updates the cached leader of the group from a reply.
 func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
-	if !leaderUnknown(r.cfg.Groups()[q.group]) {
+	if !leaderUnknown(r.cfg.Groups.All()[q.group]) {
 		return // no cache is needed: the local replica knows the leader
 	}
 	leader := got.Leader
@@ -285,7 +285,7 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 
 // try sends q to the presumed leader of its group.
 func (r *Router) try(q *request) *attempt {
-	a := &attempt{reply: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Generation(q.group)}
+	a := &attempt{reply: make(chan rpc.Reply, 1), began: time.Now(), generation: r.cfg.Metadata.Generation(q.group)}
 	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
 		q.markStale()
 	}
@@ -295,7 +295,7 @@ func (r *Router) try(q *request) *attempt {
 		a.wait = new(q.wait.Wait)
 		req.Wait = a.wait
 	}
-	g := r.cfg.Groups()[q.group]
+	g := r.cfg.Groups.All()[q.group]
 	if g != nil {
 		a.changed = g.LeaderChanged()
 		if g.IsLeader() {
@@ -342,7 +342,9 @@ func (q *request) markStale() {
 }
 
 // address returns the [rpc.GroupAddress] of a group.
-func (r *Router) address(name string) string { return rpc.GroupAddress(name, r.cfg.Generation(name)) }
+func (r *Router) address(name string) string {
+	return rpc.GroupAddress(name, r.cfg.Metadata.Generation(name))
+}
 
 // target returns the node to forward to for a group that this node does not lead, or "" if there is none.
 func (r *Router) target(name string, g *group.Group) string {
@@ -356,7 +358,7 @@ func (r *Router) target(name string, g *group.Group) string {
 	}
 	if leader == "" {
 		// Any replica will do: a follower replies with a leader hint.
-		if replicas := r.cfg.Replicas(name); len(replicas) > 0 {
+		if replicas := r.cfg.Metadata.LeaderCandidates(name); len(replicas) > 0 {
 			leader = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -157,8 +158,9 @@ func TestPipelineKeepsOrderWhenItsNodeLearnsOfAMigratedKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		table := Places{Before: r.table.Load(), After: after}.During(NewProgress(1))
-		x.cfg.Table = func() *Table { return table }
-		x.cfg.Compile = func(string, string) resp.Value { // runs while the round is built
+		x.cfg.Table = new(atomic.Pointer[Table])
+		x.cfg.Table.Store(table)
+		scriptsOf(x.cfg).compile = func(string, string) resp.Value { // runs while the round is built
 			table.Progress().Record(&fsm.WrongGroup{Move: 1, Group: "east", Closed: fsm.AllSlots})
 			return resp.Err("ERR syntax")
 		}

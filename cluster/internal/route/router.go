@@ -24,29 +24,13 @@ import (
 
 // Config configures a [Router].
 type Config struct {
-	Peers *rpc.Peers
-	Home  string // the group for keyless commands when keys are spread over regions
-	// Groups returns the local replicas by group name, as an immutable map.
-	Groups func() map[string]*group.Group
-	// Table returns the current slot table. It must not block.
-	Table func() *Table
-	// Regions returns the names of the region groups, in order.
-	Regions func() []string
-	// Generation returns the number of a group's last disaster recovery; 0 if it has never been recovered.
-	Generation func(group string) uint64
-	// Replicas returns the nodes with a replica of a group, voters first.
-	Replicas func(group string) []string
-	// Voters returns the nodes with a voting replica of a group.
-	Voters   func(group string) []string
+	Peers    *rpc.Peers
+	Home     string // the group for keyless commands when keys are spread over regions
+	Groups   group.Local
+	Table    *atomic.Pointer[Table] // the current slot table
+	Metadata Metadata
 	Commands fsm.Table // the commands of region groups
-	// Compile returns an error reply if a script has a syntax error, else the zero value.
-	Compile func(sha, text string) resp.Value
-	// LockScript returns the built-in lock script that is equivalent to a script, or "".
-	LockScript func(sha, text string) string
-	// FailScript returns the reply of a script if all of its commands return errReply.
-	FailScript func(sha, text string, keys, argv [][]byte, errReply resp.Value) resp.Value
-	// Supports reports whether the cluster has reached a feature level.
-	Supports func(level int) bool
+	Scripts  Scripts
 	// MayWait, if non-nil, reports whether a write may wait for replicas to stop reading its keys locally.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
@@ -55,9 +39,33 @@ type Config struct {
 	ProposerIdle time.Duration
 }
 
+// Metadata is this node's copy of the cluster metadata. Its methods do not block.
+type Metadata interface {
+	// Regions returns the names of the region groups, in order.
+	Regions() []string
+	// Generation returns the number of a group's last disaster recovery; 0 if it has never been recovered.
+	Generation(group string) uint64
+	// LeaderCandidates returns the nodes with a replica of a group, voters first.
+	LeaderCandidates(group string) []string
+	// Voters returns the nodes with a voting replica of a group.
+	Voters(group string) []string
+	// Supports reports whether the cluster has reached a feature level.
+	Supports(level int) bool
+}
+
+// Scripts examines Lua scripts without accessing any key.
+type Scripts interface {
+	// Compile returns an error reply if a script has a syntax error, else the zero value.
+	Compile(sha, text string) resp.Value
+	// LockScript returns the built-in lock script that is equivalent to a script, or "".
+	LockScript(sha, text string) string
+	// FailScript returns the reply of a script if all of its commands return errReply.
+	FailScript(sha, text string, keys, argv [][]byte, errReply resp.Value) resp.Value
+}
+
 // Router routes the commands of one node.
 type Router struct {
-	// Sessions manages the sessions of this node's clients. It must be set before clients are served.
+	// Sessions manages the sessions of this node's clients.
 	Sessions *sessionlease.Sessions
 
 	cfg      Config
@@ -106,6 +114,18 @@ func New(cfg Config) *Router {
 	}
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())
+	r.Sessions = sessionlease.New(sessionlease.Config{
+		Home:       cfg.Home,
+		Router:     r,
+		Metadata:   cfg.Metadata,
+		Commands:   cfg.Commands,
+		ErrorReply: ErrorReply,
+		Timeout:    cfg.Timeout,
+		Detached:   r.detached,
+		Log:        cfg.Peers.Log,
+		Peers:      cfg.Peers,
+	})
+	r.peers.Register(r.Sessions.Handlers())
 	return r
 }
 

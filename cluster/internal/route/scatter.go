@@ -90,7 +90,7 @@ func withoutDuplicates(reply resp.Value) resp.Value {
 
 // sendToAll sends c concurrently to all groups that can own keys.
 func (r *Router) sendToAll(ctx context.Context, table *Table, c command.Call) ([]resp.Value, *Error) {
-	groups := table.Owners(r.cfg.Regions())
+	groups := table.Owners(r.cfg.Metadata.Regions())
 	p := pipeline{
 		router:      r,
 		ctx:         ctx,
@@ -209,7 +209,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 // scanPosition is the cross-group state of a SCAN. It is stored in the high bits of the client's cursor; the
 // low bits are the current group's cursor.
 type scanPosition struct {
-	group int // the group being scanned, as an index into Config.Regions
+	group int // the group being scanned, as an index into Metadata.Regions
 	// A key may migrate to a group that was already visited, so a SCAN repeats its pass over all groups if a
 	// migration started during the pass. If that migration is still running then, one more pass follows, and
 	// again is set to remember it. move holds the low bits of the latest migration's number at the start of the
@@ -247,7 +247,7 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 		return resp.ErrInvalidCursor
 	}
 	if cursor == 0 {
-		table := r.cfg.Table()
+		table := r.cfg.Table.Load()
 		cursor = scanPosition{move: table.latestMigration(), again: table.Migrating()}.cursor(0)
 	}
 	elems := []resp.Value{}
@@ -277,7 +277,7 @@ func scanCount(args [][]byte) int {
 
 // scanGroup fetches one page from the group that cursor points to.
 func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
-	regions := r.cfg.Regions()
+	regions := r.cfg.Metadata.Regions()
 	at := parsePosition(cursor)
 	if at.group >= len(regions) {
 		return resp.List(resp.Str("0"), resp.EmptyArray)
@@ -300,7 +300,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 // readPage executes one step of a scan in a group. It returns only when this node knows of the group's latest
 // migration, on which the further steps depend.
 func (r *Router) readPage(ctx context.Context, group string, c command.Call) resp.Value {
-	for table := r.cfg.Table(); table != nil; {
+	for table := r.cfg.Table.Load(); table != nil; {
 		replies, err := r.runOnce(ctx, &request{group: group, readOnly: true, calls: []command.Call{table.Stamp(c)}})
 		if err == nil {
 			return replies[0]
@@ -316,7 +316,7 @@ func (r *Router) readPage(ctx context.Context, group string, c command.Call) res
 
 // nextGroup returns where a scan continues after it has finished a group.
 func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition, more bool) {
-	table := r.cfg.Table()
+	table := r.cfg.Table.Load()
 	if rest := table.Owners(regions[at.group+1:]); len(rest) > 0 {
 		at.group = slices.Index(regions, rest[0])
 		return at, true

@@ -69,14 +69,14 @@ func (l *lockScripts) add(s *lockScript) {
 func (r *Router) learnLockScripts(calls []command.Call) {
 	for i := range calls {
 		c := &calls[i]
-		if r.cfg.LockScript == nil || !fsm.IsSpeculative(*c) && c.Spec.Scripting != command.LoadScript || r.lockScripts.find(c) != nil {
+		if !fsm.IsSpeculative(*c) && c.Spec.Scripting != command.LoadScript || r.lockScripts.find(c) != nil {
 			continue
 		}
 		sha, text := r.sourceOf(c)
 		if text == "" || len(text) > maxLockScriptBytes || strings.Contains(text, "pcall") { // with pcall, the script goes on where the built-in one fails
 			continue
 		}
-		if builtin := r.cfg.LockScript(sha, text); builtin != "" && builtin != text {
+		if builtin := r.cfg.Scripts.LockScript(sha, text); builtin != "" && builtin != text {
 			r.lockScripts.add(&lockScript{sha: sha, text: text, builtin: []byte(fsm.ScriptSHA([]byte(builtin)))})
 		}
 	}
@@ -87,8 +87,8 @@ func (r *Router) sourceOf(c *command.Call) (sha, text string) {
 	if source := scriptText(c); source != nil {
 		return fsm.ScriptSHA(source), string(source)
 	}
-	owner, _ := r.owner(r.cfg.Table(), c)
-	if g := r.cfg.Groups()[owner]; g != nil {
+	owner, _ := r.owner(r.cfg.Table.Load(), c)
+	if g := r.cfg.Groups.All()[owner]; g != nil {
 		sha, text, _ = g.Scripts().Cached(*c, false)
 	}
 	return sha, text
@@ -115,7 +115,7 @@ func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 	}
 	s := r.lockScripts.find(c)
 	as := r.runAs[c.Spec.Scripting]
-	if s == nil || !r.cfg.Supports(as.Spec.Level(as.Args)) {
+	if s == nil || !r.cfg.Metadata.Supports(as.Spec.Level(as.Args)) {
 		return like, false
 	}
 	args := slices.Concat(as.Args, c.Args[1:], [][]byte{s.builtin})
@@ -139,7 +139,7 @@ func (r *Router) ownError(own command.Call, errReply resp.Value) resp.Value {
 	if strings.HasPrefix(errReply.Str, resp.ErrWrongType.Str) {
 		s := r.lockScripts.find(&own)
 		keys, argv, _ := fsm.ScriptArgs(own.Args)
-		if v := r.cfg.FailScript(s.sha, s.text, keys, argv, resp.ErrWrongType); v.IsError() {
+		if v := r.cfg.Scripts.FailScript(s.sha, s.text, keys, argv, resp.ErrWrongType); v.IsError() {
 			return v
 		}
 	}

@@ -20,8 +20,8 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	nodes := []string{r.peers.Self}
-	for _, region := range r.cfg.Regions() {
-		nodes = append(nodes, r.cfg.Replicas(region)...)
+	for _, region := range r.cfg.Metadata.Regions() {
+		nodes = append(nodes, r.cfg.Metadata.LeaderCandidates(region)...)
 	}
 	slices.Sort(nodes)
 	killed := tasks.Map(slices.Compact(nodes), func(node string) bool {
@@ -36,7 +36,7 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 
 // serveKill kills the slow scripts on this node.
 func (r *Router) serveKill([]byte) (out []byte, _ error) {
-	for _, g := range r.cfg.Groups() {
+	for _, g := range r.cfg.Groups.All() {
 		if g.Scripts().Kill() > 0 {
 			out = []byte{1}
 		}

@@ -41,10 +41,10 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 		return r.killScripts(ctx), true
 	case text == nil:
 		return reply, true
-	case r.cfg.Compile != nil:
-		if errReply := r.cfg.Compile(fsm.ScriptSHA(text), string(text)); errReply.IsError() { // do not store an invalid script
-			return errReply, true
-		}
+	}
+	// Do not store an invalid script.
+	if errReply := r.cfg.Scripts.Compile(fsm.ScriptSHA(text), string(text)); errReply.IsError() {
+		return errReply, true
 	}
 	if c.Spec.RunsScript() && !r.scriptLoaded(text) {
 		if !first {
@@ -57,7 +57,7 @@ func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool)
 
 // scriptLoaded reports whether loading a script into all groups can be skipped.
 func (r *Router) scriptLoaded(text []byte) bool {
-	if r.cfg.Table().only != "" || time.Now().UnixMilli() < r.scriptsAfter.Load() {
+	if r.cfg.Table.Load().only != "" || time.Now().UnixMilli() < r.scriptsAfter.Load() {
 		return true
 	}
 	known := r.scripts.Load()
@@ -71,7 +71,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 	load := r.cfg.Commands.Lookup(args)
 	ctx, cancel := context.WithTimeout(ctx, scriptWait)
 	defer cancel()
-	replies, e := r.sendToAll(ctx, r.cfg.Table(), command.Call{Spec: load, Args: args})
+	replies, e := r.sendToAll(ctx, r.cfg.Table.Load(), command.Call{Spec: load, Args: args})
 	if e != nil {
 		r.scriptsAfter.Store(time.Now().Add(scriptPause).UnixMilli())
 		return

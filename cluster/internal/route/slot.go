@@ -227,7 +227,9 @@ func (t *Table) Primary() string { return t.primary }
 func (t *Table) Epoch() uint64 { return t.epoch }
 
 // Owner returns the group that owns all keys of c. ok is false if they span groups.
-func (r *Router) Owner(c command.Call) (group string, ok bool) { return r.owner(r.cfg.Table(), &c) }
+func (r *Router) Owner(c command.Call) (group string, ok bool) {
+	return r.owner(r.cfg.Table.Load(), &c)
+}
 
 // owner is like [Router.Owner] with a given table.
 func (r *Router) owner(table *Table, c *command.Call) (name string, whole bool) {

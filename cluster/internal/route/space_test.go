@@ -93,7 +93,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 		held, free := r.keyIn("east", 0), r.keyIn("east", 1)
 		n := r.nodes["e"]
 		const take, release = "SET KEYS[1] v", "DEL KEYS[1]"
-		n.cfg.LockScript = func(_, text string) string {
+		scriptsOf(n.cfg).lockScript = func(_, text string) string {
 			for _, known := range fsm.LockScripts() {
 				if text == take && strings.Contains(known, "setnx") || text == release && strings.Contains(known, "'del'") {
 					return known
@@ -123,7 +123,7 @@ func TestScriptPipelineOnLowDiskTakesLinearWork(t *testing.T) {
 		r.start("e", "w")
 		n := r.nodes["e"]
 		compiled := 0
-		n.cfg.Compile = func(string, string) (errReply resp.Value) { compiled++; return errReply }
+		scriptsOf(n.cfg).compile = func(string, string) (errReply resp.Value) { compiled++; return errReply }
 		r.level.Store(uint32(status.SpaceLow))
 		var all [][]string
 		for range 200 {

@@ -71,7 +71,7 @@ func (t *Table) stampAll(calls []command.Call) []command.Call {
 // handleUnitResult processes the outcome of a transaction or other [unit], like handleResult for plain calls.
 func (p *pipeline) handleUnitResult(q *request) {
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
-		p.redirects.note(p.router.cfg.Table(), redirect)
+		p.redirects.note(p.router.cfg.Table.Load(), redirect)
 		p.retry = append(p.retry, 0)
 	} else if q.err != nil {
 		p.fail(0, q.err.(*Error))

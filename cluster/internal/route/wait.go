@@ -116,7 +116,7 @@ func (r *Router) KeepWaitsRegistered(ctx context.Context) {
 	interval := r.cfg.ProposerIdle / 5
 	for range tasks.Ticks(ctx, interval/12) { // a failed registration is retried at the next tick
 		var refreshing sync.WaitGroup
-		for _, name := range r.cfg.Regions() {
+		for _, name := range r.cfg.Metadata.Regions() {
 			if ids := r.waitIDs.idsOf(name); ids.everRegistered() {
 				refreshing.Go(func() { r.refreshRegistration(ctx, ids, name, interval) })
 			}
@@ -192,7 +192,7 @@ func (r *Router) withGrace(ctx context.Context) (context.Context, context.Cancel
 func (r *Router) endWait(q *request, a *attempt) {
 	switch {
 	case a.node == r.peers.Self:
-		if g := r.cfg.Groups()[q.group]; g != nil {
+		if g := r.cfg.Groups.All()[q.group]; g != nil {
 			g.EndWait(a.wait)
 		}
 	case a.frame != 0:

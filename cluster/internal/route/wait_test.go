@@ -81,7 +81,7 @@ func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 			return a, true
 		})
 		cfg := r.config("x", nil)
-		cfg.Replicas = func(string) []string { return []string{"leader", "a", "b", "c"} }
+		metadataOf(cfg).leaderCandidates = func(string) []string { return []string{"leader", "a", "b", "c"} }
 		n := &node{Router: New(cfg)}
 		defer n.peers.Close()
 		if reply, ok := n.wait(time.Second, "BLPOP", r.keyIn("east", 0), "0"); !ok || reply.Str != "v" {

@@ -16,7 +16,7 @@ const keyVersion = "keyversion"
 // Watch returns the current versions of keys for [Router.Exec], or an error reply.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	name := keyVersion
-	if r.cfg.Supports(feature.Attempts) {
+	if r.cfg.Metadata.Supports(feature.Attempts) {
 		name = fsm.Watch
 	}
 	calls := []command.Call{r.callOn(name, db, keys...)}
@@ -67,8 +67,8 @@ func (r *Router) canValidate(address string, w command.KeyVersion) bool {
 
 // lastRecovery returns the number of the latest disaster recovery of a region's group, or 0.
 func (r *Router) lastRecovery() (n uint64) {
-	for _, name := range r.cfg.Regions() {
-		n = max(n, r.cfg.Generation(name))
+	for _, name := range r.cfg.Metadata.Regions() {
+		n = max(n, r.cfg.Metadata.Generation(name))
 	}
 	return n
 }

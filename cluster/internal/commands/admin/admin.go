@@ -17,12 +17,14 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/control/rebalance"
+	"phonond/cluster/internal/control/replicamanager"
 	"phonond/cluster/internal/group"
-	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/history"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/route"
+	"phonond/cluster/internal/route/followerread"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -45,23 +47,24 @@ type Commands struct {
 	Archive    *history.Archive
 	Leader     *rebalance.Leader
 	Membership *membership.Membership
-	Router     func() *route.Router
-	Groups     func() map[string]*group.Group // the local replicas
-	// ClientRate returns the commands per second to which bulk work yields.
-	ClientRate func() int64
-	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
-	LocalReads func() (calls int64, ages time.Duration)
-	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
-	EverywhereReads func() int64
-	Mirror          func() mirrortoredis.Mirror // nil if this region has no mirror
+	Router     *late.Value[*route.Router]
+	Groups     group.Local
+	Backup     *backup.Commands
+	LocalReads *followerread.Reads
+	Replicas   *late.Value[*replicamanager.Manager]
 
 	HasMirror metadata.HasMirror
-	Gossip    func() []gossip.Member // the nodes as seen by gossip
+	Gossip    *late.Value[*gossip.Gossip]
 
-	// FileWarnings reports local certificates that are due for replacement, and settings that await a restart.
-	FileWarnings func() []string
+	Files Files
 	// CheckConfig returns an error if this node would not start with its current files. It is nil if the node has no files.
 	CheckConfig func() error
+}
+
+// Files examines the files that this node was configured from.
+type Files interface {
+	// Warnings reports certificates that are due for replacement, and settings that await a restart.
+	Warnings() []string
 }
 
 // changeTimeout bounds a change of the cluster metadata.
@@ -138,7 +141,7 @@ func (c *Commands) All() []redisproto.Command {
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// returns warnings about local certificates and settings
-		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.FileWarnings(), nil }),
+		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.Files.Warnings(), nil }),
 		// returns why this node would not start with its current configuration files
 		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
 		// returns the numbers of dead letters and failing resources, and the age of the oldest completion, by led group

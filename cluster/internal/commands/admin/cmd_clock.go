@@ -85,7 +85,7 @@ func (c *Commands) expiring(group string) resp.Value {
 	if group == placement.System {
 		return resp.Int(0)
 	}
-	reply := c.Router().RunOne(c.Peers.Ctx, 0, group, "keyspace")
+	reply := c.Router.Get().RunOne(c.Peers.Ctx, 0, group, "keyspace")
 	if reply.IsError() {
 		return reply
 	}

@@ -98,7 +98,7 @@ func (c *Commands) beginImport(args [][]byte) resp.Value {
 }
 
 // traffic implements PHONON.IMPORT TRAFFIC.
-func (c *Commands) traffic([][]byte) resp.Value { return resp.Int64(c.ClientRate()) }
+func (c *Commands) traffic([][]byte) resp.Value { return resp.Int64(c.Backup.ClientRate()) }
 
 // endImport implements PHONON.IMPORT END [source].
 func (c *Commands) endImport(args [][]byte) resp.Value {

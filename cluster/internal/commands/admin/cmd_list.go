@@ -20,7 +20,7 @@ import (
 func (c *Commands) members([][]byte) resp.Value {
 	alive := map[string]bool{c.Peers.Self: true}
 	known := map[string]bool{c.Peers.Self: true}
-	for _, m := range c.Gossip() {
+	for _, m := range c.Gossip.Get().Members() {
 		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
 	}
 	replies := c.Survey.Nodes() // query the nodes directly: gossip may take minutes to detect that a node is down

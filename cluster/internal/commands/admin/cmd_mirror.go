@@ -31,7 +31,7 @@ type mirrorReply struct {
 }
 
 func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
-	m := c.Mirror()
+	m := c.Replicas.Get().Mirror
 	if m == nil {
 		return mirrorReply{}
 	}
@@ -47,13 +47,15 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 }
 
 // queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
-func (c *Commands) queryMirrors(q mirrorRequest) map[string]mirrorReply {
-	return rpc.CallAllJSON[mirrorReply](c.Peers, "mirror", q)
+func queryMirrors(peers *rpc.Peers, q mirrorRequest) map[string]mirrorReply {
+	return rpc.CallAllJSON[mirrorReply](peers, "mirror", q)
 }
 
 // AnnounceMigration makes nodes of older releases resync their mirrors after a migration. Current nodes detect
 // migrations themselves.
-func (c *Commands) AnnounceMigration() { c.queryMirrors(mirrorRequest{Do: "resync", Moved: true}) }
+func AnnounceMigration(peers *rpc.Peers) {
+	queryMirrors(peers, mirrorRequest{Do: "resync", Moved: true})
+}
 
 // queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
 // the command applies to.
@@ -66,7 +68,7 @@ func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[s
 	default:
 		return nil, nil, resp.ErrArity("phonon.mirror|" + strings.ToLower(string(args[1])))
 	}
-	replies = c.queryMirrors(q)
+	replies = queryMirrors(c.Peers, q)
 	regions = c.mirrored(replies)
 	switch {
 	case regions == nil:

@@ -32,9 +32,9 @@ type usage struct {
 }
 
 func (c *Commands) usage() usage {
-	u := usage{Usage: c.Router().Usage()}
-	u.NearReads, u.NearAges = c.LocalReads()
-	u.Everywhere = c.EverywhereReads()
+	u := usage{Usage: c.Router.Get().Usage()}
+	u.NearReads, u.NearAges = c.LocalReads.Answered()
+	u.Everywhere = c.LocalReads.AnsweredLatest()
 	return u
 }
 

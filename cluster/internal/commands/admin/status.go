@@ -26,7 +26,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		records    map[string]map[string]recordCounts
 	)
 	wg.Go(func() { records = c.queryRecords() })
-	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
+	wg.Go(func() { mirrors = queryMirrors(c.Peers, mirrorRequest{}) })
 	wg.Go(func() { files = c.fileWarnings() })
 	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups, reports := c.Survey.GroupsAndReports()
@@ -56,7 +56,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"nodes", len(state.Nodes),
 		"groups", len(state.Groups),
 		"healthy", !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable }),
-		"last_backup", max(backup.LastBackup(state).Unix(), 0),
+		"last_backup", max(metadata.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
 		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, network), recordWarnings(groups, records), backup.FailureWarnings(state),

@@ -22,7 +22,7 @@ type recordCounts struct {
 // localRecords returns the counts of the groups that this node leads.
 func (c *Commands) localRecords() map[string]recordCounts {
 	counts := map[string]recordCounts{}
-	for name, g := range c.Groups() {
+	for name, g := range c.Groups.All() {
 		if g.IsLeader() {
 			s, _ := g.Counts()
 			counts[name] = recordCounts{

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
@@ -25,21 +26,25 @@ import (
 
 // Commands implements the backup and restore commands. They are called only while the node is running.
 type Commands struct {
-	Readers Readers // the backups being read from this node
-	State   *metadata.State
-	Table   *atomic.Pointer[route.Table]
-	Peers   *rpc.Peers
-	Survey  *health.Survey
-	Router  func() *route.Router
-	Groups  func() map[string]*group.Group // the local replicas
-	// Libraries parses and compiles a FUNCTION DUMP payload.
-	Libraries func(ctx context.Context, dump []byte) ([]system.Library, resp.Value)
+	Readers   Readers // the backups being read from this node
+	State     *metadata.State
+	Table     *atomic.Pointer[route.Table]
+	Peers     *rpc.Peers
+	Survey    *health.Survey
+	Router    *late.Value[*route.Router]
+	Groups    group.Local
+	Libraries Libraries
 	HasMirror metadata.HasMirror
-	Server    func() *redisproto.Server
+	Server    *late.Value[*redisproto.Server]
 	Tasks     *tasks.Tasks
 	Log       *slog.Logger
 
 	loads loads
+}
+
+// Libraries parses and compiles a FUNCTION DUMP payload.
+type Libraries interface {
+	Parse(ctx context.Context, dump []byte) (list []system.Library, errReply resp.Value)
 }
 
 // All returns the commands to register with the Redis server.

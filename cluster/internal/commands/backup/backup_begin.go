@@ -70,7 +70,7 @@ func (c *Commands) mayCall(client *redisproto.Client, words ...string) bool {
 	for _, word := range words {
 		args = append(args, []byte(word))
 	}
-	allowed, _ := c.Server().MayCall(client.User(), args)
+	allowed, _ := c.Server.Get().MayCall(client.User(), args)
 	return allowed || client.MayUseAll()
 }
 

@@ -8,14 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/route"
 	"phonond/fsm"
-	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
-
-// lastBackupSetting holds the time of the last successful backup, in Unix ms.
-const lastBackupSetting = "backup"
 
 // OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
 func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
@@ -36,7 +33,7 @@ func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.checkNotRestoring(args[3:]); reply.IsError() {
 		return reply
 	}
-	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
+	return c.Router.Get().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
 }
 
 // checkNotRestoring replies with an error while a restore shuts clients out, unless the optional argument is its id.
@@ -109,24 +106,14 @@ func (c *Commands) recordBackup(args [][]byte) resp.Value {
 	if ms, err := strconv.ParseInt(string(args[2]), 10, 64); err != nil || ms < 0 {
 		return resp.ErrNotInteger
 	}
-	if err := c.State.Share(c.Peers.Ctx, lastBackupSetting, string(args[2])); err != nil {
+	if err := c.State.Share(c.Peers.Ctx, metadata.LastBackupSetting, string(args[2])); err != nil {
 		return route.ErrorReply(err)
 	}
 	return resp.OK
 }
 
-// LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
-func LastBackup(s *system.State) time.Time {
-	if s != nil {
-		if ms, err := strconv.ParseInt(s.Settings[lastBackupSetting], 10, 64); err == nil {
-			return time.UnixMilli(ms)
-		}
-	}
-	return time.Time{}
-}
-
 // lastNightlySetting holds the time at which the last nightly backup was uploaded, in Unix ms. It is separate from
-// lastBackupSetting, or a manual backup would make the nightly job skip its upload.
+// metadata.LastBackupSetting, or a manual backup would make the nightly job skip its upload.
 const lastNightlySetting = "backup-nightly"
 
 // lastLocalSetting is like lastNightlySetting, for jobs without an upload command.

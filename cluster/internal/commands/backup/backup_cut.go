@@ -85,7 +85,7 @@ func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value)
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return c.Router().RunOne(ctx, 0, name, fsm.OpenBackup)
+		return c.Router.Get().RunOne(ctx, 0, name, fsm.OpenBackup)
 	}) {
 		switch {
 		case reply.IsOutage():

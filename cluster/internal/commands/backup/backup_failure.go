@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/route"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -51,7 +52,7 @@ func FailureWarnings(s *system.State) []string {
 	if err != nil { // no job has ever uploaded
 		nightly, _ = strconv.ParseInt(s.Settings[lastLocalSetting], 10, 64)
 	}
-	if nightly > f.TimeMs || time.Since(at) > retiredAfter && LastBackup(s).After(at) {
+	if nightly > f.TimeMs || time.Since(at) > retiredAfter && metadata.LastBackup(s).After(at) {
 		return nil
 	}
 	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s", at.UTC().Format(time.RFC3339), f.Host, f.Reason)}

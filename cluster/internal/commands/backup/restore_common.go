@@ -108,7 +108,7 @@ func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value 
 // sumOfGroups runs one command per group concurrently. It replies with the sum of the replies, or with an error
 // if any group fails.
 func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
-	run := func(group string) resp.Value { return c.Router().RunOne(c.Peers.Ctx, 0, group, calls[group]...) }
+	run := func(group string) resp.Value { return c.Router.Get().RunOne(c.Peers.Ctx, 0, group, calls[group]...) }
 	total := resp.Int(0)
 	for _, reply := range tasks.Map(slices.Sorted(maps.Keys(calls)), run) {
 		if reply.IsError() {

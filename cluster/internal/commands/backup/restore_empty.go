@@ -150,7 +150,7 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 func (c *Commands) requireEmpty() resp.Value {
 	for _, group := range c.State.Load().RegionNames() {
 		for db := range command.Databases {
-			switch size := c.Router().RunOne(c.Peers.Ctx, db, group, "dbsize"); {
+			switch size := c.Router.Get().RunOne(c.Peers.Ctx, db, group, "dbsize"); {
 			case size.IsError():
 				return size
 			case size.Int > 0:

@@ -53,7 +53,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if err := metadata.CheckFeatureLevel(c.State.Load(), feature.Merge); err != nil {
 		return errReply(err)
 	}
-	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
+	return c.Router.Get().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
 }
 
 // state implements PHONON.RESTORE STATE.
@@ -136,7 +136,7 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 	var libraries []system.Library
 	if len(args) == 5 {
 		var failure resp.Value
-		libraries, failure = c.Libraries(c.Peers.Ctx, args[4])
+		libraries, failure = c.Libraries.Parse(c.Peers.Ctx, args[4])
 		if failure.IsError() {
 			return failure
 		}

@@ -20,7 +20,7 @@ func (c *Commands) Run() {
 	var lease leaseWatch
 	for c.Tasks.Pause(restorePollInterval, inPlaceOf(c.State.Load().Settings).ID != "") {
 		var following sync.WaitGroup
-		groups := c.Groups()
+		groups := c.Groups.All()
 		for name, g := range groups {
 			if name != placement.System && g.IsLeader() {
 				following.Go(func() { c.resolve(g) })
@@ -50,7 +50,9 @@ func (c *Commands) resolve(g *group.Group) {
 	if here.Phase == fsm.RestoreNone {
 		return
 	}
-	run := func(command string) resp.Value { return c.Router().RunOne(c.Tasks.Ctx, 0, g.Name(), command, here.ID) }
+	run := func(command string) resp.Value {
+		return c.Router.Get().RunOne(c.Tasks.Ctx, 0, g.Name(), command, here.ID)
+	}
 	if here.Phase != fsm.RestoreApplying {
 		if known := inPlaceOf(c.State.Load().Settings); known.ID == here.ID && known.Step != stepCommitted {
 			return
@@ -78,7 +80,7 @@ func (c *Commands) resolve(g *group.Group) {
 // applied reports whether every group has finished applying a restore.
 func (c *Commands) applied(id string) bool {
 	for _, name := range c.State.Load().RegionNames() {
-		if v := c.Router().RunOne(c.Tasks.Ctx, 0, name, fsm.RestoreID); v.IsError() || v.Str == id {
+		if v := c.Router.Get().RunOne(c.Tasks.Ctx, 0, name, fsm.RestoreID); v.IsError() || v.Str == id {
 			return false
 		}
 	}

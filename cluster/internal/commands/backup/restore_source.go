@@ -55,7 +55,7 @@ func (c *Commands) recordSource(s *system.State, id string) error {
 	r.TimeMs = time.Now().UnixMilli()
 	r.Positions = map[uint32][2]uint64{}
 	for _, group := range s.RegionNames() {
-		at := c.Router().RunOne(c.Peers.Ctx, 0, group, "position")
+		at := c.Router.Get().RunOne(c.Peers.Ctx, 0, group, "position")
 		if at.IsError() {
 			return fmt.Errorf("group %s: %s", group, at.Str)
 		}

@@ -34,5 +34,5 @@ func (c *Commands) ClientRate() (total int64) {
 }
 
 func (c *Commands) handleTraffic(struct{}) (int64, error) {
-	return c.Server().Stats().Traffic.Sum(time.Now()), nil
+	return c.Server.Get().Stats().Traffic.Sum(time.Now()), nil
 }

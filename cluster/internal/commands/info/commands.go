@@ -8,11 +8,13 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/metrics"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/route"
-	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -20,17 +22,24 @@ import (
 
 // Commands implements INFO and CLUSTER. Only INFO is called before the node is running.
 type Commands struct {
-	Source  metrics.Source
-	Config  *config.Config
-	Started time.Time
-	RunID   string // random id of this process
-	State   *metadata.State
-	Table   *atomic.Pointer[route.Table]
-	Peers   *rpc.Peers
-	Survey  *health.Survey
-	Router  func() *route.Router // returns nil until the node is running
-	Nodes   func() []system.Node // all nodes with their latest addresses, sorted by region
-	Memory  *health.Memory
+	Version    string // version of the phonond binary
+	Config     *config.Config
+	Started    time.Time
+	RunID      string // random id of this process
+	State      *metadata.State
+	Table      *atomic.Pointer[route.Table]
+	Peers      *rpc.Peers
+	Survey     *health.Survey
+	Router     *late.Value[*route.Router] // empty until the node is running
+	Server     *late.Value[*redisproto.Server]
+	Groups     group.Local
+	Membership *membership.Membership
+	Gate       health.Gate
+	Disk       metrics.Disk
+	Mirror     metrics.Mirror
+	Broker     metrics.Broker
+	Fencing    *metrics.FencingRejects
+	Memory     *health.Memory
 }
 
 // All returns the commands to register with the Redis server.

@@ -25,7 +25,7 @@ import (
 
 // info implements INFO [section [section ...]].
 func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
-	server := c.Source.Server()
+	server := c.Server.Get()
 	return Reply(args, []Section{ // in Redis's order
 		{"Server", false, c.infoServer},
 		{"Clients", false, server.InfoClients},
@@ -86,7 +86,7 @@ func (c *Commands) infoServer() []redisproto.Field {
 	executable, _ := os.Executable()
 	return []redisproto.Field{
 		field("redis_version", c.Config.RESP.RedisVersion), field("redis_git_sha1", "00000000"), field("redis_git_dirty", 0), field("redis_build_id", "0"),
-		field("redis_mode", Mode(c.Config)), field("phonond_version", c.Source.Version),
+		field("redis_mode", Mode(c.Config)), field("phonond_version", c.Version),
 		field("os", runtime.GOOS+" "+runtime.GOARCH), field("arch_bits", strconv.IntSize), field("go_version", runtime.Version()), field("process_id", os.Getpid()),
 		field("run_id", c.RunID), field("tcp_port", port), field("server_time_usec", now.UnixMicro()), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
 		field("executable", executable), field("config_file", ""),
@@ -103,7 +103,7 @@ func (c *Commands) infoMemory() []redisproto.Field {
 		u.Resident = m.Mapped
 	}
 	data, scripts := int64(0), 0
-	for _, s := range c.Survey.Local() {
+	for _, s := range c.Survey.Local.Statuses() {
 		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
 	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.Resident), sizeFields("used_memory_peak", peak))
@@ -113,7 +113,7 @@ func (c *Commands) infoMemory() []redisproto.Field {
 	list = append(list, sizeFields("total_system_memory", u.Machine)...)
 	list = append(list, sizeFields("maxmemory", limit)...)
 	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.Resident)/float64(max(m.Heap, 1)))),
-		field("mem_fragmentation_bytes", u.Resident-m.Heap), field("mem_clients_normal", c.Source.Server().ClientBuffers()), field("mem_allocator", "go"),
+		field("mem_fragmentation_bytes", u.Resident-m.Heap), field("mem_clients_normal", c.Server.Get().ClientBuffers()), field("mem_allocator", "go"),
 		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
 }
 
@@ -131,10 +131,10 @@ func sizeFields(name string, n int64) []redisproto.Field {
 // phonond, such as forks, are 0.
 func (c *Commands) infoStats() []redisproto.Field {
 	expired := int64(0)
-	for _, s := range c.Survey.Local() {
+	for _, s := range c.Survey.Local.Statuses() {
 		expired += s.Reaped
 	}
-	return append(c.Source.Server().InfoStats(), field("expired_keys", expired), field("evicted_keys", 0),
+	return append(c.Server.Get().InfoStats(), field("expired_keys", expired), field("evicted_keys", 0),
 		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
 }
 
@@ -149,12 +149,12 @@ func CPU() []redisproto.Field {
 
 func (c *Commands) infoPersistence() []redisproto.Field {
 	loading := 0
-	if c.Router() == nil || c.Source.Gated() != nil {
+	if c.Router.Get() == nil || c.Gate.Err() != nil {
 		loading = 1
 	}
 	// An acknowledged write is on disk on a quorum. Redis has no field for that, so report a current save and a
 	// healthy AOF, which is what monitoring tools check.
-	disk, watched := c.Source.Disk()
+	disk, watched := c.Disk.Space(), c.Disk.Enabled()
 	written := "ok"
 	if disk.Level == status.SpaceFull {
 		written = "err"
@@ -163,7 +163,7 @@ func (c *Commands) infoPersistence() []redisproto.Field {
 		field("loading", loading), field("async_loading", 0), field("rdb_changes_since_last_save", 0), field("rdb_bgsave_in_progress", 0),
 		field("rdb_last_save_time", time.Now().Unix()), field("rdb_last_bgsave_status", "ok"),
 		field("aof_enabled", 1), field("aof_rewrite_in_progress", 0), field("aof_last_bgrewrite_status", "ok"), field("aof_last_write_status", written),
-		field("last_backup_time", max(c.Source.Backup().Unix(), 0)),
+		field("last_backup_time", max(metadata.LastBackup(c.State.Load()).Unix(), 0)),
 	}
 	if watched {
 		list = append(list, field("disk_level", disk.Level.String()), field("disk_free", disk.Free))
@@ -199,12 +199,12 @@ func (c *Commands) infoCluster() []redisproto.Field {
 }
 
 func (c *Commands) infoPhonond() []redisproto.Field {
-	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Source.Region)}
+	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Config.Region)}
 	if s := c.State.Load(); s != nil {
 		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(metadata.DefaultPlacement(s))))
 	}
-	list = append(list, field("messages_lost", c.Source.MessagesLost()), field("events_dropped", c.Source.EventsDropped()))
-	for _, s := range c.Survey.Local() {
+	list = append(list, field("messages_lost", c.Broker.MessagesLost()), field("events_dropped", c.Broker.EventsDropped()))
+	for _, s := range c.Survey.Local.Statuses() {
 		list = append(list, field("group_"+s.Group, fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,snapshots=%d,snapshot_bytes=%d,snapshot_stall_us=%d,snapshot_ms=%d,restore_ms=%d",
 			s.State, s.Leader, s.Term, s.LastLog, s.Commit, s.Entries, s.Requests, s.Scripts, s.ScriptRetries, s.Waiting, s.Snapshots, s.SnapshotBytes, s.SnapshotStall.Microseconds(), s.SnapshotTook.Milliseconds(), s.RestoreTook.Milliseconds())))
 	}
@@ -213,7 +213,7 @@ func (c *Commands) infoPhonond() []redisproto.Field {
 
 // infoKeyspace counts the keys of each database in the whole cluster.
 func (c *Commands) infoKeyspace() []redisproto.Field {
-	router := c.Router()
+	router := c.Router.Get()
 	if router == nil {
 		return nil
 	}
@@ -246,7 +246,7 @@ const infoTimeout = 500 * time.Millisecond
 
 // infoMirror returns INFO's mirror section: the worst values of any group, then one field per group.
 func (c *Commands) infoMirror() []redisproto.Field {
-	list := c.Source.Mirrors()
+	list := c.Mirror.MirrorStatus()
 	if list == nil {
 		return nil
 	}
@@ -276,14 +276,14 @@ func (c *Commands) infoMirror() []redisproto.Field {
 func (c *Commands) infoLocks() []redisproto.Field {
 	var t lockstats.Stats
 	waiting, sessions := 0, 0
-	for _, g := range c.Source.Groups() {
+	for _, g := range c.Groups.All() {
 		t.Add(g.LockStats())
 		waiting += g.Waiters()
 		sessions += g.Sessions()
 	}
 	list := []redisproto.Field{
 		field("lock_granted", t.Granted), field("lock_contended", t.Contended), field("lock_released", t.Released), field("lock_expired", t.Expired),
-		field("lock_forced", t.Forced), field("sessions_ended", t.Ended), field("fencing_rejects", c.Source.FencingRejects()), field("lock_waiters", waiting),
+		field("lock_forced", t.Forced), field("sessions_ended", t.Ended), field("fencing_rejects", c.Fencing.Load()), field("lock_waiters", waiting),
 		field("sessions_open", sessions),
 	}
 	list = append(list, histogram("lock_wait", t.Wait)...)

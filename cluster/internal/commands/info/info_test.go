@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/internal/observe/metrics"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/status"
 	"phonond/redisproto"
@@ -78,10 +79,11 @@ func TestClusterDetectingClientLibrariesSeeStandaloneRedis(t *testing.T) {
 // Monitoring tools alert on an old rdb_last_save_time.
 func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	now := time.Now()
-	c := &Commands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
-	c.Source = metrics.Source{
-		Disk:   func() (status.Space, bool) { return status.Space{}, false },
-		Backup: func() (never time.Time) { return never },
+	c := &Commands{
+		Started: now.Add(-48 * time.Hour),
+		Router:  new(late.Value[*route.Router]),
+		State:   new(metadata.State),
+		Disk:    unwatchedDisk{},
 	}
 	for _, f := range c.infoPersistence() {
 		if f.Name == "rdb_last_save_time" && f.Value >= fmt.Sprint(now.Unix()) {
@@ -90,3 +92,8 @@ func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	}
 	t.Error("rdb_last_save_time is missing or in the past")
 }
+
+type unwatchedDisk struct{}
+
+func (unwatchedDisk) Space() status.Space { return status.Space{} }
+func (unwatchedDisk) Enabled() bool       { return false }

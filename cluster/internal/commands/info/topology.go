@@ -46,7 +46,7 @@ type shard struct {
 func (c *Commands) shards() []*shard {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, topologyTimeout)
 	defer cancel()
-	nodes := tasks.Map(c.Nodes(), func(node system.Node) *clusterNode {
+	nodes := tasks.Map(c.Membership.Nodes(), func(node system.Node) *clusterNode {
 		n := &clusterNode{Node: node}
 		var err error
 		n.groups, err = c.Survey.Node(ctx, node.ID)

@@ -61,3 +61,17 @@ func showWait(w deadlock.Wait) resp.Value {
 	return resp.Fields("owner", w.Owner, "session", w.Session, "db", w.Lock.DB, "key", w.Lock.Key, "age-ms", w.AgeMs,
 		"blocker", w.Blocker.Owner, "blocker-session", w.Blocker.Session, "queued", w.Queued)
 }
+
+// deadlockTimeout bounds how long a scrape waits for the groups' wait-for graphs.
+const deadlockTimeout = time.Second
+
+// CountDeadlocks returns the number of deadlocks in the cluster. Only the system group's leader checks.
+func (c *Commands) CountDeadlocks(ctx context.Context) (count int, ok bool) {
+	if !c.State.LeadsSystem() {
+		return 0, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, deadlockTimeout)
+	defer cancel()
+	cycles, errReply := c.Deadlocks(ctx)
+	return len(cycles), !errReply.IsError()
+}

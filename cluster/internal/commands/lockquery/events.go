@@ -164,5 +164,5 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 
 // groupEvents reads the events of one group.
 func (c *Commands) groupEvents(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
-	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
+	return c.Router.Get().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
 }

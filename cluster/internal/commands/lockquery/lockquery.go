@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
@@ -24,7 +25,7 @@ import (
 type Commands struct {
 	State  *metadata.State
 	Table  *atomic.Pointer[route.Table]
-	Router func() *route.Router
+	Router *late.Value[*route.Router]
 }
 
 // All returns the commands to register with the Redis server.
@@ -79,7 +80,7 @@ const defaultTop = 10
 
 // askOwners sends an internal read to all groups that own keys. It returns their replies, or the first error.
 func (c *Commands) askOwners(ctx context.Context, db int, args ...string) (replies []resp.Value, errReply resp.Value) {
-	replies = tasks.Map(c.owners(), func(g string) resp.Value { return c.Router().RunOne(ctx, db, g, args...) })
+	replies = tasks.Map(c.owners(), func(g string) resp.Value { return c.Router.Get().RunOne(ctx, db, g, args...) })
 	if i := slices.IndexFunc(replies, func(v resp.Value) bool { return v.IsError() }); i >= 0 {
 		return nil, replies[i]
 	}

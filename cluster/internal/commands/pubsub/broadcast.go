@@ -61,7 +61,7 @@ func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total [
 			}
 			if err != nil {
 				counts = nil
-				b.Lost.Add(int64(n))
+				b.lost.Add(int64(n))
 			}
 			p.unresponsive.Store(err != nil)
 			if ack != nil {
@@ -77,7 +77,7 @@ func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total [
 // keep up. Other nodes drop the messages if they know that a recovery has replaced origin.
 func (b *Broker) Publish(ctx context.Context, origin rpc.Origin, messages []redisproto.Message) []int {
 	total, pending := b.send(origin, messages)
-	add(total, b.cfg.Server().Deliver(messages))
+	add(total, b.cfg.Server.Get().Deliver(messages))
 	if len(pending) == 0 {
 		return total
 	}
@@ -135,5 +135,5 @@ func (b *Broker) receive(in []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return appendCounts(nil, b.cfg.Server().Deliver(messages)), nil
+	return appendCounts(nil, b.cfg.Server.Get().Deliver(messages)), nil
 }

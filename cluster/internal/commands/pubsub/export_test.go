@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/test/simnet"
@@ -74,24 +75,25 @@ func (p *pair) start(name string, old bool) *testNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	running := &tasks.Tasks{Ctx: ctx}
 	peers := rpc.New(rpc.Config{
-		Self: name, Log: slog.New(slog.DiscardHandler), Started: func() bool { return true },
-		Dial: func(ctx context.Context, to string) (net.Conn, error) {
+		Self: name, Log: slog.New(slog.DiscardHandler), Replicas: noReplicas{},
+		Links: dialer(func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := host.Dial(ctx, to+":7379")
 			return countingConn{c, &n.sent}, err
-		},
+		}),
 	})
 	if !old {
-		server := new(redisproto.Server)
+		server := new(late.Value[*redisproto.Server])
+		server.Set(new(redisproto.Server))
 		n.Broker = New(Config{
 			Peers:  peers,
 			Tasks:  running,
 			Uptime: func() time.Duration { return time.Since(began) },
-			Server: func() *redisproto.Server { return server },
+			Server: server,
 		})
 		n.SetNodes([]string{"pub", "sub"})
 		n.Start()
 	}
-	peers.OnNotify = func(in []byte) ([]byte, error) {
+	peers.RegisterNotify(func(in []byte) ([]byte, error) {
 		messages, err := decodeMessages(in)
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -102,7 +104,7 @@ func (p *pair) start(name string, old bool) *testNode {
 			return appendCounts(nil, slices.Repeat([]int{7}, len(messages))), err
 		}
 		return n.receive(in)
-	}
+	})
 	running.Go(func() { peers.Serve(ln) })
 	n.crash = func() {
 		p.net.Crash(name)
@@ -132,11 +134,11 @@ func (n *testNode) publish(channel, payload string) int {
 
 // withholds publishes a message and reports whether the node sent nothing.
 func (p *pair) withholds(channel string) bool {
-	peer, lost := p.pub.peer("sub"), p.pub.Lost.Load()
+	peer, lost := p.pub.peer("sub"), p.pub.lost.Load()
 	synctest.Wait()
 	inFlight := peer.inFlight.Load()
 	Source{broker: p.pub.Broker}.broadcast([]redisproto.Message{{Channel: channel}})
-	return peer.inFlight.Load() == inFlight && p.pub.Lost.Load() == lost
+	return peer.inFlight.Load() == inFlight && p.pub.lost.Load() == lost
 }
 
 func (p *pair) await(what string, ok func() bool) {
@@ -294,7 +296,7 @@ func TestFastPublisherIsSlowedDown(t *testing.T) {
 			}
 		}
 		p.await("the acknowledgements", func() bool { return p.pub.peer("sub").inFlight.Load() == 0 })
-		if lost := p.pub.Lost.Load(); lost > 0 || len(p.sub.received) < n {
+		if lost := p.pub.lost.Load(); lost > 0 || len(p.sub.received) < n {
 			p.t.Errorf("%d messages were lost and %d received", lost, len(p.sub.received))
 		}
 	})
@@ -337,3 +339,15 @@ func TestIdleNodesWithoutSubscribersSendNothing(t *testing.T) {
 		}
 	})
 }
+
+// dialer provides links over which no other node is ever heard.
+type dialer func(ctx context.Context, node string) (net.Conn, error)
+
+func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
+func (dialer) Heard(string) bool                                         { return false }
+
+// noReplicas is a running node without replicas.
+type noReplicas struct{}
+
+func (noReplicas) Running() bool                      { return true }
+func (noReplicas) Replica(string) (rpc.Replica, bool) { return nil, false }

@@ -89,7 +89,7 @@ func (h *invalidator) run() {
 			}
 		}
 		if h.anyStale() {
-			h.Server().InvalidateAll()
+			h.Server.Get().InvalidateAll()
 		}
 		if !h.Tasks.Pause(retryInterval, false) {
 			return
@@ -100,7 +100,7 @@ func (h *invalidator) run() {
 func (h *invalidator) stillNeeded() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.active = h.Server().Tracking() > 0 || time.Since(h.lastTrack) < trackingIdle
+	h.active = h.Server.Get().Tracking() > 0 || time.Since(h.lastTrack) < trackingIdle
 	return h.active
 }
 
@@ -131,9 +131,9 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 			h.Tasks.Pause(retryInterval, false)
 			continue
 		case a.Missed && len(a.Groups) > 0: // a reset matters only if the node leads a group; else the new leader reports it
-			h.Server().InvalidateAll()
+			h.Server.Get().InvalidateAll()
 		case len(a.Keys) > 0:
-			h.Server().Invalidate(a.Keys)
+			h.Server.Get().Invalidate(a.Keys)
 		}
 		q = a.changesQuery
 		h.markFresh(a.Groups, began)
@@ -179,7 +179,7 @@ func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 
 // ledGroups returns the region groups that this node leads.
 func (h *invalidator) ledGroups() (names []string) {
-	for name, g := range h.Groups() { // reloaded, since the poll may have waited for a while
+	for name, g := range h.Groups.All() { // reloaded, since the poll may have waited for a while
 		if name != placement.System && g.IsLeader() {
 			names = append(names, name)
 		}

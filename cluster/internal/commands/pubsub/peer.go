@@ -73,7 +73,7 @@ func (b *Broker) members() []*peer {
 
 // others returns all other nodes, or none during startup.
 func (b *Broker) others() []*peer {
-	if !b.cfg.Peers.Started() {
+	if !b.cfg.Peers.Replicas.Running() {
 		return nil
 	}
 	return b.members()

@@ -15,6 +15,8 @@ import (
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
+	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto"
@@ -23,19 +25,17 @@ import (
 // Config holds the parts of the node that a [Broker] uses.
 type Config struct {
 	Peers  *rpc.Peers
-	Groups func() map[string]*group.Group // the local replicas
+	Groups group.Local
 	State  *metadata.State
 	Tasks  *tasks.Tasks
-	Alive  func(node string) bool    // whether any node hears from it, as far as gossip knows
-	Uptime func() time.Duration      // a monotonic clock that keeps running during machine suspend
-	Server func() *redisproto.Server // returns the server with this node's clients
+	Gossip *late.Value[*gossip.Gossip]
+	Uptime func() time.Duration // a monotonic clock that keeps running during machine suspend
+	Server *late.Value[*redisproto.Server]
 }
 
 // Broker delivers messages and invalidations between this node's clients and the other nodes.
 type Broker struct {
-	// Lost counts unacknowledged messages, once per destination node. Dropped counts keyspace events that arrived
-	// too fast to be published.
-	Lost, Dropped atomic.Int64
+	lost, dropped atomic.Int64 // see MessagesLost and EventsDropped
 
 	cfg         Config
 	feed        *Feed        // the change feed of the groups that this node leads
@@ -62,7 +62,7 @@ func New(cfg Config) *Broker {
 	}
 	b.invalidator.Config = cfg
 	b.invalidator.feed = b.feed
-	cfg.Peers.OnNotify = b.receive
+	cfg.Peers.RegisterNotify(b.receive)
 	cfg.Peers.Register(map[string]rpc.Handler{
 		"pubsub":     b.serveQuery,
 		"changes":    b.invalidator.serveChanges,
@@ -74,3 +74,9 @@ func New(cfg Config) *Broker {
 
 // Start starts the exchange of subscriber counts. The node must be serving RPCs.
 func (b *Broker) Start() { close(b.started) }
+
+// MessagesLost counts unacknowledged messages, once per destination node.
+func (b *Broker) MessagesLost() int64 { return b.lost.Load() }
+
+// EventsDropped counts keyspace events that arrived too fast to be published.
+func (b *Broker) EventsDropped() int64 { return b.dropped.Load() }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto/resp"
@@ -15,8 +16,8 @@ import (
 // Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes. It returns the replies that arrive
 // in time, the local one first, and an error reply unless they cover all clients.
 func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, incomplete resp.Value) {
-	answers = []resp.Value{b.cfg.Server().HandleQuery(query)}
-	if !b.cfg.Peers.Started() {
+	answers = []resp.Value{b.cfg.Server.Get().HandleQuery(query)}
+	if !b.cfg.Peers.Replicas.Running() {
 		return answers, resp.Err("TRYAGAIN this node is starting, so the clients of other nodes are unknown")
 	}
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
@@ -42,7 +43,7 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 // when they start, could not start any while a machine is off. A subscription can be a lock, and so counts regardless.
 func (b *Broker) mayOmit(query [][]byte, silent []string) bool {
 	minority := 2*len(silent) < len(b.members())+1
-	return bytes.EqualFold(query[0], []byte("CLIENT")) && minority && !slices.ContainsFunc(silent, b.cfg.Alive)
+	return bytes.EqualFold(query[0], []byte("CLIENT")) && minority && !slices.ContainsFunc(silent, b.aliveInGossip)
 }
 
 type answer struct {
@@ -68,5 +69,12 @@ func (b *Broker) serveQuery(in []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return b.cfg.Server().HandleQuery(query).AppendBinary(nil), nil
+	return b.cfg.Server.Get().HandleQuery(query).AppendBinary(nil), nil
+}
+
+// aliveInGossip reports whether any node hears from node, as far as gossip knows.
+func (b *Broker) aliveInGossip(node string) bool {
+	return slices.ContainsFunc(b.cfg.Gossip.Get().Members(), func(m gossip.Member) bool {
+		return m.ID == node && m.Alive
+	})
 }

@@ -30,7 +30,7 @@ func (s Source) replaced() bool { return s.broker.cfg.Peers.Replaced(s.origin) }
 func (s Source) broadcast(messages []redisproto.Message) {
 	if !s.replaced() {
 		s.broker.send(s.origin, messages)
-		s.broker.cfg.Server().Deliver(messages)
+		s.broker.cfg.Server.Get().Deliver(messages)
 	}
 }
 
@@ -45,7 +45,7 @@ func (s Source) Publish(messages []scripts.Message) {
 
 // Notifier returns a notifier for the replica's events. channels returns the current notify-keyspace-events setting.
 func (s Source) Notifier(channels func() fsm.EventClass) *Notifier {
-	return newNotifier(channels, s.broadcast, &s.broker.Dropped)
+	return newNotifier(channels, s.broadcast, &s.broker.dropped)
 }
 
 // HasSubscribers implements [group.Feed].
@@ -69,5 +69,5 @@ func (b *Broker) Recovered() {
 	b.recovering.Lock()
 	b.feed.Reset()
 	b.recovering.Unlock()
-	b.cfg.Server().InvalidateAll()
+	b.cfg.Server.Get().InvalidateAll()
 }

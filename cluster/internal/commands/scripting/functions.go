@@ -74,7 +74,7 @@ func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 
 func (s Scripts) Refresh(done func()) {
 	go func() {
-		s.refresh()
+		s.state.TryRefresh()
 		done()
 	}()
 }

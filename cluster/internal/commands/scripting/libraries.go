@@ -8,9 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/route"
 	"phonond/fsm"
@@ -25,14 +28,13 @@ import (
 
 // Commands implements the FUNCTION commands. They are called only after the node has started.
 type Commands struct {
-	Scripts Scripts
-	State   *metadata.State
-	Peers   *rpc.Peers
-	Router  func() *route.Router
-	Groups  func() map[string]*group.Group // the local replicas
-	// Supported returns the highest feature level that all nodes support.
-	Supported  func() int
-	MemoryFull func() bool
+	Scripts    Scripts
+	State      *metadata.State
+	Peers      *rpc.Peers
+	Router     *late.Value[*route.Router]
+	Groups     group.Local
+	Membership *membership.Membership
+	Memory     *health.Memory
 }
 
 // Command returns the FUNCTION command with its subcommands. FCALL is a data command and belongs to package
@@ -96,7 +98,7 @@ func (r replyError) Error() string { return r.reply.Str }
 func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (errReply resp.Value) {
 	level := 0
 	if c.State.Load().Features < feature.Members { // a new cluster may not have raised its feature level yet
-		level = c.Supported()
+		level = c.Membership.Supported("")
 	}
 	s, err := c.State.Change(ctx, func(s *system.State) error {
 		list, errReply := change(s.Libraries)
@@ -132,7 +134,7 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 	}
 	name, errReply := lua.LibraryName(code)
 	switch {
-	case c.MemoryFull():
+	case c.Memory.Full():
 		return resp.ErrNoMemory
 	case errReply.IsError():
 		return errReply
@@ -251,7 +253,7 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 		policy = strings.ToUpper(string(args[3]))
 	}
 	switch {
-	case c.MemoryFull():
+	case c.Memory.Full():
 		return resp.ErrNoMemory
 	case len(args) > 4:
 		return errSubcommand(args)
@@ -301,7 +303,7 @@ func (c *Commands) Parse(ctx context.Context, payload []byte) (list []system.Lib
 
 // FUNCTION KILL
 func (c *Commands) kill(client *redisproto.Client, _ [][]byte) resp.Value {
-	return c.Router().Do(client.Context(), fsm.Call("SCRIPT", "KILL"))[0]
+	return c.Router.Get().Do(client.Context(), fsm.Call("SCRIPT", "KILL"))[0]
 }
 
 // runningFunction is the reply to the "function" RPC: a node's longest-running function. Name is "" if no
@@ -315,7 +317,7 @@ type runningFunction struct {
 // longest returns the longest-running function on this node.
 func (c *Commands) longest() (longest runningFunction) {
 	var found *scripts.RunningFunction
-	for _, g := range c.Groups() {
+	for _, g := range c.Groups.All() {
 		if f := g.Scripts().RunningFunction(); f != nil && (found == nil || f.Began.Before(found.Began)) {
 			found = f
 		}

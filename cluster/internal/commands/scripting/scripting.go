@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group/scripts"
+	"phonond/cluster/internal/late"
 	"phonond/fsm"
 	"phonond/fsm/lua"
+	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
@@ -21,21 +24,19 @@ type Scripts struct {
 	*lua.Engine
 	log       *slog.Logger
 	functions *atomic.Pointer[functions]
-	// mayCall reports whether a user may execute a command: see [redisproto.Server.MayCall].
-	mayCall func(user string, args [][]byte) (allowed, known bool)
-	// refresh fetches the latest libraries from the system group.
-	refresh func()
+	server    *late.Value[*redisproto.Server] // checks ACL permissions
+	state     *metadata.State                 // holds the libraries
 }
 
 // New returns a Scripts with no functions; [Scripts.Follow] installs them.
-func New(limits config.Scripts, log *slog.Logger, mayCall func(user string, args [][]byte) (allowed, known bool), refresh func()) Scripts {
+func New(limits config.Scripts, log *slog.Logger, server *late.Value[*redisproto.Server], state *metadata.State) Scripts {
 	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
 	s := Scripts{
 		Engine:    engine,
 		log:       log,
 		functions: new(atomic.Pointer[functions]),
-		mayCall:   mayCall,
-		refresh:   refresh,
+		server:    server,
+		state:     state,
 	}
 	s.functions.Store(&functions{})
 	return s
@@ -83,7 +84,9 @@ type host struct {
 
 func (h host) Call(args [][]byte) resp.Value { return h.call(args) }
 
-func (h host) Allowed(args [][]byte) (allowed, known bool) { return h.scripts.mayCall(h.user, args) }
+func (h host) Allowed(args [][]byte) (allowed, known bool) {
+	return h.scripts.server.Get().MayCall(h.user, args)
+}
 
 // scriptLevels maps the levels of redis.log to slog levels.
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}

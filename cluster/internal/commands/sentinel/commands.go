@@ -146,7 +146,7 @@ func (s *Sentinel) failover(_ *view, m *master) resp.Value {
 		return errInProgress
 	}
 	defer s.failovers.Delete(m.group)
-	switch err := s.Transfer(m.group); {
+	switch err := s.Leadership.Failover(m.group); {
 	case errors.Is(err, rebalance.ErrUnknownOutcome):
 		return resp.Err("TIMEOUT " + err.Error())
 	case err != nil:

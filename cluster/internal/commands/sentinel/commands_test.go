@@ -12,8 +12,8 @@ import (
 func TestFailoverReportsUnknownOutcome(t *testing.T) {
 	conf := config.Default()
 	s := New(Config{
-		Settings: conf,
-		Transfer: func(string) error { return fmt.Errorf("%w: no successor yet", rebalance.ErrUnknownOutcome) },
+		Settings:   conf,
+		Leadership: failoverFunc(func(string) error { return fmt.Errorf("%w: no successor yet", rebalance.ErrUnknownOutcome) }),
 	})
 	if got := s.failover(nil, &master{}); !strings.HasPrefix(got.Str, "TIMEOUT ") {
 		t.Errorf("reply = %+v", got)
@@ -24,8 +24,12 @@ func TestFailoverReportsUnknownOutcome(t *testing.T) {
 func TestFailoverDoesNotBypassClientCertificates(t *testing.T) {
 	conf := config.Default()
 	conf.RESP.TLS.ClientCA, conf.Sentinel.TLS = "ca.crt", config.Off
-	s := New(Config{Settings: conf, Transfer: func(string) error { t.Fatal("leadership was transferred"); return nil }})
+	s := New(Config{Settings: conf, Leadership: failoverFunc(func(string) error { t.Fatal("leadership was transferred"); return nil })})
 	if got := s.failover(nil, &master{}); !strings.HasPrefix(got.Str, "NOPERM ") {
 		t.Errorf("reply = %+v", got)
 	}
 }
+
+type failoverFunc func(group string) error
+
+func (f failoverFunc) Failover(group string) error { return f(group) }

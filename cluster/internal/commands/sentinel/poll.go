@@ -104,7 +104,7 @@ func (s *Sentinel) updateSubstitute(p poll) {
 // leads returns the groups that this node leads.
 func (s *Sentinel) leads() map[string]epoch {
 	leads := map[string]epoch{}
-	for name, g := range s.Groups() {
+	for name, g := range s.Groups.All() {
 		if term, ok := g.LeaderTerm(); ok {
 			leads[name] = epoch{Generation: s.State.Generation(name), Term: term}
 		}

@@ -153,7 +153,7 @@ func (s *Sentinel) probeIfDue(ctx context.Context, node string) {
 		return
 	}
 	protected := !s.clients.HasPassword() && s.Settings.RESP.TLS.ClientCA == ""
-	for _, n := range s.Nodes() {
+	for _, n := range s.Membership.Nodes() {
 		if n.ID == node && worthProbing(n, protected) {
 			s.Tasks.Go(func() { s.probes.end(p, s.connects(ctx, n.RESPAddr)) })
 			return
@@ -184,7 +184,7 @@ func worthProbing(n system.Node, protected bool) bool {
 func (s *Sentinel) connects(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := s.Dial(ctx, addr)
+	conn, err := s.Network.Dial(ctx, addr)
 	if err == nil {
 		conn.Close()
 	}

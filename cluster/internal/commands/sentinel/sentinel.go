@@ -6,7 +6,6 @@ package sentinel
 import (
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,11 +13,12 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/tasks"
-	"phonond/fsm/system"
 	"phonond/redisproto"
 )
 
@@ -38,18 +38,24 @@ const (
 
 // Config connects a [Sentinel] to its node.
 type Config struct {
-	Settings *config.Config
-	Region   string // this node's region
-	Started  time.Time
-	Log      *slog.Logger
-	Tasks    *tasks.Tasks
-	Peers    *rpc.Peers
-	State    *metadata.State
-	Survey   *health.Survey
-	Groups   func() map[string]*group.Group                           // the local replicas
-	Nodes    func() []system.Node                                     // all nodes, with their latest addresses
-	Transfer func(group string) error                                 // transfers a group's leadership to the best voter
-	Dial     func(ctx context.Context, addr string) (net.Conn, error) // connects as a client would, never through a relay
+	Settings   *config.Config
+	Region     string // this node's region
+	Started    time.Time
+	Log        *slog.Logger
+	Tasks      *tasks.Tasks
+	Peers      *rpc.Peers
+	State      *metadata.State
+	Survey     *health.Survey
+	Groups     group.Local
+	Membership *membership.Membership
+	Leadership Leadership
+	Network    transport.Network // connects as a client would, never through a relay
+}
+
+// Leadership moves the leadership of groups.
+type Leadership interface {
+	// Failover transfers a group's leadership to the best voter.
+	Failover(group string) error
 }
 
 // Sentinel reports this node's leaderships to its peers. If the node has a Sentinel port, it also tracks all
@@ -109,7 +115,7 @@ func (s *Sentinel) Run() {
 		select {
 		case r := <-reports: // this node's own report arrives at least once per pollHold
 			t.observe(r, time.Now())
-			v := t.view(s.State.Load(), s.Nodes(), time.Now())
+			v := t.view(s.State.Load(), s.Membership.Nodes(), time.Now())
 			s.apply(v)
 			s.dismiss(history.update(v, s.Peers.Self, s.Region, s.received.take(s.Peers.Self), s.probes.cutOffFrom, time.Now()))
 		case <-s.Tasks.Ctx.Done():

@@ -108,8 +108,13 @@ type Params struct {
 	LogLevel  *slog.LevelVar // if nil, loglevel has no effect
 	MaxMemory *atomic.Int64
 	Shared    *Shared
+	Cluster   Cluster
+}
+
+// Cluster stores the settings that all nodes share.
+type Cluster interface {
 	// Share stores a setting in the system group, and returns when every reachable node has applied it.
-	Share func(ctx context.Context, name, value string) error
+	Share(ctx context.Context, name, value string) error
 }
 
 // Settings returns the parameters.
@@ -155,7 +160,7 @@ func (p Params) encoding() (list []redisproto.Setting) {
 				if err := parse(ctx); err != nil {
 					return err
 				}
-				return p.Share(ctx, param.Name, scratch.Get())
+				return p.Cluster.Share(ctx, param.Name, scratch.Get())
 			}, nil
 		}
 		list = append(list, shared)
@@ -184,7 +189,7 @@ func (p Params) keyspaceEvents() redisproto.Setting {
 			if classes&fsm.EventMiss != 0 { // a cache that is filled on these events would stay empty
 				return nil, errors.New("the class m is not supported: phonond sends no key miss events")
 			}
-			return func(ctx context.Context) error { return p.Share(ctx, notifySetting, classLetters(classes)) }, nil
+			return func(ctx context.Context) error { return p.Cluster.Share(ctx, notifySetting, classLetters(classes)) }, nil
 		},
 	}
 }

@@ -2,14 +2,18 @@ package clocksync
 
 import (
 	"context"
-	"iter"
 	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/tasks"
+	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // pollInterval is how often a node reads the wall clocks of the other nodes. The CLUSTER command relies on these
@@ -19,39 +23,30 @@ const pollInterval = 5 * time.Second
 // Monitor feeds [Clocks] with readings of all nodes' wall clocks, logs clock skew, and advances the cluster wall time of
 // the groups that this node leads if it lags.
 type Monitor struct {
-	Clocks *Clocks
-	Peers  *rpc.Peers
-	Tasks  *tasks.Tasks
-	Log    *slog.Logger
-	Wall   func() time.Time
-	Uptime func() time.Duration
-	// GroupTimes yields the cluster wall time of each group that this node leads and that has one.
-	GroupTimes iter.Seq2[string, time.Time]
-	// Greet exchanges hello messages with a node, and thereby records a reading of its clock.
-	Greet func(ctx context.Context, node string)
-	// CanSetTime returns an error unless all nodes support the command behind SetTime.
-	CanSetTime func() error
-	// SetTime sets a group's wall time to the time that most nodes agree on, and returns the adjustment.
-	SetTime func(group string) (by time.Duration, err error)
+	Clocks  *Clocks
+	Peers   *rpc.Peers
+	Tasks   *tasks.Tasks
+	Log     *slog.Logger
+	Uptime  func() time.Duration
+	Local   *Reader
+	Greeter Greeter
+	Survey  *health.Survey
+	State   *metadata.State
+}
+
+// Greeter exchanges hello messages with a node, and thereby records a reading of its clock.
+type Greeter interface {
+	GreetNode(ctx context.Context, node string)
 }
 
 // Handlers returns the RPC handlers of this package by method name.
 func (m *Monitor) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"clock": rpc.JSON(func(struct{}) (Report, error) { return m.Local(), nil })}
-}
-
-// Local returns a reading of this node's wall clock and of the groups that it leads.
-func (m *Monitor) Local() Report {
-	a := Report{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
-	for name, at := range m.GroupTimes {
-		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // adjust the group's time to the moment when a.Wall was read, which may be a while ago
-	}
-	return a
+	return map[string]rpc.Handler{"clock": rpc.JSON(func(struct{}) (Report, error) { return m.Local.Read(), nil })}
 }
 
 func (m *Monitor) readLocal() {
 	start := m.Uptime() // take the uptime first: reading the clocks may take seconds on a busy machine
-	m.Clocks.Record(m.Peers.Self, m.Local(), start)
+	m.Clocks.Record(m.Peers.Self, m.Local.Read(), start)
 }
 
 // Learn reads the nodes' clocks at the start of a leader's term, unless this node already knows the majority's
@@ -64,7 +59,7 @@ func (m *Monitor) Learn(ctx context.Context) {
 	nodes := m.Peers.Nodes()
 	greeted := tasks.Race(nodes, func(node string) struct{} {
 		if node != m.Peers.Self {
-			m.Greet(ctx, node)
+			m.Greeter.GreetNode(ctx, node)
 		}
 		return struct{}{}
 	})
@@ -122,13 +117,26 @@ func (m *Monitor) Poll() {
 // A new leader does this with its first entry, unless it does not know the majority's time yet.
 func (m *Monitor) advanceLagging() {
 	now, known := m.Clocks.Now()
-	for name, at := range m.GroupTimes {
+	for name, at := range m.Local.groupTimes {
 		lag := time.UnixMilli(now).Sub(at)
-		if !known || lag <= MaxSkew || m.CanSetTime() != nil {
+		if !known || lag <= MaxSkew || m.Survey.CheckSetTime() != nil {
 			continue
 		}
 		if _, err := m.SetTime(name); err == nil {
 			m.Log.Info("advanced the cluster wall time to match most nodes", "group", name, "by", lag)
 		}
 	}
+}
+
+// SetTime sets a group's wall time to the time that most nodes agree on, and returns the adjustment.
+func (m *Monitor) SetTime(name string) (by time.Duration, err error) {
+	table := m.Peers.Commands
+	if name == placement.System {
+		table = m.Peers.System
+	}
+	replies, err := m.State.Run(m.Tasks.Ctx, name, []command.Call{table.Call(fsm.SetTime)})
+	if err != nil {
+		return 0, err
+	}
+	return time.Duration(replies[0].Int) * time.Millisecond, nil
 }

@@ -29,6 +29,13 @@ type Memory struct {
 	collected  atomic.Int64 // end of the last forced collection, in Unix ns
 }
 
+// NewMemory returns a Memory with the given limit. measure may be nil.
+func NewMemory(limit int64, measure func() int64) *Memory {
+	m := &Memory{Measure: measure}
+	m.Limit.Store(limit)
+	return m
+}
+
 // Full reports whether the live heap, as of the last garbage collection, exceeds the limit. Leaders call it for
 // every request, so it never waits for a collection, which can take seconds with many keys on busy CPUs.
 func (m *Memory) Full() bool {
@@ -87,3 +94,6 @@ func (m *Memory) injected() int64 {
 	}
 	return m.Measure()
 }
+
+// Usage returns the size of the heap and its limit, in bytes.
+func (m *Memory) Usage() (used, limit int64) { return m.Used().Heap, m.Limit.Load() }

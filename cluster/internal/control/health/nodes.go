@@ -39,7 +39,7 @@ func (s *Survey) reports() NodeReports {
 	return rpc.CallAll(s.Peers, func(ctx context.Context, node string) (NodeReport, error) {
 		r, err := s.ReportOf(ctx, node)
 		if err != nil && ctx.Err() == nil {
-			if why := s.Starting(ctx, node); why != "" {
+			if why := AskStartup(ctx, s.Mux.Get(), node); why != "" {
 				return NodeReport{Starting: why}, nil
 			}
 		}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,10 @@ import (
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
+	"phonond/redisproto"
 )
 
 var (
@@ -32,15 +35,11 @@ const (
 type Probes struct {
 	Tasks  *tasks.Tasks
 	Survey *Survey
-	// Running reports whether the node has opened its replicas. No other callback is called before then.
-	Running func() bool
-	Groups  func() map[string]*group.Group // the local replicas
-	// Complete returns an error while an assigned replica has not joined its group.
-	Complete func() error
-	// Essential returns the groups without which the node is useless to clients.
-	Essential func() []string
-	// RejectsClients returns why the node pauses or rejects clients that another node would serve.
-	RejectsClients func() error
+	Groups group.Local
+	Server *late.Value[*redisproto.Server]
+	// Assignment and Placement are used only while the node is running.
+	Assignment Assignment
+	Placement  Placement
 
 	stopping atomic.Bool
 	reset    atomic.Bool // set when earlier readiness results must be discarded
@@ -49,6 +48,18 @@ type Probes struct {
 	readiness Readiness
 	checked   time.Time
 	result    error
+}
+
+// Assignment compares the local replicas with those that the metadata assigns to this node.
+type Assignment interface {
+	// CheckComplete returns an error while an assigned replica has not joined its group.
+	CheckComplete() error
+}
+
+// Placement knows where the clients of this node store their keys and sessions.
+type Placement interface {
+	// EssentialGroups returns the groups without which the node is useless to clients.
+	EssentialGroups() []string
 }
 
 // Stop makes both probes fail with [ErrStopping].
@@ -62,7 +73,7 @@ func (p *Probes) Unready() string {
 	if p.stopping.Load() {
 		return ErrStopping.Error()
 	}
-	if err := p.Complete(); err != nil {
+	if err := p.Assignment.CheckComplete(); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -73,10 +84,10 @@ func (p *Probes) up() error {
 	switch {
 	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
 		return ErrStopping
-	case !p.Running():
+	case !p.Groups.Running():
 		return metadata.ErrStarting
 	}
-	return p.Survey.Gated()
+	return p.Survey.Gate.Err()
 }
 
 // Ready returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
@@ -129,10 +140,10 @@ func (p *Probes) Run() {
 // problems compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
 // the rest unready.
 func (p *Probes) problems() (list []Problem) {
-	if err := p.Complete(); err != nil {
+	if err := p.Assignment.CheckComplete(); err != nil {
 		list = append(list, Problem{Severity: Syncing, Why: err.Error()})
 	}
-	groups := p.Groups()
+	groups := p.Groups.All()
 	leaders := p.leaderStatuses(groups)
 	for name, g := range groups {
 		local := g.Status()
@@ -171,7 +182,7 @@ func (p *Probes) Serving(ctx context.Context, name string) error {
 	if name != "" && p.Survey.State.Load().Group(name) == nil {
 		return ErrNoGroup
 	}
-	if err := p.RejectsClients(); err != nil {
+	if err := RejectsClients(p.Server.Get()); err != nil {
 		return fmt.Errorf("node %s: %w", p.Survey.Peers.Self, err)
 	}
 	if name != "" {
@@ -179,10 +190,10 @@ func (p *Probes) Serving(ctx context.Context, name string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
 	defer cancel()
-	for _, name := range p.Essential() {
+	for _, name := range p.Placement.EssentialGroups() {
 		// Fail fast, because scrapes run this probe too and should not block during an outage. A replica that has not
 		// joined its group yet never knows the leader.
-		if g := p.Groups()[name]; g != nil && g.Leader() == "" && len(g.Servers()) > 0 {
+		if g := p.Groups.All()[name]; g != nil && g.Leader() == "" && len(g.Servers()) > 0 {
 			return fmt.Errorf("group %s has no leader that this node can reach", name)
 		}
 		if err := p.Survey.State.Ping(ctx, name); err != nil {
@@ -190,4 +201,9 @@ func (p *Probes) Serving(ctx context.Context, name string) error {
 		}
 	}
 	return nil
+}
+
+// RejectsClients returns an error if server is under CLIENT PAUSE or at maxclients, and nil otherwise.
+func RejectsClients(server *redisproto.Server) error {
+	return cmp.Or(server.Paused(), server.Saturated())
 }

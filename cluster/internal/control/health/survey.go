@@ -11,26 +11,37 @@ import (
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto"
 	"phonond/redisproto/feature"
 )
 
 // Survey collects the status of replicas from all nodes.
 type Survey struct {
-	Peers *rpc.Peers
-	State *metadata.State
-	Local func() []status.Status // returns the status of each local replica
-	// Gated returns an error while all groups reject client commands, as during a restore.
-	Gated func() error
-	// Paused returns why this node is holding back its own clients' writes, or nil.
-	Paused func() error
-	Report func() NodeReport // returns this node's report
-	// Starting returns what another node waits for before it opens its replicas, or "".
-	Starting func(ctx context.Context, node string) string
+	Peers  *rpc.Peers
+	State  *metadata.State
+	Local  Reporter
+	Gate   Gate
+	Server *late.Value[*redisproto.Server]
+	Mux    *late.Value[*transport.Mux]
+}
+
+// Reporter describes this node.
+type Reporter interface {
+	// Statuses returns the status of each local replica.
+	Statuses() []status.Status
+	Report() NodeReport
+}
+
+// Gate shuts clients out of all groups, as during a restore. Err returns nil while it is open.
+type Gate interface {
+	Err() error
 }
 
 // GroupView is the status of a group, assembled from the reports of its replicas.
@@ -59,9 +70,9 @@ type GroupView struct {
 func (s *Survey) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// returns the status of the local replicas
-		"status": rpc.JSON(func(struct{}) ([]status.Status, error) { return s.Local(), nil }),
+		"status": rpc.JSON(func(struct{}) ([]status.Status, error) { return s.Local.Statuses(), nil }),
 		// returns this node's failed links, and whether it is ready
-		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Report(), nil }),
+		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Local.Report(), nil }),
 		// fails if this node does not support the named command
 		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
 	}
@@ -70,7 +81,7 @@ func (s *Survey) Handlers() map[string]rpc.Handler {
 // Node returns the status of each replica on a node, omitting replicas that predate a recovery.
 func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, err error) {
 	if node == s.Peers.Self {
-		all = s.Local()
+		all = s.Local.Statuses()
 	} else {
 		if all, err = rpc.CallJSON[[]status.Status](ctx, s.Peers, node, "status", nil); err != nil {
 			return nil, err
@@ -110,7 +121,7 @@ func (s *Survey) groups(reports func() NodeReports) []GroupView {
 }
 
 func (s *Survey) assess(state *system.State, statuses map[string][]status.Status, reports NodeReports) (list []GroupView) {
-	gated := s.Gated()
+	gated := s.Gate.Err()
 	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
 		_, up := statuses[id]
 		return up
@@ -142,7 +153,7 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 			g.Health.markHidden(why)
 		}
 		g.Health.RejectAll(gated)
-		if err := s.Paused(); err != nil {
+		if err := s.Server.Get().Paused(); err != nil {
 			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
 		}
 		list = append(list, g)

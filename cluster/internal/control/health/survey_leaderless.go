@@ -30,7 +30,7 @@ func heardLeader(s *status.Status) string {
 // small packets or own connections arrive.
 func (s *Survey) running(unreachable []string, statuses map[string][]status.Status) []string {
 	heard := map[string]bool{}
-	for _, l := range s.Report().Links {
+	for _, l := range s.Local.Report().Links {
 		heard[l.Peer] = l.DropsLarge || l.OneWay
 	}
 	for _, all := range statuses {

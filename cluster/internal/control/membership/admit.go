@@ -31,7 +31,7 @@ const (
 // its level is taken from h. This lets a cluster that lost a disk before an upgrade still replace the node.
 func (m *Membership) admit(a *hello, h hello) bool {
 	node := h.Node
-	if !m.Running() {
+	if !m.Groups.Running() {
 		a.Wait = metadata.ErrStarting.Error()
 		return true
 	}
@@ -120,7 +120,7 @@ var errTaken = errors.New("another process with the same node id was just admitt
 
 // newerState returns the latest metadata, if the system group's leader responds within admitTimeout.
 func (m *Membership) newerState() (*system.State, error) {
-	if !m.Running() {
+	if !m.Groups.Running() {
 		return nil, metadata.ErrStarting
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, admitTimeout)

@@ -104,7 +104,7 @@ func (m *Membership) whyMissing(err error) string {
 	switch {
 	case strings.Contains(text, "tls: ") || strings.Contains(text, "x509: "):
 		return " (" + text + ": compare cluster.tls and the certificates of the two nodes)"
-	case m.Mux.Plain() && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
+	case m.Mux.Get().Plain() && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
 		return " (it closed the connection: if it has cluster.tls, this node needs it too)"
 	}
 	return ""
@@ -179,7 +179,7 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 	if list[0].ID != m.Self().ID {
 		return nil, nil // another node bootstraps the cluster; a later handshake will fetch its bootstrap record
 	}
-	g, warnings, err := Bootstrap(m.Config, list, m.Users)
+	g, warnings, err := Bootstrap(m.Config, list, m.Users.Get())
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func (m *Membership) settingsHash() string {
 		Name, Regions, Witnesses, Goal, Rules, Mirrors any
 		Default                                        config.Placement  `json:",omitempty"`
 		Users                                          map[string]string `json:",omitempty"`
-	}{c.Cluster.Name, c.Regions, c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions(), byDefault, m.Users})
+	}{c.Cluster.Name, c.Regions, c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions(), byDefault, m.Users.Get()})
 	if err != nil {
 		panic(err) // this type always encodes
 	}
@@ -47,7 +47,7 @@ func (m *Membership) bootstrapSettings() map[string]string {
 		"default_placement": string(cmp.Or(c.DefaultPlacement, config.PlacementPrimary)),
 		"placement_rules":   cmp.Or(c.PlacementRules.Sorted().String(), "nothing"),
 		"mirror":            fmt.Sprint(c.Mirror.Regions()),
-		"resp.users_file":   usersFingerprint(m.Users),
+		"resp.users_file":   usersFingerprint(m.Users.Get()),
 	}
 }
 

@@ -23,7 +23,7 @@ const completeInterval = 2 * time.Second
 func (m *Membership) CompleteChanges() {
 	var back rejoinWatcher
 	for m.Tasks.Pause(completeInterval, false) {
-		if g := m.Groups()[placement.System]; g == nil || !g.IsLeader() {
+		if g := m.Groups.All()[placement.System]; g == nil || !g.IsLeader() {
 			continue
 		}
 		if s := m.State.Load(); s.Features < feature.Highest && !metadata.UpgradeHeld(s) {

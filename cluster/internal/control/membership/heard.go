@@ -47,7 +47,7 @@ func (m *Membership) handleHeard(nodes []string) (map[string]time.Duration, erro
 			ages[node] = 0
 		}
 	}
-	for _, g := range m.Groups() {
+	for _, g := range m.Groups.All() {
 		for _, p := range g.Peers() {
 			if slices.Contains(nodes, p.Node) {
 				keepLatest(ages, p.Node, p.Contact)

@@ -84,7 +84,7 @@ func readHello(r io.Reader) (h hello, err error) {
 func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	c, err := m.Mux.Dial(ctx, addr, "", transport.Hello, "")
+	c, err := m.Mux.Get().Dial(ctx, addr, "", transport.Hello, "")
 	if err != nil {
 		return hello{}, err
 	}
@@ -105,6 +105,13 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	return h, err
 }
 
+// GreetNode exchanges hellos with a node if its address is known, and thereby records a reading of its clock.
+func (m *Membership) GreetNode(ctx context.Context, node string) {
+	if addr, ok := m.Book.Addr(node); ok {
+		_, _ = m.Greet(ctx, addr)
+	}
+}
+
 // ServeHellos replies to hellos until the listener is closed.
 func (m *Membership) ServeHellos(ln net.Listener) {
 	for {
@@ -123,7 +130,7 @@ func (m *Membership) ServeHellos(ln net.Listener) {
 				return // the hello claims a different node id than the connection
 			}
 			m.onHello(h)
-			a, clock := m.reply(h), m.Clock()
+			a, clock := m.reply(h), m.Clock.Read()
 			a.Clock = &clock
 			writeHello(c, a)
 		})

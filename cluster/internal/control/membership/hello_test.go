@@ -11,10 +11,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
@@ -39,9 +42,13 @@ func newMembership(t *testing.T, self system.Node) *Membership {
 	if err != nil {
 		t.Fatal(err)
 	}
+	record := new(atomic.Pointer[system.Node])
+	record.Store(&self)
+	follower := new(late.Value[metadata.Follower])
+	follower.Set(idleFollower{})
 	return &Membership{
-		Config: conf, Log: log, Book: book, Positions: positions, State: &metadata.State{Follow: func(resp.Value) {}},
-		Self: func() system.Node { return self }, Running: func() bool { return false },
+		Config: conf, Log: log, Book: book, Positions: positions, State: &metadata.State{Follower: follower},
+		Record: record, Groups: noGroups{}, Users: new(late.Value[map[string]string]),
 	}
 }
 
@@ -268,7 +275,7 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 				node.Genesis.Store(cluster)
 				node.State.Store(&later)
 			}
-			n.Running = func() bool { return tc.running }
+			n.Groups = noGroups{running: tc.running}
 			immediate := false
 			n.Fatal = func(err error) { immediate = immediate || errors.Is(err, ErrReplaced) }
 			a := peer.reply(n.hello())
@@ -326,3 +333,15 @@ func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
 		t.Error("the hash must match that of 0.1.0 exactly when the placement is the same")
 	}
 }
+
+// noGroups is a node without replicas.
+type noGroups struct{ running bool }
+
+func (g noGroups) Running() bool              { return g.running }
+func (noGroups) All() map[string]*group.Group { return nil }
+
+// idleFollower ignores new metadata.
+type idleFollower struct{}
+
+func (idleFollower) Follow(resp.Value)       {}
+func (idleFollower) Busy(*system.State) bool { return false }

@@ -57,5 +57,5 @@ func (m *Membership) finishLeave(id string) {
 // removed reports whether this node was removed from the cluster while running. Such a node does not exit
 // immediately: it stops with ErrLeft when it applies the metadata, after replying to its clients.
 func (m *Membership) removed(s *system.State) bool {
-	return m.Running() && IdentityRevoked(s, m.Self()) && s.Node(m.Self().ID) == nil
+	return m.Groups.Running() && IdentityRevoked(s, m.Self()) && s.Node(m.Self().ID) == nil
 }

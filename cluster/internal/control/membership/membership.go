@@ -7,6 +7,7 @@ package membership
 import (
 	"cmp"
 	"log/slog"
+	"net"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -17,10 +18,13 @@ import (
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
 )
@@ -31,13 +35,13 @@ type Membership struct {
 	// Level caps the feature level of a new cluster; 0 means this release's highest.
 	Level int
 	// Users are the initial ACL users if this node bootstraps a cluster.
-	Users  map[string]string
+	Users  *late.Value[map[string]string]
 	Log    *slog.Logger
 	Fatal  func(error)          // called on an unrecoverable error
 	Uptime func() time.Duration // a monotonic clock that keeps running during suspend
 
 	Tasks     *tasks.Tasks
-	Mux       *transport.Mux
+	Mux       *late.Value[*transport.Mux]
 	Book      *gossip.AddressBook
 	Clocks    *clocksync.Clocks
 	Positions *Positions
@@ -45,11 +49,10 @@ type Membership struct {
 	Peers     *rpc.Peers
 	Survey    *health.Survey
 
-	Self     func() system.Node             // returns this node's current record
-	Running  func() bool                    // reports whether this node has opened its replicas
-	Groups   func() map[string]*group.Group // returns the local replicas by group name
-	Clock    func() clocksync.Report        // reads this node's clock
-	DiskFull func() bool
+	Record *atomic.Pointer[system.Node] // this node's record; joining may raise its incarnation
+	Groups group.Local
+	Clock  *clocksync.Reader
+	Disk   *storage.SpaceMonitor
 
 	// Waits holds the reasons why the cluster has not admitted this node yet. Rejections holds, by address, the
 	// reasons why configured nodes reject it.
@@ -58,6 +61,11 @@ type Membership struct {
 	// Genesis is the cluster's bootstrap record, or nil until the node has joined.
 	Genesis atomic.Pointer[Genesis]
 }
+
+// Self returns this node's current record.
+func (m *Membership) Self() system.Node { return *m.Record.Load() }
+
+func (m *Membership) diskFull() bool { return m.Disk.Space().Level == status.SpaceFull }
 
 // Handlers returns the RPC handlers of this package by method name.
 func (m *Membership) Handlers() map[string]rpc.Handler {
@@ -129,4 +137,22 @@ func (m *Membership) Nodes() []system.Node {
 		return cmp.Compare(a.ID, b.ID)
 	})
 	return list
+}
+
+// HTTPAddrs returns the HTTP address of each member. Nodes do not announce it, so it assumes this node's port.
+func (m *Membership) HTTPAddrs() (addrs []string) {
+	if !m.Groups.Running() {
+		return nil
+	}
+	_, port, _ := net.SplitHostPort(m.Config.HTTP.Listen) // the settings are validated
+	for _, id := range m.State.Load().NodeIDs() {
+		addr, _ := m.Book.Addr(id)
+		if id == m.Self().ID {
+			addr = m.Self().ClusterAddr
+		}
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			addrs = append(addrs, net.JoinHostPort(host, port))
+		}
+	}
+	return addrs
 }

@@ -105,7 +105,7 @@ func (m *Membership) ReportPositions() {
 	saved := time.Now()
 	for m.Tasks.Pause(reportInterval, false) {
 		m.report(m.Tasks.Ctx, confirmed)
-		if time.Since(saved) < saveInterval || m.DiskFull() {
+		if time.Since(saved) < saveInterval || m.diskFull() {
 			continue
 		}
 		saved = time.Now()
@@ -134,7 +134,7 @@ func (m *Membership) savePositions() {
 // position that each node confirmed.
 func (m *Membership) report(ctx context.Context, confirmed map[string]nodePosition) {
 	now := nodePosition{}
-	for name, g := range m.Groups() {
+	for name, g := range m.Groups.All() {
 		if at, ok := g.Position(); ok {
 			now[placement.ReplicaDir(name, g.Replica())] = at
 		}

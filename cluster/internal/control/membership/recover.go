@@ -66,7 +66,7 @@ func (m *Membership) survivors(name string) (list []Survivor, unreachable []stri
 
 // handleLogEnd handles the "end" RPC. The reply is a zero logEnd if this node has no replica of the group.
 func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
-	g := m.Groups()[string(name)]
+	g := m.Groups.All()[string(name)]
 	if g == nil {
 		return json.Marshal(logEnd{})
 	}

@@ -42,7 +42,7 @@ func SavedState(dir string) *system.State {
 
 // SaveState saves the metadata to the data directory, unless the disk is full.
 func (m *Membership) SaveState(s *system.State) {
-	if m.DiskFull() {
+	if m.diskFull() {
 		return
 	}
 	if err := writeJSON(filepath.Join(m.Config.DataDir, stateFile), s); err != nil {

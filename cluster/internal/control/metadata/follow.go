@@ -20,6 +20,9 @@ const (
 	followPollInterval = 5 * time.Millisecond
 )
 
+// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
+func (s *State) Follow(text resp.Value) { s.Follower.Get().Follow(text) }
+
 // Refresh reads the metadata from the system group's leader and applies it.
 func (s *State) Refresh(ctx context.Context) (text resp.Value, err error) {
 	if text, err = s.Read(ctx); err == nil {
@@ -28,12 +31,22 @@ func (s *State) Refresh(ctx context.Context) (text resp.Value, err error) {
 	return text, err
 }
 
+// TryRefresh fetches and applies the latest metadata. It gives up quickly if the system group has no leader.
+func (s *State) TryRefresh() {
+	if !s.Groups.Running() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.Peers.Ctx, FollowTimeout)
+	defer cancel()
+	_, _ = s.Refresh(ctx)
+}
+
 // Await polls the local system replica until this node has applied the metadata of the given epoch and has
-// finished the requests that it forbids ([State.Busy]). It returns false if ctx is done first.
+// finished the requests that it forbids ([Follower.Busy]). It returns false if ctx is done first.
 func (s *State) Await(ctx context.Context, epoch uint64) bool {
 	poll := time.NewTicker(followPollInterval)
 	defer poll.Stop()
-	for now := s.Load(); now.Epoch < epoch || s.Busy(now); now = s.Load() {
+	for now := s.Load(); now.Epoch < epoch || s.Follower.Get().Busy(now); now = s.Load() {
 		if local := s.Local(); local != nil {
 			s.Follow(local.Read(Call("SYS.STATE"))[0])
 		}

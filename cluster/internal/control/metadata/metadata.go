@@ -15,8 +15,10 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -28,18 +30,36 @@ import (
 // not be modified. It is nil until the node has joined its cluster.
 type State struct {
 	atomic.Pointer[system.State]
-	// Run executes commands in a group.
-	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
-	Follow func(text resp.Value)
-	// Local returns this node's replica of the system group, or nil.
-	Local func() *group.Group
-	// Busy reports whether this node is still executing requests that the given metadata forbids.
-	Busy  func(*system.State) bool
-	Peers *rpc.Peers
-	Log   *slog.Logger
+
+	Router   *late.Value[*route.Router]
+	Follower *late.Value[Follower]
+	Groups   group.Local
+	Peers    *rpc.Peers
+	Log      *slog.Logger
 
 	awaiting tasks.Mutex // serializes AwaitAll
+}
+
+// Follower applies new metadata to the parts of a node, and stores it in the [State].
+type Follower interface {
+	// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
+	Follow(text resp.Value)
+	// Busy reports whether this node is still executing requests that s forbids.
+	Busy(s *system.State) bool
+}
+
+// Run executes commands in a group. The node must be running.
+func (s *State) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+	return s.Router.Get().Run(ctx, group, calls)
+}
+
+// Local returns this node's replica of the system group, or nil.
+func (s *State) Local() *group.Group { return s.Groups.All()[placement.System] }
+
+// LeadsSystem reports whether this node is the leader of the system group.
+func (s *State) LeadsSystem() bool {
+	g := s.Local()
+	return g != nil && g.IsLeader()
 }
 
 // Supports reports whether the cluster's feature level is at least level.
@@ -146,6 +166,9 @@ func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err 
 
 // Share stores a cluster-wide setting and waits until every reachable node has applied it.
 func (s *State) Share(ctx context.Context, name, value string) error {
+	if !s.Groups.Running() {
+		return ErrStarting
+	}
 	epoch, err := s.Set(ctx, name, value)
 	if err == nil {
 		s.AwaitAll(ctx, epoch)

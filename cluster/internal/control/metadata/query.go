@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/placement"
@@ -121,4 +122,17 @@ func (s *State) Generation(group string) uint64 {
 		return g.RecoveryGen
 	}
 	return 0
+}
+
+// LastBackupSetting holds the time of the last successful backup, in Unix ms.
+const LastBackupSetting = "backup"
+
+// LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
+func LastBackup(s *system.State) time.Time {
+	if s != nil {
+		if ms, err := strconv.ParseInt(s.Settings[LastBackupSetting], 10, 64); err == nil {
+			return time.UnixMilli(ms)
+		}
+	}
+	return time.Time{}
 }

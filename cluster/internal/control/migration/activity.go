@@ -13,14 +13,14 @@ import (
 
 // nodeActivity is what a node reports during a migration.
 type nodeActivity struct {
-	Commands  int64               // see [Migrator.KeyCommands]
+	Commands  int64               // how many commands on keys the node's clients have run
 	Held      bool                // see [route.Progress.Hold]
 	Estimates map[string]estimate // by source group, for those that the node leads
 }
 
 func (m *Migrator) localActivity() nodeActivity {
 	a := nodeActivity{
-		Commands:  m.KeyCommands(),
+		Commands:  m.Server.Get().Meter().KeyCommands(),
 		Held:      m.Table.Load().Progress().Held(),
 		Estimates: map[string]estimate{},
 	}
@@ -60,7 +60,7 @@ func (m *Migrator) followActivity() {
 }
 
 func (m *Migrator) leadsDataGroup() bool {
-	for name, g := range m.Groups() {
+	for name, g := range m.Groups.All() {
 		if name != placement.System && g.IsLeader() {
 			return true
 		}

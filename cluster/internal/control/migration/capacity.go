@@ -76,7 +76,7 @@ type sizesRequest struct {
 const sizesSample = 1 << 20
 
 func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
-	g := m.Groups()[q.Group]
+	g := m.Groups.All()[q.Group]
 	if g == nil || !g.IsLeader() {
 		return nil, groupapi.ErrNotLeader
 	}

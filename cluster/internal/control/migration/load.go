@@ -137,9 +137,9 @@ func (l *load) sendChunks(name string, chunks iter.Seq[string]) (requests int, e
 func (l *load) extendSession(id string) error {
 	ctx, cancel := context.WithTimeout(l.m.Tasks.Ctx, 2*stepTimeout) // covers another node's abandoned attempt: see ADR 16
 	defer cancel()
-	errReply := l.m.Router().Sessions.Extend(ctx, id, l.to)
+	errReply := l.m.Router.Get().Sessions.Extend(ctx, id, l.to)
 	if sessionlease.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
-		errReply = l.m.Router().Sessions.CloseSubsession(ctx, id, l.to, "its session has ended")
+		errReply = l.m.Router.Get().Sessions.CloseSubsession(ctx, id, l.to, "its session has ended")
 	}
 	if errReply.IsError() {
 		return errors.New(errReply.Str)

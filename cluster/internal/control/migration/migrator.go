@@ -16,12 +16,14 @@ import (
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
@@ -34,12 +36,11 @@ type Migrator struct {
 	Table    *atomic.Pointer[route.Table]
 	Peers    *rpc.Peers
 	Survey   *health.Survey
-	Router   func() *route.Router
-	Groups   func() map[string]*group.Group // returns the local replicas by group name
-	OnFinish func()                         // called when a migration has finished
-	// KeyCommands returns how many commands on keys this node's clients have run.
-	KeyCommands func() int64
-	Limits      Limits
+	Router   *late.Value[*route.Router]
+	Groups   group.Local
+	OnFinish func() // called when a migration has finished
+	Server   *late.Value[*redisproto.Server]
+	Limits   Limits
 
 	stalls    sync.Map // group name to [stall], for groups whose last attempt on this node failed
 	estimates sync.Map // group name to [estimate], for groups whose keys this node is migrating
@@ -65,7 +66,7 @@ func (m *Migrator) Run() {
 			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // otherwise other nodes would not look for keys in their new group
 			known = s.Migration.Number
 		}
-		groups := m.Groups()
+		groups := m.Groups.All()
 		for name, g := range groups {
 			if name == placement.System || !g.IsLeader() {
 				continue
@@ -146,7 +147,7 @@ func (m *Migrator) exec(name string, args ...string) error {
 func (m *Migrator) send(name string, args ...string) (resp.Value, error) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
 	defer cancel()
-	replies, err := m.Router().Run(ctx, name, fsm.Call(args...))
+	replies, err := m.Router.Get().Run(ctx, name, fsm.Call(args...))
 	switch {
 	case err != nil:
 		return resp.Value{}, err // the error already names the group

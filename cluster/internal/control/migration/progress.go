@@ -31,7 +31,7 @@ func (m *Migrator) Progress(move uint64) Progress {
 
 func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 	names := m.State.Load().RegionNames()
-	replies := tasks.Map(names, func(name string) resp.Value { return m.Router().RunOne(ctx, 0, name, "move.state") })
+	replies := tasks.Map(names, func(name string) resp.Value { return m.Router.Get().RunOne(ctx, 0, name, "move.state") })
 	p := Progress{Least: fsm.AllSlots, Idle: true}
 	for i, reply := range replies {
 		done := 0
@@ -117,7 +117,7 @@ func (m *Migrator) followProgress() {
 }
 
 func (m *Migrator) localClosedSlots() (list []fsm.WrongGroup) {
-	for name, g := range m.Groups() {
+	for name, g := range m.Groups.All() {
 		if name == placement.System {
 			continue
 		}
@@ -149,7 +149,7 @@ func (m *Migrator) recordResult(group string, move uint64, err error) {
 }
 
 func (m *Migrator) localStalls(move uint64) (reasons []string) {
-	for name, g := range m.Groups() {
+	for name, g := range m.Groups.All() {
 		if s, ok := m.stalls.Load(name); ok && s.(stall).move == move && g.IsLeader() {
 			reasons = append(reasons, s.(stall).why)
 		}

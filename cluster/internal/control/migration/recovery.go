@@ -132,7 +132,7 @@ func (m *Migrator) resolveRecovered(s *system.State) {
 		return
 	}
 	text := finalPlan(s)
-	for name, g := range m.Groups() {
+	for name, g := range m.Groups.All() {
 		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
 			continue
 		}

@@ -13,7 +13,9 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
+	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
@@ -28,13 +30,11 @@ type Leader struct {
 	State        *metadata.State
 	Peers        *rpc.Peers
 	Survey       *health.Survey
-	Writes       *storage.SlowDiskDetector // detects slow writes on this node's disk
-	Slow         SlowDisk
+	Disk         *storage.SpaceMonitor
+	Slow         *SlowDisk
 
-	Space  func() status.Space            // returns the free space on this node's disk
-	Groups func() map[string]*group.Group // returns the local replicas by group name
-	// DialledBy reports whether a connection that a node has dialled has carried data lately.
-	DialledBy func(node string, within time.Duration) bool
+	Groups group.Local
+	Mux    *late.Value[*transport.Mux]
 }
 
 const (

@@ -19,12 +19,12 @@ const transferBackoff = 10 * time.Second
 func (l *Leader) TransferIfUnfit() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(checkInterval, false) {
-		level := l.Space().Level
+		level := l.Disk.Space().Level
 		witness := slices.Contains(l.State.Load().Witnesses, l.Region)
 		if level == status.SpaceOK && !witness {
 			continue
 		}
-		for name, g := range l.Groups() {
+		for name, g := range l.Groups.All() {
 			if !g.IsLeader() || time.Now().Before(notBefore[name]) {
 				continue
 			}
@@ -75,10 +75,10 @@ func (l *Leader) TransferIfDiskSlow() {
 	// The transfer itself takes several slow writes, so it must not also wait for the next check.
 	for hurry := false; l.Tasks.Pause(checkInterval, hurry); {
 		hurry = false
-		if l.Writes.Slow() && l.Slow.mark() {
+		if l.Disk.Writes.Slow() && l.Slow.mark() {
 			l.Log.Warn("this node's disk is too slow for any group to depend on")
 		}
-		for name, g := range l.Groups() {
+		for name, g := range l.Groups.All() {
 			waited, write := g.DiskWait()
 			hurry = hurry || write >= storage.SlowWrite && g.IsLeader()
 			if write < storage.SlowWrite || !l.Slow.Recently() && (!g.IsLeader() || waited < maxDiskWait) {

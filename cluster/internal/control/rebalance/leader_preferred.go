@@ -20,7 +20,7 @@ const pinTimeout = 2 * time.Second
 func (l *Leader) ReturnToPreferred() {
 	misplaced := map[string]*misplacement{}
 	for l.Tasks.Pause(checkInterval, false) {
-		for name, g := range l.Groups() {
+		for name, g := range l.Groups.All() {
 			state := l.State.Load()
 			spec := state.Group(name)
 			if spec == nil || !g.IsLeader() || spec.Pinned == "" && l.Region == spec.Home || slices.Contains(preferredLeaders(state, spec), l.Node) {

@@ -129,7 +129,7 @@ func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 
 // handleTransfer handles the "transfer" RPC.
 func (l *Leader) handleTransfer(t transferRequest) error {
-	g := l.Groups()[t.Group]
+	g := l.Groups.All()[t.Group]
 	if g == nil || !g.IsLeader() {
 		return errors.New("node " + l.Node + " is no longer the group's leader")
 	}

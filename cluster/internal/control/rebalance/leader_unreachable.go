@@ -28,7 +28,7 @@ func (l *Leader) TransferIfUnreachable() {
 	askAt := map[string]time.Time{}
 	for l.Tasks.Pause(quietPoll, false) {
 		var due []*group.Group
-		for name, g := range l.Groups() {
+		for name, g := range l.Groups.All() {
 			switch at, waiting := askAt[name]; {
 			case l.quietMajority(g) == nil:
 				delete(askAt, name)
@@ -56,7 +56,7 @@ func (l *Leader) quietMajority(g *group.Group) (quiet []string) {
 			continue
 		}
 		responding++
-		if !l.DialledBy(p.Node, quietAfter) {
+		if !l.Mux.Get().DialledBy(p.Node, quietAfter) {
 			quiet = append(quiet, p.Node)
 		}
 	}

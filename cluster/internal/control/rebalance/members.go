@@ -23,7 +23,7 @@ const stepInterval = time.Second
 func (l *Leader) ChangeMembers() {
 	changers := map[string]*changer{}
 	for l.Tasks.Pause(stepInterval, false) {
-		for name, g := range l.Groups() {
+		for name, g := range l.Groups.All() {
 			c := changers[name]
 			if c == nil {
 				c = new(changer)

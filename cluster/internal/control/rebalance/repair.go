@@ -33,14 +33,23 @@ type Repairer struct {
 	Survey    *health.Survey
 	HasMirror metadata.HasMirror
 
-	// LastHeard returns how long ago any node last heard from each of the given ones, if that is known.
-	LastHeard func(silent []string) map[string]time.Duration
-	// Record adds an event about a node to the cluster's history.
-	Record func(node, what string)
+	Witnesses Witnesses
+	History   History
 
 	watch   watch
 	pending time.Time // since when an unfinished membership change has held up a decision; zero if none does
 	waits   string    // the last logged reason for waiting
+}
+
+// Witnesses asks the other nodes about those that are silent.
+type Witnesses interface {
+	// LastHeard returns how long ago any node last heard from each of the given ones, if that is known.
+	LastHeard(silent []string) map[string]time.Duration
+}
+
+// History records events for operators.
+type History interface {
+	AddNodeEvent(node, what string)
 }
 
 const (
@@ -149,7 +158,7 @@ func (r *Repairer) wouldMove(s *system.State, silent []string, change func(*syst
 
 // askPeers records when other nodes last heard from the given ones.
 func (r *Repairer) askPeers(silent []string) {
-	ages := r.LastHeard(silent)
+	ages := r.Witnesses.LastHeard(silent)
 	for id, age := range ages {
 		r.watch.hear(id, time.Now().Add(-age))
 	}
@@ -196,10 +205,10 @@ func (r *Repairer) repair(s *system.State, id string) error {
 		return err
 	case id != "":
 		r.Log.Warn("demoted a node that has been down for longer than repair_after", "other", id, "repair_after", r.Delay, "moves", cmp.Or(moves, "none"))
-		r.Record(id, fmt.Sprintf("the node was demoted after being down for %v: %s", r.Delay, cmp.Or(moves, "no other node can take over")))
+		r.History.AddNodeEvent(id, fmt.Sprintf("the node was demoted after being down for %v: %s", r.Delay, cmp.Or(moves, "no other node can take over")))
 	case moves != "":
 		r.Log.Info("moved the votes of demoted nodes", "moves", moves)
-		r.Record("", "repair moved the votes of demoted nodes: "+moves)
+		r.History.AddNodeEvent("", "repair moved the votes of demoted nodes: "+moves)
 	}
 	if len(v.full) > 0 && moves == "" {
 		return errors.New(strings.Join(slices.Sorted(maps.Values(v.full)), "; "))
@@ -221,7 +230,7 @@ func (r *Repairer) substitute(s *system.State) (moved bool, err error) {
 	})
 	if moves != "" {
 		r.Log.Info("moved the votes of nodes that are down", "moves", moves)
-		r.Record("", "repair moved the votes of nodes that are down, because another is demoted: "+moves)
+		r.History.AddNodeEvent("", "repair moved the votes of nodes that are down, because another is demoted: "+moves)
 	}
 	return moves != "", err
 }
@@ -258,7 +267,7 @@ func (r *Repairer) markAlive(s *system.State, back []string) error {
 	}
 	for _, id := range back {
 		r.Log.Info("a demoted node has returned", "other", id, "moves", cmp.Or(moves, "none"))
-		r.Record(id, "the node has returned, and may vote again: "+cmp.Or(moves, "no vote moves"))
+		r.History.AddNodeEvent(id, "the node has returned, and may vote again: "+cmp.Or(moves, "no vote moves"))
 	}
 	return nil
 }

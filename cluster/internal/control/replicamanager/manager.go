@@ -37,14 +37,18 @@ type Config struct {
 	State      *metadata.State
 	Survey     *health.Survey
 	Membership *membership.Membership
+	Probes     *health.Probes // reset when a group's recovery takes a replica out of service
+	Opener     Opener
 	// MirrorTarget is the Redis that mirrors keys in this region, or nil.
 	MirrorTarget *mirrortoredis.Target
 	// OpenStorage replaces the on-disk storage in tests. dir is the replica's directory name.
 	OpenStorage func(dir string) (*storage.Storage, error)
+}
+
+// Opener connects replicas to the rest of the node.
+type Opener interface {
 	// OpenGroup completes conf with the state machine and the node's services, and opens the group.
-	OpenGroup func(conf *group.Config, g *membership.Genesis) (*group.Group, error)
-	// OnRetire is called when a replica is taken out of service because its group was recovered.
-	OnRetire func()
+	OpenGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error)
 }
 
 // Manager owns the replicas of one node and the identity file that lists them.
@@ -154,7 +158,7 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	if err != nil {
 		return err
 	}
-	stream := newStream(m.Membership.Mux, m.Membership.ExchangePositions, m.node, spec.Name, name)
+	stream := newStream(m.Membership.Mux.Get(), m.Membership.ExchangePositions, m.node, spec.Name, name)
 	conf := group.Config{
 		Name:          spec.Name,
 		Node:          m.node,
@@ -174,7 +178,7 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	if m.Mirror != nil && spec.Name != placement.System {
 		conf.Machine.Changes = changefeed.New(m.Mirror.Wanted, maxMirrorBacklog)
 	}
-	opened, err := m.OpenGroup(&conf, g)
+	opened, err := m.Opener.OpenGroup(&conf, g)
 	if err != nil {
 		stream.Close()
 		return err

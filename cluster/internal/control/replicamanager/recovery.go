@@ -41,7 +41,7 @@ func (m *Manager) retire(g *group.Group) {
 		}
 	})
 	if active {
-		m.OnRetire()
+		m.Probes.Reset()
 		g.Isolate() // disconnect the replica, or an old leader that is unaware of the recovery could still reach quorum
 		m.stopMirroring(g)
 	}

@@ -110,6 +110,11 @@ func (r *Recorder) AddEvent(e Event) {
 	r.events = append(r.events, e)
 }
 
+// AddNodeEvent records that something has just happened to a node.
+func (r *Recorder) AddNodeEvent(node, what string) {
+	r.AddEvent(Event{At: time.Now().UnixMilli(), Node: node, What: what})
+}
+
 // Since returns the values and events after a Unix time in seconds.
 func (r *Recorder) Since(after int64) (h History) {
 	r.mu.Lock()

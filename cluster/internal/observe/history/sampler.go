@@ -9,26 +9,33 @@ import (
 	"time"
 
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/lockstats"
 	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/mirrortoredis"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/redisproto"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/stats"
 )
 
-// Source provides a node's values for the history. Only Down may block.
+// Source provides a node's values for the history. Only Survey may block.
 type Source struct {
-	Server  func() *redisproto.Server // returns nil until the client port is open
-	Groups  func() map[string]*group.Group
-	Memory  *health.Memory
-	Disk    *storage.SpaceMonitor
-	Mirrors func() []mirrortoredis.Status
-	// Down returns the nodes that are down. ok is false if another node is responsible for recording them.
-	Down          func() (nodes []string, ok bool)
-	TracksRecords func() bool // whether the feature level lets groups track records
+	Server *late.Value[*redisproto.Server]
+	Groups group.Local
+	Memory *health.Memory
+	Disk   *storage.SpaceMonitor
+	Mirror Mirror
+	Survey *health.Survey
+	State  *metadata.State
+}
+
+// Mirror reports the progress of the mirror to Redis, by group. The list is empty without a mirror.
+type Mirror interface {
+	MirrorStatus() []mirrortoredis.Status
 }
 
 // Sampler periodically samples a node into a [Recorder].
@@ -86,7 +93,7 @@ func (s *Sampler) Run(ctx context.Context) {
 
 // elections records an event for each group that has elected this node since the last call.
 func (s *Sampler) elections(now time.Time) {
-	for name, g := range s.Groups() {
+	for name, g := range s.Groups.All() {
 		elected, term := g.Elections()
 		if elected > s.elected[name] {
 			s.AddEvent(Event{
@@ -103,7 +110,7 @@ func (s *Sampler) elections(now time.Time) {
 func (s *Sampler) values() map[Name]int64 {
 	seconds := int64(SampleInterval / time.Second)
 	v := s.resources()
-	if server := s.Server(); server != nil {
+	if server := s.Server.Get(); server != nil {
 		calls := server.Meter().LatencyHistogram()
 		since := make([]int64, len(calls))
 		total := int64(0)
@@ -119,7 +126,7 @@ func (s *Sampler) values() map[Name]int64 {
 		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
 		v[Name{What: "clients"}] = int64(server.ClientCount())
 	}
-	for name, g := range s.Groups() {
+	for name, g := range s.Groups.All() {
 		commits, syncs := s.Timers(name)
 		_, _, v[Name{What: "sync-p99", Group: name}] = syncs.Take()
 		_, _, commit := commits.Take()
@@ -137,7 +144,7 @@ func (s *Sampler) values() map[Name]int64 {
 			} {
 				v[Name{What: what, Group: name}] = int64(n)
 			}
-			if s.TracksRecords() {
+			if s.State.Supports(feature.Jobs) {
 				v[Name{What: "dead-letters", Group: name}], v[Name{What: "failing", Group: name}] = int64(c.DeadLetters), int64(c.Failing)
 				v[Name{What: "oldest-record", Group: name}], v[Name{What: "oldest-completion", Group: name}] = c.OldestRecord*1000, c.OldestCompletion*1000
 			}
@@ -145,7 +152,7 @@ func (s *Sampler) values() map[Name]int64 {
 		}
 		s.entries[name] = entries
 	}
-	for _, m := range s.Mirrors() {
+	for _, m := range s.Mirror.MirrorStatus() {
 		if m.Role == "writer" {
 			v[Name{What: "mirror-lag", Group: m.Group}] = m.LagMs * 1000
 		}
@@ -195,7 +202,7 @@ const livenessInterval = 2 * time.Second
 func (s *Sampler) Watch(ctx context.Context) {
 	var before []string
 	for range tasks.Ticks(ctx, livenessInterval) {
-		down, ok := s.Down()
+		down, ok := s.downNodes()
 		if !ok {
 			before = nil
 			continue
@@ -217,4 +224,13 @@ func (s *Sampler) compare(before, down []string, now time.Time) {
 			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeUp + " again"})
 		}
 	}
+}
+
+// downNodes returns the nodes that are down. Only the system group's leader checks; ok is false on other nodes.
+func (s *Sampler) downNodes() (nodes []string, ok bool) {
+	if !s.State.LeadsSystem() {
+		return nil, false
+	}
+	groups := s.Survey.Groups()
+	return slices.DeleteFunc(s.State.Load().NodeIDs(), func(id string) bool { return !health.Down(groups, id) }), true
 }

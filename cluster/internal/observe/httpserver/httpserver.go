@@ -21,26 +21,40 @@ import (
 type Config struct {
 	// TLS supplies each connection's configuration through GetConfigForClient. Nil disables TLS.
 	TLS *tls.Config
-	// HasPassword reports whether clients need a password, which Login checks. Without one, pages other than
-	// the probes are restricted to local clients and those with a verified certificate.
-	HasPassword func() bool
-	// NeedsCertificate reports whether clients need a certificate. The probes do not.
-	NeedsCertificate func() bool
-	Login            func(user, password string) bool
-	// Allowed reports whether a user may run a RESP command. Metrics require INFO, and profiles DEBUG.
-	Allowed func(user, command string) bool
+	// NeedsCertificate is set if clients need a certificate. The probes do not.
+	NeedsCertificate bool
+	Accounts         Accounts
 	// Alive is the liveness check. It blocks if the process hangs.
-	Alive func() error
-	// Serves returns nil if the node is serving clients or, if group is not empty, if that group responds.
-	// Ready returns nil if the node has caught up, so that another node may be stopped, or if the group is
-	// readable and writable. Both return [ErrNoGroup] for an unknown group.
-	Serves  func(ctx context.Context, group string) error
-	Ready   func(ctx context.Context, group string) error
+	Alive   func() error
+	Probes  Probes
 	Metrics http.Handler
-	// Targets returns the HTTP addresses of all nodes.
-	Targets func() []string
+	Members Members
 	Console http.Handler // serves all pages other than probes, metrics and profiles
 	Log     *slog.Logger
+}
+
+// Accounts are the ACL users of the Redis server.
+type Accounts interface {
+	// HasPassword reports whether clients need a password. Without one, pages other than the probes are restricted
+	// to local clients and those with a verified certificate.
+	HasPassword() bool
+	Authenticate(user, password string) bool
+	// MayRun reports whether a user may run a RESP command. Metrics require INFO, and profiles DEBUG.
+	MayRun(user, command string) bool
+}
+
+// Probes check the node or, if group is not empty, that group. They return [health.ErrNoGroup] if it is unknown.
+type Probes interface {
+	// Serving returns nil if the node is serving clients, or if the group responds.
+	Serving(ctx context.Context, group string) error
+	// Ready returns nil if the node has caught up, so that another node may be stopped, or if the group is readable
+	// and writable.
+	Ready(ctx context.Context, group string) error
+}
+
+// Members lists the HTTP addresses of all nodes.
+type Members interface {
+	HTTPAddrs() []string
 }
 
 const (
@@ -69,8 +83,8 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, alive: singleFlight{check: cfg.Alive}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.livez)
-	mux.HandleFunc("GET /servez", probe(cfg.Serves, "serving"))
-	mux.HandleFunc("GET /readyz", probe(cfg.Ready, "ready"))
+	mux.HandleFunc("GET /servez", probe(cfg.Probes.Serving, "serving"))
+	mux.HandleFunc("GET /readyz", probe(cfg.Probes.Ready, "ready"))
 	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks the ACL for each command that the console sends
 	mux.Handle("GET /metrics", s.authorize("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
 	mux.Handle("GET /targets", s.authorize("info", http.HandlerFunc(s.targets)))
@@ -131,7 +145,7 @@ func (s *Server) livez(w http.ResponseWriter, r *http.Request) {
 
 // targets lists the nodes for Prometheus's HTTP service discovery.
 func (s *Server) targets(w http.ResponseWriter, _ *http.Request) {
-	addrs := s.cfg.Targets()
+	addrs := s.cfg.Members.HTTPAddrs()
 	if len(addrs) == 0 { // an error makes Prometheus keep its last list
 		http.Error(w, "the node has not joined its cluster", http.StatusServiceUnavailable)
 		return

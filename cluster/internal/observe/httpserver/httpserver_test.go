@@ -17,15 +17,14 @@ import (
 )
 
 func server(change func(*Config)) *Server {
+	pass := func(context.Context, string) error { return nil }
 	cfg := Config{
-		Alive:       func() error { return nil },
-		Serves:      func(context.Context, string) error { return nil },
-		Ready:       func(context.Context, string) error { return nil },
-		Metrics:     http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "metrics") }),
-		Console:     http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "console") }),
-		HasPassword: func() bool { return false }, NeedsCertificate: func() bool { return false },
-		Login: func(user, _ string) bool { return user == "default" }, Allowed: func(string, string) bool { return true },
-		Log: slog.New(slog.DiscardHandler),
+		Alive:    func() error { return nil },
+		Probes:   &fakeProbes{serving: pass, ready: pass},
+		Metrics:  http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "metrics") }),
+		Console:  http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "console") }),
+		Accounts: onlyAccount{},
+		Log:      slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
 		change(&cfg)
@@ -49,7 +48,7 @@ func get(t *testing.T, s *Server, path string, edit func(*http.Request)) (code i
 func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 	s := server(func(c *Config) {
 		c.Alive = func() error { return errors.New("the port for clients is closed") }
-		c.Ready = func(_ context.Context, group string) error {
+		c.Probes.(*fakeProbes).ready = func(_ context.Context, group string) error {
 			switch group {
 			case "":
 				return nil
@@ -109,8 +108,7 @@ func TestLivenessProbesStartNoNewCheckWhileOneHangs(t *testing.T) {
 
 func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 	password := func(c *Config) {
-		c.HasPassword = func() bool { return true }
-		c.Login = func(user, password string) bool { return user == "default" && password == "sesame" }
+		c.Accounts = onlyAccount{password: "sesame"}
 	}
 	far := func(r *http.Request) { r.RemoteAddr = "10.1.2.3:1234" }
 	for name, test := range map[string]struct {
@@ -132,7 +130,7 @@ func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 		"a password is missing":     {password, nil, 401},
 		"a certificate is missing": {func(c *Config) {
 			password(c)
-			c.NeedsCertificate = func() bool { return true }
+			c.NeedsCertificate = true
 		}, func(r *http.Request) { r.SetBasicAuth("default", "sesame") }, 403},
 	} {
 		s := server(test.configure)
@@ -142,4 +140,24 @@ func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 			}
 		}
 	}
+}
+
+// fakeProbes lets a test decide the result of each probe.
+type fakeProbes struct {
+	serving func(ctx context.Context, group string) error
+	ready   func(ctx context.Context, group string) error
+}
+
+func (f *fakeProbes) Serving(ctx context.Context, group string) error { return f.serving(ctx, group) }
+
+func (f *fakeProbes) Ready(ctx context.Context, group string) error { return f.ready(ctx, group) }
+
+// onlyAccount is the default user, who may run everything.
+type onlyAccount struct{ password string }
+
+func (u onlyAccount) HasPassword() bool     { return u.password != "" }
+func (onlyAccount) MayRun(_, _ string) bool { return true }
+
+func (u onlyAccount) Authenticate(user, password string) bool {
+	return user == "default" && (!u.HasPassword() || password == u.password)
 }

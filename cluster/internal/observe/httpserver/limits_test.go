@@ -103,8 +103,8 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 						io.Copy(io.Discard, r.Body)
 						<-ln.closed.Done()
 					})
-					c.Serves = func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }
-					c.Ready = func(context.Context, string) error { time.Sleep(4 * minConnAge); return nil }
+					c.Probes.(*fakeProbes).serving = func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() }
+					c.Probes.(*fakeProbes).ready = func(context.Context, string) error { time.Sleep(4 * minConnAge); return nil }
 				})
 				go s.Serve(ln)
 				defer s.Close()

@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/lockstats"
 	"phonond/cluster/internal/mirrortoredis"
@@ -33,53 +34,53 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	out := sink(to)
 	out.set(info, 1, c.Node, c.Region, c.Version)
-	if s := c.State(); s != nil && s.ID != "" {
+	if s := c.State.Load(); s != nil && s.ID != "" {
 		out.set(clusterInfo, 1, fmt.Sprintf("%s/%.8s", s.Name, s.ID))
 	}
-	out.set(ready, boolValue(c.Ready() == nil))
-	out.set(serve, boolValue(c.Serves() == nil))
-	closed := c.Gated()
-	out.set(restoring, boolValue(c.Restoring()))
-	if server := c.Server(); server != nil {
+	out.set(ready, boolValue(c.Probes.Ready(c.Ctx, "") == nil))
+	out.set(serve, boolValue(c.Probes.Serving(c.Ctx, "") == nil))
+	closed := c.Gate.Err()
+	out.set(restoring, boolValue(c.restoring()))
+	if server := c.Server.Get(); server != nil {
 		out.server(server)
 	}
 	var tally lockstats.Stats
-	for name, g := range c.Groups() {
-		out.group(name, g, c.State(), closed, c.TracksRecords())
+	for name, g := range c.Groups.All() {
+		out.group(name, g, c.State.Load(), closed, c.tracksRecords())
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
-	out.links(c.Links())
-	if n, ok := c.Deadlocks(); ok {
+	out.links(c.Links.FailedLinks())
+	if n, ok := c.Locks.CountDeadlocks(c.Ctx); ok {
 		out.set(deadlocks, float64(n))
 	}
-	for _, m := range c.Mirrors() {
+	for _, m := range c.Mirror.MirrorStatus() {
 		out.set(mirrorLag, float64(m.LagMs)/1000, m.Group)
 		out.set(mirrorWaiting, float64(m.Waiting), m.Group)
 		out.set(mirrorOK, boolValue(m.State == mirrortoredis.OK), m.Group)
 	}
-	space, watched := c.Disk()
+	space, watched := c.Disk.Space(), c.Disk.Enabled()
 	out.set(diskSlow, boolValue(space.Slow))
 	if watched {
 		out.set(diskFree, float64(space.Free))
 		out.set(diskLevel, float64(space.Level))
 	}
-	used, limit := c.Memory()
+	used, limit := c.Memory.Usage()
 	out.set(memoryUsed, float64(used))
 	out.set(memoryLimit, float64(limit))
-	out.set(memoryFull, boolValue(c.MemoryFull()))
-	for use, end := range c.Certificates() {
+	out.set(memoryFull, boolValue(c.Memory.Full()))
+	for use, end := range c.Certificates.Expiry() {
 		out.set(certificates, unix(end), use)
 	}
-	out.set(backupTime, unix(c.Backup()))
-	out.clocks(c.Node, c.Clocks())
-	near, ages := c.LocalReads()
+	out.set(backupTime, unix(metadata.LastBackup(c.State.Load())))
+	out.clocks(c.Node, c.Clocks.Comparison())
+	near, ages := c.LocalReads.Answered()
 	out.set(localReads, float64(near))
 	out.set(localReadStaleness, ages.Seconds())
-	out.set(readsEverywhere, float64(c.EverywhereReads()))
-	out.set(fencing, float64(c.FencingRejects()))
-	out.set(messagesLost, float64(c.MessagesLost()))
-	out.set(eventsDropped, float64(c.EventsDropped()))
+	out.set(readsEverywhere, float64(c.LocalReads.AnsweredLatest()))
+	out.set(fencing, float64(c.Fencing.Load()))
+	out.set(messagesLost, float64(c.Broker.MessagesLost()))
+	out.set(eventsDropped, float64(c.Broker.EventsDropped()))
 }
 
 func boolValue(b bool) float64 {

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
@@ -13,8 +14,10 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"phonond/cluster/internal/control/clocksync"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/lockstats"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/mirrortoredis"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/status"
@@ -22,41 +25,60 @@ import (
 	"phonond/redisproto"
 )
 
+// fixed stands in for the parts of a node, and reports constant values.
+type fixed struct{}
+
+func (fixed) Serving(context.Context, string) error      { return nil }
+func (fixed) Ready(context.Context, string) error        { return nil }
+func (fixed) Err() error                                 { return errors.New("a backup is being restored") }
+func (fixed) Running() bool                              { return true }
+func (fixed) All() map[string]*group.Group               { return nil }
+func (fixed) Enabled() bool                              { return true }
+func (fixed) Usage() (used, limit int64)                 { return 7, 8 }
+func (fixed) Full() bool                                 { return true }
+func (fixed) Answered() (int64, time.Duration)           { return 1, time.Second }
+func (fixed) AnsweredLatest() int64                      { return 1 }
+func (fixed) CountDeadlocks(context.Context) (int, bool) { return 2, true }
+func (fixed) MessagesLost() int64                        { return 0 }
+func (fixed) EventsDropped() int64                       { return 0 }
+
+func (fixed) Space() status.Space {
+	return status.Space{Free: 5, Level: status.SpaceFull, Slow: true}
+}
+
+func (fixed) FailedLinks() []transport.FailedLink {
+	return []transport.FailedLink{{Peer: "b-1", Via: "c-1", For: time.Minute, DropsLarge: true}, {Peer: "b-2", For: time.Second}}
+}
+
+func (fixed) MirrorStatus() []mirrortoredis.Status {
+	return []mirrortoredis.Status{{Group: "a", State: mirrortoredis.OK, LagMs: 1500, Waiting: 3}}
+}
+
+func (fixed) Expiry() map[string]time.Time {
+	return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
+}
+
+func (fixed) Comparison() *clocksync.Comparison {
+	return &clocksync.Comparison{
+		Agreed: true,
+		Clocks: []clocksync.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
+		Groups: []clocksync.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
+	}
+}
+
 func source() Source {
-	none := func() int64 { return 0 }
+	state := new(metadata.State)
+	state.Store(&system.State{
+		Name:     "prod",
+		ID:       "3fa2c1d9000000000000000000000001",
+		Settings: map[string]string{metadata.RestoreSetting: "running"},
+	})
+	var part fixed
 	return Source{
 		Node: "a-1", Region: "a", Version: "v",
-		Serves:    func() error { return nil },
-		Ready:     func() error { return nil },
-		Gated:     func() error { return errors.New("a backup is being restored") },
-		Restoring: func() bool { return true },
-		Server:    func() *redisproto.Server { return nil },
-		Groups:    func() map[string]*group.Group { return nil },
-		State:     func() *system.State { return &system.State{Name: "prod", ID: "3fa2c1d9000000000000000000000001"} },
-		Links: func() []transport.FailedLink {
-			return []transport.FailedLink{{Peer: "b-1", Via: "c-1", For: time.Minute, DropsLarge: true}, {Peer: "b-2", For: time.Second}}
-		},
-		Mirrors: func() []mirrortoredis.Status {
-			return []mirrortoredis.Status{{Group: "a", State: mirrortoredis.OK, LagMs: 1500, Waiting: 3}}
-		},
-		Disk: func() (status.Space, bool) {
-			return status.Space{Free: 5, Level: status.SpaceFull, Slow: true}, true
-		},
-		Memory: func() (int64, int64) { return 7, 8 }, MemoryFull: func() bool { return true },
-		Certificates: func() map[string]time.Time {
-			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
-		},
-		Backup: func() time.Time { return time.Time{} },
-		Clocks: func() *clocksync.Comparison {
-			return &clocksync.Comparison{
-				Agreed: true,
-				Clocks: []clocksync.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
-				Groups: []clocksync.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
-			}
-		},
-		LocalReads: func() (int64, time.Duration) { return 1, time.Second }, EverywhereReads: func() int64 { return 1 },
-		Deadlocks:      func() (int, bool) { return 2, true },
-		FencingRejects: none, MessagesLost: none, EventsDropped: none,
+		State: state, Server: new(late.Value[*redisproto.Server]), Fencing: new(FencingRejects),
+		Groups: part, Gate: part, Probes: part, Links: part, Mirror: part, Disk: part, Memory: part,
+		Certificates: part, Clocks: part, Locks: part, LocalReads: part, Broker: part,
 	}
 }
 

@@ -90,7 +90,7 @@ func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte
 		switch {
 		case err == nil, node == p.Self:
 			return out, err
-		case p.Peer(node).refuses() && !p.Heard(node):
+		case p.Peer(node).refuses() && !p.Links.Heard(node):
 			return nil, ErrStopped
 		case !tasks.Sleep(ctx, redialInterval/2):
 			return nil, err

@@ -140,7 +140,7 @@ func (p *Peers) cutAddress(payload []byte) (name string, g Replica, body []byte,
 			return "", nil, nil, ErrRejected
 		}
 	}
-	g, ok := p.Replica(name)
+	g, ok := p.Replicas.Replica(name)
 	if !ok || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{Group: name, Replica: generation}) {
 		return "", nil, nil, ErrNoReplica
 	}

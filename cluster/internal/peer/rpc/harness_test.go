@@ -61,13 +61,13 @@ func bubble(t *testing.T, test func(r *harness)) {
 		}
 		r.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: proposer, Node: "x"})
 		r.e, r.x = r.newPeers("e"), r.newPeers("x")
-		r.e.OnNotify = func(in []byte) ([]byte, error) {
+		r.e.RegisterNotify(func(in []byte) ([]byte, error) {
 			if string(in) == "garbage" {
 				return nil, errors.New("malformed")
 			}
 			r.received = append(r.received, string(in))
 			return append([]byte("got "), in...), nil
-		}
+		})
 		ln := r.listen("e")
 		r.served.Go(func() { r.e.Serve(ln) })
 		test(r)
@@ -87,8 +87,8 @@ func (r *harness) newPeers(name string) *Peers {
 	host := r.net.Host(name, "")
 	p := New(Config{
 		Self: name, Commands: dataTable, Log: slog.New(slog.DiscardHandler),
-		Started: func() bool { return true }, Replica: func(name string) (Replica, bool) { return r.east, name == "east" },
-		Dial: func(ctx context.Context, to string) (net.Conn, error) { return host.Dial(ctx, to+":7379") },
+		Replicas: eastOnly{r}, Metadata: new(fakeMetadata),
+		Links: dialer(func(ctx context.Context, to string) (net.Conn, error) { return host.Dial(ctx, to+":7379") }),
 	})
 	r.t.Cleanup(p.Close)
 	return p
@@ -156,7 +156,7 @@ type rawConn struct {
 }
 
 func (r *harness) dial() *rawConn {
-	c, err := r.x.Dial(context.Background(), "e")
+	c, err := r.x.Links.Dial(context.Background(), "e")
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -187,3 +187,29 @@ func (w *rawConn) roundTrip(kind frameKind, payload []byte) Reply {
 	}
 	return decodeReply(f.payload)
 }
+
+// dialer provides links over which no other node is ever heard.
+type dialer func(ctx context.Context, node string) (net.Conn, error)
+
+func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
+func (dialer) Heard(string) bool                                         { return false }
+
+// eastOnly is a running node with the harness's replica of group east.
+type eastOnly struct{ *harness }
+
+func (eastOnly) Running() bool                         { return true }
+func (e eastOnly) Replica(name string) (Replica, bool) { return e.east, name == "east" }
+
+// fakeMetadata lets a test observe and stage recoveries.
+type fakeMetadata struct {
+	applyRecovery func(metadata []byte)
+	outdated      func(group string, number uint64) bool
+}
+
+func (f *fakeMetadata) ApplyRecovery(metadata []byte) { f.applyRecovery(metadata) }
+
+func (f *fakeMetadata) Outdated(group string, number uint64) bool { return f.outdated(group, number) }
+
+func (*fakeMetadata) NodeIDs() []string { return nil }
+
+func metadataOf(p *Peers) *fakeMetadata { return p.Metadata.(*fakeMetadata) }

@@ -14,7 +14,11 @@ const (
 	notifyOverhead = 128
 )
 
-// Notify sends body to [Peers.OnNotify] on another node, without blocking. Delivery is in order and at most once.
+// RegisterNotify registers the handler of notifications, whose reply is the acknowledgement. It must be called before
+// [Peers.Serve], and h must not block.
+func (p *Peers) RegisterNotify(h Handler) { p.onNotify = h }
+
+// Notify sends body to another node, without blocking. Delivery is in order and at most once.
 // A node that knows that a recovery has replaced origin rejects the notification with [ErrNoReplica].
 //
 // done is called once, with the acknowledgement or an error, and must not block. If too many bytes are
@@ -78,7 +82,7 @@ func (p *Peers) serveNotify(origin Origin, f frame) Reply {
 	}
 	s.runID = runID
 	s.last = f.id
-	ack, err := p.OnNotify(body)
+	ack, err := p.onNotify(body)
 	if err != nil {
 		p.Log.Warn("dropped a malformed notification from a peer", "from", node, "error", err)
 		return failed(ErrRejected)

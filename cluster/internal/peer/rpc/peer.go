@@ -283,7 +283,7 @@ func (l *Peer) read(c *clientConn) {
 		payload := begun.complete(f)
 		if f.id == controlID {
 			if metadata := decodeReply(payload).data; len(metadata) > 0 {
-				l.peers.OnRecovery(metadata)
+				l.peers.Metadata.ApplyRecovery(metadata)
 			}
 			continue
 		}

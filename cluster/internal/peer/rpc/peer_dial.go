@@ -29,7 +29,7 @@ func (l *Peer) addGreeting() {
 func (l *Peer) connect() {
 	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
 	defer cancel()
-	conn, err := l.peers.Dial(ctx, l.node)
+	conn, err := l.peers.Links.Dial(ctx, l.node)
 	finish := func() {}
 	defer func() { finish() }()
 	l.mu.Lock()

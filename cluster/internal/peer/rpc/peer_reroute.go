@@ -30,7 +30,7 @@ func (c *clientConn) superseded() bool {
 func (l *Peer) dialSuccessor(c *clientConn) {
 	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
 	defer cancel()
-	if conn, err := l.peers.Dial(ctx, l.node); err == nil {
+	if conn, err := l.peers.Links.Dial(ctx, l.node); err == nil {
 		select {
 		case c.successor <- conn:
 		case <-c.gone:

@@ -30,16 +30,16 @@ func (c *relayedConn) Close() error {
 func TestSupersededConnectionIsReplacedWithoutLoss(t *testing.T) {
 	bubble(t, func(r *harness) {
 		t := r.t
-		relay, dialDirectly := r.net.Host("relay", ""), r.x.Dial
+		relay, dialDirectly := r.net.Host("relay", ""), r.x.Links.Dial
 		r.net.Latency("relay", "e", 400*time.Millisecond) // so that frames on the new connection could overtake
 		old := new(relayedConn)
-		r.x.Dial = func(ctx context.Context, to string) (_ net.Conn, err error) {
+		r.x.Links = dialer(func(ctx context.Context, to string) (_ net.Conn, err error) {
 			if old.Superseded() {
 				return dialDirectly(ctx, to)
 			}
 			old.Conn, err = relay.Dial(ctx, to+":7379")
 			return old, err
-		}
+		})
 		r.e.Register(map[string]Handler{"slow": func([]byte) ([]byte, error) { time.Sleep(8 * time.Second); return nil, nil }})
 		called, waited := make(chan error, 1), make(chan error, 1)
 		go func() { _, err := r.x.Call(t.Context(), "e", "slow", nil); called <- err }()

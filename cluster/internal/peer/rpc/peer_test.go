@@ -94,10 +94,10 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 func TestRedialIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0
-		p := New(Config{Dial: func(context.Context, string) (net.Conn, error) {
+		p := New(Config{Links: dialer(func(context.Context, string) (net.Conn, error) {
 			dials++
 			return nil, errors.New("refused")
-		}})
+		})})
 		for range 1000 {
 			p.Peer("p").send(framePing, noPayload, func(a Reply) {
 				if !errors.Is(a.Err, ErrUnreachable) {

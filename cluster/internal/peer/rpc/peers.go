@@ -40,37 +40,50 @@ type Replica interface {
 
 // Config configures [Peers].
 type Config struct {
-	Self  string          // this node's id
-	Ctx   context.Context // canceled when this node stops
-	Nodes func() []string // returns the ids of all nodes
-	// Started reports whether the node has opened its replicas.
-	Started func() bool
+	Self     string          // this node's id
+	Ctx      context.Context // canceled when this node stops
+	Commands fsm.Table       // the commands of region groups
+	System   fsm.Table       // the commands of the system group
+	Replicas Replicas
+	Links    Links
+	Metadata Metadata
+	Log      *slog.Logger
+}
+
+// Replicas finds the local replicas.
+type Replicas interface {
+	// Running reports whether the node has opened its replicas.
+	Running() bool
 	// Replica returns the local replica of a group. ok is false if there is none.
-	Replica  func(group string) (r Replica, ok bool)
-	Commands fsm.Table // the commands of region groups
-	System   fsm.Table // the commands of the system group
+	Replica(group string) (r Replica, ok bool)
+}
+
+// Links are the connections between this node and the others.
+type Links interface {
 	// Dial connects to the RPC service of another node.
-	Dial func(ctx context.Context, node string) (net.Conn, error)
-	// Heard reports whether a node has a connection to this one that is open and in use. [Peers.Ask] requires it.
-	Heard func(node string) bool
-	// OnRecovery applies the metadata of another node's [Peers.AnnounceRecovery]. No later frame of that connection is
-	// handled until it returns, so it must not wait for an RPC.
-	OnRecovery func(metadata []byte)
+	Dial(ctx context.Context, node string) (net.Conn, error)
+	// Heard reports whether a node has a connection to this one that is open and in use.
+	Heard(node string) bool
+}
+
+// Metadata is this node's copy of the cluster metadata.
+type Metadata interface {
+	NodeIDs() []string
+	// ApplyRecovery applies the metadata of another node's [Peers.AnnounceRecovery]. No later frame of that
+	// connection is handled until it returns, so it must not wait for an RPC.
+	ApplyRecovery(metadata []byte)
 	// Outdated reports whether a recovery has replaced the replica or generation of a group with the given number. It
 	// is called only after [Peers.AnnounceRecovery].
-	Outdated func(group string, number uint64) bool
-	Log      *slog.Logger
+	Outdated(group string, number uint64) bool
 }
 
 // Peers is one node's RPC client and server.
 type Peers struct {
 	Config
-	// OnNotify handles notifications and returns their acknowledgements. It must not block, and must be set before
-	// [Peers.Serve].
-	OnNotify func(in []byte) (ack []byte, err error)
 
 	runID       uint64 // distinguishes this process from earlier runs of the node
 	handlers    map[string]Handler
+	onNotify    Handler
 	waitSources waitSources
 	recovery    atomic.Pointer[announcement] // nil if this node knows of no recovery
 	dialCtx     context.Context              // canceled by Close
@@ -97,6 +110,9 @@ func New(cfg Config) *Peers {
 	p.dialCtx, p.stopDialing = context.WithCancel(context.Background())
 	return p
 }
+
+// Nodes returns the ids of all nodes.
+func (p *Peers) Nodes() []string { return p.Metadata.NodeIDs() }
 
 // Peer returns the client for another node.
 func (p *Peers) Peer(node string) *Peer {

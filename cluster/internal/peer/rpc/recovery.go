@@ -55,7 +55,7 @@ type Origin struct {
 
 // Replaced reports whether this node knows of a recovery that has replaced the replica o.
 func (p *Peers) Replaced(o Origin) bool {
-	return o.Group != "" && p.recovery.Load() != nil && p.Outdated(o.Group, o.Replica)
+	return o.Group != "" && p.recovery.Load() != nil && p.Metadata.Outdated(o.Group, o.Replica)
 }
 
 // setOrigin sets the origin of the notifications that are queued next. The caller holds l.mu.
@@ -74,7 +74,7 @@ func (s *serverConn) control(payload []byte) {
 	d := Decoder{Rest: payload}
 	switch d.Byte() {
 	case controlRecovery:
-		s.peers.OnRecovery(d.Rest)
+		s.peers.Metadata.ApplyRecovery(d.Rest)
 	case controlOrigin:
 		s.origin = (Origin{Group: string(d.Bytes()), Replica: d.Uvarint()})
 		if d.Err != nil {

@@ -13,15 +13,15 @@ import (
 
 // recoverEast makes p know that group east was recovered as generation 10.
 func recoverEast(p *Peers) {
-	p.Outdated = func(group string, number uint64) bool { return group == "east" && number < 10 }
+	metadataOf(p).outdated = func(group string, number uint64) bool { return group == "east" && number < 10 }
 	p.AnnounceRecovery([]byte("metadata"))
 }
 
 func TestRecoveryIsAnnouncedBeforeNextFrameOncePerConnection(t *testing.T) {
 	for _, informed := range []string{"caller", "callee"} {
 		bubble(t, func(r *harness) {
-			r.e.OnRecovery = func(b []byte) { r.received = append(r.received, "e learns "+string(b)) }
-			r.x.OnRecovery = func(b []byte) { r.received = append(r.received, "x learns "+string(b)) }
+			metadataOf(r.e).applyRecovery = func(b []byte) { r.received = append(r.received, "e learns "+string(b)) }
+			metadataOf(r.x).applyRecovery = func(b []byte) { r.received = append(r.received, "x learns "+string(b)) }
 			exchange := func(text string) {
 				a := <-notify(r.x, "e", text)
 				r.received = append(r.received, string(a.data))
@@ -48,7 +48,7 @@ func TestRecoveryIsAnnouncedBeforeNextFrameOncePerConnection(t *testing.T) {
 
 func TestOnlyNotificationsOfReplacedReplicasAreRejected(t *testing.T) {
 	bubble(t, func(r *harness) {
-		r.x.OnRecovery = func([]byte) {}
+		metadataOf(r.x).applyRecovery = func([]byte) {}
 		recoverEast(r.e)
 		for i, step := range []struct {
 			origin Origin
@@ -73,7 +73,7 @@ func TestOnlyNotificationsOfReplacedReplicasAreRejected(t *testing.T) {
 // Such a request may have been delayed by the partition, while the replaced leader acknowledged a retry of it.
 func TestRequestForReplacedGenerationIsRejected(t *testing.T) {
 	bubble(t, func(r *harness) {
-		r.x.OnRecovery = func([]byte) {}
+		metadataOf(r.x).applyRecovery = func([]byte) {}
 		recoverEast(r.e)
 		read := groupapi.Request{}
 		read.Calls = calls("GET", "k")
@@ -89,7 +89,7 @@ func TestCallDiscardsReplyThatMayPredateRecovery(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.net.Latency("e", "x", 100*time.Millisecond)
 		state := "replaced"
-		r.e.OnRecovery = func([]byte) { state = "recovered" }
+		metadataOf(r.e).applyRecovery = func([]byte) { state = "recovered" }
 		r.e.Register(map[string]Handler{"state": func([]byte) ([]byte, error) {
 			if state == "replaced" {
 				r.x.AnnounceRecovery([]byte("metadata")) // the caller learns of the recovery before the reply arrives

@@ -21,7 +21,7 @@ type groupPeers struct {
 var errStarting = errors.New("node is starting")
 
 func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(Reply)) {
-	if !g.peers.Started() {
+	if !g.peers.Replicas.Running() {
 		done(failed(errStarting))
 		return
 	}
@@ -76,7 +76,7 @@ func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	if err != nil {
 		return nil, nil, ErrRejected
 	}
-	g, ok := p.Replica(name)
+	g, ok := p.Replicas.Replica(name)
 	if !ok || g.Replica() != replica {
 		return nil, nil, ErrNoReplica
 	}

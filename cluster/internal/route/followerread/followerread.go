@@ -17,33 +17,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Reads serves the local reads of all clients of a node. [New] sets the function fields; tests replace them.
+// Reads serves the local reads of all clients of a node.
 type Reads struct {
-	MaxAge time.Duration // see [Node]
-	Uptime func() time.Duration
-	// Replica returns the local replica of a group, or nil.
-	Replica func(group string) Replica
-	// AsReads replaces calls that store nothing by their read-only forms.
-	AsReads func(calls []command.Call) []command.Call
-	// Owner returns the group that owns all keys of a call, if there is one.
-	Owner func(c command.Call) (group string, ok bool)
-	// Run executes read-only calls atomically on the leader of a group.
-	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Everywhere reports whether this node sees all keys of a call as under a read-everywhere prefix.
-	Everywhere func(c *command.Call) bool
-	// Move returns the number of the latest migration (0 if none) and whether it is still running.
-	Move func() (number uint64, underWay bool)
-	// Position is the call that returns a group's log position. Enabled reports whether local reads are
-	// possible: all nodes support that call, and no restore is running.
-	Position command.Call
-	Enabled  func() bool
-	Spec     func(args [][]byte) *command.Spec // nil for unknown commands
-	// Neighbors returns the other nodes in this region with a replica of a group. Call invokes [Reads.serve] on
-	// one of them.
-	Neighbors func(group string) []string
-	Call      func(ctx context.Context, node string, request []byte) (reply []byte, err error)
-	// Go runs f in the background, with a context that is canceled when the node stops.
-	Go func(f func(ctx context.Context))
+	MaxAge   time.Duration // see [Node]
+	Uptime   func() time.Duration
+	Position command.Call // the call that returns a group's log position
+
+	node     view
+	router   router
+	peers    caller
+	commands commandTable
+	// background runs f in a goroutine, with a context that is canceled when the node stops.
+	background func(f func(ctx context.Context))
 
 	mu      sync.Mutex
 	groups  map[string]*groupProgress
@@ -55,6 +40,32 @@ type Reads struct {
 	answered atomic.Int64 // bounded-staleness calls served
 	ages     atomic.Int64 // total staleness of the calls counted in answered, in ns
 	latest   atomic.Int64 // linearizable reads served locally, for keys under a read-everywhere prefix
+}
+
+// view is what a node knows without asking another. [Node] implements it.
+type view interface {
+	enabled() bool
+	replica(group string) Replica
+	neighbors(group string) []string
+	readEverywhere(c *command.Call) bool
+	latestMigration() (number uint64, underWay bool)
+}
+
+// router is the part of [route.Router] that local reads use.
+type router interface {
+	AsReads(calls []command.Call) []command.Call
+	Owner(c command.Call) (group string, ok bool)
+	Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
+}
+
+// caller makes RPCs to other nodes.
+type caller interface {
+	Call(ctx context.Context, node, method string, request []byte) (reply []byte, err error)
+}
+
+// commandTable finds the specification of a command, or nil if it is unknown.
+type commandTable interface {
+	Lookup(args [][]byte) *command.Spec
 }
 
 // Replica is the subset of group.Group that this package uses.
@@ -91,7 +102,7 @@ type lastMigration struct {
 // that has not would report incoming keys as missing. Replicas may be MaxAge stale, so the requirement lasts
 // that long after the migration ends.
 func (r *Reads) requiredMigration() uint64 {
-	number, underWay := r.Move()
+	number, underWay := r.node.latestMigration()
 	now := r.Uptime()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,7 +175,7 @@ func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together b
 // Covers reports whether calls access only keys under a read-everywhere prefix, which any replica may serve.
 func (r *Reads) Covers(calls []command.Call) bool {
 	for i := range calls {
-		if !r.Everywhere(&calls[i]) {
+		if !r.node.readEverywhere(&calls[i]) {
 			return false
 		}
 	}
@@ -174,21 +185,21 @@ func (r *Reads) Covers(calls []command.Call) bool {
 // forEachGroup calls read for each run of calls owned by one group, and returns all replies.
 func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(group string, calls []command.Call) ([]resp.Value, bool)) (replies []resp.Value, ok bool) {
 	barrier := r.invalidatedAt.Load()
-	if len(calls) == 0 || !r.Enabled() {
+	if len(calls) == 0 || !r.node.enabled() {
 		return nil, false
 	}
-	calls = r.AsReads(calls)
+	calls = r.router.AsReads(calls)
 	if slices.ContainsFunc(calls, func(c command.Call) bool { return !readableLocally(c.Spec) }) {
 		return nil, false
 	}
 	for len(calls) > 0 {
-		owner, whole := r.Owner(calls[0])
+		owner, whole := r.router.Owner(calls[0])
 		if !whole {
 			return nil, false
 		}
 		n := 1
 		for ; n < len(calls); n++ {
-			if other, whole := r.Owner(calls[n]); !whole || other != owner {
+			if other, whole := r.router.Owner(calls[n]); !whole || other != owner {
 				break
 			}
 		}
@@ -202,7 +213,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 		replies = append(replies, more...)
 		calls = calls[n:]
 	}
-	if r.invalidatedAt.Load() != barrier || !r.Enabled() { // a restore may have started during the read
+	if r.invalidatedAt.Load() != barrier || !r.node.enabled() { // a restore may have started during the read
 		return nil, false
 	}
 	return replies, true
@@ -227,7 +238,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	if !allowStale {
 		return nil, false
 	}
-	g := r.Replica(name)
+	g := r.node.replica(name)
 	switch {
 	case g == nil:
 		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, calls: calls})
@@ -250,7 +261,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 
 // readLatest serves linearizable local reads of read-everywhere keys, from a state no older than position seen.
 func (r *Reads) readLatest(ctx context.Context, name string, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
-	if g := r.Replica(name); g == nil {
+	if g := r.node.replica(name); g == nil {
 		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, latest: true, calls: calls})
 	} else {
 		replies, p, ok = readLatestLocal(g, seen, calls)
@@ -312,7 +323,7 @@ func (r *Reads) readLocal(name string, g Replica, seen position, calls []command
 // readFromLeader executes calls on the leader and fetches its log position in the same request.
 func (r *Reads) readFromLeader(ctx context.Context, name string, calls ...command.Call) (replies []resp.Value, p position, ok bool) {
 	p.asked = r.Uptime()
-	replies, err := r.Run(ctx, name, append([]command.Call{r.Position}, calls...))
+	replies, err := r.router.Run(ctx, name, append([]command.Call{r.Position}, calls...))
 	if err != nil || len(replies) != len(calls)+1 || len(replies[0].Elems) != 2 {
 		return nil, p, false
 	}
@@ -369,7 +380,7 @@ func (r *Reads) refresh(name string) {
 	if !begin {
 		return
 	}
-	r.Go(func(ctx context.Context) {
+	r.background(func(ctx context.Context) {
 		r.readFromLeader(ctx, name)
 		r.mu.Lock()
 		defer r.mu.Unlock()

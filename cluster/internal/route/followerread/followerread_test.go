@@ -23,6 +23,8 @@ type harness struct {
 	moving             bool          // the latest migration is still running
 	heardOf            uint64        // the latest migration known to the replica
 	neighborHandler    func(b []byte) ([]byte, error)
+	noReplica          bool // the node has no replica of any group
+	groupPerKey        bool // each key is in a group of its own name
 	reads              *Reads
 }
 
@@ -58,31 +60,51 @@ const trip = 70 * time.Millisecond
 func newHarness() *harness {
 	w := &harness{now: time.Hour, leader: state{1, 10}, here: state{1, 10}}
 	w.reads = &Reads{
-		MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now }, Enabled: func() bool { return true },
-		Replica:    func(string) Replica { return w },
-		AsReads:    func(calls []command.Call) []command.Call { return calls },
-		Owner:      func(command.Call) (string, bool) { return "g", true },
-		Everywhere: func(*command.Call) bool { return w.leased > 0 },
-		Move:       func() (uint64, bool) { return w.move, w.moving },
-		Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
-			w.asked++
-			if w.partitioned {
-				return nil, errors.New("no leader")
-			}
-			w.now += trip
-			position := resp.List(resp.Int64(int64(w.leader.epoch)), resp.Int64(int64(w.leader.index)))
-			return append([]resp.Value{position}, slices.Repeat([]resp.Value{resp.Int64(int64(w.leader.index))}, len(calls)-1)...), nil
-		},
-		Go: func(f func(context.Context)) {
-			before := w.now // background work does not delay the client
-			f(context.Background())
-			w.now = before
-		},
-		Spec:      func([][]byte) *command.Spec { return get(command.ReadOnly).Spec },
-		Neighbors: func(string) []string { return []string{"other"} },
-		Call:      func(_ context.Context, _ string, b []byte) ([]byte, error) { return w.neighborHandler(b) },
+		MaxAge: 5 * time.Second, Uptime: func() time.Duration { return w.now },
+		node: w, router: w, peers: w, commands: w, background: w.background,
 	}
 	return w
+}
+
+func (w *harness) enabled() bool                               { return true }
+func (w *harness) neighbors(string) []string                   { return []string{"other"} }
+func (w *harness) readEverywhere(*command.Call) bool           { return w.leased > 0 }
+func (w *harness) latestMigration() (uint64, bool)             { return w.move, w.moving }
+func (w *harness) AsReads(calls []command.Call) []command.Call { return calls }
+func (w *harness) Lookup([][]byte) *command.Spec               { return get(command.ReadOnly).Spec }
+
+func (w *harness) replica(string) Replica {
+	if w.noReplica {
+		return nil
+	}
+	return w
+}
+
+func (w *harness) Owner(c command.Call) (string, bool) {
+	if w.groupPerKey {
+		return string(c.Args[1]), true
+	}
+	return "g", true
+}
+
+func (w *harness) Call(_ context.Context, _, _ string, b []byte) ([]byte, error) {
+	return w.neighborHandler(b)
+}
+
+func (w *harness) Run(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
+	w.asked++
+	if w.partitioned {
+		return nil, errors.New("no leader")
+	}
+	w.now += trip
+	position := resp.List(resp.Int64(int64(w.leader.epoch)), resp.Int64(int64(w.leader.index)))
+	return append([]resp.Value{position}, slices.Repeat([]resp.Value{resp.Int64(int64(w.leader.index))}, len(calls)-1)...), nil
+}
+
+func (w *harness) background(f func(context.Context)) {
+	before := w.now // background work does not delay the client
+	f(context.Background())
+	w.now = before
 }
 
 // write simulates a write by c that the leader has applied.
@@ -184,7 +206,7 @@ func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
 // Replies have the staleness that the neighbor reports, and an unresponsive neighbor is skipped for a while.
 func TestNodeWithoutReplicaReadsFromAnotherNodeInItsRegion(t *testing.T) {
 	w, other := newHarness(), newHarness()
-	w.reads.Replica = func(string) Replica { return nil }
+	w.noReplica = true
 	asked := 0
 	w.neighborHandler = func(b []byte) ([]byte, error) {
 		asked++
@@ -227,7 +249,7 @@ func TestWritesAndTimeDependentReadsAreNotServedLocally(t *testing.T) {
 			t.Errorf("command with flags %x was served locally", flags)
 		}
 	}
-	w.reads.Owner = func(c command.Call) (string, bool) { return string(c.Args[1]), true }
+	w.groupPerKey = true
 	two := []command.Call{get(command.ReadOnly), get(command.ReadOnly)}
 	two[1].Args = [][]byte{[]byte("get"), []byte("elsewhere")}
 	if _, ok := c.Read(t.Context(), two, true, true); ok {

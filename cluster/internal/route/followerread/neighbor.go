@@ -34,7 +34,7 @@ func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []
 	asked := r.Uptime()
 	short, cancel := context.WithTimeout(ctx, neighborTimeout)
 	defer cancel()
-	b, err := r.Call(short, node, q.append(nil))
+	b, err := r.peers.Call(short, node, methodNear, q.append(nil))
 	if ctx.Err() == nil { // a client disconnect is not the neighbor's failure
 		r.recordOutcome(node, err == nil)
 	}
@@ -70,7 +70,7 @@ func (r *Reads) recordOutcome(node string, answered bool) {
 
 // pickNeighbor returns a random healthy neighbor with a replica of the group, or "".
 func (r *Reads) pickNeighbor(name string) string {
-	all := r.Neighbors(name)
+	all := r.node.neighbors(name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, i := range rand.Perm(len(all)) {
@@ -88,16 +88,16 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	for i := range q.calls {
-		q.calls[i].Spec = r.Spec(q.calls[i].Args)
+		q.calls[i].Spec = r.commands.Lookup(q.calls[i].Args)
 		if q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
-		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
+		if owner, _ := r.router.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
 			return nil, nil
 		}
 	}
-	g := r.Replica(q.group)
-	if g == nil || !r.Enabled() {
+	g := r.node.replica(q.group)
+	if g == nil || !r.node.enabled() {
 		return nil, nil // the neighbor falls back to the leader
 	}
 	var replies []resp.Value

@@ -2,16 +2,18 @@ package followerread
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
-	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -19,59 +21,78 @@ import (
 
 // Node holds the parts of the node that [Reads] depends on.
 type Node struct {
-	Region    string
-	MaxAge    time.Duration        // maximum staleness of a bounded-staleness read
-	Uptime    func() time.Duration // a monotonic clock that keeps running while the machine is suspended
-	Peers     *rpc.Peers
-	Groups    func() map[string]*group.Group // the local replicas
-	State     *metadata.State
-	Tasks     *tasks.Tasks
-	Router    func() *route.Router // returns nil during startup
-	Restoring func() bool          // reports whether a backup is being restored
+	Region string
+	MaxAge time.Duration        // maximum staleness of a bounded-staleness read
+	Uptime func() time.Duration // a monotonic clock that keeps running while the machine is suspended
+	Peers  *rpc.Peers
+	Groups group.Local
+	State  Metadata
+	Tasks  *tasks.Tasks
+	Router *late.Value[*route.Router] // empty during startup
+	Gate   Gate
+}
+
+// Metadata gives access to the cluster metadata.
+type Metadata interface {
+	// Load returns this node's copy, or nil until it has joined its cluster.
+	Load() *system.State
+	// Latest returns the metadata by a linearizable read.
+	Latest(ctx context.Context) (*system.State, error)
+	// Supports reports whether the cluster has reached a feature level.
+	Supports(level int) bool
+}
+
+// Gate shuts clients out while a backup is restored. Err returns nil while it is open.
+type Gate interface {
+	Err() error
 }
 
 // pollInterval is the period of the background tasks.
 const pollInterval = time.Second
 
+// methodNear is the RPC with which a node reads from a neighbor's replica.
+const methodNear = "near"
+
 // New returns the local reads of a node and registers their RPC handler.
-func New(n Node) *Reads {
+func New(n *Node) *Reads {
 	r := &Reads{
-		MaxAge:   n.MaxAge,
-		Uptime:   n.Uptime,
-		Position: n.Peers.Commands.Call("position"),
-		Enabled:  func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(feature.Chunks) },
-		Replica: func(group string) Replica {
-			if g := n.Groups()[group]; g != nil {
-				return g
-			}
-			return nil
-		},
-		AsReads: func(calls []command.Call) []command.Call { return n.Router().AsReads(calls) },
-		Owner:   func(c command.Call) (string, bool) { return n.Router().Owner(c) },
-		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
-			r := n.Router()
-			if r == nil {
-				return nil, metadata.ErrStarting
-			}
-			return r.Run(ctx, group, calls)
-		},
-		Everywhere: n.readEverywhere,
-		Move: func() (uint64, bool) {
-			s := n.State.Load()
-			if s.Migration == nil {
-				return s.LastMigration, false
-			}
-			return s.Migration.Number, true
-		},
-		Spec:      n.Peers.Commands.Lookup,
-		Neighbors: n.neighbors,
-		Call: func(ctx context.Context, node string, request []byte) ([]byte, error) {
-			return n.Peers.Call(ctx, node, "near", request)
-		},
-		Go: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
+		MaxAge:     n.MaxAge,
+		Uptime:     n.Uptime,
+		Position:   n.Peers.Commands.Call("position"),
+		node:       n,
+		router:     lateRouter{n.Router},
+		peers:      n.Peers,
+		commands:   n.Peers.Commands,
+		background: n.background,
 	}
-	n.Peers.Register(map[string]rpc.Handler{"near": r.serve})
+	n.Peers.Register(map[string]rpc.Handler{methodNear: r.serve})
 	return r
+}
+
+func (n *Node) background(f func(ctx context.Context)) {
+	n.Tasks.Go(func() { f(n.Tasks.Ctx) })
+}
+
+// enabled reports whether local reads are possible: all nodes report log positions, and no restore is running.
+func (n *Node) enabled() bool {
+	return n.Groups.Running() && n.Gate.Err() == nil && n.State.Supports(feature.Chunks)
+}
+
+// replica returns the local replica of a group, or nil.
+func (n *Node) replica(group string) Replica {
+	if g := n.Groups.All()[group]; g != nil {
+		return g
+	}
+	return nil
+}
+
+// latestMigration returns the number of the latest migration (0 if none) and whether it is still running.
+func (n *Node) latestMigration() (number uint64, underWay bool) {
+	s := n.State.Load()
+	if s.Migration == nil {
+		return s.LastMigration, false
+	}
+	return s.Migration.Number, true
 }
 
 // readEverywhere reports whether all keys of c are under a read-everywhere prefix. It is false below feature
@@ -99,7 +120,7 @@ func (n *Node) KeepRegistered() {
 			continue
 		}
 		for _, name := range n.State.Load().RegionNames() {
-			n.Router().KeepRegistered(n.Tasks.Ctx, name)
+			n.Router.Get().KeepRegistered(n.Tasks.Ctx, name)
 		}
 	}
 }
@@ -126,7 +147,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 // leads, until the node stops.
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
-		for name, g := range n.Groups() {
+		for name, g := range n.Groups.All() {
 			if name == placement.System || !g.IsLeader() || !n.State.Supports(feature.Merge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
 				continue
 			}
@@ -135,7 +156,7 @@ func (n *Node) SyncPrefixes() {
 				continue
 			}
 			if args := g.SetEverywhere(s.Everywhere); args != nil {
-				if reply := n.Router().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
+				if reply := n.Router.Get().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
 					n.Peers.Log.Warn("failed to update a group's read-everywhere prefixes; will retry", "group", name, "error", reply.Str)
 				}
 			}
@@ -155,4 +176,21 @@ func (n *Node) neighbors(group string) (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+var errNoRouter = errors.New("the node is starting")
+
+// lateRouter forwards to the node's router. Only Run may be called before the node is running.
+type lateRouter struct{ *late.Value[*route.Router] }
+
+func (l lateRouter) AsReads(calls []command.Call) []command.Call { return l.Get().AsReads(calls) }
+
+func (l lateRouter) Owner(c command.Call) (group string, ok bool) { return l.Get().Owner(c) }
+
+func (l lateRouter) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+	r := l.Get()
+	if r == nil {
+		return nil, errNoRouter
+	}
+	return r.Run(ctx, group, calls)
 }

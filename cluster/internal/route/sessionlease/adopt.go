@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -71,7 +72,7 @@ func (s *Sessions) boundTo(ctx context.Context, id string) resp.Value {
 	switch {
 	case !ok:
 		return errtext.NoSession
-	case s.cfg.CanAdopt():
+	case s.canAdopt():
 		return s.do(ctx, home, fsm.SessionBound, id)
 	}
 	s.mu.Lock()
@@ -129,3 +130,6 @@ func (s *Sessions) localConnState(q connQuery) connState {
 	}
 	return connClosed
 }
+
+// canAdopt reports whether all nodes can tell [Sessions.Adopt] about their connections.
+func (s *Sessions) canAdopt() bool { return s.cfg.Metadata.Supports(feature.Attempts) }

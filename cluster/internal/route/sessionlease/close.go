@@ -7,6 +7,7 @@ import (
 
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -14,8 +15,6 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
 // drainPoll is how often a node checks whether a group has released all locks of a closed session.
 const drainPoll = 20 * time.Millisecond
-
-func (s *Sessions) canDrain() bool { return s.cfg.CanDrain != nil && s.cfg.CanDrain() }
 
 // CloseSession executes SESSION.CLOSE. It replies once everything that the session held is released.
 func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
@@ -103,3 +102,6 @@ func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.V
 		}
 	}
 }
+
+// canDrain reports whether all nodes can release a session's locks over several entries ([fsm.SessionStop]).
+func (s *Sessions) canDrain() bool { return s.cfg.Metadata.Supports(feature.Merge) }

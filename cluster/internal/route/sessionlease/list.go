@@ -22,7 +22,7 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	defer cancel()
 	list := []resp.Value{}
 	subsessions := map[string][]resp.Value{}
-	for _, g := range s.cfg.Groups() {
+	for _, g := range s.cfg.Metadata.Regions() {
 		var v resp.Value
 		if len(args) > 1 {
 			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), client.Text)

@@ -25,26 +25,34 @@ import (
 
 // Config configures [Sessions].
 type Config struct {
-	Home   string          // the group that stores the sessions opened on this node
-	Groups func() []string // returns the region groups
-	// Run executes calls in one group.
-	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Owner returns the group that owns all keys of a call. ok is false if they span groups.
-	Owner    func(c command.Call) (group string, ok bool)
+	Home     string // the group that stores the sessions opened on this node
+	Metadata Metadata
+	Router   Router
 	Commands fsm.Table
-	// ErrorReply converts an error of Run into an error reply.
+	// ErrorReply converts an error of Router.Run into an error reply.
 	ErrorReply func(error) resp.Value
 	// Timeout bounds a client command as a whole, however many groups it involves.
 	Timeout time.Duration
 	// Detached is the context for work that outlives its client.
 	Detached context.Context
 	Log      *slog.Logger
-	// CanDrain reports whether all nodes can release a session's locks over several entries
-	// ([fsm.SessionStop]). Nil means that they cannot.
-	CanDrain func() bool
-	// CanAdopt reports whether all nodes can tell [Sessions.Adopt] about their connections, through Peers.
-	CanAdopt func() bool
 	Peers    *rpc.Peers
+}
+
+// Router takes calls to the groups.
+type Router interface {
+	// Run executes calls in one group.
+	Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
+	// Owner returns the group that owns all keys of a call. ok is false if they span groups.
+	Owner(c command.Call) (group string, ok bool)
+}
+
+// Metadata is this node's copy of the cluster metadata.
+type Metadata interface {
+	// Regions returns the names of the region groups.
+	Regions() []string
+	// Supports reports whether the cluster has reached a feature level.
+	Supports(level int) bool
 }
 
 // Sessions manages the sessions of one node's clients.
@@ -77,7 +85,7 @@ func Lost(v resp.Value) bool { return v.IsError() && strings.HasPrefix(v.Str, "N
 
 // do executes one call in a group.
 func (s *Sessions) do(ctx context.Context, group string, args ...string) resp.Value {
-	replies, err := s.cfg.Run(ctx, group, []command.Call{s.cfg.Commands.Call(args...)})
+	replies, err := s.cfg.Router.Run(ctx, group, []command.Call{s.cfg.Commands.Call(args...)})
 	switch {
 	case err != nil:
 		return s.cfg.ErrorReply(err)
@@ -95,7 +103,7 @@ func (s *Sessions) withTimeout(c Conn) (context.Context, context.CancelFunc) {
 // groupOf returns the home group of a session: the one in which it was opened.
 func (s *Sessions) groupOf(id string) (group string, ok bool) {
 	group = fsm.SessionGroup(id)
-	return group, slices.Contains(s.cfg.Groups(), group)
+	return group, slices.Contains(s.cfg.Metadata.Regions(), group)
 }
 
 // randomName returns 16 hex digits.

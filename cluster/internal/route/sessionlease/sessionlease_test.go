@@ -23,16 +23,28 @@ func (testConn) Name() string                 { return "" }
 func (c testConn) Context() context.Context   { return c.ctx }
 func (testConn) SetPeerTimeout(time.Duration) {}
 
+// twoRegions is the metadata of a cluster at the lowest feature level.
+type twoRegions struct{}
+
+func (twoRegions) Regions() []string { return []string{"east", "west"} }
+func (twoRegions) Supports(int) bool { return false }
+
+// fakeRouter runs single calls, and places all keys in west.
+type fakeRouter func(ctx context.Context, group string, c command.Call) (resp.Value, error)
+
+func (fakeRouter) Owner(command.Call) (string, bool) { return "west", true }
+
+func (f fakeRouter) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+	v, err := f(ctx, group, calls[0])
+	return []resp.Value{v}, err
+}
+
 // newSessions returns Sessions whose home group is east and whose keys are all in west. run fakes the groups.
 func newSessions(t *testing.T, run func(ctx context.Context, group string, c command.Call) (resp.Value, error)) *Sessions {
 	s := New(Config{
-		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(),
-		Timeout: 10 * time.Second, Detached: t.Context(), Owner: func(command.Call) (string, bool) { return "west", true },
+		Home: "east", Metadata: twoRegions{}, Commands: fsm.DataCommands(),
+		Timeout: 10 * time.Second, Detached: t.Context(), Router: fakeRouter(run),
 		ErrorReply: func(err error) resp.Value { return resp.Err("CLUSTERDOWN " + err.Error()) },
-		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
-			v, err := run(ctx, group, calls[0])
-			return []resp.Value{v}, err
-		},
 	})
 	t.Cleanup(s.Close)
 	return s

@@ -44,7 +44,7 @@ func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, 
 	if !ok {
 		return "", "", false
 	}
-	if group, ok = s.cfg.Owner(c); !ok || group == home {
+	if group, ok = s.cfg.Router.Owner(c); !ok || group == home {
 		return home, group, true
 	}
 	s.mu.Lock()
@@ -189,7 +189,7 @@ func (s *Sessions) Forget(c command.Call) bool {
 		return false
 	}
 	home, _ := s.groupOf(id)
-	group, ok := s.cfg.Owner(c)
+	group, ok := s.cfg.Router.Owner(c)
 	if !ok || home == group {
 		return false
 	}
@@ -204,7 +204,7 @@ func (s *Sessions) Forget(c command.Call) bool {
 func (s *Sessions) forgetSubsessions(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, g := range s.cfg.Groups() {
+	for _, g := range s.cfg.Metadata.Regions() {
 		delete(s.subsessions, subsessionKey{session: id, group: g})
 	}
 }
