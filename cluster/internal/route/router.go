@@ -1,5 +1,5 @@
 // Package route finds the group that owns a command's keys, locates its leader, and retries until the outcome
-// is known. Package cluster calls it for every data command. How the leader serves a request is up to
+// is known. Package node calls it for every data command. How the leader serves a request is up to
 // [group.Group.Submit], which route calls directly or through package rpc.
 //
 // Requests wait out elections, and retries reuse the request id, so clients see a pause instead of an error and

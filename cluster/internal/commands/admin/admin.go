@@ -1,4 +1,4 @@
-// Package admin implements the PHONON.* commands for operators. Package cluster registers them with the Redis server.
+// Package admin implements the PHONON.* commands for operators. Package node registers them with the Redis server.
 // The commands never move replicas or keys themselves: they change the cluster metadata, and packages rebalance,
 // migration and replicamanager carry the change out.
 package admin

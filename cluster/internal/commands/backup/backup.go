@@ -1,5 +1,5 @@
 // Package backup implements PHONON.BACKUP and PHONON.RESTORE, the server side of phononctl backup and phononctl
-// restore. Any node handles them; package cluster registers them with the Redis server. The package never reads
+// restore. Any node handles them; package node registers them with the Redis server. The package never reads
 // or writes backup files.
 //
 // A backup is restored either into an empty cluster, behind a [Gate] that shuts out all clients, or in place by

@@ -1,4 +1,4 @@
-// Package info describes a node and its cluster in the formats of Redis: INFO and CLUSTER. Package cluster registers
+// Package info describes a node and its cluster in the formats of Redis: INFO and CLUSTER. Package node registers
 // both with the Redis server. It only reads.
 package info
 

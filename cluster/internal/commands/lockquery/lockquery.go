@@ -1,5 +1,5 @@
 // Package lockquery implements the reads of locks and references that span groups: EVENTS, LOCK.TOP, LOCK.STATS,
-// LOCK.DEADLOCKS and REF.HELD. Package cluster registers them with the Redis server. It never changes a lock.
+// LOCK.DEADLOCKS and REF.HELD. Package node registers them with the Redis server. It never changes a lock.
 package lockquery
 
 import (

@@ -1,5 +1,5 @@
 // Package pubsub delivers to clients on all nodes what is not replicated state: Pub/Sub messages, keyspace
-// notifications, and the invalidations of CLIENT TRACKING. Package cluster calls it for the Redis server and the
+// notifications, and the invalidations of CLIENT TRACKING. Package node calls it for the Redis server and the
 // groups. It never writes to a Raft log, so messages are delivered at most once.
 //
 // Each node exports its subscriber counts to every other node ([export]), which keeps a copy ([imported]). A

@@ -1,5 +1,5 @@
 // Package settings implements the parameters of CONFIG GET and CONFIG SET that concern the node or the whole cluster.
-// Package cluster registers them with the Redis server. It never reads or changes the configuration file.
+// Package node registers them with the Redis server. It never reads or changes the configuration file.
 package settings
 
 import (

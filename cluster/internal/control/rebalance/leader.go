@@ -1,6 +1,6 @@
 // Package rebalance moves a group's leadership and replicas. [Leader] transfers leadership to better nodes, and changes
 // Raft membership one safe step at a time toward the cluster metadata. [Repairer] replaces the replicas of dead nodes.
-// Package cluster starts both. It never moves keys: package migration does.
+// Package node starts both. It never moves keys: package migration does.
 package rebalance
 
 import (

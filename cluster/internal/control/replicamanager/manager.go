@@ -1,5 +1,5 @@
 // Package replicamanager manages the Raft replicas that one node hosts. It opens them at startup, then opens, replaces and
-// deletes them as the cluster metadata changes. Only package cluster calls it. It never decides where replicas belong
+// deletes them as the cluster metadata changes. Only package node calls it. It never decides where replicas belong
 // (package metadata does) and never changes a group's Raft configuration (package rebalance does).
 package replicamanager
 

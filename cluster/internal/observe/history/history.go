@@ -1,5 +1,5 @@
 // Package history keeps the last hour of each node's metrics and events in memory, for PHONON.HISTORY and the console.
-// Package cluster runs its [Sampler] and [Archive]. It never writes to disk.
+// Package node runs its [Sampler] and [Archive]. It never writes to disk.
 package history
 
 import (

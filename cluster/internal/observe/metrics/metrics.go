@@ -1,4 +1,4 @@
-// Package metrics exports a node's Prometheus metrics. Package cluster wires it to the node. A scrape reads counters
+// Package metrics exports a node's Prometheus metrics. Package node wires it to the node. A scrape reads counters
 // that the node maintains anyway; only the durations in [Metrics.Timers] are measured for it. The package never
 // affects how requests are served.
 package metrics

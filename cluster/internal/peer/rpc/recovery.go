@@ -26,7 +26,7 @@ const (
 type announcement struct{ metadata []byte }
 
 // AnnounceRecovery passes metadata, which records a recovery that is new to this node, to
-// [Config.OnRecovery] on every node that gets a frame from this one. The replicas that the recovery has replaced
+// [Metadata.ApplyRecovery] on every node that gets a frame from this one. The replicas that the recovery has replaced
 // must be out of service.
 func (p *Peers) AnnounceRecovery(metadata []byte) { p.recovery.Store(&announcement{metadata}) }
 
