@@ -15,10 +15,13 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/lockstats"
 	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/reads"
+	"phonond/cluster/internal/group/sessions"
 	"phonond/cluster/internal/group/waiters"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
 )
 
 // applier is the state machine that raft sees. It applies committed entries, and tells the components what they changed.
@@ -31,7 +34,8 @@ type applier struct {
 	lead       *leadership.Tracker
 	locks      *lockstats.Tracker
 	waiters    *waiters.Service
-	renewLease func()
+	sessions   *sessions.Expirer
+	everywhere *reads.Everywhere
 	abort      func(error) // see [Group.abort]
 
 	feed  changeBatch             // guarded by the state's lock
@@ -70,7 +74,7 @@ func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
 		a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
 		result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
 		result.Outcomes, err = a.applyTraced(m, l, e)
-		observe(a.cfg.Timers.Apply, began)
+		groupapi.ObserveSince(a.cfg.Timers.Apply, began)
 		if m.Clock() > clock || len(e.Requests) > 0 && !result.Void {
 			a.state.NoteArrival(l.Index, a.raft.ArrivalTime(l.Index))
 		}
@@ -112,8 +116,22 @@ func (a *applier) applyTraced(m fsm.Machine, l *raft.Log, e *oplog.Entry) ([]fsm
 // refresh runs under the state's lock, after an entry or a snapshot has changed the state.
 func (a *applier) refresh() {
 	if a.state.Refresh() {
-		a.renewLease()
+		a.everywhere.Renew()
 	}
+}
+
+// newMachine returns an empty state machine that reports to the components. Its callbacks run under the state's lock.
+func (a *applier) newMachine() fsm.Machine {
+	cfg := a.cfg.Machine
+	cfg.Changed = a.changed
+	cfg.Replaced = a.feed.replaced
+	cfg.Swapped = a.swapped
+	cfg.SessionChanged = a.sessionChanged
+	cfg.Now = a.lead.Now
+	cfg.Queue = a.waiters.InQueue
+	cfg.Contended = a.waiters.Contended
+	cfg.Hottest = a.hottest
+	return fsm.New(cfg)
 }
 
 // changed is the state machine's callback for each key that an entry stores or deletes.
@@ -137,6 +155,20 @@ func (a *applier) swapped(one, other int) {
 	if w := a.watch.Load(); w != nil && one != other {
 		w.replaced()
 	}
+}
+
+// sessionChanged implements [fsm.Config.SessionChanged].
+func (a *applier) sessionChanged(s fsm.Session, ended bool) {
+	a.sessions.Changed(s, ended)
+	if ended {
+		a.waiters.SessionEnded(s.ID)
+	}
+}
+
+// hottest implements [fsm.Config.Hottest].
+func (a *applier) hottest(n int) []resp.Value {
+	waiting := func(k applied.Key) int { return len(a.waiters.InQueue(k.DB, k.Name)) }
+	return a.locks.Hottest(n, waiting)
 }
 
 // StoreConfiguration is called for membership changes. The state machine does not store the

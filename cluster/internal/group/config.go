@@ -234,7 +234,7 @@ type Limits struct {
 
 	EntryBytes    int           // the size limit of an entry, and the smallest size of a chunk
 	EntryRequests int           // the most requests in an entry
-	EntryWaiters  int           // [waiters.Service.PerKey]
+	EntryWaiters  int           // [waiters.Config.PerKey]
 	SlowScript    time.Duration // [scripts.Config.SlowAfter]
 	SlowScripts   int64         // [scripts.Config.MaxSlow]
 	DrainGrants   int           // [fsm.DrainLimit]
@@ -263,17 +263,11 @@ func DefaultLimits() Limits {
 }
 
 // Observer records durations in seconds. A Prometheus histogram implements it.
-type Observer interface{ Observe(seconds float64) }
+type Observer = groupapi.Observer
 
 // Timers record the latency of the stages of a write. Each may be nil.
 type Timers struct {
 	LogWrite Observer // time to write entries to disk
 	Apply    Observer // time to apply an entry
 	Commit   Observer // on the leader: time from proposing an entry to replying to its requests
-}
-
-func observe(o Observer, began time.Time) {
-	if o != nil {
-		o.Observe(time.Since(began).Seconds())
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"phonond/cluster/internal/group/admission"
 	"phonond/cluster/internal/group/applied"
@@ -31,15 +30,16 @@ type Group struct {
 	state applied.State
 	locks *lockstats.Tracker
 
-	lead      leadership.Tracker
+	lead      *leadership.Tracker
 	terms     *leadership.Terms
 	elections *leadership.Elections
 
-	budget    admission.Budget
+	budget    *admission.Budget
 	admission *admission.Controller
 	queue     *proposer.Queue
 	proposer  *proposer.Proposer
 
+	local      *localReader
 	reader     *reads.Reader
 	lease      *reads.Lease
 	everywhere *reads.Everywhere
@@ -64,7 +64,7 @@ func Open(cfg Config) (*Group, error) {
 		defer context.AfterFunc(cfg.OpenContext, g.tasks.Cancel)()
 	}
 	g.wire()
-	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier); err != nil {
+	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier, g.admission); err != nil {
 		g.tasks.Cancel()
 		g.raft.Close()
 		return nil, fmt.Errorf("group %s: %w", cfg.Name, err)
@@ -132,36 +132,3 @@ func (g *Group) halt() error {
 	defer g.state.End(groupapi.ErrStopped)
 	return g.raft.Stop()
 }
-
-// IsLeader reports whether this replica is leader and serves requests.
-func (g *Group) IsLeader() bool { return g.lead.Current() != nil }
-
-// LeaderTerm returns the term in which this replica is leader. ok is as [Group.IsLeader].
-func (g *Group) LeaderTerm() (term uint64, ok bool) {
-	if lead := g.lead.Current(); lead != nil {
-		return lead.Term, true
-	}
-	return 0, false
-}
-
-// TermWithLeader returns this replica's term if it knows of a leader in it, else 0.
-func (g *Group) TermWithLeader() uint64 {
-	if term := g.raft.CurrentTerm(); g.Leader() != "" && g.raft.CurrentTerm() == term {
-		return term
-	}
-	return 0
-}
-
-// IsFirstLeader reports whether this replica is the leader and has seen no other since it started. That is the
-// case after the whole group starts, but not after a failover.
-func (g *Group) IsFirstLeader() bool { return g.lead.IsFirstLeader() }
-
-// Leader returns the ID of the node that this replica believes to be the leader, or "".
-func (g *Group) Leader() string { return g.elections.Leader() }
-
-// LeaderChanged returns a channel that is closed when the results of [Group.Leader] or
-// [Group.IsLeader] may have changed.
-func (g *Group) LeaderChanged() <-chan struct{} { return g.lead.Changed() }
-
-// SetElectionTimeout changes the election timeout after the group's home region has changed: see [Timing.ForVoter].
-func (g *Group) SetElectionTimeout(d time.Duration) { g.elections.SetTimeout(d) }

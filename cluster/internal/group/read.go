@@ -3,6 +3,8 @@ package group
 import (
 	"context"
 
+	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/lockstats"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -10,12 +12,22 @@ import (
 
 // Read executes read-only calls, in order, on this replica's current state. The caller must ensure that the
 // state is recent enough: see [reads.Reader].
-func (g *Group) Read(calls []command.Call) []resp.Value {
+func (g *Group) Read(calls []command.Call) []resp.Value { return g.local.Read(calls) }
+
+// localReader implements [reads.Local].
+type localReader struct {
+	state   *applied.State
+	locks   *lockstats.Tracker
+	stopped context.Context
+}
+
+func (l *localReader) Read(calls []command.Call) []resp.Value {
 	if c := calls[0]; c.Spec.Has(command.Tail) {
-		g.locks.AwaitEvents(g.tasks.Ctx, &g.state, c)
+		l.locks.AwaitEvents(l.stopped, l.state, c)
 	}
+
 	replies := make([]resp.Value, len(calls))
-	g.state.ReadFrom(calls, func(m fsm.State) {
+	l.state.ReadFrom(calls, func(m fsm.State) {
 		for i, c := range calls {
 			replies[i] = m.Read(c)
 		}

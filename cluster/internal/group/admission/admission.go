@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/internal/group/raftshim"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -25,16 +26,29 @@ import (
 // spaceMaxAge is how long a voter's report of its free space is valid.
 const spaceMaxAge = 10 * time.Second
 
-// Controller rejects writes for which there is no disk space or memory. The exported fields must be set before use.
-type Controller struct {
-	Replica    string
-	State      *applied.State
-	Lead       *leadership.Tracker
-	Log        *slog.Logger
-	Voters     func() []string
+// Raft is what a [Controller] needs to know of the replica's consensus state.
+type Raft interface {
+	Voters() []string
+}
+
+// Config holds the parts of a group and of its node that a [Controller] uses.
+type Config struct {
+	Replica string
+	Raft    Raft
+	State   *applied.State
+	Lead    *leadership.Tracker
+	Log     *slog.Logger
+
 	Space      func() status.Space // the free space on this node's disk
 	MemoryFull func() bool         // whether this node has reached its memory limit
-	Changed    func()              // called when the group's space level changes; it must not block or take a lock
+
+	// LevelChanged is signalled, without blocking, when the group's space level changes.
+	LevelChanged chan<- struct{}
+}
+
+// Controller rejects writes for which there is no disk space or memory.
+type Controller struct {
+	cfg Config
 
 	mu        sync.Mutex
 	byNode    map[string]reportedSpace              // the voters' latest reports
@@ -47,12 +61,17 @@ type reportedSpace struct {
 	at time.Time
 }
 
+// NewController returns a controller that has no reports from other voters yet.
+func NewController(cfg Config) *Controller {
+	return &Controller{cfg: cfg, byNode: map[string]reportedSpace{}}
+}
+
+// MemoryFull reports whether this node has reached its memory limit.
+func (c *Controller) MemoryFull() bool { return c.cfg.MemoryFull() }
+
 // NoteSpace records a voter's disk space report.
 func (c *Controller) NoteSpace(node string, now status.Space) {
 	c.mu.Lock()
-	if c.byNode == nil {
-		c.byNode = map[string]reportedSpace{}
-	}
 	was := c.byNode[node].Level
 	c.byNode[node] = reportedSpace{node: node, Space: now, at: time.Now()}
 	c.mu.Unlock()
@@ -79,13 +98,13 @@ func (c *Controller) VoterSpace(node string) status.Space {
 // Voters without a recent report are ignored. If the rest are not a quorum, only the leader's disk counts; the
 // group may then be unable to commit, but raft detects that itself.
 func (c *Controller) Update() *groupapi.NoSpaceError {
-	mine := c.Space()
-	known := []reportedSpace{{node: c.Replica, Space: mine}}
-	voters := c.Voters()
+	mine := c.cfg.Space()
+	known := []reportedSpace{{node: c.cfg.Replica, Space: mine}}
+	voters := c.cfg.Raft.Voters()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range voters {
-		if h, ok := c.byNode[node]; ok && node != c.Replica && time.Since(h.at) < spaceMaxAge {
+		if h, ok := c.byNode[node]; ok && node != c.cfg.Replica && time.Since(h.at) < spaceMaxAge {
 			known = append(known, h)
 		}
 	}
@@ -103,13 +122,13 @@ func (c *Controller) Update() *groupapi.NoSpaceError {
 	}
 	was := c.rejection.Swap(now)
 	if levelOf(was) != level {
-		c.Changed()
+		tasks.Wake(c.cfg.LevelChanged)
 		switch {
-		case c.Lead.Current() == nil:
+		case c.cfg.Lead.Current() == nil:
 		case now != nil:
-			c.Log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)", "level", level, "disks", now.Where)
+			c.cfg.Log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)", "level", level, "disks", now.Where)
 		default:
-			c.Log.Info("disk space recovered; accepting all writes again")
+			c.cfg.Log.Info("disk space recovered; accepting all writes again")
 		}
 	}
 	return now
@@ -134,7 +153,7 @@ func levelOf(e *groupapi.NoSpaceError) status.SpaceLevel {
 }
 
 // SpaceError returns the reason why the group rejects some or all writes, or nil.
-func (c *Controller) SpaceError() *groupapi.NoSpaceError { return c.spaceError(c.Space()) }
+func (c *Controller) SpaceError() *groupapi.NoSpaceError { return c.spaceError(c.cfg.Space()) }
 
 // spaceError is SpaceError for the given free space on this node. That of the other voters comes from their latest
 // reports.
@@ -159,10 +178,10 @@ var SampleWrite = (&oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls:
 // Admit returns an error if there is not enough disk space or memory for an encoded request. Health reports call it with
 // [SampleWrite], so they reflect every check added here.
 func (c *Controller) Admit(request []byte) error {
-	if c.MemoryFull() && c.grows(request) {
+	if c.cfg.MemoryFull() && c.grows(request) {
 		return groupapi.ErrNoMemory
 	}
-	mine := c.Space()
+	mine := c.cfg.Space()
 	why := c.spaceError(mine)
 	switch {
 	case levelOf(why) == status.SpaceFull, levelOf(why) == status.SpaceLow && c.grows(request):
@@ -170,7 +189,7 @@ func (c *Controller) Admit(request []byte) error {
 	case raftshim.DiskUsage(len(request)) > mine.Room:
 		why := &groupapi.NoSpaceError{Level: status.SpaceLow}
 		mine.Level = status.SpaceLow // the free space does not suffice for this request
-		addDisk(why, c.Replica, mine)
+		addDisk(why, c.cfg.Replica, mine)
 		return why
 	}
 	return nil
@@ -183,7 +202,7 @@ func (c *Controller) grows(request []byte) bool {
 	if err != nil {
 		return true // unreachable: the leader queues only valid requests
 	}
-	m := c.State.RLock()
-	defer c.State.RUnlock()
+	m := c.cfg.State.RLock()
+	defer c.cfg.State.RUnlock()
 	return slices.ContainsFunc(r.Calls, m.Grows)
 }

@@ -81,3 +81,13 @@ type HeartbeatResponse struct {
 	// such promise, or the replica could not give one.
 	LeaseGrant time.Duration
 }
+
+// Observer records durations in seconds. A Prometheus histogram implements it.
+type Observer interface{ Observe(seconds float64) }
+
+// ObserveSince records the time since began, unless o is nil.
+func ObserveSince(o Observer, began time.Time) {
+	if o != nil {
+		o.Observe(time.Since(began).Seconds())
+	}
+}

@@ -12,28 +12,42 @@ import (
 	"phonond/cluster/internal/tasks"
 )
 
-// Elections follows the group's leader, and decides when this replica campaigns. The exported fields must be set
-// before use.
-type Elections struct {
-	Node, Replica string
-	Raft          *raftshim.Raft
-	Stream        raft.StreamLayer
-	Lead          *Tracker
-	Tasks         *tasks.Tasks
-	Log           *slog.Logger
+// ElectionsConfig holds the timeouts of [Elections], and the parts of a group that it uses.
+type ElectionsConfig struct {
+	Node    string
+	Replica string
+	Raft    *raftshim.Raft
+	Stream  raft.StreamLayer
+	Lead    *Tracker
+	Tasks   *tasks.Tasks
+	Log     *slog.Logger
+
+	// Timeout is this replica's election timeout, until [Elections.SetTimeout] changes it.
+	Timeout time.Duration
 	// HomeTimeout is the election timeout of the voters in the group's home region.
 	HomeTimeout time.Duration
 	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
 	// exited. If it is nil, failover waits for the election timeout.
 	FailoverOrder func(leader string) []string
+}
 
+// Elections follows the group's leader, and decides when this replica campaigns.
+type Elections struct {
+	cfg       ElectionsConfig
 	timeout   atomic.Int64 // see [Elections.SetTimeout], in ns
 	sawLeader atomic.Bool
 }
 
+// NewElections returns the component. The caller runs [Elections.WatchLeader] and [Elections.WatchForFailover].
+func NewElections(cfg ElectionsConfig) *Elections {
+	e := &Elections{cfg: cfg}
+	e.timeout.Store(int64(cfg.Timeout))
+	return e
+}
+
 // Leader returns the ID of the node that this replica believes to be the leader, or "".
 func (e *Elections) Leader() string {
-	_, id := e.Raft.LeaderWithID()
+	_, id := e.cfg.Raft.LeaderWithID()
 	return placement.ReplicaNode(string(id))
 }
 
@@ -44,20 +58,20 @@ func (e *Elections) WatchLeader() {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
-	e.Raft.RegisterObserver(o)
-	defer e.Raft.DeregisterObserver(o)
+	e.cfg.Raft.RegisterObserver(o)
+	defer e.cfg.Raft.DeregisterObserver(o)
 	for {
 		leader := e.Leader()
-		if leader != "" && leader != e.Node {
-			e.Lead.sawOtherLeader.Store(true)
+		if leader != "" && leader != e.cfg.Node {
+			e.cfg.Lead.sawOtherLeader.Store(true)
 		}
 		if leader != "" && !e.sawLeader.Swap(true) {
 			e.reloadTimeout()
 		}
 		select {
 		case <-ch:
-			e.Lead.signal()
-		case <-e.Tasks.Ctx.Done():
+			e.cfg.Lead.signal()
+		case <-e.cfg.Tasks.Ctx.Done():
 			return
 		}
 	}
@@ -71,7 +85,7 @@ func (e *Elections) SetTimeout(d time.Duration) {
 }
 
 func (e *Elections) reloadTimeout() {
-	e.Raft.Reload(func(c *raft.ReloadableConfig) {
+	e.cfg.Raft.Reload(func(c *raft.ReloadableConfig) {
 		c.ElectionTimeout = time.Duration(e.timeout.Load())
 		c.HeartbeatTimeout = c.ElectionTimeout
 	})

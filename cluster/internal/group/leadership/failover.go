@@ -34,15 +34,15 @@ const (
 func (e *Elections) WatchForFailover() {
 	for {
 		select {
-		case <-e.Raft.Hangups():
-		case <-e.Tasks.Ctx.Done():
+		case <-e.cfg.Raft.Hangups():
+		case <-e.cfg.Tasks.Ctx.Done():
 			return
 		}
-		addr, dead := e.Raft.LeaderWithID()
-		if dead == "" || string(dead) == e.Replica || e.FailoverOrder == nil {
+		addr, dead := e.cfg.Raft.LeaderWithID()
+		if dead == "" || string(dead) == e.cfg.Replica || e.cfg.FailoverOrder == nil {
 			continue
 		}
-		turn := slices.Index(e.FailoverOrder(placement.ReplicaNode(string(dead))), e.Node)
+		turn := slices.Index(e.cfg.FailoverOrder(placement.ReplicaNode(string(dead))), e.cfg.Node)
 		if since := time.Now(); turn >= 0 && e.refusesConnections(addr) {
 			e.campaignInTurn(dead, turn, since)
 		}
@@ -52,13 +52,13 @@ func (e *Elections) WatchForFailover() {
 // campaignInTurn starts an election when this replica's turn comes, unless the old leader reappears or another
 // is elected first. since is when the leader was found dead.
 func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
-	election, term := e.HomeTimeout, e.Raft.CurrentTerm()
-	gone := func(d time.Duration) bool { return e.leaderless(dead, d) && !e.Raft.LastContact().After(since) }
+	election, term := e.cfg.HomeTimeout, e.cfg.Raft.CurrentTerm()
+	gone := func(d time.Duration) bool { return e.leaderless(dead, d) && !e.cfg.Raft.LastContact().After(since) }
 	if !gone(election / silenceDivisor) {
 		return
 	}
 	// Voters reject candidates until their promises not to replace the old leader (lease grants) expire.
-	for left := e.Raft.GrantRemaining(); left > 0; left = e.Raft.GrantRemaining() {
+	for left := e.cfg.Raft.GrantRemaining(); left > 0; left = e.cfg.Raft.GrantRemaining() {
 		if !gone(left) {
 			return
 		}
@@ -66,20 +66,20 @@ func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time
 	if !gone(time.Duration(turn) * election / turnDivisor) {
 		return
 	}
-	if e.Raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
+	if e.cfg.Raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
 		return
 	}
-	if !e.Raft.Campaign() {
+	if !e.cfg.Raft.Campaign() {
 		return
 	}
-	e.Log.Info("leader's process has exited; starting an election", "leader", dead)
+	e.cfg.Log.Info("leader's process has exited; starting an election", "leader", dead)
 	e.leaderless(dead, election/turnDivisor) // wait until raft has forgotten the old leader
 }
 
 // refusesConnections reports whether dialing a replica fails with ECONNREFUSED, which means that its process is
 // not running.
 func (e *Elections) refusesConnections(addr raft.ServerAddress) bool {
-	c, err := e.Stream.Dial(addr, probeTimeout)
+	c, err := e.cfg.Stream.Dial(addr, probeTimeout)
 	if err == nil {
 		c.Close()
 	}
@@ -88,9 +88,9 @@ func (e *Elections) refusesConnections(addr raft.ServerAddress) bool {
 
 // leaderless sleeps for d, and reports whether the group is still running without a new leader.
 func (e *Elections) leaderless(dead raft.ServerID, d time.Duration) bool {
-	if !e.Tasks.Pause(d, false) || e.Tasks.Ctx.Err() != nil {
+	if !e.cfg.Tasks.Pause(d, false) || e.cfg.Tasks.Ctx.Err() != nil {
 		return false
 	}
-	_, leader := e.Raft.LeaderWithID()
+	_, leader := e.cfg.Raft.LeaderWithID()
 	return leader == "" || leader == dead
 }

@@ -24,13 +24,21 @@ type Period struct {
 // Now returns the current cluster clock in ms, which is the timestamp of the leader's next entry.
 func (p *Period) Now() int64 { return p.Clock + time.Since(p.Start).Milliseconds() }
 
-// Tracker knows the current period. Its state is atomic, so it can be read under any lock. Each callback may be nil,
-// and is called without a lock.
+// Observer is told when a replica begins or ceases to serve as leader. Its methods are called without a lock.
+type Observer interface {
+	// PeriodBeginning is called just before p becomes current.
+	PeriodBeginning(p *Period)
+	// PeriodBegun is called just after that.
+	PeriodBegun(p *Period)
+	// PeriodEnded is called with the argument of [Tracker.End], once no period is current.
+	PeriodEnded(p *Period)
+	// LeaderMayHaveChanged is called whenever [Tracker.Changed] fires. It must not block.
+	LeaderMayHaveChanged()
+}
+
+// Tracker knows the current period. Its state is atomic, so it can be read under any lock.
 type Tracker struct {
-	Prepare func(*Period) // called just before a period becomes current
-	Begun   func(*Period) // called just after that
-	Ended   func(*Period) // called with the argument of [Tracker.End], once no period is current
-	Notify  func()        // called whenever [Tracker.Changed] fires; it must not block
+	observer Observer
 
 	current        atomic.Pointer[Period]
 	lastTerm       atomic.Uint64
@@ -38,6 +46,9 @@ type Tracker struct {
 	changed        tasks.Broadcast
 	times          uniqueTimes
 }
+
+// NewTracker returns a tracker without a current period.
+func NewTracker(o Observer) *Tracker { return &Tracker{observer: o} }
 
 // Current returns the current period, or nil unless this replica is leader and serves requests.
 func (t *Tracker) Current() *Period { return t.current.Load() }
@@ -61,17 +72,15 @@ func (t *Tracker) Changed() <-chan struct{} { return t.changed.Wait() }
 
 func (t *Tracker) signal() {
 	t.changed.Signal()
-	if t.Notify != nil {
-		t.Notify()
-	}
+	t.observer.LeaderMayHaveChanged()
 }
 
 // Begin makes p the current period.
 func (t *Tracker) Begin(p *Period) {
 	t.lastTerm.Store(p.Term)
-	call(t.Prepare, p)
+	t.observer.PeriodBeginning(p)
 	t.current.Store(p)
-	call(t.Begun, p)
+	t.observer.PeriodBegun(p)
 }
 
 // End ends p, if that is still the current period. If p is nil, it ends whichever period is.
@@ -81,15 +90,9 @@ func (t *Tracker) End(p *Period) {
 	} else if !t.current.CompareAndSwap(p, nil) {
 		return
 	}
-	call(t.Ended, p)
+	t.observer.PeriodEnded(p)
 	t.signal()
 }
 
-// Abandon ends the current period without calling back. It is for a replica that has failed, and may hold a lock.
+// Abandon ends the current period without telling the observer. It is for a replica that has failed, and may hold a lock.
 func (t *Tracker) Abandon() { t.current.Store(nil) }
-
-func call(f func(*Period), p *Period) {
-	if f != nil {
-		f(p)
-	}
-}

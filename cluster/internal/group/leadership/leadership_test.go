@@ -11,13 +11,25 @@ import (
 	"phonond/fsm/oplog"
 )
 
+// recorder is an [Observer] that notes its calls, and whether a period was current.
+type recorder struct {
+	lead  *Tracker
+	calls []string
+}
+
+func (r *recorder) PeriodBeginning(*Period) { r.note("prepare") }
+func (r *recorder) PeriodBegun(*Period)     { r.note("begun") }
+func (r *recorder) PeriodEnded(*Period)     { r.note("ended") }
+func (r *recorder) LeaderMayHaveChanged()   {}
+
+func (r *recorder) note(name string) {
+	r.calls = append(r.calls, fmt.Sprint(name, " ", r.lead.Current() != nil))
+}
+
 func TestEndOfEarlierPeriodLeavesCurrentOne(t *testing.T) {
-	var calls []string
-	var lead Tracker
-	note := func(name string) func(*Period) {
-		return func(*Period) { calls = append(calls, fmt.Sprint(name, " ", lead.Current() != nil)) }
-	}
-	lead.Prepare, lead.Begun, lead.Ended = note("prepare"), note("begun"), note("ended")
+	var seen recorder
+	lead := NewTracker(&seen)
+	seen.lead = lead
 	first, second := &Period{Term: 2}, &Period{Term: 2}
 	lead.Begin(first)
 	changed := lead.Changed()
@@ -29,8 +41,8 @@ func TestEndOfEarlierPeriodLeavesCurrentOne(t *testing.T) {
 		t.Error("ending a period twice ended its successor")
 	}
 	lead.End(nil)
-	if once := []string{"prepare false", "begun true", "ended false"}; !slices.Equal(calls, slices.Repeat(once, 2)) {
-		t.Errorf("callbacks, with whether a period was current: %q; want twice %q", calls, once)
+	if once := []string{"prepare false", "begun true", "ended false"}; !slices.Equal(seen.calls, slices.Repeat(once, 2)) {
+		t.Errorf("callbacks, with whether a period was current: %q; want twice %q", seen.calls, once)
 	}
 }
 

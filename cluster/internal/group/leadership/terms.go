@@ -32,8 +32,13 @@ type Clocks struct {
 	SyncWallTime func(ctx context.Context)
 }
 
-// Terms begins a [Period] once raft has made this replica the leader. The exported fields must be set before use.
-type Terms struct {
+// SpaceReports collects the free disk space of other replicas: see package admission.
+type SpaceReports interface {
+	NoteSpace(replica string, s status.Space)
+}
+
+// TermsConfig holds the parts of a group that [Terms] uses.
+type TermsConfig struct {
 	Replica string
 	Raft    *raftshim.Raft
 	Peers   groupapi.Peers // may be nil
@@ -46,19 +51,26 @@ type Terms struct {
 	PollTimeout time.Duration
 	// CanRaiseTokens reports whether the leader may log [fsm.RaiseTokens].
 	CanRaiseTokens func() bool
-	// NoteSpace receives the free disk space of the replicas that a new leader polls.
-	NoteSpace func(replica string, s status.Space)
+	// Reports receives the free disk space of the replicas that a new leader polls.
+	Reports SpaceReports
+}
 
+// Terms begins a [Period] once raft has made this replica the leader.
+type Terms struct {
+	cfg       TermsConfig
 	beginning atomic.Bool // the first entry of a term is in flight
 	elected   atomic.Int64
 }
+
+// NewTerms returns the component. It does nothing until [Terms.RaftChanged] is called.
+func NewTerms(cfg TermsConfig) *Terms { return &Terms{cfg: cfg} }
 
 // Elected returns how often this replica has become leader.
 func (t *Terms) Elected() int64 { return t.elected.Load() }
 
 // RaftChanged handles raft's report that this replica has gained or lost the leadership.
 func (t *Terms) RaftChanged(leads bool) {
-	t.Lead.End(nil)
+	t.cfg.Lead.End(nil)
 	if leads {
 		t.elected.Add(1)
 		t.Begin()
@@ -71,20 +83,20 @@ func (t *Terms) Begin() {
 	if t.beginning.Swap(true) {
 		return
 	}
-	t.Tasks.Go(func() {
+	t.cfg.Tasks.Go(func() {
 		defer t.beginning.Store(false)
 		p := t.prepare()
 		if p == nil {
 			return
 		}
-		t.Lead.Begin(p)
+		t.cfg.Lead.Begin(p)
 		// A replica that fails, or a leadership that raft takes away, before this check may have missed p.
-		if t.State.Failed() || t.Raft.State() != raft.Leader || t.Raft.CurrentTerm() != p.Term {
-			t.Lead.End(p)
+		if t.cfg.State.Failed() || t.cfg.Raft.State() != raft.Leader || t.cfg.Raft.CurrentTerm() != p.Term {
+			t.cfg.Lead.End(p)
 			return
 		}
-		t.Log.Info("leading", "term", p.Term)
-		t.Lead.signal()
+		t.cfg.Log.Info("leading", "term", p.Term)
+		t.cfg.Lead.signal()
 	})
 }
 
@@ -93,10 +105,10 @@ func (t *Terms) Begin() {
 func (t *Terms) prepare() *Period {
 	// After the whole group has restarted, the log is not applied yet, and may raise the epoch. The first entry would
 	// then be void, and the term would lose its one chance to step the wall time over the downtime.
-	if !t.Lead.sawOtherLeader.Load() && t.Raft.Barrier(0).Error() != nil {
+	if !t.cfg.Lead.sawOtherLeader.Load() && t.cfg.Raft.Barrier(0).Error() != nil {
 		return nil
 	}
-	term := t.Raft.CurrentTerm()
+	term := t.cfg.Raft.CurrentTerm()
 	first, ok := t.commit(term)
 	if !ok {
 		return nil
@@ -108,10 +120,10 @@ func (t *Terms) prepare() *Period {
 	if !t.raiseFirstToken(term) {
 		return nil
 	}
-	p := &Period{Term: term, Clock: clock, Start: start, Ledger: everywhere.NewLedger(t.Clocks.Uptime, term, first)}
+	p := &Period{Term: term, Clock: clock, Start: start, Ledger: everywhere.NewLedger(t.cfg.Clocks.Uptime, term, first)}
 	// Wait until the cluster clock has passed every time that an earlier leader may have returned for TIME.
-	if ahead := t.State.Clock().Logged + maxTimeLead.Milliseconds() - p.Now(); ahead > 0 {
-		t.Tasks.Pause(time.Duration(ahead)*time.Millisecond, false)
+	if ahead := t.cfg.State.Clock().Logged + maxTimeLead.Milliseconds() - p.Now(); ahead > 0 {
+		t.cfg.Tasks.Pause(time.Duration(ahead)*time.Millisecond, false)
 	}
 	return p
 }
@@ -119,16 +131,16 @@ func (t *Terms) prepare() *Period {
 // commit proposes an entry before the leader serves requests, and waits until it is applied. The entry does not advance
 // the cluster clock, whose value is known only after all earlier entries are applied.
 func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok bool) {
-	m := t.State.RLock()
+	m := t.cfg.State.RLock()
 	e := oplog.Entry{
 		Term:     term,
 		Stamp:    m.Clock(),
-		Wall:     t.Clocks.WallTime(m.Clock() + m.Offset()),
+		Wall:     t.cfg.Clocks.WallTime(m.Clock() + m.Offset()),
 		Epoch:    m.Epoch(),
 		Requests: requests,
 	}
-	t.State.RUnlock()
-	f := t.Raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
+	t.cfg.State.RUnlock()
+	f := t.cfg.Raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
 	if f.Error() != nil {
 		return 0, false
 	}
@@ -145,10 +157,10 @@ func OpensTerm(data []byte) bool {
 // raiseFirstToken raises the token counter of a new group, before the group serves any request. It returns false if
 // the leadership was lost meanwhile.
 func (t *Terms) raiseFirstToken(term uint64) bool {
-	m := t.State.RLock()
-	token, unused := fsm.FirstToken(m, t.Clocks.WallTime(m.Clock()+m.Offset()))
-	t.State.RUnlock()
-	if !unused || !t.CanRaiseTokens() {
+	m := t.cfg.State.RLock()
+	token, unused := fsm.FirstToken(m, t.cfg.Clocks.WallTime(m.Clock()+m.Offset()))
+	t.cfg.State.RUnlock()
+	if !unused || !t.cfg.CanRaiseTokens() {
 		return true
 	}
 	_, ok := t.commit(term, oplog.Request{
@@ -160,12 +172,12 @@ func (t *Terms) raiseFirstToken(term uint64) bool {
 
 // syncWallTime waits for Clocks.SyncWallTime to read the nodes' clocks, as long as recoverClock waits.
 func (t *Terms) syncWallTime() {
-	if t.Clocks.SyncWallTime == nil {
+	if t.cfg.Clocks.SyncWallTime == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.Tasks.Ctx, t.PollTimeout)
+	ctx, cancel := context.WithTimeout(t.cfg.Tasks.Ctx, t.cfg.PollTimeout)
 	defer cancel()
-	t.Clocks.SyncWallTime(ctx)
+	t.cfg.Clocks.SyncWallTime(ctx)
 }
 
 // recoverClock returns the value from which a new leader continues the cluster clock, and the local time at
@@ -176,29 +188,29 @@ func (t *Terms) syncWallTime() {
 // polls the other replicas and takes the highest estimate. The clock loses time only if that entry arrived late
 // at every replica that responds.
 func (t *Terms) recoverClock() (clock int64, at time.Time) {
-	mine := t.State.Clock()
+	mine := t.cfg.State.Clock()
 	clock, at = mine.Estimate, time.Now()
-	if t.Peers == nil {
+	if t.cfg.Peers == nil {
 		return clock, at
 	}
-	servers := t.Raft.Servers()
+	servers := t.cfg.Raft.Servers()
 	responses := make(chan groupapi.HeartbeatResponse, len(servers))
 	for _, s := range servers {
-		if string(s.ID) == t.Replica {
+		if string(s.ID) == t.cfg.Replica {
 			responses <- groupapi.HeartbeatResponse{}
 			continue
 		}
-		t.Peers.Heartbeat(string(s.ID), false, func(p groupapi.HeartbeatResponse, err error) {
+		t.cfg.Peers.Heartbeat(string(s.ID), false, func(p groupapi.HeartbeatResponse, err error) {
 			if err != nil {
 				p = groupapi.HeartbeatResponse{}
 			} else {
 				// Refresh the replica's disk space, whose last report may date from an earlier leadership.
-				t.NoteSpace(string(s.ID), p.Space)
+				t.cfg.Reports.NoteSpace(string(s.ID), p.Space)
 			}
 			responses <- p
 		})
 	}
-	timeout := time.NewTimer(t.PollTimeout)
+	timeout := time.NewTimer(t.cfg.PollTimeout)
 	defer timeout.Stop()
 	for range servers {
 		select {
@@ -208,7 +220,7 @@ func (t *Terms) recoverClock() (clock int64, at time.Time) {
 			}
 		case <-timeout.C:
 			return clock, at
-		case <-t.Tasks.Ctx.Done():
+		case <-t.cfg.Tasks.Ctx.Done():
 			return clock, at
 		}
 	}

@@ -27,28 +27,33 @@ var Table = fsm.DataCommands()
 // Leader is the lowest floor of a group that is serving requests.
 type Leader struct {
 	State     applied.State
-	Lead      leadership.Tracker
-	Admission admission.Controller
+	Lead      *leadership.Tracker
+	Admission *admission.Controller
 
 	// Tests set these fields, which Admission reads.
-	Voters     []string
+	Voters     Voters
 	Space      status.Space
 	MemoryFull bool
 }
 
+// Voters is a Raft configuration. It implements [admission.Raft].
+type Voters []string
+
+// Voters returns the names of the voters.
+func (v *Voters) Voters() []string { return *v }
+
 // New returns the leader "a" of group "eu", with unlimited space. cfg holds the state machine's callbacks.
 func New(cfg fsm.Config) *Leader {
-	l := &Leader{Voters: []string{"a"}, Space: storage.UnlimitedSpace()}
-	l.Admission = admission.Controller{
+	l := &Leader{Lead: leadership.NewTracker(unobserved{}), Voters: []string{"a"}, Space: storage.UnlimitedSpace()}
+	l.Admission = admission.NewController(admission.Config{
 		Replica:    "a",
 		State:      &l.State,
-		Lead:       &l.Lead,
+		Lead:       l.Lead,
 		Log:        slog.New(slog.DiscardHandler),
-		Changed:    func() {},
-		Voters:     func() []string { return l.Voters },
+		Raft:       &l.Voters,
 		Space:      func() status.Space { return l.Space },
 		MemoryFull: func() bool { return l.MemoryFull },
-	}
+	})
 	cfg.Group = "eu"
 	cfg.Table = Table
 	l.State.Replace(fsm.New(cfg))
@@ -56,6 +61,14 @@ func New(cfg fsm.Config) *Leader {
 	l.Apply((&oplog.Request{Kind: oplog.RegisterProposer, ProposerID: Proposer, Node: "a"}).Append(nil))
 	return l
 }
+
+// unobserved is a [leadership.Observer] that does nothing.
+type unobserved struct{}
+
+func (unobserved) PeriodBeginning(*leadership.Period) {}
+func (unobserved) PeriodBegun(*leadership.Period)     {}
+func (unobserved) PeriodEnded(*leadership.Period)     {}
+func (unobserved) LeaderMayHaveChanged()              {}
 
 // Call returns the call for a command line, whose arguments are separated by spaces.
 func Call(line string) command.Call { return Table.Call(strings.Fields(line)...) }

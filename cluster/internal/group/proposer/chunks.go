@@ -114,15 +114,15 @@ func (q *Queue) dropLarge(l *largeRequest) bool {
 // come between the chunks.
 func (p *Proposer) writeLeadingChunks(next *NextEntry, changes []*Proposal) {
 	for _, c := range changes {
-		if len(c.Request) <= p.Queue.cfg.EntryBytes || !p.Queue.cfg.CanChunk() {
+		if len(c.Request) <= p.cfg.Queue.cfg.EntryBytes || !p.cfg.Queue.cfg.CanChunk() {
 			continue
 		}
-		complete, from, size := c.Request, 0, p.Queue.chunkSize()
+		complete, from, size := c.Request, 0, p.cfg.Queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
 			chunk := &Proposal{Request: oplog.AppendChunk(nil, complete, from, from+size)}
 			// Wait for each chunk, or raft would batch them into one large write. If one fails, the last chunk
 			// has no effect.
-			if p.Raft.ApplyLog(raft.Log{Data: p.encode(next, []*Proposal{chunk})}, 0).Error() != nil {
+			if p.cfg.Raft.ApplyLog(raft.Log{Data: p.encode(next, []*Proposal{chunk})}, 0).Error() != nil {
 				break
 			}
 		}

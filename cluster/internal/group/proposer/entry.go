@@ -46,17 +46,17 @@ func (e *proposed) finished() bool {
 // send proposes the next entry, and reports whether there was one. due means that a key is about to expire or
 // the clock must be logged, which needs an entry even if nothing is queued.
 func (p *Proposer) send(due bool) bool {
-	next := &NextEntry{Lead: p.Lead.Current()}
+	next := &NextEntry{Lead: p.cfg.Lead.Current()}
 	if next.Lead == nil {
 		p.Fail(groupapi.ErrNotLeader)
 		return false
 	}
-	if err := p.Admission.DisksFull(); err != nil {
+	if err := p.cfg.Admission.DisksFull(); err != nil {
 		p.Fail(err)
 		return false
 	}
 	batch := p.takeScripts(next)
-	calls, reads := p.Queue.take()
+	calls, reads := p.cfg.Queue.take()
 	logged := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
 	var writes []*Proposal
 	var scriptReads []ScriptRead
@@ -93,7 +93,7 @@ func (p *Proposer) send(due bool) bool {
 
 // takeScripts returns the scripts for the next entry, or nil. It gives next a preview if one is needed.
 func (p *Proposer) takeScripts(next *NextEntry) ScriptBatch {
-	batch := p.Scripts.Take()
+	batch := p.cfg.Scripts.Take()
 	if batch == nil && !p.wantPreview {
 		return nil
 	}
@@ -112,9 +112,9 @@ func (p *Proposer) takeScripts(next *NextEntry) ScriptBatch {
 // stamp sets the times of the next entry, and returns the feature level in the applied state.
 func (p *Proposer) stamp(next *NextEntry) (level int) {
 	next.Timestamp = next.Lead.Now()
-	m := p.State.RLock()
-	defer p.State.RUnlock()
-	next.Wall = p.Terms.Clocks.WallTime(next.Timestamp + m.Offset())
+	m := p.cfg.State.RLock()
+	defer p.cfg.State.RUnlock()
+	next.Wall = p.cfg.Clocks.WallTime(next.Timestamp + m.Offset())
 	return m.Level()
 }
 
@@ -130,8 +130,8 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 			calls = append(calls, c)
 		}
 	}
-	blocked = p.Waiters.Select(slices.Concat(writes, calls), blocked, next.Timestamp)
-	p.wantPreview = len(blocked) > p.ManyWaiters
+	blocked = p.cfg.Waiters.Select(slices.Concat(writes, calls), blocked, next.Timestamp)
+	p.wantPreview = len(blocked) > p.cfg.ManyWaiters
 	return slices.Concat(writes, blocked, calls)
 }
 
@@ -139,7 +139,7 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 // the level in the applied state. Every entry raises the level until one is applied, so that no command runs at the
 // old level in the meantime.
 func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
-	level := p.FeatureLevel()
+	level := p.cfg.FeatureLevel()
 	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
 		level = max(level, neededLevel(writes), neededLevel(calls))
 	}
@@ -162,7 +162,7 @@ func (p *Proposer) addLeaderCommands(e *proposed, level int) {
 	if level != 0 {
 		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
 	}
-	if p.State.Guarded() { // older releases cannot decode an entry that declares write intents
+	if p.cfg.State.Guarded() { // older releases cannot decode an entry that declares write intents
 		e.intents = e.lead.Ledger.Declare()
 	}
 	if len(e.intents) > 0 {
@@ -190,9 +190,9 @@ func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
 		bytes += len(c.Request)
 	}
 	e := oplog.Entry{Term: next.Lead.Term, Stamp: next.Timestamp, Wall: next.Wall}
-	m := p.State.RLock()
+	m := p.cfg.State.RLock()
 	e.Epoch, e.CheckIndex, e.CheckDigest = m.Epoch(), m.Index(), m.Digest()
-	p.State.RUnlock()
+	p.cfg.State.RUnlock()
 	return applied.AppendChecksum(e.AppendEncoded(make([]byte, 0, bytes), requests...))
 }
 
@@ -201,24 +201,24 @@ func (p *Proposer) propose(e *proposed) {
 	sent, previous := time.Now(), p.last
 	p.sent = sent
 	p.last = e
-	p.Queue.entryProposed(len(e.data))
-	f := p.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
+	p.cfg.Queue.entryProposed(len(e.data))
+	f := p.cfg.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
 	await := func() {
 		err := outcome(f)
 		if err != nil {
-			p.Lead.End(e.lead)
+			p.cfg.Lead.End(e.lead)
 		} else {
-			p.Committed(sent)
-			p.Queue.observeCommit(time.Since(sent), e.calls)
+			groupapi.ObserveSince(p.cfg.CommitTime, sent)
+			p.cfg.Queue.observeCommit(time.Since(sent), e.calls)
 		}
 		if previous != nil {
 			<-previous.done // complete entries in log order, in which scripts publish their messages
 		}
 		p.complete(e, f, err)
-		p.Queue.entryDone(len(e.data))
+		p.cfg.Queue.entryDone(len(e.data))
 	}
 	if !p.awaiter.Try(await) {
-		p.Tasks.Go(await)
+		p.cfg.Tasks.Go(await)
 	}
 }
 
@@ -265,7 +265,7 @@ func (p *Proposer) complete(e *proposed, f raft.ApplyFuture, err error) {
 		case c.Once:
 			c.Done(answer.Failed(&NoIntentError{out.Missing}))
 		default:
-			p.Queue.Propose(e.lead, c, out.Missing)
+			p.cfg.Queue.Propose(e.lead, c, out.Missing)
 		}
 	}
 	finish(reads, nil)

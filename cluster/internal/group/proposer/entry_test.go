@@ -44,7 +44,7 @@ func TestOutcomeIsUncertainUnlessEntryIsKnownToBeVoid(t *testing.T) {
 
 // A job must not be logged below its level, at which its fields have no meaning.
 func TestEntryRaisesTheLevelThatItsCallsNeed(t *testing.T) {
-	p := &Proposer{State: new(applied.State), FeatureLevel: func() int { return feature.Merge }}
+	p := New(Config{State: new(applied.State), FeatureLevel: func() int { return feature.Merge }})
 	for name, raises := range map[string]bool{"REF.DONE": false, "REF.RETRY": true} {
 		e := &proposed{calls: []*Proposal{{Calls: fsm.Call(name, "resource", "1")}}}
 		p.addLeaderCommands(e, p.levelToLog(0, nil, e.calls))

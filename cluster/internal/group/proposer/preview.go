@@ -33,19 +33,19 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	if last == 0 {
 		return nil, nil
 	}
-	m := p.State.Lock()
+	m := p.cfg.State.Lock()
 	done := m.Index()
 	if v := p.preview; done < last && (v.lead != lead || v.Index() < done) {
 		p.preview = preview{Machine: m.Preview(), lead: lead, created: time.Now()}
 	}
-	p.State.Unlock()
+	p.cfg.State.Unlock()
 	if done >= last {
 		return nil, nil
 	}
 	for index := p.preview.Index() + 1; index <= last; index++ {
 		if err := p.previewEntry(index); err != nil {
 			if errors.Is(err, fsm.ErrDiverged) {
-				p.Log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond", "error", err)
+				p.cfg.Log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond", "error", err)
 			}
 			p.preview = preview{}
 			return nil, groupapi.ErrNotLeader // a new leader has truncated the log
@@ -57,7 +57,7 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 // lastIndex returns the index of the last proposed entry, or 0 if its outcome is known.
 func (p *Proposer) lastIndex() uint64 {
 	for !p.last.finished() {
-		index, appended := p.Raft.IndexOf(p.last.data)
+		index, appended := p.cfg.Raft.IndexOf(p.last.data)
 		if index != 0 {
 			return index
 		}
@@ -71,17 +71,17 @@ func (p *Proposer) lastIndex() uint64 {
 
 func (p *Proposer) previewEntry(index uint64) error {
 	var l raft.Log
-	if err := p.Raft.GetLog(index, &l); err != nil || l.Type != raft.LogCommand {
+	if err := p.cfg.Raft.GetLog(index, &l); err != nil || l.Type != raft.LogCommand {
 		return err
 	}
-	e, _, err := applied.Decode(p.Raft, &l)
+	e, _, err := applied.Decode(p.cfg.Raft, &l)
 	if err != nil {
 		return err
 	}
 	outcomes, err := p.preview.Apply(index, l.Term, e)
 	for i, out := range outcomes {
 		if r := &e.Requests[i]; r.Kind == oplog.Wait && out.Status == fsm.Applied {
-			p.Waiters.NoteServed(r.ProposerID, r.Seq)
+			p.cfg.Waiters.NoteServed(r.ProposerID, r.Seq)
 		}
 	}
 	return err

@@ -81,9 +81,8 @@ type NextEntry struct {
 	InFlight <-chan struct{}
 }
 
-// Proposer turns the queue into log entries. The exported fields must be set before [Proposer.Run], whose goroutine
-// owns the others.
-type Proposer struct {
+// Config holds the parts of a group that a [Proposer] uses.
+type Config struct {
 	Queue     *Queue
 	Scripts   Scripts
 	Waiters   Waiters
@@ -94,13 +93,20 @@ type Proposer struct {
 	Admission *admission.Controller
 	Tasks     *tasks.Tasks
 	Log       *slog.Logger
+	Clocks    leadership.Clocks
+
 	// FeatureLevel returns the level to log with [fsm.SetLevel].
 	FeatureLevel func() int
-	// Committed is called, before an entry's requests are answered, with the time at which it was proposed.
-	Committed func(proposed time.Time)
+	// CommitTime, if not nil, records how long each entry took from its proposal until it was applied.
+	CommitTime groupapi.Observer
 	// ManyWaiters is the number of blocked calls in an entry above which a preview is cheaper than repeating, in the
 	// next entry, those that are already served.
 	ManyWaiters int
+}
+
+// Proposer turns the queue into log entries. The goroutine of [Proposer.Run] owns its state.
+type Proposer struct {
+	cfg Config
 
 	armedFor    atomic.Int64  // the key deadline for which the timer is set; also read by [Proposer.complete]
 	awaiter     tasks.Standby // awaits an entry's outcome
@@ -113,11 +119,13 @@ type Proposer struct {
 	wantPreview bool      // the last entry had more than ManyWaiters blocked calls
 }
 
+// New returns a proposer, which proposes nothing until [Proposer.Run] is called.
+func New(cfg Config) *Proposer { return &Proposer{cfg: cfg, awaiter: tasks.NewStandby()} }
+
 // Run batches queued requests into entries while this replica is the leader, until the group stops. It never waits
 // for a batch to fill: an entry takes the requests that have arrived by its turn. See [Queue.reserve].
 func (p *Proposer) Run() {
-	p.awaiter = tasks.NewStandby()
-	p.Tasks.Go(func() { p.awaiter.Run(p.Tasks.Ctx.Done()) })
+	p.cfg.Tasks.Go(func() { p.awaiter.Run(p.cfg.Tasks.Ctx.Done()) })
 	timer := time.NewTimer(pacer.Never)
 	defer timer.Stop()
 	for p.step(timer) {
@@ -126,8 +134,8 @@ func (p *Proposer) Run() {
 
 // Fail completes everything that waits for an entry with err. None of it was applied. Any goroutine may call it.
 func (p *Proposer) Fail(err error) {
-	p.Queue.fail(err)
-	p.Scripts.Fail(err)
+	p.cfg.Queue.fail(err)
+	p.cfg.Scripts.Fail(err)
 }
 
 // step waits for one event and handles it. It returns false when the group stops.
@@ -147,26 +155,26 @@ func (p *Proposer) step(timer *time.Timer) bool {
 	timer.Reset(timeout)
 	due := false
 	select {
-	case <-p.Tasks.Ctx.Done():
+	case <-p.cfg.Tasks.Ctx.Done():
 		return false
-	case p.leads = <-p.Raft.LeaderCh():
-		p.Terms.RaftChanged(p.leads)
+	case p.leads = <-p.cfg.Raft.LeaderCh():
+		p.cfg.Terms.RaftChanged(p.leads)
 		return true
-	case <-p.Queue.wake:
+	case <-p.cfg.Queue.woken():
 	case <-timer.C:
 		// Check again: another entry may already have expired the keys or logged the clock.
-		due = p.Lead.Current() == nil || p.sleep() == 0
+		due = p.cfg.Lead.Current() == nil || p.sleep() == 0
 	}
-	if p.Lead.Current() == nil {
+	if p.cfg.Lead.Current() == nil {
 		p.Fail(groupapi.ErrNotLeader)
-		if due && p.leads && p.Raft.State() == raft.Leader {
-			p.Terms.Begin()
+		if due && p.leads && p.cfg.Raft.State() == raft.Leader {
+			p.cfg.Terms.Begin()
 		}
 		return true
 	}
-	p.deferred = p.Queue.reserve()
+	p.deferred = p.cfg.Queue.reserve()
 	if p.deferred == 0 && !p.send(due) {
-		p.Queue.cancelReservation()
+		p.cfg.Queue.cancelReservation()
 	}
 	return true
 }
@@ -174,15 +182,15 @@ func (p *Proposer) step(timer *time.Timer) bool {
 // sleep returns how long the proposer may sleep if nothing is queued: until a key expires, the clock must be
 // logged, or the start of a term should be retried.
 func (p *Proposer) sleep() time.Duration {
-	lead := p.Lead.Current()
-	next := p.State.NextDeadline()
+	lead := p.cfg.Lead.Current()
+	next := p.cfg.State.NextDeadline()
 	p.armedFor.Store(next)
 	switch {
 	case lead == nil && p.leads:
 		return beginTermRetry
 	case lead == nil, next == 0:
 		return pacer.Never
-	case p.Admission.DisksFull() != nil:
+	case p.cfg.Admission.DisksFull() != nil:
 		return pacer.Never // the proposer is woken when space is freed
 	}
 	// Clamp first, because a distant deadline would overflow a time.Duration.
@@ -193,9 +201,9 @@ func (p *Proposer) sleep() time.Duration {
 
 // rearm wakes the proposer if an entry has set a deadline earlier than the one that its timer is armed for.
 func (p *Proposer) rearm() {
-	next := p.State.NextDeadline()
+	next := p.cfg.State.NextDeadline()
 	armed := p.armedFor.Load()
 	if next != 0 && (armed == 0 || next < armed) {
-		p.Queue.Wake()
+		p.cfg.Queue.Wake()
 	}
 }

@@ -28,6 +28,8 @@ type QueueConfig struct {
 	State     *applied.State
 	Lead      *leadership.Tracker
 	Admission *admission.Controller
+	// Wake is signalled when the proposer has work. Its capacity must be 1.
+	Wake chan struct{}
 	// CanChunk reports whether all nodes support requests split over several entries.
 	CanChunk                  func() bool
 	EntryBytes, EntryRequests int // the bounds of one entry
@@ -37,8 +39,7 @@ type QueueConfig struct {
 // other components reach the [Proposer].
 type Queue struct {
 	cfg         QueueConfig
-	wake        chan struct{} // signalled when the proposer has work
-	chunkTarget atomic.Int64  // the chunk size in bytes; 0 means EntryBytes
+	chunkTarget atomic.Int64 // the chunk size in bytes; 0 means EntryBytes
 
 	mu          sync.Mutex
 	calls       []*Proposal
@@ -53,7 +54,7 @@ type Queue struct {
 
 // NewQueue returns an empty queue.
 func NewQueue(cfg QueueConfig) *Queue {
-	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), roundTrips: roundTrips{}}
+	q := &Queue{cfg: cfg, roundTrips: roundTrips{}}
 	q.flow.MinSpacing = minEntrySpacing
 	return q
 }
@@ -142,7 +143,10 @@ func (q *Queue) RequestEntry(backlog bool) {
 }
 
 // Wake makes the proposer look for work, although nothing was added to the queue. It takes no lock.
-func (q *Queue) Wake() { tasks.Wake(q.wake) }
+func (q *Queue) Wake() { tasks.Wake(q.cfg.Wake) }
+
+// woken returns the channel that [Queue.Wake] signals.
+func (q *Queue) woken() <-chan struct{} { return q.cfg.Wake }
 
 // take dequeues as many requests as fit into one entry, one chunk of a large request, and all reads.
 // The reads arrived before the entry is proposed, so they are linearizable once it is applied.

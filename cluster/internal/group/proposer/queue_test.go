@@ -19,7 +19,7 @@ const entryRequests = 4096
 func newQueue() (*Queue, *leadership.Period) {
 	l := leadertest.New(fsm.Config{})
 	return NewQueue(QueueConfig{
-		State: &l.State, Lead: &l.Lead, Admission: &l.Admission,
+		State: &l.State, Lead: l.Lead, Admission: l.Admission, Wake: make(chan struct{}, 1),
 		CanChunk: func() bool { return false }, EntryBytes: MaxEntryBytes, EntryRequests: entryRequests,
 	}), l.Lead.Current()
 }
@@ -51,11 +51,11 @@ func TestRequestedEntryWakesProposerOnceItIsItsTurn(t *testing.T) {
 	q.reserve()
 	q.entryProposed(1)
 	q.RequestEntry(false)
-	if len(q.wake) > 0 {
+	if len(q.cfg.Wake) > 0 {
 		t.Fatal("the proposer was woken while an entry is in flight")
 	}
 	q.entryDone(1)
-	if len(q.wake) == 0 {
+	if len(q.cfg.Wake) == 0 {
 		t.Error("the proposer was not woken after the entry")
 	}
 }
@@ -80,7 +80,7 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 			left := tc.calls
 			for first := true; left > 0; first = false {
 				select {
-				case <-q.wake:
+				case <-q.cfg.Wake:
 				default:
 					t.Fatalf("%d requests are queued, but the proposer was not woken", left)
 				}

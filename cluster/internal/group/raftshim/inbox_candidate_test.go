@@ -53,7 +53,7 @@ func startReplica(t *testing.T, servers []raft.Server) voter {
 	})
 	conf := raft.DefaultConfig()
 	conf.LocalID = "self"
-	must(t, r.Start(t.Context(), conf, emptyFSM{}))
+	must(t, r.Start(t.Context(), conf, emptyFSM{}, unlimitedSpace{}))
 	t.Cleanup(func() {
 		r.Stop()
 		r.Close()
@@ -137,3 +137,8 @@ func TestNonvoterDoesNotCampaign(t *testing.T) {
 		}
 	})
 }
+
+// unlimitedSpace reports that no voter lacks disk space.
+type unlimitedSpace struct{}
+
+func (unlimitedSpace) VoterSpace(string) status.Space { return storage.UnlimitedSpace() }

@@ -25,6 +25,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
@@ -40,8 +41,7 @@ type Config struct {
 	DiskStall  time.Duration  // a disk operation that takes longer is fatal
 	Pipeline   PipelineLimits // optional
 
-	Space     func() status.Space               // free space on the local disk; called before every write
-	PeerSpace func(replica string) status.Space // free space last reported by another voter
+	Space func() status.Space // free space on the local disk; called before every write
 
 	// Essential reports whether a command must be written even if the disk is full.
 	Essential func(data []byte) bool
@@ -54,9 +54,14 @@ type Config struct {
 	Uptime     func() time.Duration
 	PriorGrant time.Duration
 
-	Fatal      func(error)           // called at most once, when the disk fails or hangs
-	LogWritten func(began time.Time) // called after each log write; may be nil
-	Log        *slog.Logger
+	Fatal     func(error)       // called at most once, when the disk fails or hangs
+	WriteTime groupapi.Observer // records how long each log write takes; may be nil
+	Log       *slog.Logger
+}
+
+// SpaceReports knows the free disk space that the other voters last reported.
+type SpaceReports interface {
+	VoterSpace(replica string) status.Space
 }
 
 // Raft is a [raft.Raft] that runs on this package's stores and transport.
@@ -84,7 +89,7 @@ func New(cfg Config) *Raft {
 	}
 	r.store = newGuardedStore(cfg.Storage, cfg.DiskStall, cfg.Space, cfg.Fatal)
 	r.store.essential = cfg.Essential
-	r.store.logWritten = cfg.LogWritten
+	r.store.writeTime = cfg.WriteTime
 	r.asyncLog = &asyncLog{StableStore: r.store, disk: r.store, writer: tasks.NewStandby()}
 	r.retentionLog = newRetentionLog(r.asyncLog, cfg.Space)
 	return r
@@ -93,7 +98,7 @@ func New(cfg Config) *Raft {
 // Start bootstraps the storage if needed and starts the library. Cancelling ctx announces a shutdown:
 // retries stop waiting, and connection errors are logged at debug level. The library panics on some
 // kinds of corrupt storage; Start returns such a panic as an error.
-func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err error) {
+func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, reports SpaceReports) (err error) {
 	path, logs, network := r.cfg.Storage.Path, r.retentionLog.stubLog, newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
@@ -102,7 +107,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 		store:         r.asyncLog,
 		log:           r.retentionLog,
 		idle:          newIdleFollowers(conf),
-		space:         r.cfg.PeerSpace,
+		space:         reports.VoterSpace,
 		members:       r.members,
 		grants:        &r.grants,
 		failingWrites: new(sync.Map),

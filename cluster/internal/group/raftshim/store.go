@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
 )
@@ -38,9 +39,9 @@ type guardedStore struct {
 	space     func() status.Space
 	fatal     func(error)
 
-	essential  func(data []byte) bool // reports whether a command must be written even to a full disk
-	logWritten func(began time.Time)  // called after each log write; may be nil
-	writes     storage.WriteLatency
+	essential func(data []byte) bool // reports whether a command must be written even to a full disk
+	writeTime groupapi.Observer      // records how long each log write takes; may be nil
+	writes    storage.WriteLatency
 
 	raftRunning atomic.Bool // raft has been started
 	// truncatedAt is the first index removed by the latest truncation of the log's suffix. It is reset to 0
@@ -216,9 +217,7 @@ func (w *guardedStore) writeEntries(ls []*raft.Log) error {
 	w.writes.Begin()
 	err := w.timedBytes(what, bytes, func() error { return w.LogStore.StoreLogs(ls) })
 	w.writes.End(bytes)
-	if w.logWritten != nil {
-		w.logWritten(began)
-	}
+	groupapi.ObserveSince(w.writeTime, began)
 	if err != nil {
 		w.failOp(what, err)
 	}

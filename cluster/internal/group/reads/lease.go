@@ -13,19 +13,22 @@ import (
 	"phonond/cluster/internal/tasks"
 )
 
-// Lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
-// promised not to elect another leader. Each promise is called a grant: see [raftshim.Raft.GrantLease].
-//
-// The leader measures each grant from before it sent the request, and shortens it to allow for clock drift. It
-// checks the lease after reading the state, so process pauses are harmless.
-//
-// The exported fields must be set before use.
-type Lease struct {
+// LeaseConfig holds the duration of a [Lease], and the parts of a group that it uses.
+type LeaseConfig struct {
 	Raft   Raft
 	Peers  groupapi.Peers
 	Lead   *leadership.Tracker
 	Grant  time.Duration // how long a voter's promise lasts; 0 disables leases
 	Uptime func() time.Duration
+}
+
+// Lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
+// promised not to elect another leader. Each promise is called a grant: see [raftshim.Raft.GrantLease].
+//
+// The leader measures each grant from before it sent the request, and shortens it to allow for clock drift. It
+// checks the lease after reading the state, so process pauses are harmless.
+type Lease struct {
+	cfg LeaseConfig
 
 	until atomic.Int64 // expiry on the Uptime clock, in ns; 0 if there is no lease
 
@@ -36,22 +39,25 @@ type Lease struct {
 	suspended bool                     // set during a leadership transfer
 }
 
+// NewLease returns a lease that is invalid until [Lease.Maintain] has obtained grants.
+func NewLease(cfg LeaseConfig) *Lease { return &Lease{cfg: cfg} }
+
 // driftDivisor bounds the tolerated clock drift between voters: one part in driftDivisor.
 const driftDivisor = 50
 
 // Maintain periodically requests lease grants while this replica is the leader, until ctx is done.
 func (l *Lease) Maintain(ctx context.Context) {
-	if l.Grant == 0 || l.Peers == nil {
+	if l.cfg.Grant == 0 || l.cfg.Peers == nil {
 		return
 	}
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
-		changed := l.Lead.Changed()
-		if lead := l.Lead.Current(); lead != nil {
+		changed := l.cfg.Lead.Changed()
+		if lead := l.cfg.Lead.Current(); lead != nil {
 			l.requestGrants(lead)
 		}
-		again.Reset(l.Grant / 3)
+		again.Reset(l.cfg.Grant / 3)
 		select {
 		case <-again.C:
 		case <-changed:
@@ -62,7 +68,7 @@ func (l *Lease) Maintain(ctx context.Context) {
 }
 
 func (l *Lease) requestGrants(lead *leadership.Period) {
-	voters := l.Raft.OtherVoters()
+	voters := l.cfg.Raft.OtherVoters()
 	l.mu.Lock()
 	if l.lead != lead {
 		l.lead = lead
@@ -73,11 +79,11 @@ func (l *Lease) requestGrants(lead *leadership.Period) {
 		l.mu.Unlock()
 		return
 	}
-	asked := l.Uptime()
-	l.noteGrant(asked, l.Grant)
+	asked := l.cfg.Uptime()
+	l.noteGrant(asked, l.cfg.Grant)
 	l.mu.Unlock()
 	for _, v := range voters {
-		l.Peers.Heartbeat(v, true, func(p groupapi.HeartbeatResponse, err error) {
+		l.cfg.Peers.Heartbeat(v, true, func(p groupapi.HeartbeatResponse, err error) {
 			if err == nil && p.LeaseGrant > 0 {
 				l.handleGrant(lead, v, p, asked)
 			}
@@ -94,13 +100,13 @@ func (l *Lease) noteGrant(at, lease time.Duration) {
 func (l *Lease) handleGrant(lead *leadership.Period, voter string, p groupapi.HeartbeatResponse, asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.noteGrant(l.Uptime(), p.LeaseGrant)
+	l.noteGrant(l.cfg.Uptime(), p.LeaseGrant)
 	if l.lead != lead || l.suspended || p.Term != lead.Term {
 		return
 	}
 	l.grants[voter] = max(asked+p.LeaseGrant-p.LeaseGrant/driftDivisor, l.grants[voter])
 	var all []time.Duration
-	for _, v := range l.Raft.OtherVoters() {
+	for _, v := range l.cfg.Raft.OtherVoters() {
 		all = append(all, l.grants[v])
 	}
 	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
@@ -127,7 +133,7 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 		if off {
 			l.until.Store(0)
 		}
-		return l.grantsEnd - l.Uptime()
+		return l.grantsEnd - l.cfg.Uptime()
 	}
 	// A voter's promise not to vote may arrive late, which extends the wait.
 	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) {
@@ -138,8 +144,10 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 
 // Valid reports whether lead still holds its lease.
 func (l *Lease) Valid(lead *leadership.Period) bool {
-	return l.Grant > 0 && int64(l.Uptime()) < l.until.Load() && l.Lead.Current() == lead && l.Raft.CurrentTerm() == lead.Term
+	return l.cfg.Grant > 0 && int64(l.cfg.Uptime()) < l.until.Load() && l.cfg.Lead.Current() == lead && l.cfg.Raft.CurrentTerm() == lead.Term
 }
 
 // Recent reports whether the leader holds a lease, or did a moment ago.
-func (l *Lease) Recent() bool { return l.Grant > 0 && l.until.Load() > int64(l.Uptime()-l.Grant) }
+func (l *Lease) Recent() bool {
+	return l.cfg.Grant > 0 && l.until.Load() > int64(l.cfg.Uptime()-l.cfg.Grant)
+}

@@ -34,7 +34,7 @@ func (r *Reader) ReadIndex(clock bool, done func(error)) {
 	}
 	next := r.cfg.State.NextDeadline()
 	if clock || r.cfg.Peers == nil || next != 0 && lead.Now() > next && r.cfg.Admission.DisksFull() == nil {
-		r.cfg.AfterNextEntry(done)
+		r.cfg.Queue.AfterNextEntry(done)
 		return
 	}
 	r.nextRound(func(rs *rounds) { rs.waiting = append(rs.waiting, done) })
@@ -210,7 +210,7 @@ func (r *Reader) endRound(rd *round, confirmed bool) {
 			return
 		}
 		for _, done := range rd.reads {
-			r.cfg.AfterNextEntry(done)
+			r.cfg.Queue.AfterNextEntry(done)
 		}
 		return
 	}

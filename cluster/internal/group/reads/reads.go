@@ -22,6 +22,17 @@ type Raft interface {
 	OtherVoters() []string
 }
 
+// Queue is the proposer's queue, which takes the reads that must go through the log.
+type Queue interface {
+	// AfterNextEntry calls done once an entry that is proposed after the call is applied, or with an error.
+	AfterNextEntry(done func(error))
+}
+
+// Local executes read-only calls on the applied state, however old that is.
+type Local interface {
+	Read(calls []command.Call) []resp.Value
+}
+
 // Config holds the parts of a group that a [Reader] uses.
 type Config struct {
 	Raft      Raft
@@ -30,10 +41,8 @@ type Config struct {
 	Lead      *leadership.Tracker
 	Admission *admission.Controller
 	Lease     *Lease
-	// AfterNextEntry calls done once an entry that is proposed after the call is applied, or with an error.
-	AfterNextEntry func(done func(error))
-	// Execute executes read-only calls on the applied state.
-	Execute func(calls []command.Call) []resp.Value
+	Queue     Queue
+	Local     Local
 	// RoundTimeout is how long a ReadIndex round may take before its reads go through the log instead.
 	RoundTimeout time.Duration
 }
@@ -85,7 +94,7 @@ func (r *confirmedRead) confirmed(err error) {
 // Read executes read-only calls. It fails with ErrNotLeader if the lease has expired, because a new leader may
 // have changed the state.
 func (r *confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
-	replies := r.cfg.Execute(calls)
+	replies := r.cfg.Local.Read(calls)
 	if r.lead != nil && !r.cfg.Lease.Valid(r.lead) {
 		return nil, groupapi.ErrNotLeader
 	}

@@ -28,14 +28,17 @@ type rig struct {
 func newRig(grant time.Duration) *rig {
 	r := &rig{Leader: leadertest.New(fsm.Config{}), polled: map[string][]func(groupapi.HeartbeatResponse, error){}}
 	began := time.Now()
+	uptime := func() time.Duration { return time.Since(began) }
+	lease := NewLease(LeaseConfig{Raft: r, Peers: r, Lead: r.Lead, Grant: grant, Uptime: uptime})
 	r.reader = NewReader(Config{
-		Raft: r, Peers: r, State: &r.State, Lead: &r.Lead, Admission: &r.Admission, RoundTimeout: time.Second,
-		Lease:          &Lease{Raft: r, Peers: r, Lead: &r.Lead, Grant: grant, Uptime: func() time.Duration { return time.Since(began) }},
-		AfterNextEntry: func(func(error)) { r.logged++ },
-		Execute:        func([]command.Call) []resp.Value { return []resp.Value{resp.OK} },
+		Raft: r, Peers: r, State: &r.State, Lead: r.Lead, Admission: r.Admission, RoundTimeout: time.Second,
+		Lease: lease, Queue: r, Local: r,
 	})
 	return r
 }
+
+func (r *rig) AfterNextEntry(func(error))     { r.logged++ }
+func (*rig) Read([]command.Call) []resp.Value { return []resp.Value{resp.OK} }
 
 func (*rig) CurrentTerm() uint64   { return 1 }
 func (r *rig) CommitIndex() uint64 { return r.commit }

@@ -126,7 +126,7 @@ func (r *Runner) run(b *scriptBatch) {
 		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
 		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.
 		if t.run.undone || t.err != nil || t.run.reads.Exclusive() || size > r.cfg.EntryBytes ||
-			r.cfg.Awaited(t.run.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
+			r.cfg.Waiters.Awaited(t.run.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
 			return
 		}
 	}

@@ -46,6 +46,12 @@ type Reader interface {
 	Confirm(clock bool, done func(answer.Confirmation))
 }
 
+// Waiters holds the leader's blocked calls: see package waiters.
+type Waiters interface {
+	// Awaited reports whether blocked calls wait for a key of the given calls.
+	Awaited(calls []command.Call) bool
+}
+
 // Config holds the limits of a [Runner], and the parts of a group that it uses.
 type Config struct {
 	Host      Host
@@ -57,8 +63,9 @@ type Config struct {
 	Queue     Queue
 	Reader    Reader
 	Tasks     *tasks.Tasks
-	// Awaited reports whether blocked calls wait for a key of the given calls.
-	Awaited    func([]command.Call) bool
+	Waiters   Waiters
+
+	// EntryBytes is the size limit of a log entry.
 	EntryBytes int
 	// SlowAfter is how long the proposer waits for a batch of scripts. A script that is still running then counts as
 	// slow: it continues in the background, and its writes go into a later entry.

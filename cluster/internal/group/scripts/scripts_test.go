@@ -52,16 +52,17 @@ func run(t *testing.T, test func(t *testing.T, r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{Leader: leadertest.New(fsm.Config{})}
 		r.Runner = NewRunner(Config{
-			Host: Host{Engine: lines{}}, Table: leadertest.Table, State: &r.State, Lead: &r.Lead, Admission: &r.Admission, Queue: r,
-			Tasks: &tasks.Tasks{Ctx: t.Context()}, Awaited: func([]command.Call) bool { return false },
+			Host: Host{Engine: lines{}}, Table: leadertest.Table, State: &r.State, Lead: r.Lead, Admission: r.Admission, Queue: r,
+			Tasks: &tasks.Tasks{Ctx: t.Context()}, Waiters: r,
 			EntryBytes: proposer.MaxEntryBytes, SlowAfter: time.Second, MaxSlow: 1,
 		})
 		test(t, r)
 	})
 }
 
-func (r *rig) RequestEntry(backlog bool) { r.backlog = backlog }
-func (r *rig) Submit(*proposer.Proposal) { panic("no script of these tests is built in") }
+func (r *rig) Awaited([]command.Call) bool { return false }
+func (r *rig) RequestEntry(backlog bool)   { r.backlog = backlog }
+func (r *rig) Submit(*proposer.Proposal)   { panic("no script of these tests is built in") }
 
 // request returns a new request with the given scripts.
 func (r *rig) request(kind oplog.RequestKind, texts ...string) oplog.Request {

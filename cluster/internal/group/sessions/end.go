@@ -123,6 +123,6 @@ func (e *Expirer) proposeForSessions(lead *leadership.Period, buckets fsm.Bucket
 			done <- err
 		},
 	}
-	e.cfg.Propose(lead, call, buckets)
+	e.cfg.Queue.Propose(lead, call, buckets)
 	return <-done
 }

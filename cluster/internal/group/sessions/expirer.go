@@ -20,14 +20,18 @@ import (
 	"phonond/fsm"
 )
 
+// Queue is the proposer's queue: see [proposer.Queue].
+type Queue interface {
+	Propose(lead *leadership.Period, c *proposer.Proposal, buckets fsm.Buckets)
+}
+
 // Config holds the parts of a group that an [Expirer] uses.
 type Config struct {
 	State *applied.State
 	Lead  *leadership.Tracker
 	Tasks *tasks.Tasks
 	Table fsm.Table
-	// Propose is [proposer.Queue.Propose].
-	Propose func(*leadership.Period, *proposer.Proposal, fsm.Buckets)
+	Queue Queue
 	// CanDrain reports whether all nodes can release a session's locks over several entries ([fsm.SessionStop]).
 	CanDrain    func() bool
 	DrainGrants int // how many grants one entry then releases

@@ -56,15 +56,15 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 		running, began := &tasks.Tasks{Ctx: t.Context()}, time.Now()
 		proposed := make(chan time.Duration, 3)
 		e = NewExpirer(Config{
-			State: &l.State, Lead: &l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
-			Propose: func(_ *leadership.Period, p *proposer.Proposal, _ fsm.Buckets) {
+			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
+			Queue: queueFunc(func(p *proposer.Proposal) {
 				proposed <- time.Since(began)
 				if len(proposed) == 1 {
 					p.Done(answer.Failed(groupapi.ErrNoSpace))
 				} else {
 					p.Done(answer.Logged(l.Apply(p.Request)[0]))
 				}
-			},
+			}),
 		})
 		l.Do("SESSION.PUT s@eu 5000 name meta client bound 0")
 		l.Do("LOCK.ACQUIRE k me 60000 SESSION s@eu")
@@ -79,3 +79,8 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 		}
 	})
 }
+
+// queueFunc is a [Queue] that hands each proposal to the test.
+type queueFunc func(*proposer.Proposal)
+
+func (f queueFunc) Propose(_ *leadership.Period, p *proposer.Proposal, _ fsm.Buckets) { f(p) }

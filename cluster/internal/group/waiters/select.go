@@ -58,14 +58,14 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 		c.addQueued(t.queued[k])
 	}
 	for _, k := range readyKeys {
-		c.add(t.pops[k], s.PerKey)
-		c.addGroups(t.streams[k], s.PerKey)
+		c.add(t.pops[k], s.cfg.PerKey)
+		c.addGroups(t.streams[k], s.cfg.PerKey)
 		c.addQueued(t.queued[k])
 	}
 	for _, request := range calls {
 		for i := range request.Calls {
 			if call := &request.Calls[i]; call.Spec.Has(command.Write) {
-				c.addWokenBy(call, s.PerKey)
+				c.addWokenBy(call, s.cfg.PerKey)
 			}
 		}
 	}
@@ -82,11 +82,11 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 
 // expiredBy returns the keys and locks that an entry with the given timestamp would expire.
 func (s *Service) expiredBy(timestamp int64) (expired []applied.Key) {
-	if next := s.State.NextDeadline(); next == 0 || next >= timestamp {
+	if next := s.cfg.State.NextDeadline(); next == 0 || next >= timestamp {
 		return nil
 	}
-	m := s.State.RLock()
-	defer s.State.RUnlock()
+	m := s.cfg.State.RLock()
+	defer s.cfg.State.RUnlock()
 	m.Due(timestamp, func(db int, key string) { expired = append(expired, applied.Key{DB: db, Name: key}) })
 	return expired
 }
@@ -101,14 +101,14 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 			if call.Spec.Wakes != command.SessionWaiters {
 				continue
 			}
-			m := s.State.RLock()
+			m := s.cfg.State.RLock()
 			grants += m.SessionKeys(string(call.Args[1]), fsm.DrainLimit-grants, func(db int, key string) {
 				released = append(released, applied.Key{DB: db, Name: key})
 				if completions, ok := fsm.CompletionsOf(key); ok {
 					released = append(released, applied.Key{DB: db, Name: completions})
 				}
 			})
-			s.State.RUnlock()
+			s.cfg.State.RUnlock()
 		}
 	}
 	return released
@@ -129,7 +129,7 @@ type selection struct {
 	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
 }
 
-// addWokenBy selects the waiters that a write may serve. perKey is [Service.PerKey].
+// addWokenBy selects the waiters that a write may serve. perKey is [Config.PerKey].
 func (c *selection) addWokenBy(call *command.Call, perKey int) {
 	t := c.t
 	c.keys, _ = call.Spec.Keys(c.keys[:0], call.Args)

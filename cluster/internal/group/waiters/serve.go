@@ -31,13 +31,13 @@ func (s *Service) deliver(next followUp) {
 		next.cancelled.reply(next.cancelled.confirmation.Blocked())
 	}
 	if wait := next.confirm; wait != nil {
-		s.Confirm(func(c answer.Confirmation) { s.endWait(wait.Wait, c) })
+		s.confirm(func(c answer.Confirmation) { s.endWait(wait.Wait, c) })
 	}
 	if w := next.propose; w != nil {
-		if buckets := s.State.Predict([]command.Call{w.call.Call}); len(buckets) > 0 {
+		if buckets := s.cfg.State.Predict([]command.Call{w.call.Call}); len(buckets) > 0 {
 			s.proposeWaiterAfter(w, buckets)
 		} else {
-			s.Queue.Propose(s.Lead.Current(), s.proposal(w), nil)
+			s.cfg.Queue.Propose(s.cfg.Lead.Current(), s.proposal(w), nil)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func (s *Service) proposal(w *waiter) *proposer.Proposal {
 // The caller must have called [waiter.joinEntry]. [Service.Select] decides whether and where the call is
 // proposed, because another entry may serve it in the meantime and younger waiters must not precede it.
 func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
-	lead := s.Lead.Current()
+	lead := s.cfg.Lead.Current()
 	if lead == nil {
 		s.entryDone(w, answer.Failed(groupapi.ErrNotLeader))
 		return
@@ -74,7 +74,7 @@ func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 			},
 		}
 		if ready {
-			s.Queue.Propose(lead, c, nil)
+			s.cfg.Queue.Propose(lead, c, nil)
 		} else {
 			c.Done(answer.Failed(groupapi.ErrNotLeader))
 		}
@@ -83,7 +83,7 @@ func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 
 // awaitsOrdinaryKey reports whether w waits for a key outside the read-everywhere prefixes.
 func (s *Service) awaitsOrdinaryKey(w *waiter) bool {
-	c := s.State.Everywhere()
+	c := s.cfg.State.Everywhere()
 	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })
 }
 
@@ -94,13 +94,13 @@ func unserved(a answer.Answer) bool { return a.Status() == fsm.Waiting || a.Err(
 // only if its client has stopped waiting.
 func (s *Service) entryDone(w *waiter, a answer.Answer) {
 	if missing := proposer.MissingIntents(a.Err()); missing != nil {
-		s.proposeWaiterAfter(w, missing.Union(s.State.Predict([]command.Call{w.call.Call})))
+		s.proposeWaiterAfter(w, missing.Union(s.cfg.State.Predict([]command.Call{w.call.Call})))
 		return
 	}
 	receiver, recheck := s.table.entryDone(w, unserved(a))
 	if receiver != nil {
 		if replies := a.Replies(); w.call.Queued && len(replies) > 0 && !replies[0].IsError() {
-			s.Waited(w.keys, time.Since(receiver.Since))
+			s.cfg.Stats.Waited(w.keys, time.Since(receiver.Since))
 		}
 		receiver.reply(a)
 	}
@@ -113,12 +113,12 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 // key is marked when an entry changes it or a waiter leaves its queue.
 func (s *Service) ServeReadyKeys() {
 	keys := s.table.takeMarked()
-	if len(keys) == 0 || s.Lead.Current() == nil {
+	if len(keys) == 0 || s.cfg.Lead.Current() == nil {
 		return
 	}
 	left := keys[:0]
 	var readers []*waiter
-	m := s.State.RLock()
+	m := s.cfg.State.RLock()
 	holds, ready := memoize(m.Holds), memoize(m.Ready)
 	for _, k := range keys {
 		next := s.table.next(k, holds)
@@ -128,7 +128,7 @@ func (s *Service) ServeReadyKeys() {
 			left = append(left, k)
 		}
 	}
-	s.State.RUnlock()
+	s.cfg.State.RUnlock()
 	s.addReadyKeys(left...)
 	s.replyToReaders(false, readers...)
 	s.replyToFailing()
@@ -142,12 +142,12 @@ func (s *Service) replyToFailing() {
 	if len(list) == 0 {
 		return
 	}
-	s.Confirm(func(c answer.Confirmation) {
+	s.confirm(func(c answer.Confirmation) {
 		for _, w := range list {
-			m := s.State.RLock()
+			m := s.cfg.State.RLock()
 			errReply := m.ErrorReply(w.call)
 			receiver := s.table.removeFailing(w, errReply.IsError() || !c.OK())
-			s.State.RUnlock()
+			s.cfg.State.RUnlock()
 			if receiver != nil {
 				receiver.reply(c.Replies(errReply))
 			}
@@ -160,6 +160,6 @@ func (s *Service) replyToFailing() {
 func (s *Service) addReadyKeys(keys ...applied.Key) {
 	if len(keys) > 0 {
 		s.table.addReadyKeys(keys)
-		s.Queue.RequestEntry(false)
+		s.cfg.Queue.RequestEntry(false)
 	}
 }

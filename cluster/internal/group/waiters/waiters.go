@@ -25,13 +25,13 @@ package waiters
 
 import (
 	"slices"
-	"time"
 
 	"phonond/cluster/internal/group/admission"
 	"phonond/cluster/internal/group/answer"
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/leadership"
+	"phonond/cluster/internal/group/lockstats"
 	"phonond/cluster/internal/group/proposer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -43,22 +43,33 @@ type Queue interface {
 	RequestEntry(backlog bool)
 }
 
-// Service holds a leader's blocked calls, and serves them. The exported fields must be set before use.
-type Service struct {
+// Reader confirms that the applied state is recent enough for a linearizable read: see package reads.
+type Reader interface {
+	Confirm(clock bool, done func(answer.Confirmation))
+}
+
+// Config holds the limit of a [Service], and the parts of a group that it uses.
+type Config struct {
 	State     *applied.State
 	Lead      *leadership.Tracker
 	Admission *admission.Controller
 	Queue     Queue
-	// Confirm calls done once the applied state is known to be recent enough for a linearizable read, or is not.
-	Confirm func(done func(answer.Confirmation))
-	// Waited is told how long a call that was granted its keys has waited.
-	Waited func(keys []applied.Key, d time.Duration)
+	Reader    Reader
+	Stats     *lockstats.Tracker
+
 	// PerKey is how many of a key's waiters go into an entry when it is unknown how many the entry can serve. If the
 	// key is still ready afterwards, the next entry takes the next waiters.
 	PerKey int
+}
 
+// Service holds a leader's blocked calls, and serves them. It implements [proposer.Waiters].
+type Service struct {
+	cfg   Config
 	table table
 }
+
+// NewService returns a service without blocked calls.
+func NewService(cfg Config) *Service { return &Service{cfg: cfg} }
 
 // attempt is one attempt of a blocking call, with the state of its reply.
 type attempt struct {
@@ -74,7 +85,7 @@ type attempt struct {
 // redirected to this attempt. reply is called once, and must not block.
 func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 	wait := &attempt{Wait: call, reply: reply}
-	if lead := s.Lead.Current(); lead == nil || wait.Term != 0 && wait.Term < lead.Term {
+	if lead := s.cfg.Lead.Current(); lead == nil || wait.Term != 0 && wait.Term < lead.Term {
 		wait.reply(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
@@ -83,12 +94,12 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 		return
 	}
 	w, ended := newWaiter(wait), wait.Ended
-	w.arrived = s.Lead.Now()
+	w.arrived = s.cfg.Lead.Now()
 	var full error
 	if !ended {
-		full = s.Admission.Admit(w.request)
+		full = s.cfg.Admission.Admit(w.request)
 	}
-	m := s.State.RLock()
+	m := s.cfg.State.RLock()
 	cached, replied := m.CachedOutcome(wait.ProposerID, wait.Seq)
 	errReply := m.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
@@ -108,7 +119,7 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 			is = s.readinessOf(m, w) // its age may have placed it before the waiters that were in its way
 		}
 	}
-	s.State.RUnlock()
+	s.cfg.State.RUnlock()
 	switch {
 	case replied:
 		wait.reply(answer.Logged(cached))
@@ -117,16 +128,19 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 	case unknown:
 		wait.reply(answer.Failed(groupapi.ErrUnknownProposer))
 	case errReply.IsError():
-		s.Confirm(func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
+		s.confirm(func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
 	case full != nil: // a later leader may have served an earlier attempt
-		s.Confirm(func(c answer.Confirmation) { wait.reply(c.Reject(full)) })
+		s.confirm(func(c answer.Confirmation) { wait.reply(c.Reject(full)) })
 	case is == servable:
 		s.addReadyKeys(w.keys...)
 	}
-	if s.Lead.Current() == nil {
+	if s.cfg.Lead.Current() == nil {
 		s.FailAll() // the leadership was lost, possibly before w entered the table
 	}
 }
+
+// confirm calls done once it is decided whether the applied state is recent enough to answer a call from it.
+func (s *Service) confirm(done func(answer.Confirmation)) { s.cfg.Reader.Confirm(false, done) }
 
 // readiness says whether a blocked call can be served.
 type readiness uint8
@@ -150,7 +164,7 @@ func (s *Service) readinessOf(m fsm.Machine, w *waiter) readiness {
 	switch {
 	case len(ahead) == 0:
 		return servable
-	case slices.ContainsFunc(ahead, stuck), s.Admission.DisksFull() != nil:
+	case slices.ContainsFunc(ahead, stuck), s.cfg.Admission.DisksFull() != nil:
 		return blocked
 	}
 	return behindGrant
@@ -209,7 +223,7 @@ func (s *Service) End(wait *groupapi.Wait) {
 // endWait serves an ended call if it is ready. Otherwise it cancels the call, once c is decided.
 func (s *Service) endWait(wait *groupapi.Wait, c answer.Confirmation) {
 	var next followUp
-	m := s.State.RLock()
+	m := s.cfg.State.RLock()
 	if w := s.table.find(wait); w != nil {
 		is := blocked
 		if c.OK() || !c.Decided() {
@@ -217,16 +231,16 @@ func (s *Service) endWait(wait *groupapi.Wait, c answer.Confirmation) {
 		}
 		next = s.table.endWait(wait, is, c)
 	}
-	s.State.RUnlock()
+	s.cfg.State.RUnlock()
 	s.followUp(next)
 }
 
 // decideDeferred retries the ended calls that were behind a pending grant.
 func (s *Service) decideDeferred() {
 	for _, w := range s.table.listDeferred() {
-		m := s.State.RLock()
+		m := s.cfg.State.RLock()
 		next := s.table.endAgain(w, s.readinessOf(m, w))
-		s.State.RUnlock()
+		s.cfg.State.RUnlock()
 		s.deliver(next)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/leadertest"
+	"phonond/cluster/internal/group/lockstats"
 	"phonond/cluster/internal/group/proposer"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -42,13 +43,24 @@ func run(t *testing.T, test func(t *testing.T, r *rig)) {
 }
 
 func newRig() *rig {
-	s := &Service{PerKey: 64, Waited: func([]applied.Key, time.Duration) {}}
-	l := leadertest.New(fsm.Config{Changed: func(db int, key, _ string) { s.KeyChanged(db, key) }, Swapped: s.Swapped})
-	r := &rig{Service: s, Leader: l}
-	s.State, s.Lead, s.Admission, s.Queue = &l.State, &l.Lead, &l.Admission, r
-	s.Confirm = func(done func(answer.Confirmation)) { done(answer.Confirm(nil)) }
+	r := &rig{}
+	r.Leader = leadertest.New(fsm.Config{
+		Changed: func(db int, key, _ string) { r.KeyChanged(db, key) },
+		Swapped: func(a, b int) { r.Swapped(a, b) },
+	})
+	r.Service = NewService(Config{
+		State:     &r.State,
+		Lead:      r.Lead,
+		Admission: r.Admission,
+		Queue:     r,
+		Reader:    r,
+		Stats:     lockstats.New(),
+		PerKey:    64,
+	})
 	return r
 }
+
+func (r *rig) Confirm(_ bool, done func(answer.Confirmation)) { done(answer.Confirm(nil)) }
 
 func (r *rig) RequestEntry(bool) {}
 
@@ -104,7 +116,7 @@ func writes(lines ...string) (list []*proposer.Proposal) {
 func (r *rig) build(lines ...string) []*proposer.Proposal {
 	calls, queued := writes(lines...), r.queued
 	r.queued = nil
-	return append(r.Select(calls, queued, r.Service.Lead.Now()), calls...)
+	return append(r.Select(calls, queued, r.Lead.Now()), calls...)
 }
 
 // commit applies an entry, and answers its requests.
@@ -245,7 +257,7 @@ func BenchmarkSelectWithManyUnrelatedWaiters(b *testing.B) {
 func TestLockWaiterThatArrivesAfterEntrysTimestampGoesIntoNextEntry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.Do("LOCK.ACQUIRE k holder 60000")
-		timestamp := r.Service.Lead.Now()
+		timestamp := r.Lead.Now()
 		time.Sleep(time.Millisecond)
 		lock, pop := r.submit(newCall(1, "LOCK.ACQUIRE k me 1000 WAIT 0")), r.submit(newCall(2, "BLPOP list 0"))
 		r.Do("DEL k")

@@ -15,28 +15,28 @@ import (
 func (s *Service) waitToRead(wait *attempt) {
 	if wait.Ended {
 		s.followUp(s.table.dropReader(requestID{proposerID: wait.ProposerID, seq: wait.Seq}))
-		s.Confirm(func(c answer.Confirmation) { wait.reply(s.readBlocking(c, wait.Call, true)) })
+		s.confirm(func(c answer.Confirmation) { wait.reply(s.readBlocking(c, wait.Call, true)) })
 		return
 	}
 	added := newWaiter(wait)
-	m := s.State.RLock()
+	m := s.cfg.State.RLock()
 	_, added.ready = m.ReadNow(wait.Call, true)
 	// As in [Service.Submit], the waiter must be in the table before another entry is applied.
 	next := s.table.add(added, blocked, false)
-	s.State.RUnlock()
+	s.cfg.State.RUnlock()
 	s.followUp(next)
 	if w := s.table.find(wait.Wait); added.ready && w != nil {
 		s.replyToReaders(true, w)
 	}
-	if s.Lead.Current() == nil {
+	if s.cfg.Lead.Current() == nil {
 		s.FailAll() // the leadership was lost, possibly before the waiter entered the table
 	}
 }
 
 // readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call.
 func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
-	m := s.State.RLock()
-	defer s.State.RUnlock()
+	m := s.cfg.State.RLock()
+	defer s.cfg.State.RUnlock()
 	if reply, ready := m.ReadNow(call, arrive); ready {
 		return c.Replies(reply)
 	}
@@ -49,7 +49,7 @@ func (s *Service) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
 	}
-	s.Confirm(func(c answer.Confirmation) {
+	s.confirm(func(c answer.Confirmation) {
 		for _, w := range list {
 			a := s.readBlocking(c, w.call, arrive)
 			if receiver := s.table.removeReader(w, !unserved(a)); receiver != nil {
