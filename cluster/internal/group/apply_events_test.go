@@ -1,4 +1,4 @@
-package group
+package group_test
 
 import (
 	"fmt"
@@ -7,16 +7,18 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/fsm"
 )
 
 // Only the replica that proposed an entry reports its events, and only once, across leader changes and
 // restarts.
 func TestOnlyLeaderReportsKeyspaceEvents(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		var mu sync.Mutex
 		outcomes := map[string][]string{}
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew | fsm.EventExpired }
 			c.Events = func(events []fsm.Event) {
@@ -27,30 +29,30 @@ func TestOnlyLeaderReportsKeyspaceEvents(t *testing.T) {
 				}
 			}
 		}
-		r.openAll()
-		first := r.leader()
+		r.OpenAll()
+		first := r.Leader()
 		for i := range 3 {
-			first.must("SET", fmt.Sprint("key-", i), "v")
+			first.Must("SET", fmt.Sprint("key-", i), "v")
 		}
-		first.must("SET", "short", "v", "PX", "100")
+		first.Must("SET", "short", "v", "PX", "100")
 		time.Sleep(5 * time.Second)
-		r.awaitConvergence()
+		r.AwaitConvergence()
 		want := []string{"new key-0", "new key-1", "new key-2", "new short", "expired short"}
 		mu.Lock()
-		if got := outcomes[first.name]; !slices.Equal(got, want) || len(outcomes) != 1 {
-			t.Errorf("%s reported %q; all reports: %v", first.name, got, outcomes)
+		if got := outcomes[first.Node]; !slices.Equal(got, want) || len(outcomes) != 1 {
+			t.Errorf("%s reported %q; all reports: %v", first.Node, got, outcomes)
 		}
 		clear(outcomes)
 		mu.Unlock()
-		r.crash(first.name)
-		second := r.leader()
-		second.must("SET", "key-3", "v")
-		r.open(first.name)
-		r.awaitConvergence()
+		r.Crash(first.Node)
+		second := r.Leader()
+		second.Must("SET", "key-3", "v")
+		r.Open(first.Node)
+		r.AwaitConvergence()
 		mu.Lock()
 		defer mu.Unlock()
-		if got := outcomes[second.name]; !slices.Equal(got, []string{"new key-3"}) || len(outcomes) != 1 {
-			t.Errorf("after %s had crashed, %s reported %q; all reports: %v", first.name, second.name, got, outcomes)
+		if got := outcomes[second.Node]; !slices.Equal(got, []string{"new key-3"}) || len(outcomes) != 1 {
+			t.Errorf("after %s had crashed, %s reported %q; all reports: %v", first.Node, second.Node, got, outcomes)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -58,10 +60,10 @@ func TestOnlyLeaderReportsKeyspaceEvents(t *testing.T) {
 // After a partition, the old leader learns that its entry was committed. The new leader is already reporting
 // events, so the old one must not.
 func TestDeposedLeaderReportsNoStaleKeyspaceEvents(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		var mu sync.Mutex
 		var outcomes []string
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew }
 			c.Events = func(events []fsm.Event) {
@@ -70,29 +72,29 @@ func TestDeposedLeaderReportsNoStaleKeyspaceEvents(t *testing.T) {
 				outcomes = append(outcomes, name+" "+events[0].Key)
 			}
 		}
-		r.openAll()
-		old := r.leader()
-		old.must("SET", "a", "1")
+		r.OpenAll()
+		old := r.Leader()
+		old.Must("SET", "a", "1")
 		// The followers get the entry, but their responses do not reach the leader.
-		for _, s := range r.servers {
-			if string(s.ID) != old.name {
-				r.net.CutOneWay(string(s.ID), old.name)
+		for _, s := range r.Servers {
+			if string(s.ID) != old.Node {
+				r.Net.CutOneWay(string(s.ID), old.Node)
 			}
 		}
-		out := old.submit(old.request(call("SET", "b", "2")))
-		if got := <-out; got.err == nil {
+		out := old.Propose(old.Request(grouptest.Call("SET", "b", "2")))
+		if got := <-out; got.Err == nil {
 			t.Fatal("write was acknowledged without a quorum's responses")
 		}
-		next := r.leader(old.name)
-		next.must("SET", "c", "3")
-		r.net.HealAll()
-		r.awaitConvergence()
-		if v := old.Read(oneCall("GET", "b"))[0]; v.Str != "2" {
+		next := r.Leader(old.Node)
+		next.Must("SET", "c", "3")
+		r.Net.HealAll()
+		r.AwaitConvergence()
+		if v := old.Read(grouptest.OneCall("GET", "b"))[0]; v.Str != "2" {
 			t.Fatalf("GET b = %+v, want the old leader's write to be committed", v)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if want := []string{old.name + " a", next.name + " c"}; !slices.Equal(outcomes, want) {
+		if want := []string{old.Node + " a", next.Node + " c"}; !slices.Equal(outcomes, want) {
 			t.Errorf("reported events = %q, want %q", outcomes, want)
 		}
 	}, "n1", "n2", "n3")

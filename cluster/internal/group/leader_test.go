@@ -1,11 +1,9 @@
-package group
+package group_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,163 +12,45 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/answer"
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/proposer"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/oplog"
-	"phonond/redisproto/resp"
 )
-
-// The test writes increasing numbers under delays and partitions, including one-way partitions, and reads from
-// every replica that believes it is the leader. No read may return less than the last value acknowledged before
-// it began.
-//
-//test:long
-func TestReadsAreLinearizable(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes several seconds")
-	}
-	for _, rounds := range []bool{false, true} {
-		for seed := range uint64(4) {
-			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
-				runGroup(t, func(r *harness) {
-					r.heartbeats = rounds
-					r.openAll()
-					r.leader()
-					r.checkLinearizable(rand.New(rand.NewPCG(seed, 1)))
-				}, "n1", "n2", "n3")
-			})
-		}
-	}
-}
-
-// checkLinearizable runs one history of [TestReadsAreLinearizable].
-func (r *harness) checkLinearizable(rnd *rand.Rand) {
-	var acked, reads atomic.Int64
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	every := func(d time.Duration, f func()) {
-		wg.Go(func() {
-			for {
-				select {
-				case <-stop:
-					return
-				case <-time.After(d):
-					f()
-				}
-			}
-		})
-	}
-	// Writes are sequential, each with a new proposer ID. So the last acknowledged value is the highest, and a
-	// write with an unknown outcome is never retried.
-	next := int64(0)
-	every(17*time.Millisecond, func() {
-		for _, n := range r.running {
-			if n.IsLeader() {
-				next++
-				if _, err := n.once(next, "SET", "k", strconv.FormatInt(next, 10)); err == nil {
-					acked.Store(next)
-				}
-			}
-		}
-	})
-	for _, n := range r.running {
-		for range 2 {
-			every(11*time.Millisecond, func() {
-				least := acked.Load()
-				v, err := n.get("k")
-				if err != nil {
-					return
-				}
-				reads.Add(1)
-				if have, _ := strconv.ParseInt(v.Str, 10, 64); have < least {
-					r.t.Errorf("stale read: %s returned %d after %d was acknowledged", n.name, have, least)
-				}
-			})
-		}
-	}
-	names := []string{"n1", "n2", "n3"}
-	for range 12 {
-		a, b := names[rnd.IntN(3)], names[rnd.IntN(3)]
-		switch rnd.IntN(5) {
-		case 0:
-			r.net.Isolate(a)
-		case 1:
-			r.net.CutOneWay(a, b)
-		case 2: // delay one direction only
-			r.net.Delay(a, b, time.Duration(rnd.IntN(1500))*time.Millisecond)
-		case 3:
-			if lead := r.running[a]; lead.IsLeader() {
-				wg.Go(func() {
-					ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-					defer cancel()
-					lead.TransferLeadership(ctx, b)
-				})
-			}
-		case 4:
-			r.net.HealAll()
-		}
-		time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
-	}
-	r.net.HealAll()
-	for _, a := range names {
-		for _, b := range names {
-			r.net.Delay(a, b, 0)
-		}
-	}
-	time.Sleep(15 * time.Second)
-	close(stop)
-	wg.Wait()
-	if reads.Load() < 20 || acked.Load() < 20 {
-		r.t.Errorf("only %d reads and %d writes succeeded, want at least 20 of each", reads.Load(), acked.Load())
-	}
-	r.awaitConvergence()
-}
-
-// once executes one command under a new proposer ID.
-func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
-	id := uint64(1e6 + proposerID)
-	open := n.submit(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: n.name})
-	run := n.submit(oplog.Request{Kind: oplog.Run, ProposerID: id, Seq: 1, Calls: oneCall(args...)})
-	<-open
-	out := <-run
-	if out.err != nil {
-		return resp.Value{}, out.err
-	}
-	return out.replies[0], nil
-}
 
 // A leader encodes an entry, but loses and regains the leadership before the entry reaches the log. Its
 // timestamp and reads belong to the old term, so it must not be applied.
 func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "k", "1")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "1")
 		clock := n.Clock()
-		lead := n.lead.Current()
-		e := oplog.Entry{Term: lead.Term - 1, Stamp: lead.Now() + 1e9, Requests: []oplog.Request{n.request(call("INCR", "k"))}}
-		f := n.raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
-		must(t, f.Error())
+		lead := n.Period()
+		e := oplog.Entry{Term: lead.Term - 1, Stamp: lead.Now() + 1e9, Requests: []oplog.Request{n.Request(grouptest.Call("INCR", "k"))}}
+		f := n.Raft().ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
+		grouptest.Must(t, f.Error())
 		if !f.Response().(applied.Result).Void {
 			t.Error("the entry is not void")
 		}
-		if v := n.must("GET", "k"); v.Str != "1" {
+		if v := n.Must("GET", "k"); v.Str != "1" {
 			t.Errorf("entry of an older term was applied: GET k = %+v", v)
 		}
 		if n.Clock()-clock > 1000 {
 			t.Errorf("entry of an older term advanced the clock by %d ms", n.Clock()-clock)
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n := r.leader()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		for to, want := range map[string]string{"l1": "is not a voter", "nobody": "has no replica"} {
@@ -181,15 +61,15 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 		if !n.IsLeader() {
 			t.Error("leader stepped down after a rejected transfer")
 		}
-		target := r.follower()
-		if err := n.TransferLeadership(ctx, target.name); err != nil {
+		target := r.Follower()
+		if err := n.TransferLeadership(ctx, target.Node); err != nil {
 			t.Error(err)
 		}
-		if r.leader(n.name) != target {
-			t.Errorf("transfer target %s is not the leader", target.name)
+		if r.Leader(n.Node) != target {
+			t.Errorf("transfer target %s is not the leader", target.Node)
 		}
-		target.must("SET", "k", "v")
-		if _, err := n.do("SET", "k", "v"); !errors.Is(err, groupapi.ErrNotLeader) {
+		target.Must("SET", "k", "v")
+		if _, err := n.Do("SET", "k", "v"); !errors.Is(err, groupapi.ErrNotLeader) {
 			t.Errorf("SET on the former leader = %v, want ErrNotLeader", err)
 		}
 	}, "n1", "n2", "n3", "l1")
@@ -197,32 +77,32 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 
 // Requests that arrive during a leadership transfer are not rejected; they run after the transfer fails.
 func TestRequestsDuringFailedLeadershipTransferSucceedAfterwards(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n, target := r.leader(), r.follower()
-		n.must("SET", "k", "1")
-		r.net.Isolate(target.name)
-		n.must("SET", "k", "2") // the transfer target does not receive this entry
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n, target := r.Leader(), r.Follower()
+		n.Must("SET", "k", "1")
+		r.Net.Isolate(target.Node)
+		n.Must("SET", "k", "2") // the transfer target does not receive this entry
 		began := time.Now()
 		transferred := make(chan error, 1)
-		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()
-		r.wait("the transfer to start", n.members.transferring.Load)
-		if err := n.TransferLeadership(context.Background(), target.name); !errors.Is(err, ErrTransferring) {
+		go func() { transferred <- n.TransferLeadership(context.Background(), target.Node) }()
+		r.Wait("the transfer to start", n.Transferring)
+		if err := n.TransferLeadership(context.Background(), target.Node); !errors.Is(err, group.ErrTransferring) {
 			t.Errorf("concurrent transfer = %v, want ErrTransferring", err)
 		}
-		if err := n.ChangeMembership(placement.Step{Action: placement.Add, Name: "n4"}); !errors.Is(err, ErrTransferring) {
+		if err := n.ChangeMembership(placement.Step{Action: placement.Add, Name: "n4"}); !errors.Is(err, group.ErrTransferring) {
 			t.Errorf("membership change during a transfer = %v, want ErrTransferring", err)
 		}
-		n.must("SET", "k", "3")
+		n.Must("SET", "k", "3")
 		if err := <-transferred; err == nil || !n.IsLeader() {
 			t.Errorf("transfer to a partitioned node = %v, want an error and no change of leader", err)
 		}
-		if took := time.Since(began); took > 2*n.cfg.Timing.Election+time.Second {
+		if took := time.Since(began); took > 2*n.Config.Timing.Election+time.Second {
 			t.Errorf("write waited %v, longer than the transfer timeout", took)
 		}
-		r.net.HealAll()
-		r.wait("the transfer to succeed", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
-		if v, err := r.leader(n.name).get("k"); err != nil || v.Str != "3" {
+		r.Net.HealAll()
+		r.Wait("the transfer to succeed", func() bool { return n.TransferLeadership(context.Background(), target.Node) == nil })
+		if v, err := r.Leader(n.Node).Get("k"); err != nil || v.Str != "3" {
 			t.Errorf("GET k = %+v, %v; want 3", v, err)
 		}
 	}, "n1", "n2", "n3")
@@ -230,36 +110,36 @@ func TestRequestsDuringFailedLeadershipTransferSucceedAfterwards(t *testing.T) {
 
 // The group accepts requests again after a transfer to a dead node.
 func TestLeaderAcceptsWritesAfterFailedLeadershipTransfer(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n, target := r.leader(), r.follower()
-		r.crash(target.name)
-		n.must("SET", "k", "v")
-		if err := n.TransferLeadership(context.Background(), target.name); err == nil {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n, target := r.Leader(), r.Follower()
+		r.Crash(target.Node)
+		n.Must("SET", "k", "v")
+		if err := n.TransferLeadership(context.Background(), target.Node); err == nil {
 			t.Error("transfer to a crashed node succeeded")
 		}
-		n.must("SET", "k", "v")
+		n.Must("SET", "k", "v")
 	}, "n1", "n2", "n3")
 }
 
 // The target receives all entries before it campaigns. Otherwise it would lose, and leave the group without a
 // leader in the meantime.
 func TestTransferTargetCatchesUpBeforeCampaigning(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n, target := r.leader(), r.follower()
-		n.must("SET", "k", "0")
-		r.net.Delay(n.name, target.name, 100*time.Millisecond)
-		term := n.raft.CurrentTerm()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n, target := r.Leader(), r.Follower()
+		n.Must("SET", "k", "0")
+		r.Net.Delay(n.Node, target.Node, 100*time.Millisecond)
+		term := n.Status().Term
 		for range 20 {
-			n.must("SET", "k", "1")
+			n.Must("SET", "k", "1")
 		}
-		if have := target.raft.LastIndex(); have >= n.raft.LastIndex() {
+		if have := target.Status().LastLog; have >= n.Status().LastLog {
 			t.Fatalf("target already has all %d entries, but the test needs it to lag", have)
 		}
-		must(t, n.TransferLeadership(context.Background(), target.name))
-		r.wait("the transfer target to lead", target.IsLeader)
-		if now := target.raft.CurrentTerm(); now != term+1 {
+		grouptest.Must(t, n.TransferLeadership(context.Background(), target.Node))
+		r.Wait("the transfer target to lead", target.IsLeader)
+		if now := target.Status().Term; now != term+1 {
 			t.Errorf("term went from %d to %d, want a single election", term, now)
 		}
 	}, "n1", "n2", "n3")
@@ -268,29 +148,29 @@ func TestTransferTargetCatchesUpBeforeCampaigning(t *testing.T) {
 // Transfers fail because the target is unresponsive, and the leadership is then lost and regained. With the
 // library's own transfer, the leader would reject all entries afterwards (hashicorp/raft#696).
 func TestReelectedLeaderAcceptsWritesAfterFailedLeadershipTransfers(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n, target := r.leader(), r.follower()
-		n.must("SET", "k", "1")
-		r.net.Delay(target.name, n.name, 8*time.Second) // delays the target's responses
-		n.must("SET", "k", "2")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n, target := r.Leader(), r.Follower()
+		n.Must("SET", "k", "1")
+		r.Net.Delay(target.Node, n.Node, 8*time.Second) // delays the target's responses
+		n.Must("SET", "k", "2")
 		for range 3 {
-			if err := n.TransferLeadership(context.Background(), target.name); err == nil {
+			if err := n.TransferLeadership(context.Background(), target.Node); err == nil {
 				t.Error("transfer to an unresponsive node succeeded")
 			}
 		}
-		r.net.Isolate(n.name)
-		r.net.Delay(target.name, n.name, 0)
-		r.leader(n.name).must("SET", "k", "3")
-		r.net.HealAll()
-		r.wait("the first leader to be re-elected", func() bool {
+		r.Net.Isolate(n.Node)
+		r.Net.Delay(target.Node, n.Node, 0)
+		r.Leader(n.Node).Must("SET", "k", "3")
+		r.Net.HealAll()
+		r.Wait("the first leader to be re-elected", func() bool {
 			if n.IsLeader() {
 				return true
 			}
-			next := r.leader()
-			return next.TransferLeadership(context.Background(), n.name) == nil && r.leader() == n
+			next := r.Leader()
+			return next.TransferLeadership(context.Background(), n.Node) == nil && r.Leader() == n
 		})
-		n.must("SET", "k", "4")
+		n.Must("SET", "k", "4")
 	}, "n1", "n2", "n3")
 }
 
@@ -299,16 +179,16 @@ func TestReelectedLeaderAcceptsWritesAfterFailedLeadershipTransfers(t *testing.T
 func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 	for i := range 12 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.heartbeats = i%2 == 0
-				r.openAll()
-				n := r.leader()
-				n.must("SET", "k", "0")
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Heartbeats = i%2 == 0
+				r.OpenAll()
+				n := r.Leader()
+				n.Must("SET", "k", "0")
 				if i%3 == 0 {
-					r.net.Isolate(n.name)
+					r.Net.Isolate(n.Node)
 				} else {
 					for _, other := range []string{"n1", "n2", "n3"} {
-						r.net.Latency(n.name, other, time.Duration(i)*time.Millisecond)
+						r.Net.Latency(n.Node, other, time.Duration(i)*time.Millisecond)
 					}
 				}
 				var asked, answered atomic.Int64
@@ -318,8 +198,8 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 					wg.Go(func() {
 						for {
 							asked.Add(2)
-							n.queue.Submit(&proposer.Proposal{Request: incr, Done: func(answer.Answer) { answered.Add(1) }})
-							n.reader.ReadIndex(j%2 == 0, func(error) { answered.Add(1) })
+							n.Queue().Submit(&proposer.Proposal{Request: incr, Done: func(answer.Answer) { answered.Add(1) }})
+							n.Reader().ReadIndex(j%2 == 0, func(error) { answered.Add(1) })
 							select {
 							case <-stop:
 								return
@@ -332,10 +212,10 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 				if err := n.Close(); err != nil {
 					t.Error(err)
 				}
-				delete(r.running, n.name)
+				delete(r.Running, n.Node)
 				close(stop)
 				wg.Wait()
-				r.net.Crash(n.name)
+				r.Net.Crash(n.Node)
 				time.Sleep(time.Minute)
 				if asked.Load() != answered.Load() {
 					t.Errorf("%d requests got %d callbacks, want one each", asked.Load(), answered.Load())
@@ -346,4 +226,49 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 }
 
 // incr is a request from an unregistered proposer. Its entry is applied, but the request is rejected.
-var incr = (&oplog.Request{Kind: oplog.Run, ProposerID: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)
+var incr = (&oplog.Request{Kind: oplog.Run, ProposerID: 99, Seq: 1, Calls: grouptest.OneCall("INCR", "k")}).Append(nil)
+
+// The no-op waits for the corrupt entry, and its callback reads the state.
+func TestReplicaThatFailsInApplyAnswersPendingReads(t *testing.T) {
+	grouptest.RunScripted(t, func(r *grouptest.Harness) {
+		n := r.Leader()
+		n.Must("SET", "k", "v")
+		r.Disks[n.Node].Stall()
+		n.Raft().ApplyLog(raft.Log{Data: []byte("corrupt")}, 0)
+		r.Wait("the followers to commit the entry", func() bool { return n.Status().Commit > n.Status().Applied })
+		noOp := n.Send(n.Request(grouptest.Call("SET", "k", "x", "NX")), false)
+		time.Sleep(50 * time.Millisecond) // for its ReadIndex round
+		r.Disks[n.Node].Repair()
+		if out := <-noOp; !errors.Is(out.Err, groupapi.ErrStopped) {
+			t.Errorf("SET NX = %+v, want ErrStopped", out)
+		}
+		r.Wait("the call of Fatal", func() bool { return len(n.Failures()) == 1 })
+	})
+}
+
+// The lease expires with its grants during a partition, and is reacquired afterwards.
+func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Heartbeats = true
+		r.Configure = func(c *group.Config) { c.Timing.LeaseGrant = 500 * time.Millisecond }
+		r.OpenAll()
+		lead := r.Leader()
+		leased := func() bool { l := lead.Period(); return l != nil && lead.Lease().Valid(l) }
+		r.Wait("the leader to get a lease", leased)
+		for _, name := range []string{"a", "b", "c"} {
+			if name != lead.Node {
+				r.Net.Cut(lead.Node, name)
+			}
+		}
+		time.Sleep(500 * time.Millisecond)
+		if leased() {
+			t.Error("lease is still valid after its grants expired")
+		}
+		r.Net.HealAll()
+		r.Wait("a new lease", func() bool {
+			now := r.Leader()
+			l := now.Period()
+			return l != nil && now.Lease().Valid(l)
+		})
+	}, "a", "b", "c")
+}

@@ -1,4 +1,4 @@
-package group
+package group_test
 
 import (
 	"testing"

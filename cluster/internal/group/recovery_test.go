@@ -1,10 +1,11 @@
-package group
+package group_test
 
 import (
 	"strings"
 	"testing"
 	"time"
 
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
 )
 
@@ -12,18 +13,18 @@ import (
 // a stub.
 func TestLogEndReportsTimeOfUnappliedLastEntry(t *testing.T) {
 	for _, size := range []int{100, 2 * raftshim.StubThreshold} {
-		runGroup(t, func(r *harness) {
-			r.openAll()
+		grouptest.Run(t, func(r *grouptest.Harness) {
+			r.OpenAll()
 			time.Sleep(time.Minute)
 			began := time.Now()
-			r.leader().must("SET", "k", strings.Repeat("x", size))
-			r.awaitConvergence()
+			r.Leader().Must("SET", "k", strings.Repeat("x", size))
+			r.AwaitConvergence()
 			ended := time.Now()
-			for _, s := range r.servers {
-				r.crash(string(s.ID))
+			for _, s := range r.Servers {
+				r.Crash(string(s.ID))
 			}
 			time.Sleep(time.Hour)
-			if _, wall, err := r.open("b").LogEnd(); err != nil || wall < began.UnixMilli() || wall > ended.UnixMilli() {
+			if _, wall, err := r.Open("b").LogEnd(); err != nil || wall < began.UnixMilli() || wall > ended.UnixMilli() {
 				t.Errorf("value of %d bytes: LogEnd = %v, %v; want the time of the write", size, time.UnixMilli(wall), err)
 			}
 		}, "a", "b", "c")

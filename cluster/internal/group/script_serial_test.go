@@ -1,4 +1,4 @@
-package group
+package group_test
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/fsm"
@@ -54,7 +56,7 @@ const (
 var serialKeys = strings.Fields("free claimed string list set zset hash hll stream lock semaphore resource")
 
 // serialScripts adds a function that runs innerScript.
-type serialScripts struct{ lineScripts }
+type serialScripts struct{ grouptest.LineScripts }
 
 func (s serialScripts) Function(name string) (scripts.Function, bool) {
 	return scripts.Function{
@@ -74,14 +76,14 @@ func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
 	}
-	runGroup(t, func(r *harness) {
-		r.config = func(cfg *Config) { cfg.Scripts.Engine = serialScripts{} }
-		s := &serialTest{replica: r.open("v")}
-		r.leader()
-		s.must("SET", "k", "v")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(cfg *group.Config) { cfg.Scripts.Engine = serialScripts{} }
+		s := &serialTest{Replica: r.Open("v")}
+		r.Leader()
+		s.Must("SET", "k", "v")
 		synctest.Wait()
-		s.lead.Current().Clock -= (24 * time.Hour).Milliseconds() // stops the cluster clock, so that no reply depends on timing
-		for _, spec := range clientCommands(dataTable.Specs()) {
+		s.Period().Clock -= (24 * time.Hour).Milliseconds() // stops the cluster clock, so that no reply depends on timing
+		for _, spec := range clientCommands(grouptest.Table.Specs()) {
 			for _, example := range s.examples(spec) {
 				s.check(example, oplog.Run, false)
 				s.check(example, oplog.Exec, false)
@@ -110,7 +112,7 @@ func clientCommands(specs []*command.Spec) (list []*command.Spec) {
 }
 
 type serialTest struct {
-	*replica
+	*grouptest.Replica
 	cases   int
 	names   *strings.Replacer // replaces the variables in commands
 	failing []string          // the commands whose examples all get errors
@@ -121,8 +123,8 @@ func (s *serialTest) reset() {
 	s.cases++
 	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION", "EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases))
 	for _, c := range s.calls(serialSetup) {
-		if out := <-s.send(s.request(c), false); out.err != nil || out.replies[0].IsError() {
-			s.harness.t.Fatalf("%q = %+v", c.Args, out)
+		if out := <-s.Send(s.Request(c), false); out.Err != nil || out.Replies[0].IsError() {
+			s.Harness.T.Fatalf("%q = %+v", c.Args, out)
 		}
 	}
 	synctest.Wait()
@@ -138,16 +140,16 @@ func (s *serialTest) calls(lines string) (calls []command.Call) {
 				args[i] = fmt.Sprint(s.tokenOf(args[i-1]))
 			}
 		}
-		calls = append(calls, call(args...))
+		calls = append(calls, grouptest.Call(args...))
 	}
 	return calls
 }
 
 func (s *serialTest) tokenOf(key string) uint64 {
-	last := s.machine().LastToken()
+	last := s.Machine().LastToken()
 	for token := last; token > last-uint64(len(serialKeys)); token-- {
 		for _, check := range []string{"LOCK.CHECK", "SEM.CHECK"} {
-			if s.machine().Read(call(check, key, fmt.Sprint(token))).Int == 1 {
+			if s.Machine().Read(grouptest.Call(check, key, fmt.Sprint(token))).Int == 1 {
 				return token
 			}
 		}
@@ -223,7 +225,7 @@ func (s *serialTest) examples(spec *command.Spec) (lines []string) {
 			if !spec.ArityOK(len(c.Args)) || i == 1 && len(lines) > 0 {
 				continue
 			}
-			reply := applyCalls(s.harness.t, s.machine().Preview(), s.calls(serialScript)[0], c)[1]
+			reply := applyCalls(s.Harness.T, s.Machine().Preview(), s.calls(serialScript)[0], c)[1]
 			if text := fmt.Sprint(reply); !reply.IsError() && !replies[text] && (len(replies) < 2 || spec.Has(command.NoScript)) {
 				lines, replies[text] = append(lines, line), true
 			}
@@ -244,7 +246,7 @@ func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value
 	calls = slices.Clone(calls)
 	for i, c := range calls {
 		if c.Spec.RunsScript() {
-			calls[i] = call(strings.Fields(innerScript)...)
+			calls[i] = grouptest.Call(strings.Fields(innerScript)...)
 		}
 	}
 	e := oplog.Entry{
@@ -255,26 +257,26 @@ func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value
 		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: calls}},
 	}
 	outcomes, err := m.Apply(m.Index()+1, m.Term(), &e)
-	must(t, err)
+	grouptest.Must(t, err)
 	return outcomes[0].Replies
 }
 
 // check runs a command behind the slow script in one request, or as the script's last command.
 func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 	s.reset()
-	t, initial := s.harness.t, s.machine().Preview()
+	t, initial := s.Harness.T, s.Machine().Preview()
 	claim, tested, other := s.calls(serialScript)[0], s.calls(line)[0], s.calls(serialOther)
 	script := serialScript + "\nsleep 50ms"
-	req := s.request(call("EVAL", script, "0"), tested)
+	req := s.Request(grouptest.Call("EVAL", script, "0"), tested)
 	req.Kind = kind
 	if inScript {
-		req.Calls = oneCall("EVAL", script+"\n"+line, "0")
+		req.Calls = grouptest.OneCall("EVAL", script+"\n"+line, "0")
 	}
-	slow := s.send(req, false)
-	time.Sleep(2 * slowScript)
-	theirs, ours := <-s.send(oplog.Request{Kind: oplog.FromLeader, Calls: other}, false), <-slow
-	if ours.err != nil || theirs.err != nil {
-		t.Fatalf("%s: %v; the other client: %v", line, ours.err, theirs.err)
+	slow := s.Send(req, false)
+	time.Sleep(2 * grouptest.SlowScript)
+	theirs, ours := <-s.Send(oplog.Request{Kind: oplog.FromLeader, Calls: other}, false), <-slow
+	if ours.Err != nil || theirs.Err != nil {
+		t.Fatalf("%s: %v; the other client: %v", line, ours.Err, theirs.Err)
 	}
 	synctest.Wait()
 	outcome := func(m fsm.Machine, reply resp.Value, others []resp.Value) string {
@@ -283,7 +285,7 @@ func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 		}
 		return fmt.Sprintf("reply %v\nother client %v\n%s", reply, others, s.describe(m))
 	}
-	got, serial := outcome(s.machine(), ours.replies[len(ours.replies)-1], theirs.replies), []string{}
+	got, serial := outcome(s.Machine(), ours.Replies[len(ours.Replies)-1], theirs.Replies), []string{}
 	for before := range 3 { // how many of the two commands precede the other client's
 		if before == 1 && (kind == oplog.Exec || inScript) {
 			continue
@@ -302,7 +304,7 @@ func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 // describe returns the state that clients can see.
 func (s *serialTest) describe(m fsm.Machine) string {
 	read := func(db int, args ...string) resp.Value {
-		c := call(args...)
+		c := grouptest.Call(args...)
 		c.DB = db
 		return m.Read(c)
 	}

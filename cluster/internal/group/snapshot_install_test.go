@@ -1,4 +1,4 @@
-package group
+package group_test
 
 import (
 	"context"
@@ -14,7 +14,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
 	"phonond/cluster/internal/group/storage"
 )
@@ -44,35 +46,35 @@ func (s slowSink) Write(b []byte) (int, error) {
 
 // runDuringInstall runs a test on three voters while one of them spends at least half a minute installing a
 // snapshot. The leader takes a snapshot every few seconds.
-func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *replica, s *slowSnapshots)) {
+func runDuringInstall(t *testing.T, test func(r *grouptest.Harness, leader, installs *grouptest.Replica, s *slowSnapshots)) {
 	dir := t.TempDir()
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		slow := map[string]*slowSnapshots{}
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.SnapshotEntries = 1, 16, 32
 			files, err := storage.OpenSnapshots(filepath.Join(dir, c.Node), slog.New(slog.DiscardHandler))
-			must(t, err)
+			grouptest.Must(t, err)
 			c.Storage.Path, c.Storage.Snapshots = filepath.Join(dir, c.Node), files
 			if s := slow[c.Node]; s != nil {
 				s.SnapshotStore, c.Storage.Snapshots = files, s
 				c.Limits.SnapshotEntries = 1 << 30 // this replica takes no snapshots itself
 			}
 		}
-		r.openAll()
-		n := r.leader()
-		r.awaitConvergence()
-		away := r.follower().name
-		r.crash(away)
-		n.must("SET", "large", strings.Repeat("v", 1<<20)) // the snapshot writes this value in 32 parts
+		r.OpenAll()
+		n := r.Leader()
+		r.AwaitConvergence()
+		away := r.Follower().Node
+		r.Crash(away)
+		n.Must("SET", "large", strings.Repeat("v", 1<<20)) // the snapshot writes this value in 32 parts
 		for i := range 100 {
-			n.must("SET", "k", fmt.Sprint(i))
+			n.Must("SET", "k", fmt.Sprint(i))
 		}
 		time.Sleep(raftshim.RetentionTime) // wait until the leader stops retaining the log for this follower
-		must(t, n.Snapshot())
+		grouptest.Must(t, n.Snapshot())
 		s := &slowSnapshots{part: time.Second}
 		slow[away] = s
-		back := r.open(away)
-		r.wait("the snapshot installation to start", func() bool { return s.begun.Load() == 1 })
+		back := r.Open(away)
+		r.Wait("the snapshot installation to start", func() bool { return s.begun.Load() == 1 })
 		test(r, n, back, s)
 	}, "n1", "n2", "n3")
 }
@@ -80,39 +82,39 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 // While a follower installs a snapshot, the leader writes more entries than raft keeps, and takes newer
 // snapshots. The follower must not need a second one.
 func TestFollowerNeedsOnlyOneSnapshotUnderLoad(t *testing.T) {
-	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
+	runDuringInstall(t, func(r *grouptest.Harness, n, back *grouptest.Replica, s *slowSnapshots) {
 		before := n.Status().Snapshots
 		for range 900 {
-			n.must("INCR", "count")
+			n.Must("INCR", "count")
 			time.Sleep(100 * time.Millisecond)
 		}
 		if taken := n.Status().Snapshots - before; taken < 5 {
 			t.Errorf("leader took %d snapshots, but the test needs at least 5", taken)
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 		if sent := s.begun.Load(); sent != 1 {
 			t.Errorf("follower was sent %d snapshots, want 1", sent)
 		}
-		time.Sleep(2 * snapshotPoll)
-		must(t, n.Snapshot())
-		if first, _ := r.disks[n.name].FirstIndex(); n.raft.LastIndex()-first > 50 {
-			t.Errorf("leader still retains %d entries, want at most 50", n.raft.LastIndex()-first)
+		time.Sleep(2 * grouptest.SnapshotPoll)
+		grouptest.Must(t, n.Snapshot())
+		if first, _ := r.Disks[n.Node].FirstIndex(); n.Status().LastLog-first > 50 {
+			t.Errorf("leader still retains %d entries, want at most 50", n.Status().LastLog-first)
 		}
 	})
 }
 
 // A follower counts toward the quorum while it installs a snapshot.
 func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
-	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
-		term := n.raft.CurrentTerm()
-		for _, server := range r.servers {
-			if name := string(server.ID); name != n.name && name != back.name {
-				r.crash(name)
+	runDuringInstall(t, func(r *grouptest.Harness, n, back *grouptest.Replica, s *slowSnapshots) {
+		term := n.Status().Term
+		for _, server := range r.Servers {
+			if name := string(server.ID); name != n.Node && name != back.Node {
+				r.Crash(name)
 			}
 		}
-		r.wait("the snapshot to be installed", func() bool { return back.Status().RestoreTook > 0 })
-		n.must("SET", "k", "after")
-		if now := n.raft.CurrentTerm(); now != term {
+		r.Wait("the snapshot to be installed", func() bool { return back.Status().RestoreTook > 0 })
+		n.Must("SET", "k", "after")
+		if now := n.Status().Term; now != term {
 			t.Errorf("term changed from %d to %d", term, now)
 		}
 	})
@@ -125,25 +127,25 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
 	}
-	for name, limit := range map[string]func(*Limits){
+	for name, limit := range map[string]func(*group.Limits){
 		// The limit is reached between two polls. At a poll, a replica that lags by one entry would wait for the next.
-		"entries": func(l *Limits) { l.SnapshotEntries = 575 },
-		"bytes":   func(l *Limits) { l.SnapshotBytes = 600 * 1000 },
-		"time":    func(l *Limits) { l.SnapshotInterval = time.Minute },
+		"entries": func(l *group.Limits) { l.SnapshotEntries = 575 },
+		"bytes":   func(l *group.Limits) { l.SnapshotBytes = 600 * 1000 },
+		"time":    func(l *group.Limits) { l.SnapshotInterval = time.Minute },
 	} {
 		t.Run(name, func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.config = func(c *Config) {
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Configure = func(c *group.Config) {
 					c.Limits.SnapshotInterval = 1000 * time.Hour
 					limit(&c.Limits)
 				}
-				r.openAll()
-				n, value := r.leader(), strings.Repeat("v", 850)
+				r.OpenAll()
+				n, value := r.Leader(), strings.Repeat("v", 850)
 				taken, last := map[string]int64{}, time.Time{}
 				for range 3000 { // five minutes in total
-					n.must("SET", "k", value)
+					n.Must("SET", "k", value)
 					time.Sleep(100 * time.Millisecond)
-					for name, n := range r.running {
+					for name, n := range r.Running {
 						if now := n.Status().Snapshots; now > taken[name] {
 							if pause := time.Since(last); pause < 10*time.Second {
 								t.Errorf("%s took a snapshot %v after another replica, want at least 10s", name, pause)
@@ -152,7 +154,7 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 						}
 					}
 				}
-				for name := range r.running {
+				for name := range r.Running {
 					if taken[name] < 4 || taken[name] > 6 {
 						t.Errorf("%s took %d snapshots in five minutes, want 4 to 6", name, taken[name])
 					}
@@ -164,19 +166,19 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 
 // Closing the replica aborts the snapshot that is being written.
 func TestCloseAbortsSnapshotInProgress(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		s := &slowSnapshots{SnapshotStore: raft.NewInmemSnapshotStore(), part: time.Second}
-		r.config = func(c *Config) { c.Storage.Snapshots = s }
-		n := r.open("v")
-		r.leader()
+		r.Configure = func(c *group.Config) { c.Storage.Snapshots = s }
+		n := r.Open("v")
+		r.Leader()
 		for i := range 100 {
-			n.must("SET", fmt.Sprint("key-", i), strings.Repeat("v", 100<<10))
+			n.Must("SET", fmt.Sprint("key-", i), strings.Repeat("v", 100<<10))
 		}
 		taken := make(chan error, 1)
 		go func() { taken <- n.Snapshot() }()
-		r.wait("the snapshot to start", func() bool { return s.begun.Load() == 1 })
+		r.Wait("the snapshot to start", func() bool { return s.begun.Load() == 1 })
 		began := time.Now()
-		r.crash("v")
+		r.Crash("v")
 		if took := time.Since(began); took > 3*time.Second {
 			t.Errorf("Close took %v, want at most 3s", took)
 		}
@@ -203,21 +205,21 @@ func (s slowReader) Read(b []byte) (int, error) {
 
 // When Config.OpenContext is cancelled, Open does not read the rest of the snapshot.
 func TestCancelledOpenAbortsSnapshotRestore(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		n := r.open("v")
-		r.leader()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		n := r.Open("v")
+		r.Leader()
 		for i := range 100 {
-			n.must("SET", fmt.Sprint("key-", i), strings.Repeat("v", 100<<10))
+			n.Must("SET", fmt.Sprint("key-", i), strings.Repeat("v", 100<<10))
 		}
-		must(t, n.Snapshot())
-		r.crash("v")
+		grouptest.Must(t, n.Snapshot())
+		r.Crash("v")
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			c.Storage.Snapshots, c.OpenContext = slowReads{c.Storage.Snapshots}, ctx
 		}
 		began := time.Now()
-		if _, err := r.tryOpen("v"); !errors.Is(err, groupapi.ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {
+		if _, err := r.TryOpen("v"); !errors.Is(err, groupapi.ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {
 			t.Errorf("Open = %v, want an aborted snapshot restore", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {

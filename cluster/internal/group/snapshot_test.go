@@ -1,11 +1,18 @@
-package group
+package group_test
 
 import (
 	"fmt"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/changefeed"
 	"phonond/redisproto/command"
@@ -14,57 +21,57 @@ import (
 
 // The leader has compacted the entries that a lagging replica is missing, so it must send a snapshot.
 func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "before", "1")
-		r.awaitConvergence()
-		away := r.follower().name
-		r.crash(away)
-		had, _ := r.disks[away].LastIndex()
-		for i := range 2 * DefaultLimits().TrailingEntries {
-			n.must("SET", fmt.Sprintf("key-%d", i), "v")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(c *group.Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "before", "1")
+		r.AwaitConvergence()
+		away := r.Follower().Node
+		r.Crash(away)
+		had, _ := r.Disks[away].LastIndex()
+		for i := range 2 * group.DefaultLimits().TrailingEntries {
+			n.Must("SET", fmt.Sprintf("key-%d", i), "v")
 		}
-		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
-		must(t, n.Snapshot())
-		if first, _ := r.disks[n.name].FirstIndex(); first <= had+1 {
+		time.Sleep(2 * grouptest.SnapshotPoll) // wait until the group has recomputed how much log to retain
+		grouptest.Must(t, n.Snapshot())
+		if first, _ := r.Disks[n.Node].FirstIndex(); first <= had+1 {
 			t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)
 		}
-		back := r.open(away)
-		r.awaitConvergence()
-		n.must("INCR", "before")
-		r.awaitConvergence()
-		if v := back.Read([]command.Call{call("GET", "before"), call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(DefaultLimits().TrailingEntries)+1 {
+		back := r.Open(away)
+		r.AwaitConvergence()
+		n.Must("INCR", "before")
+		r.AwaitConvergence()
+		if v := back.Read([]command.Call{grouptest.Call("GET", "before"), grouptest.Call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(group.DefaultLimits().TrailingEntries)+1 {
 			t.Errorf("GET before and DBSIZE on the follower = %+v, want the leader's state", v)
 		}
 		// The replica can also restart from the snapshot that it received.
-		r.crash(away)
-		r.open(away)
-		r.awaitConvergence()
+		r.Crash(away)
+		r.Open(away)
+		r.AwaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
 // A restored snapshot does not list the keys that changed. The reader of changefeed.Feed (the mirror) learns that
 // it may have missed changes, and sees the state that includes them.
 func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		var changes *changefeed.Feed
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			changes = changefeed.New(func(int, string) bool { return true }, 10)
 			c.Machine.Changes = changes
 		}
-		n := r.open("v")
-		r.leader()
-		n.must("SET", "before", "1")
+		n := r.Open("v")
+		r.Leader()
+		n.Must("SET", "before", "1")
 		if changes.Len() != 1 || changes.Since() != 0 {
 			t.Fatalf("change log has %d changes since version %d, want 1 since 0", changes.Len(), changes.Since())
 		}
-		must(t, n.Snapshot())
-		n.must("SET", "after", "2")
-		r.crash("v")
-		n = r.open("v")
-		r.leader()
+		grouptest.Must(t, n.Snapshot())
+		n.Must("SET", "after", "2")
+		r.Crash("v")
+		n = r.Open("v")
+		r.Leader()
 		n.View(func(m fsm.State) {
 			since, list := changes.Since(), changes.Take(10)
 			if since != 1 || len(list) != 1 || list[0].Key != "after" || list[0].Version != m.StateVersion() {
@@ -78,7 +85,7 @@ func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
 }
 
 func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
-	never := Limits{
+	never := group.Limits{
 		SnapshotInterval: 1000 * time.Hour,
 		SnapshotEntries:  1 << 40,
 		SnapshotBytes:    1 << 50,
@@ -87,26 +94,26 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name  string
-		limit func(*Limits)
-		write func(n *replica)
+		limit func(*group.Limits)
+		write func(n *grouptest.Replica)
 		due   time.Duration // expected time from the write to the snapshot
 	}{
-		{"entries", func(l *Limits) { l.SnapshotEntries = 20 }, func(n *replica) {
+		{"entries", func(l *group.Limits) { l.SnapshotEntries = 20 }, func(n *grouptest.Replica) {
 			for range 25 {
-				n.must("INCR", "k")
+				n.Must("INCR", "k")
 			}
-		}, snapshotPoll},
-		{"bytes", func(l *Limits) { l.SnapshotBytes = 100_000 }, func(n *replica) {
-			n.must("SET", "k", strings.Repeat("x", 100_000))
-		}, snapshotPoll},
-		{"time", func(l *Limits) { l.SnapshotInterval = time.Minute }, func(n *replica) { n.must("SET", "k", "v") }, time.Minute},
-		{"none", func(*Limits) {}, func(n *replica) { n.must("SET", "k", "v") }, 1000 * time.Hour},
+		}, grouptest.SnapshotPoll},
+		{"bytes", func(l *group.Limits) { l.SnapshotBytes = 100_000 }, func(n *grouptest.Replica) {
+			n.Must("SET", "k", strings.Repeat("x", 100_000))
+		}, grouptest.SnapshotPoll},
+		{"time", func(l *group.Limits) { l.SnapshotInterval = time.Minute }, func(n *grouptest.Replica) { n.Must("SET", "k", "v") }, time.Minute},
+		{"none", func(*group.Limits) {}, func(n *grouptest.Replica) { n.Must("SET", "k", "v") }, 1000 * time.Hour},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.config = func(c *Config) { c.Limits = never; tc.limit(&c.Limits) }
-				n := r.open("v")
-				r.leader()
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Configure = func(c *group.Config) { c.Limits = never; tc.limit(&c.Limits) }
+				n := r.Open("v")
+				r.Leader()
 				tc.write(n)
 				began := time.Now()
 				var taken time.Duration
@@ -124,7 +131,7 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 					}
 				case s.Snapshots != 1:
 					t.Errorf("took %d snapshots in ten mostly idle minutes, want 1", s.Snapshots)
-				case taken > tc.due+2*snapshotPoll || taken < tc.due-2*snapshotPoll:
+				case taken > tc.due+2*grouptest.SnapshotPoll || taken < tc.due-2*grouptest.SnapshotPoll:
 					t.Errorf("snapshot was taken after %v, want %v", taken, tc.due)
 				case s.SnapshotBytes == 0:
 					t.Error("SnapshotBytes = 0 after a snapshot")
@@ -136,9 +143,9 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 
 // The test adds a nondeterministic command. The replica whose state diverges must stop applying entries.
 func TestDivergedReplicaStops(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		odd := ""
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			c.Machine.Table = fsm.NewTable(fsm.ExternalCommand{
 				Spec: command.Spec{Name: "whoami", Arity: 1, Flags: command.Write},
 				Write: func(fsm.StringWriter, [][]byte) resp.Value {
@@ -146,27 +153,75 @@ func TestDivergedReplicaStops(t *testing.T) {
 				},
 			})
 		}
-		r.openAll()
-		n := r.leader()
-		n.must("WHOAMI")
-		r.awaitConvergence()
-		victim := r.follower()
-		odd = victim.name
-		n.must("WHOAMI")
-		n.must("WHOAMI") // this entry carries the leader's digest after the previous one
-		wantFailure(t, victim, fsm.ErrDiverged, "the leader has digest")
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("WHOAMI")
+		r.AwaitConvergence()
+		victim := r.Follower()
+		odd = victim.Node
+		n.Must("WHOAMI")
+		n.Must("WHOAMI") // this entry carries the leader's digest after the previous one
+		grouptest.WantFailure(t, victim, fsm.ErrDiverged, "the leader has digest")
 		applied, _ := victim.Digest()
 		for range 5 {
-			n.must("WHOAMI")
+			n.Must("WHOAMI")
 		}
 		time.Sleep(time.Minute)
 		if now, _ := victim.Digest(); now != applied {
 			t.Errorf("diverged replica kept applying entries, from %d to %d", applied, now)
 		}
-		for _, other := range r.running {
-			if other != victim && len(other.failures()) > 0 {
-				t.Errorf("healthy replica %s failed too: %v", other.name, other.failures())
+		for _, other := range r.Running {
+			if other != victim && len(other.Failures()) > 0 {
+				t.Errorf("healthy replica %s failed too: %v", other.Node, other.Failures())
 			}
 		}
 	}, "n1", "n2", "n3")
+}
+
+// fullSnapshots is a snapshot store on a full disk.
+type fullSnapshots struct{ raft.SnapshotStore }
+
+func (fullSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
+	return nil, &os.PathError{Op: "write", Path: "state.bin", Err: syscall.ENOSPC}
+}
+
+// Unlike a log write, a snapshot that fails with ENOSPC does not stop the node.
+func TestSnapshotFailingWithENOSPCIsNotFatal(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(c *group.Config) { c.Storage.Snapshots = fullSnapshots{c.Storage.Snapshots} }
+		r.Open("v")
+		n := r.Leader()
+		n.Must("SET", "k", "v")
+		if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), "no space left on device") {
+			t.Errorf("Snapshot = %v, want ENOSPC", err)
+		}
+		n.Must("SET", "k", "w")
+		if bad := n.Failures(); len(bad) > 0 {
+			t.Errorf("unexpected call of Fatal: %v", bad)
+		}
+	}, "v")
+}
+
+// A replica that is low on disk space deletes old log entries to make space for new ones.
+func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		s := grouptest.WithSpace(r)
+		r.Open("v")
+		n := r.Leader()
+		kept := 2 * int(group.DefaultLimits().TrailingEntries)
+		for range kept {
+			n.Must("SET", "k", "v")
+		}
+		s.Set(status.SpaceLow, "v")
+		r.Wait("log compaction", func() bool {
+			first, _ := r.Disks["v"].FirstIndex()
+			last, _ := r.Disks["v"].LastIndex()
+			return last-first <= group.DefaultLimits().TrailingEntries
+		})
+		taken := n.Status().Snapshots
+		time.Sleep(time.Minute)
+		if now := n.Status().Snapshots; taken != 1 || now != taken {
+			t.Errorf("took %d snapshots and then %d more, want 1 and 0", taken, now-taken)
+		}
+	}, "v")
 }

@@ -1,4 +1,4 @@
-package group
+package grouptest
 
 import (
 	"errors"
@@ -6,14 +6,14 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/internal/group/storage"
-
 	"github.com/hashicorp/raft"
+
+	"phonond/cluster/internal/group/storage"
 )
 
-// disk is an in-memory storage with injectable faults. It journals every write, so that a test can restore the
+// Disk is an in-memory storage with injectable faults. It journals every write, so that a test can restore the
 // state between any two, as after a crash.
-type disk struct {
+type Disk struct {
 	*raft.InmemStore
 	snapshots raft.SnapshotStore
 
@@ -23,22 +23,23 @@ type disk struct {
 	hang     chan struct{} // if not nil, writes block until this channel is closed
 	slow     time.Duration // how long a write takes
 	read     func(uint64, *raft.Log) error
-	rejected int // number of writes attempted while failWrites was in effect
+	Rejected int // number of writes attempted while FailWrites was in effect
 }
 
-func newDisk() *disk {
-	return &disk{InmemStore: raft.NewInmemStore(), snapshots: storage.Memory().Snapshots}
+// NewDisk returns an empty disk without faults.
+func NewDisk() *Disk {
+	return &Disk{InmemStore: raft.NewInmemStore(), snapshots: storage.Memory().Snapshots}
 }
 
-func (d *disk) storage() *storage.Storage {
+func (d *Disk) storage() *storage.Storage {
 	return &storage.Storage{Path: "test-disk", Logs: d, Stable: d, Snapshots: d.snapshots}
 }
 
-// after returns a copy of the disk as it was after its first n writes.
-func (d *disk) after(n int) *disk {
+// After returns a copy of the disk as it was after its first n writes.
+func (d *Disk) After(n int) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := newDisk()
+	c := NewDisk()
 	for _, write := range d.journal[:n] {
 		if err := write(c.InmemStore); err != nil {
 			panic(err)
@@ -48,59 +49,62 @@ func (d *disk) after(n int) *disk {
 	return c
 }
 
-func (d *disk) writes() int {
+// Writes returns how many writes have succeeded.
+func (d *Disk) Writes() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.journal)
 }
 
-var errDisk = errors.New("input/output error")
+// ErrDisk is the error of a write after [Disk.FailWrites].
+var ErrDisk = errors.New("input/output error")
 
-// failWrites makes all writes fail, including those that hang.
-func (d *disk) failWrites() {
+// FailWrites makes all writes fail, including those that hang.
+func (d *Disk) FailWrites() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.writeErr = errDisk
+	d.writeErr = ErrDisk
 	d.release()
 }
 
-// setLatency makes every write take the given time.
-func (d *disk) setLatency(each time.Duration) {
+// SetLatency makes every write take the given time.
+func (d *Disk) SetLatency(each time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.slow = each
 }
 
-// stall makes all writes hang until repair is called.
-func (d *disk) stall() {
+// Stall makes all writes hang until Repair is called.
+func (d *Disk) Stall() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.hang = make(chan struct{})
 }
 
-// onRead replaces the disk's GetLog with the given function, unless that is nil, until repair is called.
-func (d *disk) onRead(read func(uint64, *raft.Log) error) {
+// OnRead replaces the disk's GetLog with the given function, unless that is nil, until Repair is called.
+func (d *Disk) OnRead(read func(uint64, *raft.Log) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.read = read
 }
 
-func (d *disk) repair() {
+// Repair ends the disk's failures and stalls.
+func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.writeErr, d.read = nil, nil
 	d.release()
 }
 
-// release unblocks the writes that stall made hang. d.mu must be held.
-func (d *disk) release() {
+// release unblocks the writes that Stall made hang. d.mu must be held.
+func (d *Disk) release() {
 	if d.hang != nil {
 		close(d.hang)
 		d.hang = nil
 	}
 }
 
-func (d *disk) write(f func(*raft.InmemStore) error) error {
+func (d *Disk) write(f func(*raft.InmemStore) error) error {
 	d.mu.Lock()
 	hang, slow := d.hang, d.slow
 	d.mu.Unlock()
@@ -111,26 +115,30 @@ func (d *disk) write(f func(*raft.InmemStore) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.writeErr != nil {
-		d.rejected++
+		d.Rejected++
 		return d.writeErr
 	}
 	d.journal = append(d.journal, f)
 	return f(d.InmemStore)
 }
 
-func (d *disk) Set(k, v []byte) error {
+// Set implements [raft.StableStore].
+func (d *Disk) Set(k, v []byte) error {
 	k, v = slices.Clone(k), slices.Clone(v)
 	return d.write(func(s *raft.InmemStore) error { return s.Set(k, v) })
 }
 
-func (d *disk) SetUint64(k []byte, n uint64) error {
+// SetUint64 implements [raft.StableStore].
+func (d *Disk) SetUint64(k []byte, n uint64) error {
 	k = slices.Clone(k)
 	return d.write(func(s *raft.InmemStore) error { return s.SetUint64(k, n) })
 }
 
-func (d *disk) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) }
+// StoreLog implements [raft.LogStore].
+func (d *Disk) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) }
 
-func (d *disk) StoreLogs(ls []*raft.Log) error {
+// StoreLogs implements [raft.LogStore].
+func (d *Disk) StoreLogs(ls []*raft.Log) error {
 	kept := make([]*raft.Log, len(ls))
 	for i, l := range ls {
 		c := *l
@@ -140,11 +148,13 @@ func (d *disk) StoreLogs(ls []*raft.Log) error {
 	return d.write(func(s *raft.InmemStore) error { return s.StoreLogs(kept) })
 }
 
-func (d *disk) DeleteRange(from, to uint64) error {
+// DeleteRange implements [raft.LogStore].
+func (d *Disk) DeleteRange(from, to uint64) error {
 	return d.write(func(s *raft.InmemStore) error { return s.DeleteRange(from, to) })
 }
 
-func (d *disk) GetLog(index uint64, l *raft.Log) error {
+// GetLog implements [raft.LogStore].
+func (d *Disk) GetLog(index uint64, l *raft.Log) error {
 	d.mu.Lock()
 	read := d.read
 	d.mu.Unlock()

@@ -1,4 +1,4 @@
-package group
+package grouptest
 
 import (
 	"context"
@@ -16,11 +16,11 @@ const heartbeatPort = 7380
 
 // serveHeartbeats serves heartbeats for n, and returns the Peers through which n sends its own. They travel
 // over the simulated network, subject to its partitions and delays.
-func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) groupapi.Peers {
-	r.t.Helper()
-	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, heartbeatPort))
+func (r *Harness) serveHeartbeats(n *Replica, host *simnet.Host) groupapi.Peers {
+	r.T.Helper()
+	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.Node, heartbeatPort))
 	if err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	go func() {
 		for {
@@ -77,7 +77,7 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) groupapi.Peers 
 	return heartbeatOnly(ask)
 }
 
-// heartbeatOnly is a [Peers] that sends heartbeats and fails all other messages.
+// heartbeatOnly is a [groupapi.Peers] that sends heartbeats and fails all other messages.
 type heartbeatOnly func(replica string, lease bool) (groupapi.HeartbeatResponse, error)
 
 func (h heartbeatOnly) Heartbeat(replica string, lease bool, done func(groupapi.HeartbeatResponse, error)) {

@@ -1,11 +1,12 @@
-package group
+package leadership_test
 
 import (
 	"context"
 	"strconv"
 	"testing"
 
-	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -13,7 +14,7 @@ import (
 
 // timeScripts is a test script engine whose scripts call TIME twice and add the result to the sorted set
 // KEYS[1], as rate limiters do.
-type timeScripts struct{ lineScripts }
+type timeScripts struct{ grouptest.LineScripts }
 
 func (timeScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) (resp.Value, bool) {
 	ask := [][]byte{[]byte("TIME")}
@@ -35,13 +36,13 @@ func microsOf(reply resp.Value) int64 {
 	return s*1e6 + us
 }
 
-// runTimed is [runGroup] with [timeScripts]. The test passes times to later, which checks that they increase.
-func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
+// runTimed is [grouptest.Run] with [timeScripts]. The test passes times to later, which checks that they increase.
+func runTimed(t *testing.T, test func(r *grouptest.Harness, later func(at int64))) {
 	t.Helper()
-	runGroup(t, func(r *harness) {
-		r.config = func(cfg *Config) { cfg.Scripts.Engine = timeScripts{} }
-		r.heartbeats = true
-		r.openAll()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(cfg *group.Config) { cfg.Scripts.Engine = timeScripts{} }
+		r.Heartbeats = true
+		r.OpenAll()
 		last := int64(0)
 		test(r, func(at int64) {
 			t.Helper()
@@ -54,73 +55,70 @@ func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 }
 
 func TestEachScriptGetsUniqueTimeReply(t *testing.T) {
-	runTimed(t, func(r *harness, later func(int64)) {
-		n := r.leader()
-		n.must("SET", "k", "0")
+	runTimed(t, func(r *grouptest.Harness, later func(int64)) {
+		n := r.Leader()
+		n.Must("SET", "k", "0")
 		var calls []command.Call
 		for range 100 {
-			calls = append(calls, call("EVAL", "x", "1", "w"))
+			calls = append(calls, grouptest.Call("EVAL", "x", "1", "w"))
 		}
 		for range 2 {
-			out := <-n.evaluate(n.request(calls...))
-			if out.err != nil {
-				t.Fatal(out.err)
+			out := <-n.Evaluate(n.Request(calls...))
+			if out.Err != nil {
+				t.Fatal(out.Err)
 			}
-			for _, reply := range out.replies {
+			for _, reply := range out.Replies {
 				later(microsOf(reply))
 			}
 		}
-		if has := n.must("ZCARD", "w"); has.Int != 200 {
+		if has := n.Must("ZCARD", "w"); has.Int != 200 {
 			t.Errorf("ZCARD = %d after 200 scripts, want 200 distinct times", has.Int)
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	})
 }
 
 func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
-	runTimed(t, func(r *harness, later func(int64)) {
-		n := r.leader()
-		n.must("SET", "k", "0")
+	runTimed(t, func(r *grouptest.Harness, later func(int64)) {
+		n := r.Leader()
+		n.Must("SET", "k", "0")
 		for range 3 {
-			req := n.request(call("TIME"), call("SET", "k", "1"), call("TIME"))
-			out := <-n.submit(req)
-			later(microsOf(out.replies[0]))
-			later(microsOf(out.replies[2]))
+			req := n.Request(grouptest.Call("TIME"), grouptest.Call("SET", "k", "1"), grouptest.Call("TIME"))
+			out := <-n.Propose(req)
+			later(microsOf(out.Replies[0]))
+			later(microsOf(out.Replies[2]))
 
-			req = n.request(call("TIME"), call("SET", "k", "1"), call("TIME"))
+			req = n.Request(grouptest.Call("TIME"), grouptest.Call("SET", "k", "1"), grouptest.Call("TIME"))
 			req.Kind = oplog.Exec
-			out = <-n.submit(req)
-			later(microsOf(out.replies[0]))
-			if microsOf(out.replies[0]) != microsOf(out.replies[2]) {
+			out = <-n.Propose(req)
+			later(microsOf(out.Replies[0]))
+			if microsOf(out.Replies[0]) != microsOf(out.Replies[2]) {
 				t.Error("TIME advanced within a transaction")
 			}
-			read := make(chan groupapi.Result, 1)
-			n.reader.Begin(true, func(res groupapi.Result) { read <- res })
-			res := <-read
-			res.Resolve([]command.Call{call("TIME"), call("TIME")})
-			must(t, res.Err)
+			res := n.QueryAll(grouptest.Call("TIME"), grouptest.Call("TIME"))
+			grouptest.Must(t, res.Err)
 			for _, reply := range res.Replies {
 				later(microsOf(reply))
 			}
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	})
 }
 
 func TestTimeReplyIncreasesAcrossLeaderChanges(t *testing.T) {
-	runTimed(t, func(r *harness, later func(int64)) {
-		n := r.leader()
-		n.must("SET", "k", "0")
+	runTimed(t, func(r *grouptest.Harness, later func(int64)) {
+		n := r.Leader()
+		n.Must("SET", "k", "0")
 		for range 4 {
 			for range 3 {
-				later(microsOf(n.eval("x", "w").replies[0]))
+				later(microsOf(n.Eval("x", "w").Replies[0]))
 			}
-			target := r.follower()
-			r.wait("a leadership transfer", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
+			target := r.Follower()
+			r.Wait("a leadership transfer", func() bool { return n.TransferLeadership(context.Background(), target.Node) == nil })
 			n = target
-			r.wait("the transfer target to lead", n.IsLeader)
-			n.must("SET", "k", "0")
+			r.Wait("the transfer target to lead", n.IsLeader)
+			n.Must("SET", "k", "0")
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	})
 }

@@ -1,4 +1,4 @@
-package group
+package raftshim_test
 
 import (
 	"bytes"
@@ -10,14 +10,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/storage"
 	"phonond/redisproto/command"
 )
 
 // onFiles returns a config hook that stores a replica's data in dir. It uses small segments, because raft-wal
 // still returns deleted entries from its open segment.
-func onFiles(t *testing.T, kind, dir string) func(*Config) {
-	return func(c *Config) {
+func onFiles(t *testing.T, kind, dir string) func(*group.Config) {
+	return func(c *group.Config) {
 		c.Storage = openFiles(t, kind, dir)
 	}
 }
@@ -29,48 +31,48 @@ func onFiles(t *testing.T, kind, dir string) func(*Config) {
 func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()
-		runGroup(t, func(r *harness) {
-			r.config = func(c *Config) {
+		grouptest.Run(t, func(r *grouptest.Harness) {
+			r.Configure = func(c *group.Config) {
 				c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0
 				onFiles(t, kind, filepath.Join(dir, c.Node))(c)
 			}
-			r.openAll()
-			n := r.leader()
-			n.must("SET", "before", "1")
-			r.awaitConvergence()
-			away := r.follower()
-			had := away.raft.LastIndex()
-			r.crash(away.name)
+			r.OpenAll()
+			n := r.Leader()
+			n.Must("SET", "before", "1")
+			r.AwaitConvergence()
+			away := r.Follower()
+			had := away.Status().LastLog
+			r.Crash(away.Node)
 			const more = 600
 			for i := range more {
-				n.must("SET", fmt.Sprintf("key-%d", i), "v")
+				n.Must("SET", fmt.Sprintf("key-%d", i), "v")
 			}
-			time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
-			must(t, n.Snapshot())
-			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
+			time.Sleep(2 * grouptest.SnapshotPoll) // wait until the group has recomputed how much log to retain
+			grouptest.Must(t, n.Snapshot())
+			if first, _ := n.Config.Storage.Logs.FirstIndex(); first <= had+1 {
 				t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)
 			}
 			for range 3 { // install a snapshot, then restart from it
-				back := r.open(away.name)
-				r.awaitConvergence()
-				n.must("INCR", "before")
-				r.awaitConvergence()
-				if list, err := back.cfg.Storage.Snapshots.List(); err != nil || len(list) == 0 {
+				back := r.Open(away.Node)
+				r.AwaitConvergence()
+				n.Must("INCR", "before")
+				r.AwaitConvergence()
+				if list, err := back.Config.Storage.Snapshots.List(); err != nil || len(list) == 0 {
 					t.Errorf("the replica was sent no snapshot (%v)", err)
 				}
-				if v := back.Read([]command.Call{call("DBSIZE")}); v[0].Int != more+1 {
+				if v := back.Read([]command.Call{grouptest.Call("DBSIZE")}); v[0].Int != more+1 {
 					t.Errorf("DBSIZE on the follower = %+v, want all keys", v)
 				}
-				r.crash(away.name)
+				r.Crash(away.Node)
 			}
-			r.open(away.name)
-			for name := range r.disks { // restart each replica from its own log
-				r.crash(name)
-				r.leader().must("INCR", "before")
-				r.open(name)
-				r.awaitConvergence()
+			r.Open(away.Node)
+			for name := range r.Disks { // restart each replica from its own log
+				r.Crash(name)
+				r.Leader().Must("INCR", "before")
+				r.Open(name)
+				r.AwaitConvergence()
 			}
-			if v := r.leader().must("GET", "before"); v.Str != "7" {
+			if v := r.Leader().Must("GET", "before"); v.Str != "7" {
 				t.Errorf("GET before = %s, want 7", v.Str)
 			}
 		}, "n1", "n2", "n3")
@@ -84,27 +86,27 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		for _, intact := range []bool{true, false} {
 			dir := t.TempDir()
-			runGroup(t, func(r *harness) {
-				r.config = onFiles(t, kind, dir)
-				n := r.open("v")
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Configure = onFiles(t, kind, dir)
+				n := r.Open("v")
 				var state bytes.Buffer
-				_, err := n.machine().Snapshot().WriteTo(&state)
-				must(t, err)
+				_, err := n.Machine().Snapshot().WriteTo(&state)
+				grouptest.Must(t, err)
 				for i := range uint64(4) {
-					must(t, n.cfg.Storage.Logs.StoreLog(&raft.Log{Index: i + 2, Term: 1, Type: raft.LogNoop}))
+					grouptest.Must(t, n.Config.Storage.Logs.StoreLog(&raft.Log{Index: i + 2, Term: 1, Type: raft.LogNoop}))
 				}
 				if !intact {
 					state.WriteString("and more")
 				}
-				members := raft.Configuration{Servers: r.servers}
-				sink, err := n.cfg.Storage.Snapshots.Create(1, 9, 2, members, 1, new(raft.InmemTransport))
-				must(t, err)
+				members := raft.Configuration{Servers: r.Servers}
+				sink, err := n.Config.Storage.Snapshots.Create(1, 9, 2, members, 1, new(raft.InmemTransport))
+				grouptest.Must(t, err)
 				_, err = state.WriteTo(sink)
-				must(t, err)
-				must(t, sink.Close())
-				r.crash("v")
+				grouptest.Must(t, err)
+				grouptest.Must(t, sink.Close())
+				r.Crash("v")
 
-				n, err = r.tryOpen("v")
+				n, err = r.TryOpen("v")
 				if (err == nil) != intact {
 					t.Fatalf("snapshot intact = %v, but Open returned %v", intact, err)
 				}
@@ -115,15 +117,15 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 					if first != 1 || last != 5 {
 						t.Errorf("log spans %d to %d, want 1 to 5", first, last)
 					}
-					must(t, s.Closer.Close())
+					grouptest.Must(t, s.Closer.Close())
 					return
 				}
-				p := r.peer("a")
+				p := newPeer(r, "a")
 				defer p.trans.Close()
 				if out := p.send(t, n, 2, 9, 11, 11); !out.Success {
 					t.Errorf("AppendEntries after the snapshot failed: %+v", out)
 				}
-				if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != 10 {
+				if first, _ := n.Config.Storage.Logs.FirstIndex(); first != 10 {
 					t.Errorf("first index = %d, want 10", first)
 				}
 			}, "v", "a", "b")
@@ -138,7 +140,7 @@ func openFiles(t *testing.T, kind, dir string) (s *storage.Storage) {
 	} else {
 		s, err = storage.OpenWALWith(dir, storage.WALConfig{Log: log, SegmentBytes: 4096})
 	}
-	must(t, err)
+	grouptest.Must(t, err)
 	return s
 }
 

@@ -1,4 +1,4 @@
-package group
+package raftshim_test
 
 import (
 	"bytes"
@@ -8,13 +8,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/status"
 	"phonond/fsm/oplog"
 )
 
 // send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev is of the same term.
-func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
+func (p *peer) send(t *testing.T, v *grouptest.Replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: prev, PrevLogTerm: term, LeaderCommitIndex: commit}
 	if prev == 1 {
@@ -29,7 +31,7 @@ func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) r
 		})
 	}
 	var out raft.AppendEntriesResponse
-	must(t, p.trans.AppendEntries("v", "v", req, &out))
+	grouptest.Must(t, p.trans.AppendEntries("v", "v", req, &out))
 	return out
 }
 
@@ -42,26 +44,28 @@ func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) ra
 		Configuration: raft.EncodeConfiguration(first), ConfigurationIndex: 1, Size: int64(state.Len()),
 	}
 	var out raft.InstallSnapshotResponse
-	must(t, p.trans.InstallSnapshot("v", "v", req, &out, state))
+	grouptest.Must(t, p.trans.InstallSnapshot("v", "v", req, &out, state))
 	return out
 }
 
 // A repeated request whose entries have been compacted changes nothing, and neither does a snapshot older than
 // the state.
 func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0 }
-		n := r.open("v")
-		p := r.peer("a")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(c *group.Config) {
+			c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0
+		}
+		n := r.Open("v")
+		p := newPeer(r, "a")
 		defer p.trans.Close()
 		const term = 1 << 20 // higher than any term that the replica under test reaches by itself
 		if out := p.send(t, n, term, 1, 40, 30); !out.Success {
 			t.Fatalf("initial AppendEntries failed: %+v", out)
 		}
-		r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == 30 })
-		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
-		must(t, n.Snapshot())
-		if first, _ := r.disks["v"].FirstIndex(); first < 25 {
+		r.Wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == 30 })
+		time.Sleep(2 * grouptest.SnapshotPoll) // wait until the group has recomputed how much log to retain
+		grouptest.Must(t, n.Snapshot())
+		if first, _ := r.Disks["v"].FirstIndex(); first < 25 {
 			t.Fatalf("first index = %d, want at least 25", first)
 		}
 		for _, again := range [][2]uint64{{1, 40}, {5, 7}, {20, 35}, {29, 30}, {1, 50}} {
@@ -69,7 +73,7 @@ func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T
 				t.Errorf("resending the entries after %d up to %d failed: %+v", again[0], again[1], out)
 			}
 		}
-		if last, _ := r.disks["v"].LastIndex(); last != 50 {
+		if last, _ := r.Disks["v"].LastIndex(); last != 50 {
 			t.Errorf("last index = %d, want 50", last)
 		}
 		if out := p.install(t, term, 20, bytes.NewBufferString("not looked at")); !out.Success || out.Term != term {
@@ -87,7 +91,7 @@ func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T
 		if index, _ := n.Digest(); index != 30 {
 			t.Errorf("applied index = %d, want 30", index)
 		}
-		if bad := n.failures(); len(bad) > 0 {
+		if bad := n.Failures(); len(bad) > 0 {
 			t.Errorf("unexpected call of Fatal: %v", bad)
 		}
 	}, "v", "a", "b")
@@ -96,42 +100,42 @@ func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T
 // A follower rejects entries because its disk is full, which the leader does not know. The leader keeps only a
 // short log, and needs this follower for its quorum.
 func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		s := withSpace(r)
-		r.heartbeats = false // keeps the leader from learning about the other disks
-		space := r.config
-		r.config = func(c *Config) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		s := grouptest.WithSpace(r)
+		r.Heartbeats = false // keeps the leader from learning about the other disks
+		space := r.Configure
+		r.Configure = func(c *group.Config) {
 			space(c)
 			c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0
 			c.Limits.SnapshotInterval = 1000 * time.Hour
 		}
-		r.openAll()
-		n := r.leader()
+		r.OpenAll()
+		n := r.Leader()
 		for i := range 100 {
-			n.must("SET", "k", fmt.Sprint(i))
+			n.Must("SET", "k", fmt.Sprint(i))
 		}
-		r.awaitConvergence()
-		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
-		must(t, n.Snapshot())
+		r.AwaitConvergence()
+		time.Sleep(2 * grouptest.SnapshotPoll) // wait until the group has recomputed how much log to retain
+		grouptest.Must(t, n.Snapshot())
 		for i := range 20 {
-			n.must("SET", "k", fmt.Sprint(i))
+			n.Must("SET", "k", fmt.Sprint(i))
 		}
-		r.awaitConvergence()
-		full := r.follower()
-		must(t, full.Snapshot())
-		s.set(status.SpaceFull, full.name)
-		for _, server := range r.servers {
-			if name := string(server.ID); name != n.name && name != full.name {
-				r.crash(name)
+		r.AwaitConvergence()
+		full := r.Follower()
+		grouptest.Must(t, full.Snapshot())
+		s.Set(status.SpaceFull, full.Node)
+		for _, server := range r.Servers {
+			if name := string(server.ID); name != n.Node && name != full.Node {
+				r.Crash(name)
 			}
 		}
-		wrote := n.submit(n.request(call("SET", "k", "v")))
+		wrote := n.Propose(n.Request(grouptest.Call("SET", "k", "v")))
 		time.Sleep(10 * time.Minute)
-		s.set(status.SpaceOK, full.name)
+		s.Set(status.SpaceOK, full.Node)
 		freed := time.Now()
-		r.wait("the write to complete", func() bool { return len(wrote) > 0 })
-		if out := <-wrote; out.err != nil {
-			t.Error(out.err)
+		r.Wait("the write to complete", func() bool { return len(wrote) > 0 })
+		if out := <-wrote; out.Err != nil {
+			t.Error(out.Err)
 		}
 		if took := time.Since(freed); took > 15*time.Second {
 			t.Errorf("write took %v after space was freed, want at most 15s", took)
@@ -139,7 +143,7 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 		if taken := full.Status().RestoreTook; taken > 0 {
 			t.Error("the follower was sent a snapshot")
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
@@ -156,40 +160,40 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 			for _, restart := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%d %v %v", tc.at, tc.same, restart), func(t *testing.T) {
 					dir := t.TempDir()
-					runGroup(t, func(r *harness) {
-						r.config = onFiles(t, kind, dir)
-						n := r.open("v")
-						p := r.peer("a")
+					grouptest.Run(t, func(r *grouptest.Harness) {
+						r.Configure = onFiles(t, kind, dir)
+						n := r.Open("v")
+						p := newPeer(r, "a")
 						defer p.trans.Close()
 						if out := p.send(t, n, term, 1, last, committed); !out.Success {
 							t.Fatalf("initial AppendEntries failed: %+v", out)
 						}
-						r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == committed })
+						r.Wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == committed })
 						now := uint64(term)
 						if !tc.same {
 							now++
 						}
 						var state bytes.Buffer
-						if _, err := n.machine().Snapshot().WriteTo(&state); err != nil {
+						if _, err := n.Machine().Snapshot().WriteTo(&state); err != nil {
 							t.Fatal(err)
 						}
 						if out := p.install(t, now, tc.at, &state); !out.Success {
 							t.Fatalf("InstallSnapshot failed: %+v", out)
 						}
-						if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != tc.first {
+						if first, _ := n.Config.Storage.Logs.FirstIndex(); first != tc.first {
 							t.Errorf("unexpected first index %d after the snapshot", first)
 						}
 						if restart {
-							r.crash("v")
-							n = r.open("v")
+							r.Crash("v")
+							n = r.Open("v")
 						}
 						for next := tc.at; next < last+20; next++ {
 							if out := p.send(t, n, now, next, next+1, next+1); !out.Success {
 								t.Fatalf("appending entry %d failed: %+v", next+1, out)
 							}
 						}
-						r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == last+20 })
-						if bad := n.failures(); len(bad) > 0 {
+						r.Wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == last+20 })
+						if bad := n.Failures(); len(bad) > 0 {
 							t.Errorf("unexpected call of Fatal: %v", bad)
 						}
 					}, "v", "a", "b")
@@ -202,10 +206,10 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 // A replica votes for a more up-to-date candidate even before it has the entry that promoted the candidate. The
 // leader that wrote that entry may be gone for good.
 func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
-		r.open("v")
-		p := r.peer("new")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(c *group.Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
+		r.Open("v")
+		p := newPeer(r, "new")
 		defer p.trans.Close()
 		for _, c := range []struct {
 			last    uint64
@@ -225,25 +229,25 @@ func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
 
 // A leader stays in power while its followers store entries, however long that takes.
 func TestHeartbeatsAreNotDelayedBySlowFollowerDisks(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "k", "v")
-		r.awaitConvergence()
-		term := n.raft.CurrentTerm()
-		for name, d := range r.disks {
-			if name != n.name {
-				d.setLatency(3 * time.Second)
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "v")
+		r.AwaitConvergence()
+		term := n.Status().Term
+		for name, d := range r.Disks {
+			if name != n.Node {
+				d.SetLatency(3 * time.Second)
 			}
 		}
 		for range 3 {
-			n.must("SET", "k", "large")
+			n.Must("SET", "k", "large")
 		}
-		if !n.IsLeader() || n.raft.CurrentTerm() != term {
-			t.Errorf("leader of term %d stepped down; the term is %d", term, n.raft.CurrentTerm())
+		if !n.IsLeader() || n.Status().Term != term {
+			t.Errorf("leader of term %d stepped down; the term is %d", term, n.Status().Term)
 		}
-		for _, d := range r.disks {
-			d.setLatency(0)
+		for _, d := range r.Disks {
+			d.SetLatency(0)
 		}
 	}, "a", "b", "c")
 }

@@ -1,4 +1,4 @@
-package group
+package raftshim_test
 
 import (
 	"flag"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
 )
 
@@ -21,54 +22,54 @@ func TestDeposedLeaderCannotCorruptLearnerLog(t *testing.T) {
 	for _, raftshim.SkipTermCheck = range []bool{false, true} {
 		t.Run(fmt.Sprint("old sender ", raftshim.SkipTermCheck), func(t *testing.T) {
 			for trial := range *trials {
-				runGroup(t, func(r *harness) { deposeLeaderWithBacklog(r, 120+trial%30) }, "a", "b", "c", "l")
+				grouptest.Run(t, func(r *grouptest.Harness) { deposeLeaderWithBacklog(r, 120+trial%30) }, "a", "b", "c", "l")
 			}
 		})
 	}
 }
 
-func deposeLeaderWithBacklog(r *harness, writesBeforePartition int) {
-	r.openAll()
-	old := r.leader()
-	old.must("SET", "k", "0")
-	voters := slices.DeleteFunc([]string{"a", "b", "c"}, func(name string) bool { return name == old.name })
+func deposeLeaderWithBacklog(r *grouptest.Harness, writesBeforePartition int) {
+	r.OpenAll()
+	old := r.Leader()
+	old.Must("SET", "k", "0")
+	voters := slices.DeleteFunc([]string{"a", "b", "c"}, func(name string) bool { return name == old.Node })
 	for _, name := range voters {
-		r.net.Latency(old.name, name, 60*time.Millisecond)
+		r.Net.Latency(old.Node, name, 60*time.Millisecond)
 	}
-	r.net.Latency(old.name, "l", 70*time.Millisecond)
-	r.disks["l"].setLatency(time.Millisecond) // so that pipelined messages queue up, and are merged
+	r.Net.Latency(old.Node, "l", 70*time.Millisecond)
+	r.Disks["l"].SetLatency(time.Millisecond) // so that pipelined messages queue up, and are merged
 	time.Sleep(3 * time.Second)
 	for i := range 150 {
 		if i == writesBeforePartition {
-			r.net.Isolate(old.name)
-			r.net.Isolate("l")
+			r.Net.Isolate(old.Node)
+			r.Net.Isolate("l")
 		}
-		old.submit(old.request(call("INCR", "k")))
+		old.Propose(old.Request(grouptest.Call("INCR", "k")))
 		time.Sleep(3 * time.Millisecond)
 	}
-	next := r.leader(old.name)
+	next := r.Leader(old.Node)
 	for range 60 {
-		next.must("SET", "k", "new")
+		next.Must("SET", "k", "new")
 	}
 	for _, name := range voters {
-		r.net.Heal(old.name, name)
+		r.Net.Heal(old.Node, name)
 	}
-	r.wait("the old leader's log to be overwritten", func() bool { return old.raft.CommitIndex() == next.raft.CommitIndex() })
-	r.net.Heal(old.name, "l")
-	r.net.CutOneWay(old.name, "l") // the directions of a TCP connection resume at different times
+	r.Wait("the old leader's log to be overwritten", func() bool { return old.Status().Commit == next.Status().Commit })
+	r.Net.Heal(old.Node, "l")
+	r.Net.CutOneWay(old.Node, "l") // the directions of a TCP connection resume at different times
 	time.Sleep(100 * time.Millisecond)
-	r.net.Heal(old.name, "l")
+	r.Net.Heal(old.Node, "l")
 	time.Sleep(200 * time.Millisecond)
-	r.net.HealAll()
+	r.Net.HealAll()
 
-	learner := r.running["l"]
-	r.wait("the learner to catch up", func() bool { return learner.raft.CommitIndex() >= next.raft.CommitIndex() })
-	for index := uint64(1); index <= learner.raft.CommitIndex(); index++ {
+	learner := r.Running["l"]
+	r.Wait("the learner to catch up", func() bool { return learner.Status().Commit >= next.Status().Commit })
+	for index := uint64(1); index <= learner.Status().Commit; index++ {
 		var got, want raft.Log
-		must(r.t, learner.raft.GetLog(index, &got))
-		must(r.t, next.raft.GetLog(index, &want))
+		grouptest.Must(r.T, learner.Config.Storage.Logs.GetLog(index, &got))
+		grouptest.Must(r.T, next.Config.Storage.Logs.GetLog(index, &want))
 		if got.Term != want.Term {
-			r.t.Fatalf("entry %d has term %d on the learner, and term %d on the leader", index, got.Term, want.Term)
+			r.T.Fatalf("entry %d has term %d on the learner, and term %d on the leader", index, got.Term, want.Term)
 		}
 	}
 }

@@ -1,7 +1,6 @@
-package group
+package raftshim_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,8 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/applied"
-	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/storage"
 	"phonond/fsm/oplog"
 )
@@ -22,15 +22,10 @@ type peer struct {
 	trans *raft.NetworkTransport
 }
 
-func (r *harness) peer(name string) *peer {
-	r.t.Helper()
-	host := r.net.Host(name, "")
-	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, raftPort))
-	if err != nil {
-		r.t.Fatal(err)
-	}
+func newPeer(r *grouptest.Harness, name string) *peer {
+	r.T.Helper()
 	return &peer{name, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: simStream{ln, host, name}, MaxPool: 0, Timeout: time.Second, Logger: hclog.NewNullLogger(),
+		Stream: r.Listen(name), MaxPool: 0, Timeout: time.Second, Logger: hclog.NewNullLogger(),
 	})}
 }
 
@@ -45,7 +40,7 @@ func (p *peer) requestVote(t *testing.T, term, lastIndex, lastTerm uint64) bool 
 	err := p.trans.RequestVote("v", "v", &raft.RequestVoteRequest{
 		RPCHeader: p.header(), Term: term, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
 	}, &out)
-	must(t, err)
+	grouptest.Must(t, err)
 	return out.Granted
 }
 
@@ -66,130 +61,114 @@ func (p *peer) replicate(t *testing.T, term, last uint64) {
 // next candidate's log (hashicorp/raft#661). Whichever writes reached the disk, v must vote at most once per
 // term, and never for a candidate whose log is behind.
 func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
-		a, c := r.peer("a"), r.peer("c")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Configure = func(c *group.Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
+		a, c := newPeer(r, "a"), newPeer(r, "c")
 		defer a.trans.Close()
 		defer c.trans.Close()
-		reopen := func(d *disk) {
-			r.disks["v"] = d
-			r.open("v")
+		reopen := func(d *grouptest.Disk) {
+			r.Disks["v"] = d
+			r.Open("v")
 		}
-		r.open("v")
+		r.Open("v")
 		if !c.requestVote(t, 5, 1, 1) || a.requestVote(t, 5, 1, 1) {
 			t.Fatal("term 5: want the vote granted to the first candidate only")
 		}
 		a.replicate(t, 6, 10)
-		r.crash("v")
-		before := r.disks["v"].writes()
-		reopen(r.disks["v"])
+		r.Crash("v")
+		before := r.Disks["v"].Writes()
+		reopen(r.Disks["v"])
 		if !a.requestVote(t, 8, 10, 6) {
 			t.Fatal("term 8: an up-to-date candidate was rejected")
 		}
-		r.crash("v")
-		full := r.disks["v"]
-		if full.writes() == before {
+		r.Crash("v")
+		full := r.Disks["v"]
+		if full.Writes() == before {
 			t.Fatal("the vote was not written")
 		}
-		for n := before; n <= full.writes(); n++ {
-			reopen(full.after(n))
+		for n := before; n <= full.Writes(); n++ {
+			reopen(full.After(n))
 			if c.requestVote(t, 8, 1, 1) {
-				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.writes()-before)
+				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.Writes()-before)
 			}
 			// If all writes reached the disk, the first candidate has the vote, even without a response.
-			if granted := c.requestVote(t, 8, 10, 6); granted && n == full.writes() {
+			if granted := c.requestVote(t, 8, 10, 6); granted && n == full.Writes() {
 				t.Error("voted twice in one term")
 			}
 			if !a.requestVote(t, 9, 10, 6) {
 				t.Errorf("crash after %d writes: replica does not vote in the next term", n-before)
 			}
-			r.crash("v")
+			r.Crash("v")
 		}
 	}, "v", "a", "c")
 }
 
 // A crash interrupts bootstrapping. The next start completes it, whichever writes reached the disk.
 func TestBootstrapResumesAfterCrash(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.open("v")
-		r.leader()
-		r.crash("v")
-		full := r.disks["v"]
-		for n := range full.writes() + 1 {
-			r.disks["v"] = full.after(n)
-			r.open("v").harness.leader().must("SET", "k", "v")
-			r.crash("v")
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Open("v")
+		r.Leader()
+		r.Crash("v")
+		full := r.Disks["v"]
+		for n := range full.Writes() + 1 {
+			r.Disks["v"] = full.After(n)
+			r.Open("v").Harness.Leader().Must("SET", "k", "v")
+			r.Crash("v")
 		}
 	}, "v")
 }
 
 func TestFailedDiskWriteStopsReplica(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "k", "1")
-		n.harness.disks[n.name].failWrites()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "1")
+		n.Harness.Disks[n.Node].FailWrites()
 		for range 3 {
-			if _, err := n.do("INCR", "k"); err == nil {
+			if _, err := n.Do("INCR", "k"); err == nil {
 				t.Error("a write was acknowledged after the disk failed")
 			}
 		}
-		r.disks[n.name].repair() // a retried write would succeed, but the replica must not retry
-		writes := r.disks[n.name].writes()
+		r.Disks[n.Node].Repair() // a retried write would succeed, but the replica must not retry
+		writes := r.Disks[n.Node].Writes()
 		n.Snapshot()
-		if _, err := n.do("INCR", "k"); err == nil {
+		if _, err := n.Do("INCR", "k"); err == nil {
 			t.Error("a write was acknowledged after the disk failed")
 		}
-		if _, err := n.get("k"); err == nil {
+		if _, err := n.Get("k"); err == nil {
 			t.Error("a read was served after the disk failed")
 		}
-		if more := r.disks[n.name].writes() - writes; more > 0 || r.disks[n.name].rejected != 1 {
-			t.Errorf("%d writes failed and %d followed the failure, want 1 and 0", r.disks[n.name].rejected, more)
+		if more := r.Disks[n.Node].Writes() - writes; more > 0 || r.Disks[n.Node].Rejected != 1 {
+			t.Errorf("%d writes failed and %d followed the failure, want 1 and 0", r.Disks[n.Node].Rejected, more)
 		}
-		wantFailure(t, n, errDisk, "writing the log in test-disk failed")
-		r.crash(n.name)
+		grouptest.WantFailure(t, n, grouptest.ErrDisk, "writing the log in test-disk failed")
+		r.Crash(n.Node)
 	}, "n1", "n2", "n3")
 }
 
-// wantFailure checks that the replica has reported exactly one failure, with the given text.
-func wantFailure(t *testing.T, n *replica, cause error, text string) {
-	t.Helper()
-	n.harness.wait("a call of Fatal", func() bool { return len(n.failures()) > 0 })
-	all := n.failures()
-	if len(all) != 1 {
-		t.Errorf("Fatal was called %d times: %v", len(all), all)
-	}
-	if cause != nil && !errors.Is(all[0], cause) || !strings.Contains(all[0].Error(), text) {
-		t.Errorf("Fatal was called with %q, want the text %q and the cause %v", all[0], text, cause)
-	}
-	if n.IsLeader() {
-		t.Error("a failed replica is still the leader")
-	}
-}
-
 func TestHungDiskWriteStopsReplica(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "k", "1")
-		r.disks[n.name].stall()
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "1")
+		r.Disks[n.Node].Stall()
 		began := time.Now()
-		outcome := n.submit(n.request(call("INCR", "k")))
-		wantFailure(t, n, nil, "has hung for 10s")
+		outcome := n.Propose(n.Request(grouptest.Call("INCR", "k")))
+		grouptest.WantFailure(t, n, nil, "has hung for 10s")
 		if after := time.Since(began); after < 10*time.Second || after > 11*time.Second {
 			t.Errorf("hung write was detected after %v, want 10s", after)
 		}
 		// The hung leader sends heartbeats until its process exits, which prevents an election
 		// (hashicorp/raft#503).
-		r.net.Crash(n.name)
-		if v := r.leader(n.name).must("GET", "k"); v.Str != "2" { // the followers have stored the entry
+		r.Net.Crash(n.Node)
+		if v := r.Leader(n.Node).Must("GET", "k"); v.Str != "2" { // the followers have stored the entry
 			t.Errorf("GET k on the next leader = %+v, want 2", v)
 		}
-		r.disks[n.name].repair() // the hung write completes, but the replica has already failed
-		if out := <-outcome; out.err == nil {
+		r.Disks[n.Node].Repair() // the hung write completes, but the replica has already failed
+		if out := <-outcome; out.Err == nil {
 			t.Error("a write was acknowledged after it had hung")
 		}
-		r.crash(n.name)
+		r.Crash(n.Node)
 	}, "n1", "n2", "n3")
 }
 
@@ -198,7 +177,7 @@ func TestHungDiskWriteStopsReplica(t *testing.T) {
 func TestCorruptLogEntryStopsReplica(t *testing.T) {
 	sealedBy := func(l *raft.Log, change func(*oplog.Entry)) {
 		e, err := applied.DecodeChecked(l.Data)
-		must(t, err)
+		grouptest.Must(t, err)
 		change(e)
 		l.Data = applied.AppendChecksum(e.Append(nil))
 	}
@@ -217,37 +196,37 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 			l.Data = applied.AppendChecksum(entry)
 			return nil
 		}, oplog.ErrEntry, "format version 2"},
-		{"unreadable", func(*raft.Log) error { return errDisk }, errDisk, "reading entry"},
+		{"unreadable", func(*raft.Log) error { return grouptest.ErrDisk }, grouptest.ErrDisk, "reading entry"},
 		{"unknown command", func(l *raft.Log) error {
 			sealedBy(l, func(e *oplog.Entry) { e.Requests[0].Calls[0].Args[0] = []byte("NOSUCH") })
 			return nil
 		}, oplog.ErrEntry, `"NOSUCH`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.open("v")
-				n := r.leader()
-				n.must("SET", "k", "v")
-				at := n.raft.LastIndex()
-				n.must("SET", "k", "w")
-				r.crash("v")
-				d := r.disks["v"]
-				n = r.open("v")
-				d.onRead(func(index uint64, l *raft.Log) error {
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Open("v")
+				n := r.Leader()
+				n.Must("SET", "k", "v")
+				at := n.Status().LastLog
+				n.Must("SET", "k", "w")
+				r.Crash("v")
+				d := r.Disks["v"]
+				n = r.Open("v")
+				d.OnRead(func(index uint64, l *raft.Log) error {
 					if err := d.InmemStore.GetLog(index, l); err != nil || index != at {
 						return err
 					}
 					l.Data = append([]byte{}, l.Data...)
 					return tc.spoil(l)
 				})
-				wantFailure(t, n, tc.cause, tc.text)
-				if text := n.failures()[0].Error(); !strings.Contains(text, "test-disk") || !strings.Contains(text, fmt.Sprint(at)) {
+				grouptest.WantFailure(t, n, tc.cause, tc.text)
+				if text := n.Failures()[0].Error(); !strings.Contains(text, "test-disk") || !strings.Contains(text, fmt.Sprint(at)) {
 					t.Errorf("error %q does not name the entry and the storage path", text)
 				}
-				if _, err := n.get("k"); err == nil {
+				if _, err := n.Get("k"); err == nil {
 					t.Error("a read was served after a corrupt entry")
 				}
-				r.crash("v")
+				r.Crash("v")
 			}, "v")
 		})
 	}
@@ -256,38 +235,20 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 // Raft scans the log for configurations at startup, so an unreadable entry must make Open fail.
 func TestOpenFailsOnUnreadableLog(t *testing.T) {
 	for name, read := range map[string]func(uint64, *raft.Log) error{
-		"error": func(uint64, *raft.Log) error { return errDisk },
+		"error": func(uint64, *raft.Log) error { return grouptest.ErrDisk },
 		"panic": func(uint64, *raft.Log) error { panic("page 7 already freed") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.open("v")
-				r.leader().must("SET", "k", "v")
-				r.crash("v")
-				r.disks["v"].onRead(read)
-				_, err := r.tryOpen("v")
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Open("v")
+				r.Leader().Must("SET", "k", "v")
+				r.Crash("v")
+				r.Disks["v"].OnRead(read)
+				_, err := r.TryOpen("v")
 				if err == nil || !strings.Contains(err.Error(), "test-disk") || !strings.Contains(err.Error(), "last log at index") {
 					t.Errorf("Open = %v, want an error that names the storage and the entry", err)
 				}
 			}, "v")
 		})
 	}
-}
-
-// The no-op waits for the corrupt entry, and its callback reads the state.
-func TestReplicaThatFailsInApplyAnswersPendingReads(t *testing.T) {
-	runScripted(t, func(r *harness) {
-		n := r.leader()
-		n.must("SET", "k", "v")
-		r.disks[n.name].stall()
-		n.raft.ApplyLog(raft.Log{Data: []byte("corrupt")}, 0)
-		r.wait("the followers to commit the entry", func() bool { return n.raft.CommitIndex() > n.Status().Applied })
-		noOp := n.send(n.request(call("SET", "k", "x", "NX")), false)
-		time.Sleep(50 * time.Millisecond) // for its ReadIndex round
-		r.disks[n.name].repair()
-		if out := <-noOp; !errors.Is(out.err, groupapi.ErrStopped) {
-			t.Errorf("SET NX = %+v, want ErrStopped", out)
-		}
-		r.wait("the call of Fatal", func() bool { return len(n.failures()) == 1 })
-	})
 }

@@ -1,8 +1,11 @@
-package group
+package reads_test
 
 import (
 	"testing"
 	"time"
+
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 )
 
 // No new leader is elected before the lease grants to the old one expire, even if the voters restart. The
@@ -11,53 +14,26 @@ func TestNoLeaderIsElectedBeforeOldLeadersLeaseExpires(t *testing.T) {
 	const lease = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {
-			runGroup(t, func(r *harness) {
-				r.heartbeats = true
-				r.config = func(c *Config) { c.Timing.LeaseGrant = lease }
-				r.openAll()
-				lead := r.leader()
+			grouptest.Run(t, func(r *grouptest.Harness) {
+				r.Heartbeats = true
+				r.Configure = func(c *group.Config) { c.Timing.LeaseGrant = lease }
+				r.OpenAll()
+				lead := r.Leader()
 				time.Sleep(lease) // the leader renews its lease several times
 				died := time.Now()
-				r.crash(lead.name)
+				r.Crash(lead.Node)
 				if restart {
-					r.config = func(c *Config) { c.Timing.LeaseGrant, c.Timing.PriorLeaseGrant = lease, lease }
-					for name := range r.running {
-						r.crash(name)
-						r.open(name)
+					r.Configure = func(c *group.Config) { c.Timing.LeaseGrant, c.Timing.PriorLeaseGrant = lease, lease }
+					for name := range r.Running {
+						r.Crash(name)
+						r.Open(name)
 					}
 				}
-				r.leader(lead.name)
+				r.Leader(lead.Node)
 				if took := time.Since(died); took < lease*2/3 {
 					t.Errorf("new leader was elected after %v, despite lease grants of %v", took, lease)
 				}
 			}, "a", "b", "c")
 		})
 	}
-}
-
-// The lease expires with its grants during a partition, and is reacquired afterwards.
-func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
-	runGroup(t, func(r *harness) {
-		r.heartbeats = true
-		r.config = func(c *Config) { c.Timing.LeaseGrant = 500 * time.Millisecond }
-		r.openAll()
-		lead := r.leader()
-		leased := func() bool { l := lead.lead.Current(); return l != nil && lead.lease.Valid(l) }
-		r.wait("the leader to get a lease", leased)
-		for _, name := range []string{"a", "b", "c"} {
-			if name != lead.name {
-				r.net.Cut(lead.name, name)
-			}
-		}
-		time.Sleep(500 * time.Millisecond)
-		if leased() {
-			t.Error("lease is still valid after its grants expired")
-		}
-		r.net.HealAll()
-		r.wait("a new lease", func() bool {
-			now := r.leader()
-			l := now.lead.Current()
-			return l != nil && now.lease.Valid(l)
-		})
-	}, "a", "b", "c")
 }

@@ -1,4 +1,4 @@
-package group
+package scripts_test
 
 import (
 	"context"
@@ -8,13 +8,15 @@ import (
 	"sync"
 	"testing"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
 // echoScripts is a test script engine that runs a script's arguments as one command.
-type echoScripts struct{ lineScripts }
+type echoScripts struct{ grouptest.LineScripts }
 
 func (echoScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) (resp.Value, bool) {
 	return call(argv), ctx.Err() == nil
@@ -155,10 +157,10 @@ FLUSHALL
 // The command that is logged for a script's call must cause the same keyspace events as the call itself. The
 // test fails if the constant writes omits a write command.
 func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		var mu sync.Mutex
 		var outcomes []string
-		r.config = func(c *Config) {
+		r.Configure = func(c *group.Config) {
 			c.Scripts.Engine = echoScripts{}
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventAll | fsm.EventNew }
 			c.Events = func(events []fsm.Event) {
@@ -169,11 +171,11 @@ func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 				}
 			}
 		}
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "given", "v")
-		dumped := n.Read(oneCall("DUMP", "given"))[0].Str
-		n.must("DEL", "given")
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "given", "v")
+		dumped := n.Read(grouptest.OneCall("DUMP", "given"))[0].Str
+		n.Must("DEL", "given")
 		take := func() []string {
 			mu.Lock()
 			defer mu.Unlock()
@@ -186,7 +188,7 @@ func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 		run := func(each func(words []string)) (all []string) {
 			for line := range strings.Lines(strings.TrimSpace(writes)) {
 				words := strings.Fields(line)
-				covered[table.Lookup(call(words...).Args).Name] = true
+				covered[table.Lookup(grouptest.Call(words...).Args).Name] = true
 				if i := slices.Index(words, "DUMP"); i > 0 {
 					words[i] = dumped
 				}
@@ -195,10 +197,10 @@ func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 			}
 			return all
 		}
-		want := run(func(words []string) { n.must(words...) })
+		want := run(func(words []string) { n.Must(words...) })
 		got := run(func(words []string) {
-			out := <-n.evaluate(n.request(call(append([]string{"EVAL", "call", "0"}, words...)...)))
-			if out.err != nil || out.replies[0].IsError() {
+			out := <-n.Evaluate(n.Request(grouptest.Call(append([]string{"EVAL", "call", "0"}, words...)...)))
+			if out.Err != nil || out.Replies[0].IsError() {
 				t.Fatalf("script calling %q failed: %+v", words, out)
 			}
 		})

@@ -1,4 +1,4 @@
-package group
+package scripts_test
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -16,7 +18,7 @@ import (
 // library is a test engine for FCALL: a function's name is its source code (see [lineScripts]). A node knows
 // the functions only after it has called Refresh.
 type library struct {
-	lineScripts
+	grouptest.LineScripts
 	fresh *atomic.Int64 // number of times that a node has refreshed its function libraries
 }
 
@@ -38,12 +40,12 @@ func (l library) Refresh(done func()) {
 }
 
 func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		fresh := new(atomic.Int64)
-		r.config = func(cfg *Config) { cfg.Scripts.Engine = library{fresh: fresh} }
-		r.openAll()
-		n := r.leader()
-		n.must("SET", "k", "0") // this write also registers the proposer ID with the group
+		r.Configure = func(cfg *group.Config) { cfg.Scripts.Engine = library{fresh: fresh} }
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "0") // this write also registers the proposer ID with the group
 		for _, tt := range []struct{ call, want string }{
 			{"FCALL SET_KEYS[1]_a 1 k", "OK"}, // the node must refresh its libraries first
 			{"FCALL GET_KEYS[1] 1 k", "a"},
@@ -54,30 +56,30 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 			{"FCALL GET_KEYS[1] x", "ERR Bad number of keys provided"},
 			{"FCALL GET_KEYS[1] 2 k", "ERR Number of keys can't be greater than number of args"},
 		} {
-			if out := <-n.evaluate(n.request(call(strings.Fields(tt.call)...))); out.err != nil || out.replies[0].Str != tt.want {
+			if out := <-n.Evaluate(n.Request(grouptest.Call(strings.Fields(tt.call)...))); out.Err != nil || out.Replies[0].Str != tt.want {
 				t.Errorf("%s: unexpected result %+v", tt.call, out)
 			}
 		}
 		if asked := fresh.Load(); asked != 2 {
 			t.Errorf("functions were refreshed %d times, want 2", asked)
 		}
-		r.awaitConvergence()
+		r.AwaitConvergence()
 	}, "a", "b", "c")
 }
 
 // A function whose name is the SHA1 of a well-known lock script must not be mistaken for that script.
 func TestFunctionNamedAfterScriptSHAIsNotMistakenForThatScript(t *testing.T) {
-	runScripted(t, func(r *harness) {
-		n := r.leader()
+	grouptest.RunScripted(t, func(r *grouptest.Harness) {
+		n := r.Leader()
 		text := fsm.LockScripts()[1]
-		n.must("SCRIPT", "LOAD", text)
-		c := n.request(call("EVAL", text, "1", "k", "x")).Calls[0]
-		sha, _, known := n.scripts.Cached(c, true)
+		n.Must("SCRIPT", "LOAD", text)
+		c := n.Request(grouptest.Call("EVAL", text, "1", "k", "x")).Calls[0]
+		sha, _, known := n.Scripts().Cached(c, true)
 		if !known {
 			t.Fatal("loaded script is not in the cache")
 		}
-		f := n.request(call("FCALL", sha, "1", "k", "x"))
-		if out := <-n.evaluate(f); out.err != nil || out.replies[0].Str != "ERR Function not found" {
+		f := n.Request(grouptest.Call("FCALL", sha, "1", "k", "x"))
+		if out := <-n.Evaluate(f); out.Err != nil || out.Replies[0].Str != "ERR Function not found" {
 			t.Errorf("FCALL with a script's SHA1 = %+v, want function not found", out)
 		}
 		if !fsm.IsSpeculative(f.Calls[0]) {
@@ -87,27 +89,27 @@ func TestFunctionNamedAfterScriptSHAIsNotMistakenForThatScript(t *testing.T) {
 }
 
 func TestRunningFunctionIsReportedAndCanBeKilled(t *testing.T) {
-	runGroup(t, func(r *harness) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
 		fresh := new(atomic.Int64)
-		r.config = func(cfg *Config) { cfg.Scripts.Engine = library{fresh: fresh} }
-		r.openAll()
-		n := r.leader()
+		r.Configure = func(cfg *group.Config) { cfg.Scripts.Engine = library{fresh: fresh} }
+		r.OpenAll()
+		n := r.Leader()
 		name := "SET_KEYS[1]_a;sleep_1h"
-		slow := n.evaluateAsOtherProposer(call("FCALL", name, "1", "k"))
-		r.wait("the function to become killable", func() bool { return n.scripts.RunningFunction() != nil })
-		if f := n.scripts.RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
+		slow := n.EvaluateAsOtherProposer(grouptest.Call("FCALL", name, "1", "k"))
+		r.Wait("the function to become killable", func() bool { return n.Scripts().RunningFunction() != nil })
+		if f := n.Scripts().RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
 			t.Errorf("RunningFunction = %+v, want the submitted FCALL", f)
 		}
-		if killed := n.scripts.Kill(); killed != 1 {
+		if killed := n.Scripts().Kill(); killed != 1 {
 			t.Errorf("Kill = %d, want 1", killed)
 		}
-		if out := <-slow; out.err != nil || out.replies[0].Str != killedReply {
+		if out := <-slow; out.Err != nil || out.Replies[0].Str != grouptest.KilledReply {
 			t.Errorf("killed function = %+v, want the SCRIPT KILL error", out)
 		}
-		if f := n.scripts.RunningFunction(); f != nil {
+		if f := n.Scripts().RunningFunction(); f != nil {
 			t.Errorf("RunningFunction = %+v after the kill, want nil", f)
 		}
-		if v := n.must("EXISTS", "k"); v.Int != 0 {
+		if v := n.Must("EXISTS", "k"); v.Int != 0 {
 			t.Error("killed function was not rolled back")
 		}
 	}, "a", "b", "c")

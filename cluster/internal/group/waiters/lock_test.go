@@ -1,4 +1,4 @@
-package group
+package waiters_test
 
 import (
 	"fmt"
@@ -9,56 +9,49 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/internal/group/answer"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/grouptest"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
 )
 
 // lockWait makes owner wait for the lock k. The reply is the granted TTL in ms.
-func (n *replica) lockWait(seq uint64, owner, ttl string, more ...string) *blockedCall {
-	return n.waitFor(seq, slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl, "WAIT", "0"}, more)...)
-}
-
-// granted returns the owner that holds the lock.
-func (n *replica) granted() string { return n.must("GET", "k").Str }
-
-// take acquires the lock and returns its token.
-func (n *replica) take(owner, ttl string, more ...string) string {
-	v := n.must(slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl}, more)...)
-	return strconv.FormatInt(v.Elems[0].Int, 10)
+func lockWait(n *grouptest.Replica, seq uint64, owner, ttl string, more ...string) *grouptest.BlockedCall {
+	return n.WaitFor(seq, slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl, "WAIT", "0"}, more)...)
 }
 
 // holderToken returns the token of the holder with index i.
-func (n *replica) holderToken(i int) string {
-	info := n.must("LOCK.INFO", "k").Elems
+func holderToken(n *grouptest.Replica, i int) string {
+	info := n.Must("LOCK.INFO", "k").Elems
 	return strconv.FormatInt(info[len(info)-3].Elems[i].Elems[3].Int, 10)
 }
 
 func TestLockIsGrantedToWaitersInFIFOOrder(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		token := n.take("first", "60000")
-		var all []*blockedCall
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		token := n.Take("first", "60000")
+		var all []*grouptest.BlockedCall
 		index, _ := n.Digest()
 		for i := range 100 {
-			all = append(all, n.lockWait(uint64(i+1), fmt.Sprint("w-", i), "60000"))
+			all = append(all, lockWait(n, uint64(i+1), fmt.Sprint("w-", i), "60000"))
 		}
 		time.Sleep(5 * time.Second)
 		if now, _ := n.Digest(); now != index || n.Waiters() != 100 {
 			t.Fatalf("wrote %d entries with %d waiters, want 0 and 100", now-index, n.Waiters())
 		}
 		for i, w := range all {
-			n.must("LOCK.RELEASE", "k", token)
+			n.Must("LOCK.RELEASE", "k", token)
 			synctest.Wait()
-			if len(w.got) != 1 || n.Waiters() != 99-i {
-				t.Fatalf("waiter %d got %d replies and %d waiters remain, want one grant per release", i, len(w.got), n.Waiters())
+			if len(w.Got) != 1 || n.Waiters() != 99-i {
+				t.Fatalf("waiter %d got %d replies and %d waiters remain, want one grant per release", i, len(w.Got), n.Waiters())
 			}
-			out := <-w.got
-			token = strconv.FormatInt(out.replies[0].Elems[0].Int, 10)
+			out := <-w.Got
+			token = strconv.FormatInt(out.Replies[0].Elems[0].Int, 10)
 		}
 		// Each release is one entry, which also grants the lock to the next waiter.
 		if now, _ := n.Digest(); now-index != 100 {
 			t.Errorf("wrote %d entries for 100 grants, want 100", now-index)
 		}
-		n.must("LOCK.RELEASE", "k", token)
+		n.Must("LOCK.RELEASE", "k", token)
 		if n.Waiters() != 0 {
 			t.Errorf("%d waiters remain in the table, want 0", n.Waiters())
 		}
@@ -70,33 +63,33 @@ func TestLockIsGrantedToWaitersInFIFOOrder(t *testing.T) {
 func TestLockWaitResentViaAnotherNodeKeepsQueuePosition(t *testing.T) {
 	for _, before := range []string{"the grant", "the end of the first wait"} {
 		t.Run(before, func(t *testing.T) {
-			runWaitTest(t, func(r *harness, n *replica) {
-				token := n.take("holder", "60000")
-				first := n.lockWait(1, "owner", "60000")
+			grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+				token := n.Take("holder", "60000")
+				first := lockWait(n, 1, "owner", "60000")
 				time.Sleep(time.Second)
-				other := n.lockWait(2, "other", "60000")
+				other := lockWait(n, 2, "other", "60000")
 				time.Sleep(time.Second)
-				again := n.lockWait(3, "owner", "60000")
+				again := lockWait(n, 3, "owner", "60000")
 				if before != "the grant" {
 					n.CancelWait(first.Wait)
-					<-first.got
+					<-first.Got
 				}
-				n.must("LOCK.RELEASE", "k", token)
+				n.Must("LOCK.RELEASE", "k", token)
 				synctest.Wait()
-				if n.granted() != "owner" || len(again.got) != 1 || len(other.got) != 0 {
-					t.Fatalf("lock holder = %s, resent call got %d replies, other waiter got %d; want owner, 1, 0", n.granted(), len(again.got), len(other.got))
+				if n.Granted() != "owner" || len(again.Got) != 1 || len(other.Got) != 0 {
+					t.Fatalf("lock holder = %s, resent call got %d replies, other waiter got %d; want owner, 1, 0", n.Granted(), len(again.Got), len(other.Got))
 				}
-				token = n.holderToken(0)
-				if got := <-again.got; strconv.FormatInt(got.replies[0].Elems[0].Int, 10) != token {
+				token = holderToken(n, 0)
+				if got := <-again.Got; strconv.FormatInt(got.Replies[0].Elems[0].Int, 10) != token {
 					t.Errorf("resent call = %+v, want token %s", got, token)
 				}
-				if before == "the grant" && len(first.got) != 1 {
+				if before == "the grant" && len(first.Got) != 1 {
 					t.Error("the original call got no reply")
 				}
-				n.must("LOCK.RELEASE", "k", token)
+				n.Must("LOCK.RELEASE", "k", token)
 				synctest.Wait()
-				if len(other.got) != 1 || n.Waiters() != 0 {
-					t.Errorf("next waiter got %d replies and %d waiters remain, want 1 and 0", len(other.got), n.Waiters())
+				if len(other.Got) != 1 || n.Waiters() != 0 {
+					t.Errorf("next waiter got %d replies and %d waiters remain, want 1 and 0", len(other.Got), n.Waiters())
 				}
 			})
 		})
@@ -106,49 +99,49 @@ func TestLockWaitResentViaAnotherNodeKeepsQueuePosition(t *testing.T) {
 // A client's second call gets the lock, however short its timeout, while the entry that grants the lock to its
 // first call is still in flight.
 func TestLockAcquireDoesNotWaitBehindCallOfSameOwner(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		first, again := n.lockWait(1, "owner", "60000"), n.lockWait(2, "owner", "60000")
-		other := n.lockWait(3, "other", "60000")
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		first, again := lockWait(n, 1, "owner", "60000"), lockWait(n, 2, "owner", "60000")
+		other := lockWait(n, 3, "other", "60000")
 		n.EndWait(again.Wait)
 		n.EndWait(other.Wait)
-		first.want(t, "60000")
-		again.want(t, "60000")
-		other.want(t, groupapi.ErrCancelled.Error())
+		first.Want(t, "60000")
+		again.Want(t, "60000")
+		other.Want(t, groupapi.ErrCancelled.Error())
 	})
 }
 
 // A client times out while an entry grants the lock to another. It must not learn that the lock is taken before
 // the grant is visible to reads.
 func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
-		reply, holder := late.reply, ""
-		late.reply = func(a answer.Answer) {
-			holder = n.Read(oneCall("GET", "k"))[0].Str
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		first, late := lockWait(n, 1, "first", "60000"), grouptest.NewWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
+		reply, holder := late.Reply, ""
+		late.Reply = func(a groupapi.Result) {
+			holder = n.Read(grouptest.OneCall("GET", "k"))[0].Str
 			reply(a)
 		}
-		n.waiters.Submit(late.Wait, late.reply)
+		n.SubmitWait(late)
 		n.EndWait(late.Wait)
-		late.want(t, groupapi.ErrCancelled.Error())
+		late.Want(t, groupapi.ErrCancelled.Error())
 		if holder != "first" {
 			t.Errorf("holder at the time of the timeout = %q, want first", holder)
 		}
-		first.want(t, "60000")
+		first.Want(t, "60000")
 	})
 }
 
 // A client times out behind a waiter whose session ends before its grant is committed. The lock is free
 // throughout, so the client must get it.
 func TestLockWaitDoesNotTimeOutBehindWaiterThatFails(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		session := n.openSession("s", "60000")
-		r.disks[n.name].setLatency(time.Microsecond)
-		n.submit(n.request(call("SESSION.END", session, "")))
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		session := n.OpenSession("s", "60000")
+		r.Disks[n.Node].SetLatency(time.Microsecond)
+		n.Propose(n.Request(grouptest.Call("SESSION.END", session, "")))
 		synctest.Wait() // the entry that ends the session is in flight
-		doomed, late := n.lockWait(1, "doomed", "60000", "SESSION", session), n.lockWait(2, "late", "60000")
+		doomed, late := lockWait(n, 1, "doomed", "60000", "SESSION", session), lockWait(n, 2, "late", "60000")
 		n.EndWait(late.Wait)
-		late.want(t, "60000")
-		if got := doomed.poll(); !strings.HasPrefix(got, "NOSESSION") {
+		late.Want(t, "60000")
+		if got := doomed.Poll(); !strings.HasPrefix(got, "NOSESSION") {
 			t.Errorf("waiter of the closed session got %q, want NOSESSION", got)
 		}
 	})
@@ -158,19 +151,19 @@ func TestLockWaitDoesNotTimeOutBehindWaiterThatFails(t *testing.T) {
 func TestLockExpiryAndNextGrantShareOneEntry(t *testing.T) {
 	for _, kind := range []string{"lock", "permits"} {
 		t.Run(kind, func(t *testing.T) {
-			runWaitTest(t, func(r *harness, n *replica) {
-				var next *blockedCall
+			grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+				var next *grouptest.BlockedCall
 				if kind == "lock" {
-					n.take("first", "50")
-					next = n.lockWait(1, "next", "60000")
+					n.Take("first", "50")
+					next = lockWait(n, 1, "next", "60000")
 				} else {
-					n.must("SEM.ACQUIRE", "k", "other", "60000", "LIMIT", "2")
-					n.must("SEM.ACQUIRE", "k", "first", "50")
-					next = n.waitFor(1, "SEM.ACQUIRE", "k", "next", "60000", "WAIT", "0")
+					n.Must("SEM.ACQUIRE", "k", "other", "60000", "LIMIT", "2")
+					n.Must("SEM.ACQUIRE", "k", "first", "50")
+					next = n.WaitFor(1, "SEM.ACQUIRE", "k", "next", "60000", "WAIT", "0")
 				}
 				index, _ := n.Digest()
 				time.Sleep(time.Second)
-				next.want(t, "60000")
+				next.Want(t, "60000")
 				if now, _ := n.Digest(); now != index+1 {
 					t.Errorf("wrote %d entries, want 1", now-index)
 				}
@@ -186,19 +179,19 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 		"MOVE k 1", "EVAL DEL k", "",
 	} {
 		t.Run(how, func(t *testing.T) {
-			runWaitTest(t, func(r *harness, n *replica) {
+			grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
 				ttl := "60000"
 				if how == "" {
 					ttl = "50" // short TTL, so that the lock is released by expiry
 				}
-				token := n.take("first", ttl)
-				w := n.lockWait(1, "next", "60000")
-				if got := w.poll(); got != "" {
+				token := n.Take("first", ttl)
+				w := lockWait(n, 1, "next", "60000")
+				if got := w.Poll(); got != "" {
 					t.Fatalf("waiter got %q while the lock was held", got)
 				}
 				switch how {
 				case "EVAL DEL k":
-					n.eval("DEL KEYS[1]", "k")
+					n.Eval("DEL KEYS[1]", "k")
 				case "":
 				default:
 					var args []string
@@ -208,11 +201,11 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 						}
 						args = append(args, a)
 					}
-					n.must(args...)
+					n.Must(args...)
 				}
-				w.want(t, "60000")
-				if n.granted() != "next" {
-					t.Errorf("lock holder = %q, want next", n.granted())
+				w.Want(t, "60000")
+				if n.Granted() != "next" {
+					t.Errorf("lock holder = %q, want next", n.Granted())
 				}
 			})
 		})
@@ -221,68 +214,68 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 
 // New calls never overtake waiters: a shared request queues behind an exclusive one, and SET NX behind any.
 func TestNewCallsDoNotOvertakeLockWaiters(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		first := n.take("r1", "60000", "SHARED")
-		second := n.take("r2", "60000", "SHARED")
-		writer := n.lockWait(1, "w", "60000")
-		r3 := n.lockWait(2, "r3", "60000", "SHARED")
-		r4 := n.lockWait(3, "r4", "60000", "SHARED")
-		last := n.lockWait(4, "w2", "60000")
-		if v := n.must("LOCK.ACQUIRE", "k", "r5", "60000", "SHARED"); len(v.Elems) != 0 {
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		first := n.Take("r1", "60000", "SHARED")
+		second := n.Take("r2", "60000", "SHARED")
+		writer := lockWait(n, 1, "w", "60000")
+		r3 := lockWait(n, 2, "r3", "60000", "SHARED")
+		r4 := lockWait(n, 3, "r4", "60000", "SHARED")
+		last := lockWait(n, 4, "w2", "60000")
+		if v := n.Must("LOCK.ACQUIRE", "k", "r5", "60000", "SHARED"); len(v.Elems) != 0 {
 			t.Errorf("a reader overtook a waiting writer: %+v", v)
 		}
-		if v := n.must("LOCK.ACQUIRE", "k", "r1", "60000", "SHARED"); len(v.Elems) == 0 {
+		if v := n.Must("LOCK.ACQUIRE", "k", "r1", "60000", "SHARED"); len(v.Elems) == 0 {
 			t.Error("a holder's repeated LOCK.ACQUIRE was rejected")
 		}
-		again := n.lockWait(5, "r2", "60000", "SHARED")
-		again.want(t, "60000")
-		for _, w := range []*blockedCall{writer, r3, r4, last} {
-			w.want(t, "")
+		again := lockWait(n, 5, "r2", "60000", "SHARED")
+		again.Want(t, "60000")
+		for _, w := range []*grouptest.BlockedCall{writer, r3, r4, last} {
+			w.Want(t, "")
 		}
-		n.must("LOCK.RELEASE", "k", first)
-		writer.want(t, "")
-		n.must("LOCK.RELEASE", "k", second)
-		writer.want(t, "60000")
-		token := n.holderToken(0)
-		n.must("LOCK.RELEASE", "k", token)
-		r3.want(t, "60000") // all readers up to the next writer get the lock together
-		r4.want(t, "60000")
-		last.want(t, "")
-		a, b := n.holderToken(0), n.holderToken(1)
-		n.must("LOCK.RELEASE", "k", a)
-		n.must("LOCK.RELEASE", "k", b)
-		last.want(t, "60000")
-		waits := n.lockWait(6, "next", "60000")
-		freed := n.submit(n.request(call("DEL", "k"), call("SET", "k", "thief", "NX")))
+		n.Must("LOCK.RELEASE", "k", first)
+		writer.Want(t, "")
+		n.Must("LOCK.RELEASE", "k", second)
+		writer.Want(t, "60000")
+		token := holderToken(n, 0)
+		n.Must("LOCK.RELEASE", "k", token)
+		r3.Want(t, "60000") // all readers up to the next writer get the lock together
+		r4.Want(t, "60000")
+		last.Want(t, "")
+		a, b := holderToken(n, 0), holderToken(n, 1)
+		n.Must("LOCK.RELEASE", "k", a)
+		n.Must("LOCK.RELEASE", "k", b)
+		last.Want(t, "60000")
+		waits := lockWait(n, 6, "next", "60000")
+		freed := n.Propose(n.Request(grouptest.Call("DEL", "k"), grouptest.Call("SET", "k", "thief", "NX")))
 		<-freed
-		waits.want(t, "60000")
-		if n.granted() != "next" {
-			t.Errorf("lock holder = %q, want next", n.granted())
+		waits.Want(t, "60000")
+		if n.Granted() != "next" {
+			t.Errorf("lock holder = %q, want next", n.Granted())
 		}
 	})
 }
 
 func TestDowngradingLockToSharedAdmitsWaitingReaders(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		n.take("me", "60000")
-		reader := n.lockWait(1, "reader", "60000", "SHARED")
-		n.take("me", "60000", "SHARED")
-		reader.want(t, "60000")
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		n.Take("me", "60000")
+		reader := lockWait(n, 1, "reader", "60000", "SHARED")
+		n.Take("me", "60000", "SHARED")
+		reader.Want(t, "60000")
 	})
 }
 
 func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		token := n.take("me", "60000")
-		gone := n.lockWait(1, "gone", "60000")
-		over := n.lockWait(2, "over", "60000")
-		next := n.lockWait(3, "next", "60000")
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		token := n.Take("me", "60000")
+		gone := lockWait(n, 1, "gone", "60000")
+		over := lockWait(n, 2, "over", "60000")
+		next := lockWait(n, 3, "next", "60000")
 		n.CancelWait(gone.Wait)
 		n.EndWait(over.Wait)
-		gone.want(t, groupapi.ErrUncertain.Error())
-		over.want(t, groupapi.ErrCancelled.Error())
-		n.must("LOCK.RELEASE", "k", token)
-		next.want(t, "60000")
+		gone.Want(t, groupapi.ErrUncertain.Error())
+		over.Want(t, groupapi.ErrCancelled.Error())
+		n.Must("LOCK.RELEASE", "k", token)
+		next.Want(t, "60000")
 	})
 }
 
@@ -290,53 +283,90 @@ func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
 func TestSharedWaitersProceedWhenExclusiveWaiterLeaves(t *testing.T) {
 	for _, how := range []string{"cancelled", "over", "over at another connection"} {
 		t.Run(how, func(t *testing.T) {
-			runWaitTest(t, func(r *harness, n *replica) {
-				n.take("r1", "60000", "SHARED")
-				writer := n.lockWait(1, "w", "60000")
-				reader := n.lockWait(2, "r2", "60000", "SHARED")
-				last := n.lockWait(3, "w2", "60000")
+			grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+				n.Take("r1", "60000", "SHARED")
+				writer := lockWait(n, 1, "w", "60000")
+				reader := lockWait(n, 2, "r2", "60000", "SHARED")
+				last := lockWait(n, 3, "w2", "60000")
 				switch how {
 				case "cancelled":
 					n.CancelWait(writer.Wait)
 				case "over":
 					n.EndWait(writer.Wait)
 				default:
-					again := newWait(1, "LOCK.ACQUIRE", "k", "w", "60000", "WAIT", "0")
+					again := grouptest.NewWait(1, "LOCK.ACQUIRE", "k", "w", "60000", "WAIT", "0")
 					again.Ended = true
-					n.waiters.Submit(again.Wait, again.reply)
+					n.SubmitWait(again)
 				}
-				reader.want(t, "60000")
-				last.want(t, "")
+				reader.Want(t, "60000")
+				last.Want(t, "")
 				n.CancelWait(last.Wait)
-				n.lockWait(4, "r3", "60000", "SHARED").want(t, "60000")
+				lockWait(n, 4, "r3", "60000", "SHARED").Want(t, "60000")
 			})
 		})
 	}
 }
 
 func TestWaitOnFreeLockIsGrantedImmediately(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
 		index, _ := n.Digest()
-		n.lockWait(1, "me", "60000").want(t, "60000")
+		lockWait(n, 1, "me", "60000").Want(t, "60000")
 		if now, _ := n.Digest(); now != index+1 {
 			t.Errorf("wrote %d entries, want 1", now-index)
 		}
-		n.lockWait(2, "me", "x").want(t, "ERR value is not an integer or out of range")
+		lockWait(n, 2, "me", "x").Want(t, "ERR value is not an integer or out of range")
 	})
 }
 
 // The entry of a slow script has the timestamp from before the script ran. If it granted the lock to a client that
 // has arrived since, the lock would expire earlier than its holder expects.
 func TestLockTTLDoesNotStartBeforeWaiterArrived(t *testing.T) {
-	runWaitTest(t, func(r *harness, n *replica) {
-		n.take("holder", "600000")
-		exclusive := call("LOCK.ACQUIRE", "other", "me", "600000") // makes the log wait for the request
-		n.evaluate(n.request(call("EVAL", "sleep 2s\nDEL KEYS[1]", "1", "k"), exclusive))
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		n.Take("holder", "600000")
+		exclusive := grouptest.Call("LOCK.ACQUIRE", "other", "me", "600000") // makes the log wait for the request
+		n.Evaluate(n.Request(grouptest.Call("EVAL", "sleep 2s\nDEL KEYS[1]", "1", "k"), exclusive))
 		time.Sleep(time.Second)
-		arrived := n.lead.Now()
-		n.lockWait(1, "late", "60000").want(t, "60000")
-		if from := n.state.NextDeadline() - 60000; from < arrived {
+		arrived := n.LeaderClock()
+		lockWait(n, 1, "late", "60000").Want(t, "60000")
+		if from := n.NextDeadline() - 60000; from < arrived {
 			t.Errorf("the TTL started %d ms before the call arrived", arrived-from)
+		}
+	})
+}
+
+func TestWaiterIsToldOfItsSessionsEndAtAnyPosition(t *testing.T) {
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		token := n.Take("holder", "60000")
+		n.Must("session.put", "s@eu", "60000", "", "", "", "", "0")
+		_, first := n.SendWait(1, "LOCK.ACQUIRE", "k", "first", "60000", "WAIT", "0")
+		_, second := n.SendWait(2, "LOCK.ACQUIRE", "k", "second", "60000", "WAIT", "0", "SESSION", "s@eu")
+		n.Must("session.end", "s@eu", "closed")
+		select {
+		case out := <-second:
+			if out.Err != nil || !strings.HasPrefix(out.Replies[0].Str, "NOSESSION") || n.Waiters() != 1 {
+				t.Errorf("the second waiter got %+v, and %d are queued; want NOSESSION and 1", out, n.Waiters())
+			}
+		case <-time.After(100 * time.Millisecond):
+			t.Error("the second waiter is still queued")
+		}
+		n.Must("LOCK.RELEASE", "k", token)
+		if out := <-first; out.Err != nil || n.Granted() != "first" {
+			t.Errorf("the first waiter got %+v, want the lock", out)
+		}
+	})
+}
+
+func TestTransactionWithScriptDoesNotOvertakeLockWaiter(t *testing.T) {
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
+		n.Take("reader", "60000", "SHARED")
+		n.SendWait(1, "LOCK.ACQUIRE", "k", "writer", "60000", "WAIT", "0")
+		req := n.Request(grouptest.Call("EVAL", "INCR n", "0"), grouptest.Call("LOCK.ACQUIRE", "k", "late", "60000", "SHARED"))
+		req.Kind = oplog.Exec
+		if out := <-n.Send(req, false); out.Err != nil || out.Replies[1].Kind != resp.NilArray {
+			t.Errorf("EXEC = %+v, want no grant", out)
+		}
+		if holders := n.Must("LOCK.INFO", "k").Field("holders").Elems; len(holders) != 1 {
+			t.Errorf("the lock has %d holders, want 1", len(holders))
 		}
 	})
 }

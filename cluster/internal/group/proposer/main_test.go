@@ -1,0 +1,12 @@
+package proposer_test
+
+import (
+	"testing"
+
+	"phonond/scripts/harness/testtune"
+)
+
+func TestMain(m *testing.M) {
+	testtune.VirtualTime()
+	m.Run()
+}
