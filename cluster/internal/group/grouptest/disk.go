@@ -92,7 +92,8 @@ func (d *Disk) OnRead(read func(uint64, *raft.Log) error) {
 func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.writeErr, d.read = nil, nil
+	d.writeErr = nil
+	d.read = nil
 	d.release()
 }
 
@@ -124,7 +125,8 @@ func (d *Disk) write(f func(*raft.InmemStore) error) error {
 
 // Set implements [raft.StableStore].
 func (d *Disk) Set(k, v []byte) error {
-	k, v = slices.Clone(k), slices.Clone(v)
+	k = slices.Clone(k)
+	v = slices.Clone(v)
 	return d.write(func(s *raft.InmemStore) error { return s.Set(k, v) })
 }
 

@@ -122,16 +122,22 @@ func (n *Replica) Request(calls ...command.Call) oplog.Request {
 func (n *Replica) Do(args ...string) (resp.Value, error) {
 	n.Harness.T.Helper()
 	if !n.registered {
-		if out := <-n.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: n.ProposerID, Node: n.Node}); out.Err != nil {
-			return resp.Value{}, out.Err
+		if err := n.register(n.ProposerID); err != nil {
+			return resp.Value{}, err
 		}
 		n.registered = true
 	}
-	out := <-n.Propose(n.Request(Call(args...)))
+	out := <-n.Propose(n.Request(n.Config.Machine.Table.Call(args...)))
 	if out.Err != nil {
 		return resp.Value{}, out.Err
 	}
 	return out.Replies[0], nil
+}
+
+// register registers a proposer ID with the group.
+func (n *Replica) register(id uint64) error {
+	out := <-n.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: n.Node})
+	return out.Err
 }
 
 // Must executes a command that has to succeed.

@@ -29,7 +29,9 @@ func (LineScripts) Compile(_, text string) resp.Value {
 // Flags implements [scripts.Engine].
 func (LineScripts) Flags(text string) scripts.Flags {
 	return scripts.Flags{
-		Declared: strings.HasPrefix(text, "#"), NoWrites: strings.HasPrefix(text, "#readonly"), AllowOOM: strings.HasPrefix(text, "#oom"),
+		Declared: strings.HasPrefix(text, "#"),
+		NoWrites: strings.HasPrefix(text, "#readonly"),
+		AllowOOM: strings.HasPrefix(text, "#oom"),
 	}
 }
 
@@ -53,7 +55,13 @@ func (LineScripts) Function(string) (f scripts.Function, ok bool) { return f, fa
 // Refresh implements [scripts.Engine].
 func (LineScripts) Refresh(done func()) { done() }
 
-func (LineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, text string, keys, argv [][]byte) (reply resp.Value) {
+func (LineScripts) run(
+	ctx context.Context,
+	_ string,
+	call func([][]byte) resp.Value,
+	_, text string,
+	keys, argv [][]byte,
+) (reply resp.Value) {
 	if text == ReleaseScript {
 		reply = call([][]byte{[]byte("GET"), keys[0]})
 		switch {
@@ -93,7 +101,13 @@ func (LineScripts) run(ctx context.Context, _ string, call func([][]byte) resp.V
 }
 
 // Run implements [scripts.Engine].
-func (l LineScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, complete bool) {
+func (l LineScripts) Run(
+	ctx context.Context,
+	user string,
+	call func([][]byte) resp.Value,
+	sha, text string,
+	keys, argv [][]byte,
+) (reply resp.Value, complete bool) {
 	reply = l.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }
@@ -121,8 +135,8 @@ func (n *Replica) Evaluate(req oplog.Request) <-chan Result {
 func (n *Replica) EvaluateAsOtherProposer(calls ...command.Call) <-chan Result {
 	n.Harness.T.Helper()
 	const proposerID = 1 << 40
-	if out := <-n.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: proposerID, Node: n.Node}); out.Err != nil {
-		n.Harness.T.Fatal(out.Err)
+	if err := n.register(proposerID); err != nil {
+		n.Harness.T.Fatal(err)
 	}
 	return n.Evaluate(oplog.Request{Kind: oplog.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
 }

@@ -9,7 +9,6 @@ import (
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
-	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
 
@@ -26,8 +25,8 @@ type BlockedCall struct {
 // RegisterWaitProposer registers WaitProposer with the group.
 func (n *Replica) RegisterWaitProposer() {
 	n.Harness.T.Helper()
-	if out := <-n.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: WaitProposer, Node: n.Node}); out.Err != nil {
-		n.Harness.T.Fatal(out.Err)
+	if err := n.register(WaitProposer); err != nil {
+		n.Harness.T.Fatal(err)
 	}
 }
 
