@@ -24,7 +24,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// applier is the state machine that raft sees. It applies committed entries, and tells the components what they changed.
+// applier is the state machine that raft sees. It applies committed entries, and tells the components what they
+// changed.
 type applier struct {
 	cfg        *Config
 	log        *slog.Logger
@@ -62,42 +63,69 @@ func (a *applier) Apply(l *raft.Log) any {
 	return result
 }
 
+// apply does the part of Apply that needs the state's lock.
 func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
 	e, size, err := applied.Decode(a.raft, l)
+
 	m := a.state.Lock()
 	defer a.state.Unlock()
 	if a.state.Failed() || a.raft.Err() != nil {
 		return result, groupapi.ErrStopped
 	}
-	if err == nil {
-		clock, began := m.Clock(), time.Now()
-		a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
-		result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
-		result.Outcomes, err = a.applyTraced(m, l, e)
-		groupapi.ObserveSince(a.cfg.Timers.Apply, began)
-		if m.Clock() > clock || len(e.Requests) > 0 && !result.Void {
-			a.state.NoteArrival(l.Index, a.raft.ArrivalTime(l.Index))
-		}
-	}
 	if err != nil {
-		if a.state.Fail() {
-			a.lead.Abandon() // before the lock is released, so that no new request sees a partly applied entry
-			go a.abort(fmt.Errorf("entry %d in %s: %w", l.Index, a.cfg.Storage.Path, err))
-		}
-		return result, groupapi.ErrStopped
+		return result, a.fail(l, err)
 	}
+
+	result, err = a.execute(m, l, e)
+	if err != nil {
+		return result, a.fail(l, err)
+	}
+
 	a.feed.flush(a.cfg.Feed)
 	a.refresh()
-	// Only the replica that proposed the entry reports its keyspace events, and only if it has not been deposed.
-	// Otherwise clients could see old events after those of the new leader.
-	if events := m.TakeEvents(); len(events) > 0 && a.cfg.Events != nil && a.lead.Led(l.Term) && a.raft.CurrentTerm() == l.Term {
-		a.cfg.Events(events)
-	}
+	a.reportEvents(m.TakeEvents(), l.Term)
 	a.locks.Follow(m, a.lead.Led(l.Term))
+
 	a.stats.bytes.Add(int64(size))
 	a.stats.entries.Add(1)
 	a.stats.requests.Add(int64(len(e.Requests)))
 	return result, nil
+}
+
+// execute runs an entry on the state machine, and ties the cluster clock to the entry's arrival.
+func (a *applier) execute(m fsm.Machine, l *raft.Log, e *oplog.Entry) (result applied.Result, err error) {
+	clockBefore := m.Clock()
+	began := time.Now()
+	a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
+	result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
+	result.Outcomes, err = a.applyTraced(m, l, e)
+	groupapi.ObserveSince(a.cfg.Timers.Apply, began)
+
+	appliedRequests := len(e.Requests) > 0 && !result.Void
+	if m.Clock() > clockBefore || appliedRequests {
+		a.state.NoteArrival(l.Index, a.raft.ArrivalTime(l.Index))
+	}
+	return result, err
+}
+
+// fail stops the replica because it cannot apply an entry, and returns the error for raft. The state's lock is held.
+func (a *applier) fail(l *raft.Log, err error) error {
+	if a.state.Fail() {
+		a.lead.Abandon() // before the lock is released, so that no new request sees a partly applied entry
+		go a.abort(fmt.Errorf("entry %d in %s: %w", l.Index, a.cfg.Storage.Path, err))
+	}
+	return groupapi.ErrStopped
+}
+
+// reportEvents publishes the keyspace events of an entry. Only the replica that proposed the entry does so, and only if
+// it has not been deposed. Otherwise clients could see old events after those of the new leader.
+func (a *applier) reportEvents(events []fsm.Event, term uint64) {
+	if len(events) == 0 || a.cfg.Events == nil {
+		return
+	}
+	if a.lead.Led(term) && a.raft.CurrentTerm() == term {
+		a.cfg.Events(events)
+	}
 }
 
 // applyTraced applies an entry to the state machine.
@@ -139,9 +167,11 @@ func (a *applier) changed(db int, key string, by string) {
 	defer func() {
 		// Recover here, or the state machine would blame the command and roll it back on this replica only.
 		if p := recover(); p != nil {
-			a.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s", a.cfg.Name, p, debug.Stack()))
+			a.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s",
+				a.cfg.Name, p, debug.Stack()))
 		}
 	}()
+
 	a.waiters.KeyChanged(db, key)
 	a.feed.changed(key, by)
 	if w := a.watch.Load(); w != nil {

@@ -38,6 +38,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("snapshot in %s: %w", a.cfg.Storage.Path, err)
 	}
+
 	a.state.Lock()
 	defer a.state.Unlock()
 	a.locks.Restored(restored)
@@ -49,7 +50,8 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	if w := a.watch.Load(); w != nil {
 		w.replaced()
 	}
-	a.stats.restored.Store(max(time.Since(start).Microseconds(), 1)) // at least 1, because 0 means that no snapshot was restored
+	// At least 1, because 0 means that no snapshot was restored.
+	a.stats.restored.Store(max(time.Since(start).Microseconds(), 1))
 	return nil
 }
 
@@ -71,12 +73,14 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := sink.Close(); err != nil {
 		return err
 	}
+
 	st := &s.applier.stats
 	st.snapshotBytes.Store(n)
 	st.snapshotStall.Store(s.stall.Microseconds())
 	st.snapshotTook.Store(time.Since(start).Microseconds())
 	st.snapshots.Add(1)
-	s.applier.log.Info("snapshot written", "index", s.s.Index(), "bytes", n, "stall", s.stall, "took", time.Since(start))
+	s.applier.log.Info("snapshot written",
+		"index", s.s.Index(), "bytes", n, "stall", s.stall, "took", time.Since(start))
 	return nil
 }
 

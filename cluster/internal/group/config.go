@@ -38,6 +38,7 @@ type Config struct {
 	CheckPosition func(Position) error
 	Timing        Timing
 	Limits        Limits
+
 	// OpenContext, if not nil, cancels [Open], which can take a while to restore the last snapshot.
 	OpenContext context.Context
 	// Fatal is called when the replica cannot continue: a disk write failed or hung, an entry is corrupt or has
@@ -45,11 +46,13 @@ type Config struct {
 	// does, the replica applies no entries and serves no requests. Fatal is called at most once, from any
 	// goroutine.
 	Fatal func(error)
+
 	// Peers sends RPCs to the other replicas. If it is nil, all reads go through the leader's log.
 	Peers groupapi.Peers
 	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
 	// exited. If it is nil, failover waits for the election timeout.
 	FailoverOrder func(leader string) []string
+
 	// OnLeaderChange, if not nil, is called whenever [Group.LeaderChanged] fires. It must not block.
 	OnLeaderChange func()
 	// Events, if not nil, receives the keyspace events of each entry. It is called only on the node that
@@ -57,8 +60,10 @@ type Config struct {
 	Events func([]fsm.Event)
 	// Feed, if not nil, is notified of the keys that change while this replica is the leader.
 	Feed Feed
+
 	// Scripts runs the scripts of clients, and checks their commands.
 	Scripts scripts.Host
+
 	// Space returns the free space on Storage's disk. It is called before every write and must be fast. If it
 	// is nil, space is unlimited.
 	Space func() status.Space
@@ -66,11 +71,12 @@ type Config struct {
 	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.
 	MemoryFull func() bool
-	Features   Features
-	Clocks     leadership.Clocks
-	Timers     Timers
-	Tracer     Tracer // nil outside the simulation
-	Log        *slog.Logger
+
+	Features Features
+	Clocks   leadership.Clocks
+	Timers   Timers
+	Tracer   Tracer // nil outside the simulation
+	Log      *slog.Logger
 }
 
 // Features tells a leader what all nodes of the cluster support.
@@ -80,8 +86,8 @@ type Features struct {
 	// CanDrain reports whether all nodes can release a session's locks over several entries
 	// ([fsm.SessionStop]). Nil means that they can.
 	CanDrain func() bool
-	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued no
-	// token first raises its counter: see [fsm.FirstToken]. Nil means never.
+	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued
+	// no token first raises its counter: see [fsm.FirstToken]. Nil means never.
 	CanRaiseTokens func() bool
 	// Level returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
 	Level func() int
@@ -90,7 +96,9 @@ type Features struct {
 // withDefaults replaces the optional fields that are unset.
 func (c Config) withDefaults() Config {
 	started := time.Now()
-	c.Replica, c.Limits = cmp.Or(c.Replica, c.Node), c.Limits.withDefaults()
+	c.Replica = cmp.Or(c.Replica, c.Node)
+	c.Limits = c.Limits.withDefaults()
+
 	setDefault(&c.MemoryFull, false)
 	setDefault(&c.Space, storage.UnlimitedSpace())
 	setDefault(&c.Features.CanChunk, true)
@@ -112,7 +120,8 @@ func setDefault[T any](f *func() T, result T) {
 func (c *Config) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Replica)
-	conf.ShutdownOnRemove = false                    // keep raft running until this package stops it, after its users have stopped
+	// Keep raft running until this package stops it, after its users have stopped.
+	conf.ShutdownOnRemove = false
 	conf.HeartbeatTimeout = c.Timing.InitialElection // until there is a leader: see [leadership.Elections.SetTimeout]
 	conf.ElectionTimeout = c.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(c.Timing.Lease, c.Timing.Election)
@@ -243,9 +252,12 @@ type Limits struct {
 
 // withDefaults replaces the thresholds that are 0.
 func (l Limits) withDefaults() Limits {
-	l.EntryBytes, l.EntryRequests = cmp.Or(l.EntryBytes, proposer.MaxEntryBytes), cmp.Or(l.EntryRequests, 4096)
-	l.SlowScript, l.SlowScripts = cmp.Or(l.SlowScript, 4*time.Millisecond), cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
-	l.EntryWaiters, l.DrainGrants = cmp.Or(l.EntryWaiters, 64), cmp.Or(l.DrainGrants, fsm.DrainLimit)
+	l.EntryBytes = cmp.Or(l.EntryBytes, proposer.MaxEntryBytes)
+	l.EntryRequests = cmp.Or(l.EntryRequests, 4096)
+	l.SlowScript = cmp.Or(l.SlowScript, 4*time.Millisecond)
+	l.SlowScripts = cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
+	l.EntryWaiters = cmp.Or(l.EntryWaiters, 64)
+	l.DrainGrants = cmp.Or(l.DrainGrants, fsm.DrainLimit)
 	return l
 }
 

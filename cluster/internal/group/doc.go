@@ -4,7 +4,7 @@
 //
 // # Components
 //
-// A [Group] owns and wires these components. None of them knows the group, and each imports only those below it.
+// A [Group] owns and wires these components. Each imports only those below it, and none imports the group.
 //
 //	scripts     runs Lua on a fork of the state, and proposes its effects
 //	waiters     holds blocked calls, and puts them into the entries that may serve them
@@ -19,12 +19,15 @@
 //
 // The packages answer, everywhere and pacer hold types that the components share. This package itself applies entries
 // ([applier]), takes snapshots ([snapshotter]) and changes the group's members ([membership]).
+// Package groupapi defines requests and results, and package storage opens the files. Packages grouptest and leadertest
+// are test harnesses.
 //
 // # Lock order
 //
 // A goroutine takes locks only in the order of this list, and never two of one level.
 //
-//  1. membership.slot admits one membership change or leadership transfer. It alone is held while waiting for the network.
+//  1. membership.slot admits one membership change or leadership transfer. It alone is held while waiting for the
+//     network.
 //  2. applied.State's lock guards the state machine. It is held for writing to apply an entry, to restore a snapshot,
 //     and to copy the state for a snapshot or for the proposer's preview. It is not reentrant, not even for reading.
 //  3. waiters' table.mu guards the blocked calls. Taking it under the state's lock makes "check the state, then wait"

@@ -63,6 +63,7 @@ func Open(cfg Config) (*Group, error) {
 	if cfg.OpenContext != nil {
 		defer context.AfterFunc(cfg.OpenContext, g.tasks.Cancel)()
 	}
+
 	g.wire()
 	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier, g.admission); err != nil {
 		g.tasks.Cancel()
@@ -70,6 +71,7 @@ func Open(cfg Config) (*Group, error) {
 		return nil, fmt.Errorf("group %s: %w", cfg.Name, err)
 	}
 	g.logEnds.begin(g.raft.LastIndex())
+
 	g.tasks.Go(g.elections.WatchLeader)
 	g.tasks.Go(g.elections.WatchForFailover)
 	g.tasks.Go(g.proposer.Run)

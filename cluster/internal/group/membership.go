@@ -50,6 +50,7 @@ func (g *Group) Configuration() []status.Member {
 func (g *Group) ProbeMembers(index uint64) []status.Member {
 	term := g.raft.CurrentTerm()
 	members := g.Configuration()
+
 	type probe struct {
 		of int
 		up bool
@@ -61,12 +62,11 @@ func (g *Group) ProbeMembers(index uint64) []status.Member {
 			continue
 		}
 		g.cfg.Peers.Heartbeat(m.Name, false, func(p groupapi.HeartbeatResponse, err error) {
-			probes <- probe{
-				of: i,
-				up: err == nil && p.Term == term && p.Index >= index && p.Space.Level != status.SpaceFull,
-			}
+			current := err == nil && p.Term == term && p.Index >= index
+			probes <- probe{of: i, up: current && p.Space.Level != status.SpaceFull}
 		})
 	}
+
 	timeout := time.NewTimer(g.cfg.Timing.Election)
 	defer timeout.Stop()
 	for range members {
@@ -86,7 +86,10 @@ func (g *Group) ProbeMembers(index uint64) []status.Member {
 // Raft adopts a new configuration before a quorum has stored it. If the leader fails then, its successor may
 // continue with the old one.
 func (m *membership) committed(lead *leadership.Period) bool {
-	return lead != nil && !m.changing.Load() && m.lead.Current() == lead && m.raft.State() == raft.Leader && m.raft.CurrentTerm() == lead.Term
+	if lead == nil || m.changing.Load() || m.lead.Current() != lead {
+		return false
+	}
+	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == lead.Term
 }
 
 // SetChangeBlocker sets [status.Status.Changing], the reason why the next membership change has to wait.
@@ -103,9 +106,11 @@ func (m *membership) change(s placement.Step) error {
 	default:
 		return ErrTransferring
 	}
+
 	m.changing.Store(true) // must precede raft's switch to the new configuration: see committed
 	defer m.changing.Store(false)
 	m.lease.Drop()
+
 	id := raft.ServerID(s.Name)
 	addr := raft.ServerAddress(s.Name)
 	switch s.Action {

@@ -49,6 +49,7 @@ func (m *membership) transfer(ctx context.Context, node string) error {
 	if lead == nil {
 		return groupapi.ErrNotLeader
 	}
+
 	if m.transferring.Swap(true) {
 		return ErrTransferring
 	}
@@ -59,7 +60,10 @@ func (m *membership) transfer(ctx context.Context, node string) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer m.lease.Suspend(ctx)()
+
+	resumeLease := m.lease.Suspend(ctx)
+	defer resumeLease()
+
 	limit := 2*m.cfg.Timing.Election + transferWrites*m.raft.WriteLatency()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errTransferTimeout)
 	defer cancel()

@@ -27,28 +27,36 @@ func (g *Group) poll() {
 		case <-g.tasks.Ctx.Done():
 			return
 		}
+
 		g.logEnds.note(g.raft.LastIndex())
 		if g.IsLeader() && g.cfg.Peers != nil {
-			voters := g.raft.OtherVoters()
-			for _, node := range voters {
-				asked := time.Now()
-				g.cfg.Peers.Heartbeat(node, false, func(p groupapi.HeartbeatResponse, err error) {
-					if err == nil {
-						g.queue.NoteRoundTrip(node, time.Since(asked))
-						g.admission.NoteSpace(node, p.Space)
-					}
-				})
-			}
-			g.queue.SizeChunks(voters)
+			g.pollVoters()
 		}
 		g.admission.Update()
+
 		if g.cfg.Space().Level == status.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !preallocateFailed {
 				preallocateFailed = true // log the preallocation failure only once
-				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
+				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up",
+					"error", err)
 			}
 		}
 	}
+}
+
+// pollVoters sends each other voter a heartbeat, without waiting for the responses.
+func (g *Group) pollVoters() {
+	voters := g.raft.OtherVoters()
+	for _, node := range voters {
+		asked := time.Now()
+		g.cfg.Peers.Heartbeat(node, false, func(p groupapi.HeartbeatResponse, err error) {
+			if err == nil {
+				g.queue.NoteRoundTrip(node, time.Since(asked))
+				g.admission.NoteSpace(node, p.Space)
+			}
+		})
+	}
+	g.queue.SizeChunks(voters)
 }
 
 // Heartbeat handles a heartbeat from the leader. If lease is true, the response includes a lease grant if
@@ -56,7 +64,8 @@ func (g *Group) poll() {
 func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	var granted time.Duration
 	if lease && g.cfg.Timing.LeaseGrant > 0 {
-		granted = g.raft.GrantLease(g.cfg.Timing.LeaseGrant) // before the term is read, so that no vote can come in between
+		// Grant before the term is read, so that no vote can come in between.
+		granted = g.raft.GrantLease(g.cfg.Timing.LeaseGrant)
 	}
 	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	clock := g.state.Clock()
@@ -78,7 +87,8 @@ func (g *Group) Peers() []status.Peer {
 	var list []status.Peer
 	for _, s := range g.raft.Servers() {
 		if string(s.ID) != g.cfg.Replica {
-			name, p := string(s.ID), g.raft.Progress(s.ID)
+			name := string(s.ID)
+			p := g.raft.Progress(s.ID)
 			list = append(list, status.Peer{
 				Node:    placement.ReplicaNode(name),
 				Replica: name,

@@ -39,7 +39,8 @@ func (l *localReader) Read(calls []command.Call) []resp.Value {
 // the state is from another epoch, is older than the given index, does not own the keys, or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
 	g.state.ReadFrom(calls, func(m fsm.State) {
-		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {
+		stale := m.Epoch() != epoch || m.Index() < least
+		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) {
 			return
 		}
 		for _, c := range calls {
@@ -79,7 +80,10 @@ func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop f
 }
 
 // ReadEverywhere serves read-only calls on everywhere keys, even on a follower: see [reads.Everywhere.Read].
-func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+func (g *Group) ReadEverywhere(
+	least uint64,
+	calls []command.Call,
+) (replies []resp.Value, epoch, index uint64, ok bool) {
 	return g.everywhere.Read(least, calls)
 }
 
@@ -102,7 +106,8 @@ func (g *Group) Now() int64 { return g.state.Clock().Estimate }
 
 // WallTime returns the group's cluster wall time in Unix ms. ok is false if it has not been set yet.
 func (g *Group) WallTime() (ms int64, ok bool) {
-	lead, clock := g.lead.Current(), g.state.Clock()
+	lead := g.lead.Current()
+	clock := g.state.Clock()
 	if lead != nil {
 		clock.Estimate = lead.Now() // the leader may have adopted a higher estimate from another replica
 	}

@@ -41,7 +41,34 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 	if err != nil {
 		return err
 	}
-	for index := g.raft.AppliedIndex() + 1; index <= end.Index; index++ {
+	if err := g.applyLogUpTo(end.Index); err != nil {
+		return err
+	}
+
+	m := g.state.RLock()
+	g.state.RUnlock() // the replica is halted, so nothing else applies entries
+	to, err := choose(m)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Storage.Close()) }()
+	if to.Calls != nil {
+		end.Index++
+		if err := g.applyCalls(m, end, to.Calls); err != nil {
+			return err
+		}
+	}
+
+	m.BeginEpoch(to.Facts)
+	if g.cfg.Tracer != nil {
+		g.cfg.Tracer.Recovered(m.Snapshot())
+	}
+	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
+}
+
+// applyLogUpTo applies the rest of a halted replica's log, whether it is committed or not.
+func (g *Group) applyLogUpTo(last uint64) error {
+	for index := g.raft.AppliedIndex() + 1; index <= last; index++ {
 		var l raft.Log
 		if err := g.raft.GetLog(index, &l); err != nil {
 			return err
@@ -53,37 +80,27 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 			return fmt.Errorf("recover group %s: cannot apply entry %d", g.cfg.Name, index)
 		}
 	}
-	m := g.state.RLock()
-	g.state.RUnlock() // the replica is halted, so nothing else applies entries
-	to, err := choose(m)
+	return nil
+}
+
+// applyCalls applies calls as the entry at the given position. It fails if one of them does.
+func (g *Group) applyCalls(m fsm.Machine, at Position, calls []command.Call) error {
+	outcomes, err := m.Apply(at.Index, at.Term, &oplog.Entry{
+		Epoch:    m.Epoch(),
+		Term:     at.Term,
+		Stamp:    m.Clock(),
+		Wall:     g.cfg.Clocks.WallTime(m.Clock() + m.Offset()),
+		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: calls}},
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, to.Storage.Close()) }()
-	if to.Calls != nil {
-		e := oplog.Entry{
-			Epoch: m.Epoch(),
-			Term:  end.Term,
-			Stamp: m.Clock(),
-			Wall:  g.cfg.Clocks.WallTime(m.Clock() + m.Offset()),
-		}
-		e.Requests = []oplog.Request{{Kind: oplog.FromLeader, Calls: to.Calls}}
-		end.Index++
-		done, err := m.Apply(end.Index, end.Term, &e)
-		if err != nil {
-			return err
-		}
-		for _, reply := range done[0].Replies {
-			if reply.IsError() {
-				return errors.New(reply.Str)
-			}
+	for _, reply := range outcomes[0].Replies {
+		if reply.IsError() {
+			return errors.New(reply.Str)
 		}
 	}
-	m.BeginEpoch(to.Facts)
-	if g.cfg.Tracer != nil {
-		g.cfg.Tracer.Recovered(m.Snapshot())
-	}
-	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
+	return nil
 }
 
 // LogEnd returns the last vote and entry on this replica's disk, and the entry's wall-clock time in Unix ms.

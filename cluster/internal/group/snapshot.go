@@ -49,15 +49,19 @@ func (s *snapshotter) run() {
 		case <-s.tasks.Ctx.Done():
 			return
 		}
+
 		wasLow := low
 		low = s.cfg.Space().Level != status.SpaceOK
 		urgent = low && (urgent || !wasLow) // compact the log as soon as the disk becomes low on space
 		s.adjustRetention(low)
+
 		entries := s.stats.entries.Load()
 		bytes := s.stats.bytes.Load()
-		if !urgent && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
+		due := urgent || plan.due(entries, bytes, low)
+		if !due || time.Since(failed) < snapshotRetry {
 			continue
 		}
+
 		switch err := s.take(); {
 		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
 			plan.taken(entries, bytes)
@@ -92,6 +96,7 @@ func (s *snapshotter) adjustRetention(low bool) {
 	}
 	perEntry := max(s.stats.bytes.Load()/entries, 1)
 	s.raft.SetMaxRetained(uint64(s.cfg.Limits.CatchUpBytes / perEntry))
+
 	trailing := min(max(uint64(s.cfg.Limits.TrailingBytes/perEntry), s.cfg.Limits.TrailingEntries), maxTrailing)
 	if low {
 		trailing = min(s.cfg.Limits.TrailingEntries, maxTrailing)

@@ -56,7 +56,9 @@ func (s *snapshotSchedule) due(entries, bytes int64, low bool) bool {
 		}
 		return false
 	}
-	return entries-s.entries >= l.SnapshotEntries || bytes-s.bytes >= l.SnapshotBytes || time.Since(s.since) >= l.SnapshotInterval
+	return entries-s.entries >= l.SnapshotEntries ||
+		bytes-s.bytes >= l.SnapshotBytes ||
+		time.Since(s.since) >= l.SnapshotInterval
 }
 
 // taken records that a snapshot was taken, so that the limits count from now.

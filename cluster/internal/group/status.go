@@ -57,6 +57,7 @@ func (g *Group) Status() status.Status {
 	if waits := g.members.blocker.Load(); waits != nil {
 		s.Changing = *waits
 	}
+
 	lead := g.lead.Current()
 	s.Serving = lead != nil && lead.Term == s.Term
 	if s.Serving {
@@ -66,14 +67,21 @@ func (g *Group) Status() status.Status {
 	} else if s.State == "leader" {
 		s.Refusal = "the first entry of its term is not applied yet"
 	}
+
 	m := g.state.RLock()
-	s.Epoch, s.Applied, s.Digest, s.Clock = m.Epoch(), m.Index(), m.Digest(), m.Clock()
+	s.Epoch = m.Epoch()
+	s.Applied = m.Index()
+	s.Digest = m.Digest()
+	s.Clock = m.Clock()
 	s.Token = m.LastToken()
 	if s.Serving && m.Restoring().Phase >= fsm.RestoreFenced {
 		s.Refusal = "a restore blocks the keys that it replaces"
 	}
-	s.Bytes, s.CachedScripts, s.Reaped = m.Bytes(), m.Scripts(), m.ExpiredKeys()
+	s.Bytes = m.Bytes()
+	s.CachedScripts = m.Scripts()
+	s.Reaped = m.ExpiredKeys()
 	g.state.RUnlock()
+
 	for _, server := range g.Servers() {
 		s.Replicas = append(s.Replicas, string(server.ID))
 		if server.Suffrage == raft.Voter {
@@ -82,9 +90,13 @@ func (g *Group) Status() status.Status {
 			s.Learners = append(s.Learners, placement.ReplicaNode(string(server.ID)))
 		}
 	}
-	s.Recent, s.Done, s.Peers = g.logEnds.oldest(), g.raft.AppliedIndex(), g.Peers()
+
+	s.Recent = g.logEnds.oldest()
+	s.Done = g.raft.AppliedIndex()
+	s.Peers = g.Peers()
 	s.Settled = g.members.committed(lead)
-	s.Leases, s.Leased = g.cfg.Timing.LeaseGrant > 0, g.lease.Recent()
+	s.Leases = g.cfg.Timing.LeaseGrant > 0
+	s.Leased = g.lease.Recent()
 	s.LastContact = g.LastContact()
 	return s
 }
@@ -143,7 +155,8 @@ func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * ti
 func (g *Group) Position() (p Position, ok bool) {
 	p.Vote = g.raft.CurrentTerm()
 	m := g.state.RLock()
-	p.Term, p.Index = m.Term(), m.Index()
+	p.Term = m.Term()
+	p.Index = m.Index()
 	g.state.RUnlock()
 	// Check for a failure after reading the term. Raft is not told when persisting its term fails, so the term
 	// may not be on disk.

@@ -26,6 +26,7 @@ func (g *Group) Submit(r groupapi.Request, done func(groupapi.Result)) {
 	})
 }
 
+// dispatch charges a request to the leader's budget, and hands it to the component that serves its kind.
 func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
 	class, size := admission.Charge(&r)
 	if size > 0 {
@@ -39,7 +40,8 @@ func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
 		replies, err := a.Unpack()
 		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == admission.Script})
 	}
-	clock := slices.ContainsFunc(r.Calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
+
+	clock := dependsOnClock(r.Calls)
 	switch {
 	case r.Wait != nil:
 		g.waiters.Submit(r.Wait, reply)
@@ -47,7 +49,7 @@ func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
 		g.scripts.Submit(r.Request, r.Retry, reply)
 	case r.Encoded != nil:
 		g.submitWrite(&r, clock, reply)
-	case size == 0:
+	case size == 0: // small reads are not charged
 		g.submitRead(r.Calls, clock, done)
 	default:
 		g.submitRead(r.Calls, clock, func(res groupapi.Result) {
@@ -57,11 +59,17 @@ func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
 	}
 }
 
+// dependsOnClock reports whether the reply to one of the calls depends on the time.
+func dependsOnClock(calls []command.Call) bool {
+	return slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
+}
+
 // submitRead records the session keep-alives among calls and starts a linearizable read.
 func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.Result)) {
 	for _, c := range calls {
 		if c.Spec.Has(command.KeepAlive) && !g.sessions.Touch(string(c.Args[1])) {
-			done(groupapi.Result{Err: groupapi.ErrNotLeader}) // the session is being expired; the retry will see the outcome
+			// The session is being expired; the retry will see the outcome.
+			done(groupapi.Result{Err: groupapi.ErrNotLeader})
 			return
 		}
 	}
@@ -73,16 +81,20 @@ func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.
 // created the key.
 func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.Answer)) {
 	p := &proposer.Proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
-	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
+	_, noOp := g.noOpReplies(r.Calls)
+	watchesKeys := len(r.Reads) > 0
+	if !noOp || r.Retry || watchesKeys {
 		g.queue.Submit(p)
 		return
 	}
+
 	g.reader.Confirm(clock, func(c answer.Confirmation) {
-		if replies, ok := g.noOpReplies(p.Calls); ok || !c.OK() {
-			done(c.Replies(replies...))
-		} else {
+		replies, stillNoOp := g.noOpReplies(p.Calls)
+		if c.OK() && !stillNoOp {
 			g.queue.Submit(p)
+			return
 		}
+		done(c.Replies(replies...))
 	})
 }
 
@@ -91,6 +103,7 @@ func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.An
 func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	m := g.state.RLock()
 	defer g.state.RUnlock()
+
 	for i, c := range calls {
 		reply, ok := m.NoOp(c)
 		if !ok {

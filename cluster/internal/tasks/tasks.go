@@ -1,5 +1,5 @@
 // Package tasks tracks the background goroutines of a node, so that stopping the node can cancel them and wait
-// for them. Package cluster and the services that it starts use it. It never restarts a goroutine.
+// for them. Package node and the services that it starts use it. It never restarts a goroutine.
 package tasks
 
 import (
@@ -86,8 +86,8 @@ func (b *Broadcast) Signal() {
 	}
 }
 
-// Mutex is a lock that may be held across network calls and sleeps. Virtual time in tests (testing/synctest) stands still
-// while a goroutine waits for a [sync.Mutex], so Mutex blocks on a channel instead. The zero value is unlocked.
+// Mutex is a lock that may be held across network calls and sleeps. Virtual time in tests (testing/synctest) stands
+// still while a goroutine waits for a [sync.Mutex], so Mutex blocks on a channel instead. The zero value is unlocked.
 type Mutex struct {
 	once sync.Once
 	held chan struct{}

@@ -61,6 +61,8 @@ type reportedSpace struct {
 	at time.Time
 }
 
+func (r reportedSpace) recent() bool { return time.Since(r.at) < spaceMaxAge }
+
 // NewController returns a controller that has no reports from other voters yet.
 func NewController(cfg Config) *Controller {
 	return &Controller{cfg: cfg, byNode: map[string]reportedSpace{}}
@@ -84,7 +86,7 @@ func (c *Controller) NoteSpace(node string, now status.Space) {
 func (c *Controller) VoterSpace(node string) status.Space {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if h, ok := c.byNode[node]; ok && time.Since(h.at) < spaceMaxAge {
+	if h, ok := c.byNode[node]; ok && h.recent() {
 		return h.Space
 	}
 	return storage.UnlimitedSpace()
@@ -100,19 +102,22 @@ func (c *Controller) VoterSpace(node string) status.Space {
 func (c *Controller) Update() *groupapi.NoSpaceError {
 	mine := c.cfg.Space()
 	known := []reportedSpace{{node: c.cfg.Replica, Space: mine}}
+
 	voters := c.cfg.Raft.Voters()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range voters {
-		if h, ok := c.byNode[node]; ok && node != c.cfg.Replica && time.Since(h.at) < spaceMaxAge {
+		if h, ok := c.byNode[node]; ok && node != c.cfg.Replica && h.recent() {
 			known = append(known, h)
 		}
 	}
+
 	slices.SortStableFunc(known, func(a, b reportedSpace) int { return cmp.Compare(a.Level, b.Level) })
 	level := mine.Level
 	if quorum := len(voters)/2 + 1; quorum <= len(known) {
 		level = max(level, known[quorum-1].Level)
 	}
+
 	var now *groupapi.NoSpaceError
 	if level != status.SpaceOK {
 		now = &groupapi.NoSpaceError{Level: level}
@@ -120,13 +125,15 @@ func (c *Controller) Update() *groupapi.NoSpaceError {
 			addDisk(now, h.node, h.Space)
 		}
 	}
+
 	was := c.rejection.Swap(now)
 	if levelOf(was) != level {
 		tasks.Wake(c.cfg.LevelChanged)
 		switch {
 		case c.cfg.Lead.Current() == nil:
 		case now != nil:
-			c.cfg.Log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)", "level", level, "disks", now.Where)
+			c.cfg.Log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)",
+				"level", level, "disks", now.Where)
 		default:
 			c.cfg.Log.Info("disk space recovered; accepting all writes again")
 		}
@@ -175,12 +182,13 @@ func (c *Controller) DisksFull() error {
 // SampleWrite is a typical client write. Health reports use it to ask whether writes would be accepted.
 var SampleWrite = (&oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)
 
-// Admit returns an error if there is not enough disk space or memory for an encoded request. Health reports call it with
-// [SampleWrite], so they reflect every check added here.
+// Admit returns an error if there is not enough disk space or memory for an encoded request. Health reports call it
+// with [SampleWrite], so they reflect every check added here.
 func (c *Controller) Admit(request []byte) error {
 	if c.cfg.MemoryFull() && c.grows(request) {
 		return groupapi.ErrNoMemory
 	}
+
 	mine := c.cfg.Space()
 	why := c.spaceError(mine)
 	switch {

@@ -9,8 +9,8 @@ import (
 )
 
 // Budget bounds the memory of the requests that a leader has accepted and not yet answered. The group charges
-// each request on arrival, so the bound holds wherever it then waits: for an entry, a script, a ReadIndex round, a write intent
-// or a lock.
+// each request on arrival, so the bound holds wherever it then waits: for an entry, a script, a ReadIndex round, a
+// write intent or a lock.
 //
 // A request is accepted while there is room, whatever its size, so that small requests cannot starve a large one. What
 // it adds beyond the share of its class does not count against the others.

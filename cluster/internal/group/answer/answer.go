@@ -65,10 +65,14 @@ func (a Answer) Unpack() ([]resp.Value, error) {
 	case fsm.Void: // an earlier chunk of the request was not written
 		return nil, groupapi.ErrNotLeader
 	}
-	if err := a.Err(); err != nil && !errors.Is(err, groupapi.ErrConflict) && !errors.Is(err, groupapi.ErrCancelled) {
+
+	err := a.Err()
+	describesState := errors.Is(err, groupapi.ErrConflict) || errors.Is(err, groupapi.ErrCancelled)
+	if err != nil && !describesState {
 		return nil, err
 	}
-	return nil, groupapi.ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
+	// Usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it.
+	return nil, groupapi.ErrUncertain
 }
 
 // Refine returns the answer with its replies passed through f, which must not read the state.

@@ -55,7 +55,8 @@ func (s *State) Unlock() { s.mu.Unlock() }
 
 // Replace installs a new or restored machine. The caller must hold Lock, and call [State.Refresh].
 func (s *State) Replace(m fsm.Machine) {
-	s.machine, s.clockRef = m, clockRef{arrived: time.Now(), index: m.Index()}
+	s.machine = m
+	s.clockRef = clockRef{arrived: time.Now(), index: m.Index()}
 }
 
 // Refresh updates [State.NextDeadline] and [State.Everywhere] after the machine has changed, and reports whether there
@@ -104,7 +105,8 @@ func (s *State) Predict(calls []command.Call) fsm.Buckets {
 	buckets := c.Predict(calls)
 	for i := range calls {
 		if calls[i].Spec.Wakes == command.SessionWaiters && len(calls[i].Args) > 1 {
-			buckets = buckets.Union(s.RLock().SessionBuckets(string(calls[i].Args[1])))
+			m := s.RLock()
+			buckets = buckets.Union(m.SessionBuckets(string(calls[i].Args[1])))
 			s.RUnlock()
 		}
 	}

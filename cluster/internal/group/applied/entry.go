@@ -35,7 +35,8 @@ func DecodeChecked(data []byte) (*oplog.Entry, error) {
 	if len(data) < 4 {
 		return nil, ErrChecksum
 	}
-	entry, sum := data[:len(data)-4], binary.BigEndian.Uint32(data[len(data)-4:])
+	entry := data[:len(data)-4]
+	sum := binary.BigEndian.Uint32(data[len(data)-4:])
 	if crc32.Checksum(entry, castagnoli) != sum {
 		return nil, ErrChecksum
 	}

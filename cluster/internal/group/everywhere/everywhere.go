@@ -1,5 +1,5 @@
 // Package everywhere implements the protocol that lets replicas in all regions serve linearizable reads of
-// everywhere keys without contacting the leader. Operators select these keys by prefix. Package group drives
+// everywhere keys without contacting the leader. Operators select these keys by prefix. Package reads drives
 // the protocol; this package performs no I/O.
 //
 // # Protocol

@@ -30,12 +30,15 @@ func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 		b.intents++
 		i.seq = max(i.seq, b.seq)
 	}
-	closed, ready := l.closed, l.ready(i.seq, l.uptime())
+
+	closed := l.closed
+	ready := l.ready(i.seq, l.uptime())
 	if !closed && !ready {
 		l.waiting = append(l.waiting, i)
 		tasks.Wake(l.wake)
 	}
 	l.mu.Unlock()
+
 	if closed || ready {
 		done(i, !closed)
 	}

@@ -50,7 +50,8 @@ func (l *Lease) ApplyGrant(g Grant, asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.learn(g.Announcement)
-	if until := asked + g.LeaseDuration - g.LeaseDuration/drift; g.Leadership == l.last.Leadership && until > l.until {
+	until := asked + g.LeaseDuration - g.LeaseDuration/drift
+	if g.Leadership == l.last.Leadership && until > l.until {
 		l.requestedAt = asked
 		l.until = until
 		l.clock = g.Clock
@@ -79,7 +80,8 @@ func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	if l.released || now >= l.until || f.Index < l.minIndex[fsm.AllKeys] {
 		return false
 	}
-	if f.Deadline != 0 && f.Deadline <= l.clock+(now-l.requestedAt+expiryMargin).Milliseconds() {
+	horizon := l.clock + (now - l.requestedAt + expiryMargin).Milliseconds()
+	if f.Deadline != 0 && f.Deadline <= horizon {
 		return false
 	}
 	for _, b := range f.Buckets {

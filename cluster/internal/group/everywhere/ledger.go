@@ -22,10 +22,11 @@ type Ledger struct {
 	buckets        map[fsm.Bucket]*bucket
 	waiting        []*Intent
 	holders        map[uint64]*holder
-	priorLeasesEnd time.Duration         // when all leases of earlier leaders have expired
-	pending        []pendingAnnouncement // announcements of upcoming writes that not every leaseholder knows yet, oldest first
-	sent           time.Duration         // when the latest announcement was last sent
-	closed         bool
+	priorLeasesEnd time.Duration // when all leases of earlier leaders have expired
+	// Announcements of upcoming writes that not every leaseholder knows yet, oldest first.
+	pending []pendingAnnouncement
+	sent    time.Duration // when the latest announcement was last sent
+	closed  bool
 }
 
 // bucket is the state of a hash bucket of keys. It is open (not readable locally) during a write to it.
@@ -44,9 +45,12 @@ type holder struct {
 	until       time.Duration // when the replica's latest lease expires
 	lastRequest time.Duration // when the replica last requested a lease
 	acked       uint64        // the last announcement that the replica has acknowledged
-	granted     uint64        // an announcement that the replica surely knows, since all its unexpired leases included it
-	required    uint64        // announcement that the replica must acknowledge before it gets another lease: the first one, or one that it left unanswered
-	released    bool
+	// granted is an announcement that the replica surely knows, since all its unexpired leases included it.
+	granted uint64
+	// Announcement that the replica must acknowledge before it gets another lease: the first one, or one that it left
+	// unanswered.
+	required uint64
+	released bool
 }
 
 // unaware reports whether the replica may still read locally without having received announcement seq.
@@ -91,12 +95,14 @@ func (l *Ledger) Probe(r Request) (a Announcement, required bool) {
 func (l *Ledger) Grant(r Request, clock int64) Grant {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, h := l.uptime(), l.holder(r)
+	now := l.uptime()
+	h := l.holder(r)
 	l.prunePending(now)
 	g := Grant{Clock: clock, Announcement: l.last}
 	if h.released || h.acked < h.required {
 		return g
 	}
+
 	if now >= h.until {
 		h.granted = l.last.Seq
 	}
@@ -152,7 +158,9 @@ func (l *Ledger) Step() (w Work) {
 	now := l.uptime()
 	announced := l.announce(now)
 	w.Wait = l.prunePending(now)
-	if announced || len(l.pending) > 0 && now >= l.sent+resendAfter {
+
+	resendDue := len(l.pending) > 0 && now >= l.sent+resendAfter
+	if announced || resendDue {
 		w.Announcement = l.last
 		l.sent = now
 		for _, h := range l.holders {
@@ -165,6 +173,7 @@ func (l *Ledger) Step() (w Work) {
 	if len(l.pending) > 0 {
 		w.Wait = min(w.Wait, l.sent+resendAfter-now)
 	}
+
 	var ready []*Intent
 	l.waiting = slices.DeleteFunc(l.waiting, func(i *Intent) bool {
 		if !l.ready(i.seq, now) {
@@ -174,6 +183,7 @@ func (l *Ledger) Step() (w Work) {
 		return true
 	})
 	l.mu.Unlock()
+
 	for _, i := range ready {
 		i.done(i, true)
 	}
@@ -182,7 +192,8 @@ func (l *Ledger) Step() (w Work) {
 
 // announce creates the next announcement if the open buckets have changed, and reports whether it did.
 func (l *Ledger) announce(now time.Duration) bool {
-	before, opens := len(l.buckets), false
+	before := len(l.buckets)
+	opens := false
 	maps.DeleteFunc(l.buckets, func(_ fsm.Bucket, b *bucket) bool { return b.intents == 0 && b.entries == 0 })
 	for _, b := range l.buckets {
 		opens = opens || b.seq > l.last.Seq
@@ -190,8 +201,10 @@ func (l *Ledger) announce(now time.Duration) bool {
 	if !opens && len(l.buckets) == before {
 		return false
 	}
+
 	l.last.Seq++
-	l.last.Index, l.last.Open = l.index, slices.Sorted(maps.Keys(l.buckets))
+	l.last.Index = l.index
+	l.last.Open = slices.Sorted(maps.Keys(l.buckets))
 	if opens {
 		l.pending = append(l.pending, pendingAnnouncement{seq: l.last.Seq, began: now})
 	}
@@ -206,11 +219,13 @@ func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 		wait = l.priorLeasesEnd - now
 	}
 	maps.DeleteFunc(l.holders, func(_ uint64, h *holder) bool { return now-h.lastRequest > forgetAfter })
+
 	for ; len(l.pending) > 0; l.pending = l.pending[1:] {
 		r, lacking := l.pending[0], false
 		for _, h := range l.holders {
 			if h.unaware(r.seq, now) {
-				lacking, wait = true, min(wait, h.until-now)
+				lacking = true
+				wait = min(wait, h.until-now)
 			} else if h.until > r.began && max(h.acked, h.granted) < r.seq {
 				h.required = r.seq
 			}
@@ -224,7 +239,8 @@ func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 
 // ready reports whether every replica that may read locally has received announcement seq.
 func (l *Ledger) ready(seq uint64, now time.Duration) bool {
-	return now >= l.priorLeasesEnd && seq <= l.last.Seq && (len(l.pending) == 0 || seq < l.pending[0].seq)
+	known := len(l.pending) == 0 || seq < l.pending[0].seq
+	return now >= l.priorLeasesEnd && seq <= l.last.Seq && known
 }
 
 // Close ends the leadership. It fails all pending and future intents.

@@ -20,8 +20,9 @@ type Announcement struct {
 	Leadership uint64 // index of the leader's first entry; higher for later leaders
 	Term       uint64 // the term of the leader, and of the entry at Index
 	Seq        uint64 // sequence number within the leadership
-	Index      uint64 // index of a committed entry; any later write to a locally readable key is in Open or a later announcement
-	Open       fsm.Buckets
+	// Index of a committed entry; any later write to a locally readable key is in Open or a later announcement.
+	Index uint64
+	Open  fsm.Buckets
 }
 
 // Grant is the leader's response to a [Request] for a read lease.
@@ -75,13 +76,16 @@ func Parse(b []byte) (message any, err error) {
 	if len(b) < 2 || b[0] != marker {
 		return nil, errMessage
 	}
-	kind, b, ok := b[1], b[2:], true
+	kind := b[1]
+	b = b[2:]
+	ok := true
 	number := func() uint64 {
 		n, used := binary.Uvarint(b)
 		ok = ok && used > 0
 		b = b[max(used, 0):]
 		return n
 	}
+
 	switch kind {
 	case kindRequest, kindRelease:
 		holder := number()
@@ -90,9 +94,11 @@ func Parse(b []byte) (message any, err error) {
 		a := Announcement{Leadership: number(), Term: number(), Seq: number(), Index: number()}
 		valid := false
 		a.Open, valid = fsm.ParseBuckets(b)
-		message, ok = a, ok && valid
+		message = a
+		ok = ok && valid
 	case kindGrant:
-		length, clock := number(), number()
+		length := number()
+		clock := number()
 		a := Announcement{}
 		valid := len(b) > 1 && b[1] == kindAnnouncement
 		if valid {

@@ -23,10 +23,11 @@ type Request struct {
 // Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
 // the same leader or the next one. Once it is submitted, only the leader may access its fields.
 type Wait struct {
-	ProposerID, Seq uint64   // the request ID
-	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [oplog.Request]
-	Call            *fsm.BlockingCall
-	Since           time.Time // when the client started waiting
+	ProposerID, Seq uint64 // the request ID
+	// Sequence numbers of earlier calls whose replies the node has received: see [oplog.Request].
+	Done  []uint64
+	Call  *fsm.BlockingCall
+	Since time.Time // when the client started waiting
 	// Ended is true if the client has stopped waiting. The call then gets the reply of an earlier attempt that
 	// was served, or else is tried once, or else fails with ErrCancelled.
 	Ended bool

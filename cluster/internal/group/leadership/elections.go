@@ -60,6 +60,7 @@ func (e *Elections) WatchLeader() {
 	})
 	e.cfg.Raft.RegisterObserver(o)
 	defer e.cfg.Raft.DeregisterObserver(o)
+
 	for {
 		leader := e.Leader()
 		if leader != "" && leader != e.cfg.Node {

@@ -38,12 +38,14 @@ func (e *Elections) WatchForFailover() {
 		case <-e.cfg.Tasks.Ctx.Done():
 			return
 		}
+
 		addr, dead := e.cfg.Raft.LeaderWithID()
 		if dead == "" || string(dead) == e.cfg.Replica || e.cfg.FailoverOrder == nil {
 			continue
 		}
 		turn := slices.Index(e.cfg.FailoverOrder(placement.ReplicaNode(string(dead))), e.cfg.Node)
-		if since := time.Now(); turn >= 0 && e.refusesConnections(addr) {
+		since := time.Now()
+		if turn >= 0 && e.refusesConnections(addr) {
 			e.campaignInTurn(dead, turn, since)
 		}
 	}
@@ -52,23 +54,27 @@ func (e *Elections) WatchForFailover() {
 // campaignInTurn starts an election when this replica's turn comes, unless the old leader reappears or another
 // is elected first. since is when the leader was found dead.
 func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
-	election, term := e.cfg.HomeTimeout, e.cfg.Raft.CurrentTerm()
+	election := e.cfg.HomeTimeout
+	term := e.cfg.Raft.CurrentTerm()
 	gone := func(d time.Duration) bool { return e.leaderless(dead, d) && !e.cfg.Raft.LastContact().After(since) }
 	if !gone(election / silenceDivisor) {
 		return
 	}
+
 	// Voters reject candidates until their promises not to replace the old leader (lease grants) expire.
 	for left := e.cfg.Raft.GrantRemaining(); left > 0; left = e.cfg.Raft.GrantRemaining() {
 		if !gone(left) {
 			return
 		}
 	}
+
 	if !gone(time.Duration(turn) * election / turnDivisor) {
 		return
 	}
 	if e.cfg.Raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
 		return
 	}
+
 	if !e.cfg.Raft.Campaign() {
 		return
 	}

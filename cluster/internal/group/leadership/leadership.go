@@ -94,5 +94,6 @@ func (t *Tracker) End(p *Period) {
 	t.signal()
 }
 
-// Abandon ends the current period without telling the observer. It is for a replica that has failed, and may hold a lock.
+// Abandon ends the current period without telling the observer. It is for a replica that has failed, and may hold a
+// lock.
 func (t *Tracker) Abandon() { t.current.Store(nil) }

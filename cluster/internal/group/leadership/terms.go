@@ -89,6 +89,7 @@ func (t *Terms) Begin() {
 		if p == nil {
 			return
 		}
+
 		t.cfg.Lead.Begin(p)
 		// A replica that fails, or a leadership that raft takes away, before this check may have missed p.
 		if t.cfg.State.Failed() || t.cfg.Raft.State() != raft.Leader || t.cfg.Raft.CurrentTerm() != p.Term {
@@ -113,6 +114,7 @@ func (t *Terms) prepare() *Period {
 	if !ok {
 		return nil
 	}
+
 	var wallTimeSync sync.WaitGroup
 	wallTimeSync.Go(t.syncWallTime)
 	clock, start := t.recoverClock()
@@ -120,6 +122,7 @@ func (t *Terms) prepare() *Period {
 	if !t.raiseFirstToken(term) {
 		return nil
 	}
+
 	p := &Period{Term: term, Clock: clock, Start: start, Ledger: everywhere.NewLedger(t.cfg.Clocks.Uptime, term, first)}
 	// Wait until the cluster clock has passed every time that an earlier leader may have returned for TIME.
 	if ahead := t.cfg.State.Clock().Logged + maxTimeLead.Milliseconds() - p.Now(); ahead > 0 {
@@ -140,6 +143,7 @@ func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok
 		Requests: requests,
 	}
 	t.cfg.State.RUnlock()
+
 	f := t.cfg.Raft.ApplyLog(raft.Log{Data: applied.AppendChecksum(e.Append(nil))}, 0)
 	if f.Error() != nil {
 		return 0, false
@@ -189,10 +193,12 @@ func (t *Terms) syncWallTime() {
 // at every replica that responds.
 func (t *Terms) recoverClock() (clock int64, at time.Time) {
 	mine := t.cfg.State.Clock()
-	clock, at = mine.Estimate, time.Now()
+	clock = mine.Estimate
+	at = time.Now()
 	if t.cfg.Peers == nil {
 		return clock, at
 	}
+
 	servers := t.cfg.Raft.Servers()
 	responses := make(chan groupapi.HeartbeatResponse, len(servers))
 	for _, s := range servers {
@@ -210,13 +216,17 @@ func (t *Terms) recoverClock() (clock int64, at time.Time) {
 			responses <- p
 		})
 	}
+
 	timeout := time.NewTimer(t.cfg.PollTimeout)
 	defer timeout.Stop()
 	for range servers {
 		select {
 		case p := <-responses:
-			if now := time.Now(); p.Index >= mine.Basis && p.Clock > clock+now.Sub(at).Milliseconds() {
-				clock, at = p.Clock, now
+			now := time.Now()
+			best := clock + now.Sub(at).Milliseconds()
+			if p.Index >= mine.Basis && p.Clock > best {
+				clock = p.Clock
+				at = now
 			}
 		case <-timeout.C:
 			return clock, at

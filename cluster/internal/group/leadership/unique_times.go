@@ -31,7 +31,8 @@ const (
 // next returns now, in Unix µs, or the first later time that has not been returned yet.
 func (i *uniqueTimes) next(now int64) int64 {
 	for {
-		last, at := i.last.Load(), now
+		last := i.last.Load()
+		at := now
 		if last >= now && last-now < minClockStepBack.Microseconds() {
 			at = last + 1
 		}

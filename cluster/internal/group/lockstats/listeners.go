@@ -57,14 +57,17 @@ func (t *Tracker) AwaitEvents(ctx context.Context, state *applied.State, c comma
 	if err != nil || ms <= 0 {
 		return
 	}
+
 	waiting := &eventListener{db: c.DB, pattern: string(c.Args[1]), signal: make(chan struct{}, 1)}
 	t.listeners.join(waiting)
 	defer t.listeners.leave(waiting)
+
 	has := state.RLock().HasLockEvents(c)
 	state.RUnlock()
 	if has {
 		return
 	}
+
 	over := time.NewTimer(time.Duration(ms) * time.Millisecond)
 	defer over.Stop()
 	select {

@@ -46,7 +46,8 @@ type Histogram struct {
 }
 
 var bounds = [...]time.Duration{
-	time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond,
+	time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond,
+	100 * time.Millisecond, 500 * time.Millisecond,
 	time.Second, 5 * time.Second, 10 * time.Second, time.Minute, 10 * time.Minute,
 }
 
@@ -113,6 +114,7 @@ func (t *Tracker) Follow(m fsm.Machine, leads bool) {
 		m.LockEvents(t.counted, t.note)
 		t.mu.Unlock()
 	}
+
 	t.listeners.mu.Lock()
 	if len(t.listeners.all) > 0 {
 		m.LockEvents(t.counted, t.listeners.wake)
@@ -158,26 +160,32 @@ func (t *Tracker) Waited(keys []applied.Key, d time.Duration) {
 }
 
 func (t *Tracker) key(k applied.Key) *keyStats {
-	h := t.keyStats[k]
-	if h == nil && len(k.Name) > maxTrackedKeyLen {
+	if h := t.keyStats[k]; h != nil {
+		return h
+	}
+	if len(k.Name) > maxTrackedKeyLen {
 		return &keyStats{}
 	}
-	if h == nil {
-		if len(t.keyStats) >= maxTrackedKeys {
-			for _, cold := range t.sorted()[maxTrackedKeys/2:] {
-				delete(t.keyStats, cold.Key)
-			}
+
+	if len(t.keyStats) >= maxTrackedKeys {
+		for _, cold := range t.sorted()[maxTrackedKeys/2:] {
+			delete(t.keyStats, cold.Key)
 		}
-		h = &keyStats{Key: k}
-		t.keyStats[k] = h
 	}
+	h := &keyStats{Key: k}
+	t.keyStats[k] = h
 	return h
 }
 
 // sorted returns the tracked keys by descending wait time. t.mu must be held.
 func (t *Tracker) sorted() []*keyStats {
 	return slices.SortedFunc(maps.Values(t.keyStats), func(a, b *keyStats) int {
-		return cmp.Or(cmp.Compare(b.waited, a.waited), cmp.Compare(b.granted, a.granted), cmp.Compare(a.Name, b.Name), cmp.Compare(a.DB, b.DB))
+		return cmp.Or(
+			cmp.Compare(b.waited, a.waited),
+			cmp.Compare(b.granted, a.granted),
+			cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.DB, b.DB),
+		)
 	})
 }
 
@@ -198,12 +206,17 @@ func (t *Tracker) Hottest(n int, waiting func(applied.Key) int) []resp.Value {
 		list[i] = &one
 	}
 	t.mu.Unlock()
+
 	replies := make([]resp.Value, len(list))
 	for i, h := range list {
 		replies[i] = resp.Pairs(
-			resp.Str("key"), resp.Str(h.Name), resp.Str("db"), resp.Int(h.DB), resp.Str("waiting"), resp.Int(waiting(h.Key)),
-			resp.Str("waited-ms"), resp.Int64(h.waited.Milliseconds()), resp.Str("contended"), resp.Int64(h.contended),
-			resp.Str("granted"), resp.Int64(h.granted), resp.Str("held-ms"), resp.Int64(h.held.Milliseconds()),
+			resp.Str("key"), resp.Str(h.Name),
+			resp.Str("db"), resp.Int(h.DB),
+			resp.Str("waiting"), resp.Int(waiting(h.Key)),
+			resp.Str("waited-ms"), resp.Int64(h.waited.Milliseconds()),
+			resp.Str("contended"), resp.Int64(h.contended),
+			resp.Str("granted"), resp.Int64(h.granted),
+			resp.Str("held-ms"), resp.Int64(h.held.Milliseconds()),
 		)
 	}
 	return replies

@@ -23,11 +23,17 @@ const chunkRate = 64
 
 // chunkSizeFor returns the chunk size for a given round-trip time to a quorum.
 func (q *Queue) chunkSizeFor(trip time.Duration) int64 {
-	return min(int64(max(trip.Seconds()*chunkRate, 1)*float64(q.cfg.EntryBytes)), raftshim.MaxMessageBytes)
+	entriesPerTrip := max(trip.Seconds()*chunkRate, 1)
+	return min(int64(entriesPerTrip*float64(q.cfg.EntryBytes)), raftshim.MaxMessageBytes)
 }
 
 // chunkSize returns the size of the next chunk in bytes.
 func (q *Queue) chunkSize() int { return max(int(q.chunkTarget.Load()), q.cfg.EntryBytes) }
+
+// needsChunks reports whether a request is to be split over several entries.
+func (q *Queue) needsChunks(c *Proposal) bool {
+	return len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil && q.cfg.CanChunk()
+}
 
 // NoteRoundTrip records how long a heartbeat to a voter took. The estimate drops immediately but rises slowly, because
 // high samples usually come from a busy machine.
@@ -77,9 +83,11 @@ type largeRequest struct {
 // request's outcome. q.mu must be held.
 func (q *Queue) nextChunk() *Proposal {
 	l := q.large[0]
-	from, to := l.sent, min(l.sent+q.chunkSize(), len(l.Request))
+	from := l.sent
+	to := min(l.sent+q.chunkSize(), len(l.Request))
 	l.sent = to
 	q.bytes -= int64(to - from)
+
 	chunk := &Proposal{Request: oplog.AppendChunk(nil, l.Request, from, to)}
 	if to == len(l.Request) {
 		q.large = q.large[1:]
@@ -88,8 +96,10 @@ func (q *Queue) nextChunk() *Proposal {
 		chunk.complete = l.Proposal
 		return chunk
 	}
+
 	chunk.Done = func(a answer.Answer) {
-		if a.Status() != fsm.Applied && q.dropLarge(l) { // the request was not applied, because its last chunk is not in the log
+		if a.Status() != fsm.Applied && q.dropLarge(l) {
+			// The request was not applied, because its last chunk is not in the log.
 			l.Done(answer.Failed(groupapi.ErrNotLeader))
 		}
 	}
@@ -114,10 +124,12 @@ func (q *Queue) dropLarge(l *largeRequest) bool {
 // come between the chunks.
 func (p *Proposer) writeLeadingChunks(next *NextEntry, changes []*Proposal) {
 	for _, c := range changes {
-		if len(c.Request) <= p.cfg.Queue.cfg.EntryBytes || !p.cfg.Queue.cfg.CanChunk() {
+		if !p.cfg.Queue.needsChunks(c) {
 			continue
 		}
-		complete, from, size := c.Request, 0, p.cfg.Queue.chunkSize()
+		complete := c.Request
+		from := 0
+		size := p.cfg.Queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
 			chunk := &Proposal{Request: oplog.AppendChunk(nil, complete, from, from+size)}
 			// Wait for each chunk, or raft would batch them into one large write. If one fails, the last chunk

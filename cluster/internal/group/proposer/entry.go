@@ -55,6 +55,7 @@ func (p *Proposer) send(due bool) bool {
 		p.Fail(err)
 		return false
 	}
+
 	batch := p.takeScripts(next)
 	calls, reads := p.cfg.Queue.take()
 	logged := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
@@ -63,15 +64,20 @@ func (p *Proposer) send(due bool) bool {
 	if batch != nil {
 		writes, scriptReads = batch.Run(next)
 	}
+
 	level := p.levelToLog(logged, writes, calls)
-	if len(writes) > 0 && level > next.level(logged) { // at another level, the log could refuse what a script was told it had written
+	if len(writes) > 0 && level > next.level(logged) {
+		// At another level, the log could refuse what a script was told it had written.
 		for _, w := range writes {
 			w.Rerun()
 		}
-		writes, due = nil, true
+		writes = nil
+		due = true
 	}
 	p.writeLeadingChunks(next, writes)
-	if due && len(writes)+len(calls)+len(reads) == 0 {
+
+	isTick := due && len(writes)+len(calls)+len(reads) == 0
+	if isTick {
 		p.ticked = time.Now()
 	}
 	calls = p.withWaiters(next, writes, calls)
@@ -81,6 +87,7 @@ func (p *Proposer) send(due bool) bool {
 		}
 		return false
 	}
+
 	for _, r := range scriptReads {
 		reads = append(reads, r.Finish)
 	}
@@ -97,6 +104,7 @@ func (p *Proposer) takeScripts(next *NextEntry) ScriptBatch {
 	if batch == nil && !p.wantPreview {
 		return nil
 	}
+
 	var err error
 	next.Preview, err = p.previewState(next.Lead)
 	if next.Preview != nil {
@@ -130,6 +138,7 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 			calls = append(calls, c)
 		}
 	}
+
 	blocked = p.cfg.Waiters.Select(slices.Concat(writes, calls), blocked, next.Timestamp)
 	p.wantPreview = len(blocked) > p.cfg.ManyWaiters
 	return slices.Concat(writes, blocked, calls)
@@ -189,20 +198,25 @@ func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
 		requests[i] = c.Request
 		bytes += len(c.Request)
 	}
+
 	e := oplog.Entry{Term: next.Lead.Term, Stamp: next.Timestamp, Wall: next.Wall}
 	m := p.cfg.State.RLock()
-	e.Epoch, e.CheckIndex, e.CheckDigest = m.Epoch(), m.Index(), m.Digest()
+	e.Epoch = m.Epoch()
+	e.CheckIndex = m.Index()
+	e.CheckDigest = m.Digest()
 	p.cfg.State.RUnlock()
 	return applied.AppendChecksum(e.AppendEncoded(make([]byte, 0, bytes), requests...))
 }
 
 // propose hands an entry to raft, and completes it in the background.
 func (p *Proposer) propose(e *proposed) {
-	sent, previous := time.Now(), p.last
+	sent := time.Now()
+	previous := p.last
 	p.sent = sent
 	p.last = e
 	p.cfg.Queue.entryProposed(len(e.data))
 	f := p.cfg.Raft.ApplyLog(raft.Log{Data: e.data}, 0)
+
 	await := func() {
 		err := outcome(f)
 		if err != nil {
@@ -251,6 +265,7 @@ func (p *Proposer) complete(e *proposed, f raft.ApplyFuture, err error) {
 		finish(reads, err)
 		return
 	}
+
 	if len(e.intents) > 0 {
 		e.lead.Ledger.Applied(e.intents, f.Index())
 	}
@@ -263,11 +278,12 @@ func (p *Proposer) complete(e *proposed, f raft.ApplyFuture, err error) {
 		case out.Status != fsm.NoIntent:
 			c.Done(answer.Logged(*out))
 		case c.Once:
-			c.Done(answer.Failed(&NoIntentError{out.Missing}))
+			c.Done(answer.Failed(&NoIntentError{Missing: out.Missing}))
 		default:
 			p.cfg.Queue.Propose(e.lead, c, out.Missing)
 		}
 	}
+
 	finish(reads, nil)
 	p.rearm()
 }

@@ -31,10 +31,13 @@ type flow struct {
 func (q *Queue) delay() time.Duration {
 	f := &q.flow
 	window, _ := f.Window()
+	paused := f.drained != nil
+	linkFull := f.InFlight() >= 2 && f.bytes >= 2*q.chunkSize()
+	backlog := q.bytes >= overlapBytes || f.backlog
 	switch {
-	case f.drained != nil, f.InFlight() >= 2 && f.bytes >= 2*q.chunkSize():
+	case paused, linkFull:
 		return pacer.Never
-	case (q.bytes >= overlapBytes || f.backlog) && f.InFlight() < 2*window:
+	case backlog && f.InFlight() < 2*window:
 		return 0
 	}
 	return max(f.Delay(), f.linger.delay(q.queuedCalls))
@@ -42,7 +45,9 @@ func (q *Queue) delay() time.Duration {
 
 // signalIfWorthwhile wakes the proposer, unless it would only go on waiting for its turn. q.mu must be held.
 func (q *Queue) signalIfWorthwhile() {
-	if d := q.delay(); d == 0 || d != pacer.Never && !q.flow.deferred {
+	d := q.delay()
+	needsTimer := d != pacer.Never && !q.flow.deferred
+	if d == 0 || needsTimer {
 		q.Wake()
 	}
 }
@@ -95,7 +100,9 @@ func (q *Queue) entryDone(bytes int) {
 	q.flow.Done()
 	q.flow.bytes -= bytes
 	q.flow.signalIfDrained()
-	if q.flow.deferred || q.flow.requested || len(q.calls)+len(q.large)+len(q.reads) > 0 {
+
+	anyQueued := len(q.calls)+len(q.large)+len(q.reads) > 0
+	if q.flow.deferred || q.flow.requested || anyQueued {
 		q.Wake()
 	}
 }

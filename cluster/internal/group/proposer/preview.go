@@ -27,25 +27,33 @@ type preview struct {
 	created time.Time
 }
 
+// usable reports whether the preview belongs to lead, and the applied state has not overtaken it.
+func (v *preview) usable(lead *leadership.Period, appliedIndex uint64) bool {
+	return v.lead == lead && v.Index() >= appliedIndex
+}
+
 // previewState returns the state after all proposed entries, or nil if that is the applied state.
 func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	last := p.lastIndex()
 	if last == 0 {
 		return nil, nil
 	}
+
 	m := p.cfg.State.Lock()
 	done := m.Index()
-	if v := p.preview; done < last && (v.lead != lead || v.Index() < done) {
+	if done < last && !p.preview.usable(lead, done) {
 		p.preview = preview{Machine: m.Preview(), lead: lead, created: time.Now()}
 	}
 	p.cfg.State.Unlock()
 	if done >= last {
 		return nil, nil
 	}
+
 	for index := p.preview.Index() + 1; index <= last; index++ {
 		if err := p.previewEntry(index); err != nil {
 			if errors.Is(err, fsm.ErrDiverged) {
-				p.cfg.Log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond", "error", err)
+				p.cfg.Log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond",
+					"error", err)
 			}
 			p.preview = preview{}
 			return nil, groupapi.ErrNotLeader // a new leader has truncated the log
@@ -78,6 +86,7 @@ func (p *Proposer) previewEntry(index uint64) error {
 	if err != nil {
 		return err
 	}
+
 	outcomes, err := p.preview.Apply(index, l.Term, e)
 	for i, out := range outcomes {
 		if r := &e.Requests[i]; r.Kind == oplog.Wait && out.Status == fsm.Applied {

@@ -90,17 +90,20 @@ func (i *Intent) MissesAny(buckets fsm.Buckets) bool {
 // leadership ends first, the request fails with [groupapi.ErrNotLeader]. On first use, Widen wraps *done, the request's
 // result callback, so that it closes the intent.
 func (i *Intent) Widen(lead *leadership.Period, more fsm.Buckets, done *func(answer.Answer), next func()) {
-	if inner := *done; i.widened == 0 {
+	if i.widened == 0 {
+		inner := *done
 		*done = func(a answer.Answer) {
 			i.open.Close()
 			inner(a)
 		}
 	}
+
 	i.buckets = i.buckets.Union(more)
 	i.widened++
 	if i.widened > maxWidened {
 		i.buckets = fsm.Buckets{fsm.AllKeys}
 	}
+
 	lead.Ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
 		i.open.Close()
 		i.open = wider

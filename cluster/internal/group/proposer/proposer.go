@@ -140,19 +140,7 @@ func (p *Proposer) Fail(err error) {
 
 // step waits for one event and handles it. It returns false when the group stops.
 func (p *Proposer) step(timer *time.Timer) bool {
-	timeout := p.deferred
-	p.deferred = 0
-	if timeout == 0 {
-		timeout = p.sleep()
-	}
-	if p.preview.Machine != nil {
-		if left := previewLifetime - time.Since(p.preview.created); left > 0 {
-			timeout = min(timeout, left)
-		} else {
-			p.preview = preview{}
-		}
-	}
-	timer.Reset(timeout)
+	timer.Reset(p.nextTimeout())
 	due := false
 	select {
 	case <-p.cfg.Tasks.Ctx.Done():
@@ -165,6 +153,7 @@ func (p *Proposer) step(timer *time.Timer) bool {
 		// Check again: another entry may already have expired the keys or logged the clock.
 		due = p.cfg.Lead.Current() == nil || p.sleep() == 0
 	}
+
 	if p.cfg.Lead.Current() == nil {
 		p.Fail(groupapi.ErrNotLeader)
 		if due && p.leads && p.cfg.Raft.State() == raft.Leader {
@@ -172,11 +161,29 @@ func (p *Proposer) step(timer *time.Timer) bool {
 		}
 		return true
 	}
+
 	p.deferred = p.cfg.Queue.reserve()
 	if p.deferred == 0 && !p.send(due) {
 		p.cfg.Queue.cancelReservation()
 	}
 	return true
+}
+
+// nextTimeout returns how long step may wait for an event. It also drops a preview that has expired.
+func (p *Proposer) nextTimeout() time.Duration {
+	timeout := p.deferred
+	p.deferred = 0
+	if timeout == 0 {
+		timeout = p.sleep()
+	}
+
+	if p.preview.Machine != nil {
+		if left := previewLifetime - time.Since(p.preview.created); left > 0 {
+			return min(timeout, left)
+		}
+		p.preview = preview{}
+	}
+	return timeout
 }
 
 // sleep returns how long the proposer may sleep if nothing is queued: until a key expires, the clock must be
@@ -193,6 +200,7 @@ func (p *Proposer) sleep() time.Duration {
 	case p.cfg.Admission.DisksFull() != nil:
 		return pacer.Never // the proposer is woken when space is freed
 	}
+
 	// Clamp first, because a distant deadline would overflow a time.Duration.
 	away := min(next+1-lead.Now(), clockLogInterval.Milliseconds())
 	due := min(time.Duration(away)*time.Millisecond, clockLogInterval-time.Since(p.sent))

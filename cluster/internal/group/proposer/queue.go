@@ -67,12 +67,14 @@ func (q *Queue) Submit(c *Proposal) {
 		c.Done(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
+
 	if c.Clock {
 		done := c.Done
 		inTx := oplog.RequestKind(c.Request[0]) == oplog.Exec
 		exact := func(replies []resp.Value) []resp.Value { return q.cfg.Lead.ExactTimes(c.Calls, replies, inTx) }
 		c.Done = func(a answer.Answer) { done(a.Refine(exact)) }
 	}
+
 	if err := q.cfg.Admission.Admit(c.Request); err != nil {
 		c.Done(answer.Failed(err))
 		return
@@ -89,7 +91,9 @@ func (q *Queue) Propose(lead *leadership.Period, c *Proposal, buckets fsm.Bucket
 			c.intent = new(Intent)
 		}
 		c.intent.Widen(lead, buckets, &c.Done, func() { q.Propose(lead, c, nil) })
-	} else if err := q.add(lead, c); err != nil {
+		return
+	}
+	if err := q.add(lead, c); err != nil {
 		c.Done(answer.Failed(err))
 	}
 }
@@ -105,8 +109,9 @@ func (q *Queue) add(lead *leadership.Period, c *Proposal) error {
 	case q.cfg.Lead.Current() != lead:
 		return groupapi.ErrNotLeader
 	}
+
 	q.bytes += int64(len(c.Request))
-	if len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil && q.cfg.CanChunk() {
+	if q.needsChunks(c) {
 		q.large = append(q.large, &largeRequest{Proposal: c})
 	} else {
 		q.calls = append(q.calls, c)
@@ -118,15 +123,18 @@ func (q *Queue) add(lead *leadership.Period, c *Proposal) error {
 
 // AfterNextEntry calls done once an entry that is proposed after this call is applied, or with an error.
 func (q *Queue) AfterNextEntry(done func(error)) {
-	err := q.cfg.Admission.DisksFull()
-	if err == nil {
-		q.mu.Lock()
-		if err = q.closed; err == nil {
-			q.reads = append(q.reads, done)
-			q.signalIfWorthwhile()
-		}
-		q.mu.Unlock()
+	if err := q.cfg.Admission.DisksFull(); err != nil {
+		done(err)
+		return
 	}
+
+	q.mu.Lock()
+	err := q.closed
+	if err == nil {
+		q.reads = append(q.reads, done)
+		q.signalIfWorthwhile()
+	}
+	q.mu.Unlock()
 	if err != nil {
 		done(err)
 	}
@@ -153,7 +161,9 @@ func (q *Queue) woken() <-chan struct{} { return q.cfg.Wake }
 func (q *Queue) take() ([]*Proposal, []func(error)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n, bytes := 0, int64(0)
+
+	n := 0
+	bytes := int64(0)
 	for n < len(q.calls) && n < q.cfg.EntryRequests {
 		s := int64(len(q.calls[n].Request))
 		if n > 0 && bytes+s > int64(q.cfg.EntryBytes) {
@@ -162,13 +172,16 @@ func (q *Queue) take() ([]*Proposal, []func(error)) {
 		bytes += s
 		n++
 	}
+
 	calls, reads := q.calls[:n:n], q.reads
 	q.calls = q.calls[n:]
 	q.reads = nil
-	q.bytes, q.queuedCalls = q.bytes-bytes, q.queuedCalls-countCalls(calls)
+	q.bytes -= bytes
+	q.queuedCalls -= countCalls(calls)
 	if len(q.large) > 0 {
 		calls = append(calls, q.nextChunk())
 	}
+
 	if len(q.calls) == 0 {
 		q.calls = nil
 	}
@@ -188,13 +201,16 @@ func countCalls(requests []*Proposal) (n int) {
 // fail empties the queue and completes everything in it with err. None of it was applied.
 func (q *Queue) fail(err error) {
 	q.mu.Lock()
-	calls, large, reads := q.calls, q.large, q.reads
+	calls := q.calls
+	large := q.large
+	reads := q.reads
 	q.calls = nil
 	q.large = nil
 	q.reads = nil
 	q.bytes = 0
 	q.queuedCalls = 0
 	q.mu.Unlock()
+
 	for _, l := range large {
 		calls = append(calls, l.Proposal)
 	}

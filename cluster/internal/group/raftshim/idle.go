@@ -69,7 +69,9 @@ func (f *idleFollowers) last(id raft.ServerID) exchanges {
 // knowing its leader. Retries after a failure are not delayed.
 func (t transport) spaceHeartbeat(id raft.ServerID) {
 	last := t.idle.last(id)
-	if wait := t.idle.silence - time.Since(last.accepted); wait > 0 && last.accepted.After(last.failed) && !isVoter(t.members(), id) {
+	wait := t.idle.silence - time.Since(last.accepted)
+	healthy := last.accepted.After(last.failed)
+	if wait > 0 && healthy && !isVoter(t.members(), id) {
 		t.pause(wait)
 	}
 }
@@ -93,8 +95,12 @@ func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	p.mu.Lock()
 	known := p.notice
 	p.mu.Unlock()
-	last, silence := p.idle.last(p.to), p.idle.silence
-	if known.last != args.PrevLogEntry || known.commit != args.LeaderCommitIndex || !known.sent.After(last.failed) || time.Since(known.sent) >= noticeRefresh {
+	last := p.idle.last(p.to)
+	silence := p.idle.silence
+
+	unchanged := known.last == args.PrevLogEntry && known.commit == args.LeaderCommitIndex
+	failedSince := !known.sent.After(last.failed)
+	if !unchanged || failedSince || time.Since(known.sent) >= noticeRefresh {
 		return false
 	}
 	if !isVoter(p.members(), p.to) {

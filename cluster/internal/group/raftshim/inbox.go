@@ -21,13 +21,14 @@ import (
 // leader that it will never forget (see [inbox.forgetLeaderIfCandidate]), and drops log entries that conflict with
 // an installed snapshot (hashicorp/raft#697).
 type inbox struct {
-	in            <-chan raft.RPC
-	out           chan raft.RPC
-	store         *guardedStore
-	logs          raft.LogStore // the log as raft sees it
-	raft          *raft.Raft
-	header        raft.RPCHeader // this replica's header for RPC responses
-	grants        *leaseGrants
+	in     <-chan raft.RPC
+	out    chan raft.RPC
+	store  *guardedStore
+	logs   raft.LogStore // the log as raft sees it
+	raft   *raft.Raft
+	header raft.RPCHeader // this replica's header for RPC responses
+	grants *leaseGrants
+
 	restored      entryID    // the last entry of the snapshot that raft has last restored
 	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
 	response      chan raft.RPCResponse
@@ -92,6 +93,7 @@ func (b *inbox) handleWaiting() {
 		b.handle(batch[0])
 		return
 	}
+
 	result := make(chan raft.RPCResponse, 1)
 	b.handle(raft.RPC{Command: merged, RespChan: result})
 	response := <-result
@@ -124,9 +126,13 @@ func (b *inbox) deliverNotice() {
 	}
 	b.pendingNotice = nil
 	_, leader := b.raft.LeaderWithID()
-	if n.index <= b.raft.AppliedIndex() || n.term != b.raft.CurrentTerm() || b.raft.State() != raft.Follower || leader == "" {
+	if n.index <= b.raft.AppliedIndex() || n.term != b.raft.CurrentTerm() {
 		return
 	}
+	if b.raft.State() != raft.Follower || leader == "" {
+		return
+	}
+
 	header := b.header
 	header.ID = []byte(leader)
 	header.Addr = []byte(leader)
@@ -151,7 +157,8 @@ func (b *inbox) close() {
 }
 
 func (b *inbox) handle(rpc raft.RPC) {
-	if err := b.store.failure(); err != nil { // stop responding after a disk failure, or the leader would count this replica toward its quorum
+	if err := b.store.failure(); err != nil {
+		// Stop responding after a disk failure, or the leader would count this replica toward its quorum.
 		rpc.Respond(nil, err)
 		return
 	}
@@ -159,39 +166,39 @@ func (b *inbox) handle(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
-	snapshot, _ := rpc.Command.(*raft.InstallSnapshotRequest)
-	if snapshot != nil && snapshot.LastLogIndex <= b.raft.AppliedIndex() {
-		b.skipSnapshot(snapshot, rpc)
-		return
-	}
-	if snapshot != nil { // raft would stay a candidate if the snapshot comes in its current term
-		b.deliver(heartbeatFor(snapshot), nil)
-	}
-	// rejection is the response to a candidate while this replica has promised not to vote. Denying a vote is always
-	// safe, and so is ignoring the candidate's term, as if its request had been lost.
-	var rejection any
+
+	var response raft.RPCResponse
 	switch req := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		if req.LastLogIndex <= b.raft.AppliedIndex() {
+			b.skipSnapshot(req, rpc)
+			return
+		}
+		b.deliver(heartbeatFor(req), nil) // raft would stay a candidate if the snapshot comes in its current term
+		response = b.deliver(req, rpc.Reader)
+		b.installed(req)
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		rejection = &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
+		response = b.vote(req, &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()})
 	case *raft.RequestPreVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		rejection = &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
-	}
-	if rejection != nil {
-		b.forgetLeaderIfCandidate()
-	}
-	var response raft.RPCResponse
-	pass := func() { response = b.deliver(rpc.Command, rpc.Reader) }
-	if rejection == nil {
-		pass()
-	} else if !b.grants.tryVote(pass) {
-		response.Response = rejection
-	}
-	if snapshot != nil {
-		b.installed(snapshot)
+		response = b.vote(req, &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()})
+	default:
+		response = b.deliver(req, rpc.Reader)
 	}
 	rpc.Respond(response.Response, response.Error)
+}
+
+// vote lets raft answer a candidate, or returns rejection while this replica has promised not to vote. Denying a vote
+// is always safe, and so is ignoring the candidate's term, as if its request had been lost.
+func (b *inbox) vote(request, rejection any) raft.RPCResponse {
+	b.forgetLeaderIfCandidate()
+	var response raft.RPCResponse
+	pass := func() { response = b.deliver(request, nil) }
+	if !b.grants.tryVote(pass) {
+		response.Response = rejection
+	}
+	return response
 }
 
 // forgetLeaderIfCandidate must precede a request for a vote or pre-vote. Raft rejects those while it knows a leader,
@@ -244,6 +251,7 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	case <-b.stop:
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
+
 	var incoming <-chan raft.RPC
 	if writesToDisk(message) {
 		incoming = b.in
@@ -274,7 +282,8 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 		return false
 	}
 	_, leader := b.raft.LeaderWithID()
-	if leader == "" || string(leader) != string(req.ID) || b.raft.State() != raft.Follower || b.raft.CurrentTerm() != req.Term {
+	fromLeader := leader != "" && string(leader) == string(req.ID)
+	if !fromLeader || b.raft.State() != raft.Follower || b.raft.CurrentTerm() != req.Term {
 		return false
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{
@@ -330,11 +339,13 @@ func dropConflicting(logs raft.LogStore, index, term uint64) error {
 	if err := errors.Join(err1, err2); err != nil || last == 0 || first > index {
 		return err
 	}
+
 	var l raft.Log
-	if err := logs.GetLog(index, &l); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-		return err
-	} else if err == nil && l.Term == term {
+	switch err := logs.GetLog(index, &l); {
+	case err == nil && l.Term == term:
 		return nil
+	case err != nil && !errors.Is(err, raft.ErrLogNotFound):
+		return err
 	}
 	return logs.DeleteRange(first, min(index, last))
 }

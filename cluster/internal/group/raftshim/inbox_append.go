@@ -66,7 +66,7 @@ func mergeAppends(rpcs []raft.RPC) (merged *raft.AppendEntriesRequest, n int) {
 		if merged == nil {
 			merged = new(*next)
 			merged.Entries = slices.Clip(merged.Entries)
-		} else if next.Term == merged.Term && (entryID{term: next.PrevLogTerm, index: next.PrevLogEntry}) == entryAfter(merged, len(merged.Entries)) {
+		} else if continues(merged, next) {
 			merged.Entries = append(merged.Entries, next.Entries...)
 			merged.LeaderCommitIndex = max(merged.LeaderCommitIndex, next.LeaderCommitIndex)
 		} else {
@@ -78,6 +78,12 @@ func mergeAppends(rpcs []raft.RPC) (merged *raft.AppendEntriesRequest, n int) {
 		n++
 	}
 	return merged, max(n, 1)
+}
+
+// continues reports whether next is from the same leader as merged, and starts where that ends.
+func continues(merged, next *raft.AppendEntriesRequest) bool {
+	previous := entryID{term: next.PrevLogTerm, index: next.PrevLogEntry}
+	return next.Term == merged.Term && previous == entryAfter(merged, len(merged.Entries))
 }
 
 // trimApplied removes the entries up to index applied from a request. termOf returns the term of an applied entry, or
@@ -97,11 +103,17 @@ func trimApplied(req *raft.AppendEntriesRequest, applied uint64, termOf func(ind
 	}
 	n := int(min(applied-req.PrevLogEntry, uint64(len(req.Entries))))
 	if last := entryAfter(req, n); last.index > 0 {
-		if term := termOf(last.index); term != last.term && (term != 0 || n < len(req.Entries)) {
-			return fmt.Errorf("entry %d has term %d, but this replica has applied one of term %d", last.index, last.term, term)
+		term := termOf(last.index)
+		mustMatch := term != 0 || n < len(req.Entries)
+		if mustMatch && term != last.term {
+			return fmt.Errorf("entry %d has term %d, but this replica has applied one of term %d",
+				last.index, last.term, term)
 		}
 	}
-	req.PrevLogEntry, req.PrevLogTerm, req.Entries = 0, 0, req.Entries[n:] // index 0 disables raft's comparison
+
+	req.PrevLogEntry = 0 // disables raft's comparison
+	req.PrevLogTerm = 0
+	req.Entries = req.Entries[n:]
 	return nil
 }
 

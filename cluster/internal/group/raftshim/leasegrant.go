@@ -65,7 +65,12 @@ func (p *leaseGrants) remaining() time.Duration {
 }
 
 // RequestVote asks another voter for its vote.
-func (t transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t transport) RequestVote(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	args *raft.RequestVoteRequest,
+	resp *raft.RequestVoteResponse,
+) error {
 	return t.sendVoteRequest(func() error {
 		if err := t.checkTerm(args.Term); err != nil {
 			return err
@@ -75,7 +80,12 @@ func (t transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raf
 }
 
 // RequestPreVote asks another voter whether it would vote for this replica.
-func (t transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t transport) RequestPreVote(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	args *raft.RequestPreVoteRequest,
+	resp *raft.RequestPreVoteResponse,
+) error {
 	return t.sendVoteRequest(func() error { return t.network.call(id, rpcRequestPreVote, args, resp, 0) })
 }
 
@@ -96,10 +106,7 @@ func (t transport) sendVoteRequest(ask func() error) (err error) {
 
 // isConnClosed reports whether err means that the peer has closed the connection.
 func isConnClosed(err error) bool {
-	if decoding, ok := errors.AsType[interface {
-		error
-		Cause() error
-	}](err); ok { // the MessagePack decoder wraps errors without implementing Unwrap
+	if decoding, ok := errors.AsType[decodeError](err); ok {
 		err = decoding.Cause()
 	}
 	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
@@ -108,4 +115,10 @@ func isConnClosed(err error) bool {
 		}
 	}
 	return false
+}
+
+// decodeError is an error of the MessagePack decoder, which wraps errors without implementing Unwrap.
+type decodeError interface {
+	error
+	Cause() error
 }

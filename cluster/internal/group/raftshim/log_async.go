@@ -26,8 +26,9 @@ type asyncLog struct {
 	disk             *guardedStore
 	raft             atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
 	term             atomic.Uint64             // the replica's current term; it changes before raft acts in a new one
-	waits            storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
-	writer           tasks.Standby
+	// waits is how long entries that a quorum of followers already had waited for this disk.
+	waits  storage.WaitTracker
+	writer tasks.Standby
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries not yet handed to the disk
@@ -45,15 +46,14 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	r := e.raft.Load()
 	// Only commands may be written asynchronously: they take effect in Apply, which waits for the disk. Raft's
 	// own entries, such as membership changes, take effect without Apply and are written synchronously.
-	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool {
-		return l.Type != raft.LogCommand
-	}) {
+	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, isRaftEntry) {
 		e.flush()
 		return e.disk.StoreLogs(ls)
 	}
 	if err := e.disk.accept(ls); err != nil {
 		return err
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.unwritten = append(e.unwritten, ls...)
@@ -68,6 +68,8 @@ func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	return nil
 }
 
+func isRaftEntry(l *raft.Log) bool { return l.Type != raft.LogCommand }
+
 // write writes the unwritten entries to disk until none is left, or a write fails.
 func (e *asyncLog) write() {
 	for {
@@ -75,7 +77,9 @@ func (e *asyncLog) write() {
 		ls := e.unwritten
 		e.unwritten = nil
 		e.mu.Unlock()
+
 		err := e.disk.writeEntries(ls)
+
 		e.mu.Lock()
 		close(e.written)
 		e.written = make(chan struct{})
@@ -97,7 +101,7 @@ func (e *asyncLog) write() {
 // await blocks until all entries up to index are on disk, or a write has failed.
 func (e *asyncLog) await(index uint64) {
 	e.mu.Lock()
-	for e.firstUnwritten != 0 && e.firstUnwritten <= index && !e.failed {
+	for e.pending(index) {
 		written := e.written
 		e.mu.Unlock()
 		<-written
@@ -106,10 +110,15 @@ func (e *asyncLog) await(index uint64) {
 	e.mu.Unlock()
 }
 
+// pending reports whether an entry up to index is still on its way to the disk. e.mu must be held.
+func (e *asyncLog) pending(index uint64) bool {
+	return e.firstUnwritten != 0 && e.firstUnwritten <= index && !e.failed
+}
+
 // awaitCommitted blocks until a committed entry is on the local disk, and records the time spent waiting.
 func (e *asyncLog) awaitCommitted(index uint64) {
 	e.mu.Lock()
-	written := e.firstUnwritten == 0 || e.firstUnwritten > index || e.failed
+	written := !e.pending(index)
 	e.mu.Unlock()
 	if written {
 		return

@@ -36,13 +36,18 @@ func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 	term, known := o.terms[index]
 	removals := o.removals
 	o.mu.Unlock()
+
 	if !known {
-		if err := o.LogStore.GetLog(index, l); err != nil || l.Type != raft.LogCommand || len(l.Data) < StubThreshold {
+		if err := o.LogStore.GetLog(index, l); err != nil {
 			return err
+		}
+		if l.Type != raft.LogCommand || len(l.Data) < StubThreshold {
+			return nil
 		}
 		term = l.Term
 		o.mu.Lock()
-		if o.removals == removals { // cache the term only if no DeleteRange has run meanwhile, which may have replaced the entry
+		if o.removals == removals {
+			// Cache the term only if no DeleteRange has run meanwhile, which may have replaced the entry.
 			o.terms[index] = term
 		}
 		o.mu.Unlock()

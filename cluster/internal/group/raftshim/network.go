@@ -87,6 +87,7 @@ func (n *network) call(to raft.ServerID, kind byte, request, response any, bytes
 		c.close()
 		return err
 	}
+
 	n.mu.Lock()
 	n.dropObsolete(to)
 	keep := len(n.idle[to]) < pooledConnections
@@ -102,7 +103,12 @@ func (n *network) call(to raft.ServerID, kind byte, request, response any, bytes
 
 // sendSnapshot sends a snapshot and waits for the response. The connection is not reused, because the receiver
 // may leave some of the data unread.
-func (n *network) sendSnapshot(to raft.ServerID, request *raft.InstallSnapshotRequest, data io.Reader, response *raft.InstallSnapshotResponse) error {
+func (n *network) sendSnapshot(
+	to raft.ServerID,
+	request *raft.InstallSnapshotRequest,
+	data io.Reader,
+	response *raft.InstallSnapshotResponse,
+) error {
 	c, err := n.connect(to)
 	if err != nil {
 		return err
@@ -137,7 +143,8 @@ func (n *network) takeIdle(to raft.ServerID) *conn {
 		return nil
 	}
 	c := idle[len(idle)-1]
-	idle[len(idle)-1], n.idle[to] = nil, idle[:len(idle)-1]
+	idle[len(idle)-1] = nil
+	n.idle[to] = idle[:len(idle)-1]
 	return c
 }
 
@@ -170,7 +177,8 @@ func (n *network) newConn(raw net.Conn) *conn {
 		r:    bufio.NewReaderSize(raw, bufferBytes),
 		w:    bufio.NewWriterSize(raw, bufferBytes),
 	}
-	c.dec, c.enc = codec.NewDecoder(c.r, decoding), codec.NewEncoder(c.w, encoding)
+	c.dec = codec.NewDecoder(c.r, decoding)
+	c.enc = codec.NewEncoder(c.w, encoding)
 	unregister := context.AfterFunc(n.open, func() { raw.Close() })
 	c.close = func() {
 		unregister()

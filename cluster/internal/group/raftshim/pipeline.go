@@ -75,6 +75,7 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 		c.close()
 		return nil, err
 	}
+
 	p := &pipeline{
 		transport: t,
 		to:        id,
@@ -93,20 +94,27 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 //
 // Each message names the last entry of the one before, so the follower checks all of them. Raft takes the match
 // index from the response's own message.
-func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *pipeline) AppendEntries(
+	args *raft.AppendEntriesRequest,
+	_ *raft.AppendEntriesResponse,
+) (raft.AppendFuture, error) {
 	if p.network.obsolete(p.to, p.conn) {
 		return nil, errReplaced
 	}
 	if len(args.Entries) == 0 {
 		return nil, p.sendCommitIndex(args)
 	}
-	rest, end := *args, lastIndexOf(args)
+
+	rest := *args
+	end := lastIndexOf(args)
 	if len(args.Entries) == p.limits.entries() {
 		// Raft would send the next batch only after a new entry or a timer. But entries stop when the follower is
 		// needed most: for the quorum, or as the next leader.
 		end = p.store.raft.Load().LastIndex()
 	}
-	for args.Entries = nil; len(rest.Entries) > 0; {
+
+	args.Entries = nil
+	for len(rest.Entries) > 0 {
 		n, err := p.send(rest)
 		if err != nil {
 			return nil, err
@@ -114,6 +122,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 		if n == 0 { // the next entry is withheld
 			break
 		}
+
 		last := rest.Entries[n-1]
 		args.Entries = rest.Entries[n-1 : n]
 		rest.PrevLogEntry = last.Index
@@ -123,6 +132,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 			p.readBacklog(&rest, end)
 		}
 	}
+
 	// A follower that has yet to acknowledge committed entries is not part of the quorum, so no client waits for
 	// it. Pausing lets entries accumulate, which saves a distant replica most of its messages and disk writes.
 	return nil, p.await(nil, func() bool {
@@ -146,7 +156,8 @@ func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 		}
 		entries = append(entries, l)
 	}
-	request.Entries, request.LeaderCommitIndex = entries, p.store.raft.Load().CommitIndex()
+	request.Entries = entries
+	request.LeaderCommitIndex = p.store.raft.Load().CommitIndex()
 }
 
 // sendCommitIndex sends a request without entries once the pipeline is empty, unless new entries come first.
@@ -166,9 +177,8 @@ func (p *pipeline) sendCommitIndex(args *raft.AppendEntriesRequest) error {
 // send waits for room in the pipeline, and sends as many of a request's entries as one message may carry. It
 // returns their number.
 func (p *pipeline) send(request raft.AppendEntriesRequest) (entries int, err error) {
-	if err := p.await(nil, func() bool {
-		return len(p.inFlight) < p.limits.messages() && p.bytes < maxPipelinedBytes
-	}); err != nil {
+	hasRoom := func() bool { return len(p.inFlight) < p.limits.messages() && p.bytes < maxPipelinedBytes }
+	if err := p.await(nil, hasRoom); err != nil {
 		return 0, err
 	}
 	m := &message{request: request, start: time.Now()}
@@ -176,6 +186,7 @@ func (p *pipeline) send(request raft.AppendEntriesRequest) (entries int, err err
 	if err != nil {
 		return 0, err
 	}
+
 	p.mu.Lock()
 	p.inFlight = append(p.inFlight, m)
 	p.bytes += m.bytes
@@ -183,6 +194,7 @@ func (p *pipeline) send(request raft.AppendEntriesRequest) (entries int, err err
 		err = p.resetDeadline()
 	}
 	p.mu.Unlock()
+
 	if err == nil {
 		err = p.conn.writeRequest(rpcAppendEntries, &m.request, nil)
 	}
@@ -229,6 +241,7 @@ func (p *pipeline) receive() error {
 		if err != nil {
 			return err
 		}
+
 		m.response = response
 		p.noteResponse(p.to, &m.request, &response)
 		select {
@@ -250,7 +263,9 @@ func (p *pipeline) acknowledge(accepted bool) (*message, error) {
 		return nil, errors.New("response without a request")
 	}
 	m := p.inFlight[0]
-	p.inFlight[0], p.inFlight, p.bytes = nil, p.inFlight[1:], p.bytes-m.bytes
+	p.inFlight[0] = nil
+	p.inFlight = p.inFlight[1:]
+	p.bytes -= m.bytes
 	if accepted && len(m.request.Entries) == 0 {
 		p.notice = notice{last: m.request.PrevLogEntry, commit: m.request.LeaderCommitIndex, sent: m.start}
 	}

@@ -44,6 +44,7 @@ func (r *Raft) Position() (p Position, err error) {
 	if err != nil && err.Error() != errNotFound.Error() {
 		return p, err
 	}
+
 	last, err := w.LastIndex()
 	if err != nil {
 		return p, err
@@ -56,6 +57,7 @@ func (r *Raft) Position() (p Position, err error) {
 		p.Term = l.Term
 		p.Index = l.Index
 	}
+
 	snapshots, err := w.snapshots.List()
 	for _, s := range snapshots {
 		p = p.Max(Position{Term: s.Term, Index: s.Index})

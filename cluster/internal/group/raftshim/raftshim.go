@@ -99,7 +99,9 @@ func New(cfg Config) *Raft {
 // retries stop waiting, and connection errors are logged at debug level. The library panics on some
 // kinds of corrupt storage; Start returns such a panic as an error.
 func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, reports SpaceReports) (err error) {
-	path, logs, network := r.cfg.Storage.Path, r.retentionLog.stubLog, newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
+	path := r.cfg.Storage.Path
+	logs := r.retentionLog.stubLog
+	network := newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
 		network:       network,
@@ -122,19 +124,16 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, repor
 			r.trans.Close()
 		}
 	}()
-	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), r.cfg.Pipeline.entries()
+
+	conf.Logger = storage.NewLogger(ctx, r.cfg.Log)
+	conf.MaxAppendEntries = r.cfg.Pipeline.entries()
 	r.header = raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax,
 		ID:              []byte(conf.LocalID),
 		Addr:            []byte(conf.LocalID),
 	}
-	if err = r.checkPosition(); err == nil {
-		err = r.bootstrap(conf)
-	}
-	if err == nil {
-		r.Raft, err = raft.NewRaft(conf, fsm, r.retentionLog, r.asyncLog, r.store.snapshots, r.trans)
-	}
-	if err != nil {
+
+	if err := r.startLibrary(conf, fsm); err != nil {
 		if unread := r.store.unreadable; unread != nil {
 			return storage.Damaged(path, fmt.Errorf("%w: %w", err, unread))
 		}
@@ -143,11 +142,24 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, repor
 	if err := r.finishInstall(logs); err != nil {
 		return errors.Join(fmt.Errorf("%s: %w", path, err), r.Shutdown().Error())
 	}
+
 	r.store.raftRunning.Store(true)
 	r.asyncLog.raft.Store(r.Raft)
 	go r.inbox.run(r.Raft, r.header)
 	go r.asyncLog.writer.Run(network.open.Done())
 	return nil
+}
+
+// startLibrary checks and bootstraps the storage, and sets r.Raft.
+func (r *Raft) startLibrary(conf *raft.Config, fsm raft.FSM) (err error) {
+	if err := r.checkPosition(); err != nil {
+		return err
+	}
+	if err := r.bootstrap(conf); err != nil {
+		return err
+	}
+	r.Raft, err = raft.NewRaft(conf, fsm, r.retentionLog, r.asyncLog, r.store.snapshots, r.trans)
+	return err
 }
 
 // members returns the latest configuration, or an empty one until the library has started.
@@ -201,6 +213,7 @@ func (r *Raft) bootstrap(conf *raft.Config) error {
 	if !has {
 		return raft.BootstrapCluster(conf, s, s, s.snapshots, r.trans, first)
 	}
+
 	if last, err := s.LastIndex(); err != nil || last > 0 || len(first.Servers) == 0 {
 		return err
 	}
@@ -297,7 +310,8 @@ func (r *Raft) NotifyCommitted(term, index uint64) {
 
 // SendTimeoutNow asks another voter to start an election.
 func (r *Raft) SendTimeoutNow(to raft.Server) error {
-	return r.trans.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: r.header}, new(raft.TimeoutNowResponse))
+	req := &raft.TimeoutNowRequest{RPCHeader: r.header}
+	return r.trans.TimeoutNow(to.ID, to.Address, req, new(raft.TimeoutNowResponse))
 }
 
 // Probe sends an empty AppendEntries that succeeds only if the follower has the leader's last entry,

@@ -68,7 +68,12 @@ type arrival struct {
 	at    time.Time
 }
 
-func newGuardedStore(s *storage.Storage, limit time.Duration, space func() status.Space, fatal func(error)) *guardedStore {
+func newGuardedStore(
+	s *storage.Storage,
+	limit time.Duration,
+	space func() status.Space,
+	fatal func(error),
+) *guardedStore {
 	w := &guardedStore{
 		LogStore:  s.Logs,
 		stable:    s.Stable,
@@ -191,9 +196,12 @@ func (w *guardedStore) StoreLogs(ls []*raft.Log) error {
 
 // accept records the arrival time of entries, or returns [ErrDiskFull] if they do not fit on the disk.
 func (w *guardedStore) accept(ls []*raft.Log) error {
-	if cut := w.truncatedAt.Swap(0); (cut == 0 || cut != ls[0].Index) && !w.hasSpaceFor(ls) {
+	cut := w.truncatedAt.Swap(0)
+	replacesTruncated := cut != 0 && cut == ls[0].Index
+	if !replacesTruncated && !w.hasSpaceFor(ls) {
 		return ErrDiskFull
 	}
+
 	now := time.Now()
 	w.mu.Lock()
 	for _, l := range ls {
@@ -213,6 +221,7 @@ func (w *guardedStore) writeEntries(ls []*raft.Log) error {
 	for _, l := range ls {
 		bytes += len(l.Data)
 	}
+
 	began := time.Now()
 	w.writes.Begin()
 	err := w.timedBytes(what, bytes, func() error { return w.LogStore.StoreLogs(ls) })
@@ -227,11 +236,15 @@ func (w *guardedStore) writeEntries(ls []*raft.Log) error {
 // hasSpaceFor reports whether entries should be written: either they fit on the disk, or all of them start a
 // term or change the membership.
 func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
-	space, need := w.space(), uint64(0)
+	space := w.space()
+	need := uint64(0)
 	for _, l := range ls {
 		need += DiskUsage(len(l.Data))
 	}
-	return need <= space.Room && space.Level != status.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool {
+	if need <= space.Room && space.Level != status.SpaceFull {
+		return true
+	}
+	return !slices.ContainsFunc(ls, func(l *raft.Log) bool {
 		return l.Type == raft.LogCommand && !w.essential(l.Data)
 	})
 }
@@ -281,6 +294,7 @@ func (w *guardedStore) GetLog(index uint64, l *raft.Log) error {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
+
 	w.fail(fmt.Errorf("reading entry %d in %s failed: %w", index, w.path, err))
 	if !w.raftRunning.Load() {
 		return err
@@ -304,7 +318,9 @@ var errNotFound = errors.New("not found")
 
 func (w *guardedStore) SetUint64(key []byte, n uint64) error {
 	if string(key) == keyVoteTerm {
-		w.term, w.hasTerm = n, true // buffer the vote's term until raft stores the candidate, then write both together
+		// Buffer the vote's term until raft stores the candidate, then write both together.
+		w.term = n
+		w.hasTerm = true
 		return nil
 	}
 	// Raft panics if its term cannot be written, but the node is already stopping and has reported why.

@@ -74,17 +74,25 @@ func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 }
 
 // Create starts a new snapshot, unless the disk is full.
-func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *guardedSnapshots) Create(
+	v raft.SnapshotVersion,
+	index, term uint64,
+	c raft.Configuration,
+	ci uint64,
+	t raft.Transport,
+) (raft.SnapshotSink, error) {
 	space := s.w.space()
 	if space.Level == status.SpaceFull {
 		return nil, ErrDiskFull
 	}
+
 	s.lock <- struct{}{}
 	defer func() { <-s.lock }()
 	// The library names a snapshot's directory after its last entry and the current millisecond. Without this
 	// pause, a local snapshot and one from the leader could get the same name.
 	time.Sleep(time.Millisecond - time.Since(s.begun))
 	defer func() { s.begun = time.Now() }()
+
 	var sink raft.SnapshotSink
 	err := s.write("creating a snapshot", func() error {
 		return atomicfile.WithSpareDescriptors(func() (err error) {
@@ -104,7 +112,8 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 // contain the time.
 func (s *guardedSnapshots) write(what string, f func() error) error {
 	err := s.w.tryWrite(what, f)
-	if err != nil && !isDiskFull(err) && !atomicfile.IsOutOfDescriptors(err) && !errors.Is(err, fs.ErrExist) {
+	harmless := isDiskFull(err) || atomicfile.IsOutOfDescriptors(err) || errors.Is(err, fs.ErrExist)
+	if err != nil && !harmless {
 		s.w.failOp(what, err)
 	}
 	return err
@@ -193,10 +202,12 @@ func (k *guardedSink) Write(b []byte) (n int, err error) {
 			return 0, ErrDiskFull
 		}
 	}
+
 	err = k.s.write("writing a snapshot", func() (err error) {
 		n, err = k.SnapshotSink.Write(b)
 		return err
 	})
+
 	k.dirty += n
 	if err == nil && k.dirty >= syncBytes {
 		k.dirty = 0

@@ -67,7 +67,12 @@ const resendDelay = time.Second
 // long once space is freed. So after a pause, AppendEntries clears args.Entries and reports success, which
 // makes raft resend the same entries. That is safe because raft takes the match index from args.Entries, so it counts
 // nothing as stored, and the follower has responded in the leader's term.
-func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t transport) AppendEntries(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
 	if isHeartbeat(args) {
 		t.spaceHeartbeat(id)
 	}
@@ -80,6 +85,7 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 	if err != nil {
 		return err
 	}
+
 	t.noteResponse(id, args, resp)
 	if resp.Success {
 		if len(args.Entries) > 0 {
@@ -87,12 +93,16 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 		}
 		return nil
 	}
-	if differs, newer := resp.NoRetryBackoff, resp.Term > args.Term; differs || newer {
+	logDiffers := resp.NoRetryBackoff
+	deposed := resp.Term > args.Term
+	if logDiffers || deposed {
 		return nil
 	}
+
 	t.failingWrites.Store(id, true)
 	if !t.pause(resendDelay) { // raft outlives the stop signal; an error makes it back off instead of spinning
-		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
+		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping",
+			placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
 	}
 	args.Entries = nil
 	resp.Success = true
@@ -187,8 +197,11 @@ const withholdDelay = 10 * time.Millisecond
 // leader's own term the commit index suffices; raft replicates an entry before it adopts its configuration.
 func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	i := slices.IndexFunc(args.Entries, func(l *raft.Log) bool {
-		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !isVoter(raft.DecodeConfiguration(l.Data), id) &&
-			(l.Term == args.Term || !isVoter(t.members(), id))
+		if l.Index <= args.LeaderCommitIndex || l.Type != raft.LogConfiguration {
+			return false
+		}
+		demotes := !isVoter(raft.DecodeConfiguration(l.Data), id)
+		return demotes && (l.Term == args.Term || !isVoter(t.members(), id))
 	})
 	if i < 0 {
 		return
@@ -204,13 +217,20 @@ func isVoter(c raft.Configuration, id raft.ServerID) bool {
 }
 
 // InstallSnapshot sends a snapshot to a follower that needs one. To raft, not sending it is a lost message.
-func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t transport) InstallSnapshot(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	if t.space(string(id)).Level == status.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
 	}
 	if err := t.checkTerm(args.Term); err != nil {
 		return err
 	}
+
 	t.log.noteSnapshotStart(id, args.LastLogIndex)
 	err := t.network.sendSnapshot(id, args, data, resp)
 	if err == nil && resp.Success {
@@ -225,7 +245,12 @@ func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args 
 func (t transport) Consumer() <-chan raft.RPC { return t.inbox.out }
 
 // TimeoutNow asks another voter to start an election. It carries no term, because an election is safe at any time.
-func (t transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t transport) TimeoutNow(
+	id raft.ServerID,
+	_ raft.ServerAddress,
+	args *raft.TimeoutNowRequest,
+	resp *raft.TimeoutNowResponse,
+) error {
 	return t.network.call(id, rpcTimeoutNow, args, resp, 0)
 }
 

@@ -63,6 +63,7 @@ func (e *Everywhere) Run(ctx context.Context) {
 	if e.cfg.Peers == nil {
 		return
 	}
+
 	again := time.NewTimer(everywhere.LeaseDuration / 4)
 	defer again.Stop()
 	for {
@@ -103,7 +104,8 @@ func (e *Everywhere) Release(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
-	e.sendToLeader(everywhere.Request{Holder: e.holder, Replica: e.cfg.Replica, Release: true}, func([]byte, error) { cancel() })
+	release := everywhere.Request{Holder: e.holder, Replica: e.cfg.Replica, Release: true}
+	e.sendToLeader(release, func([]byte, error) { cancel() })
 	<-ctx.Done()
 }
 
@@ -159,6 +161,7 @@ func (e *Everywhere) Announce(ctx context.Context, lead *leadership.Period) {
 		for _, to := range work.To {
 			e.sendAnnouncement(lead, to, work.Announcement, func() {})
 		}
+
 		timer.Reset(work.Wait)
 		select {
 		case <-lead.Ledger.Wake():
@@ -192,6 +195,7 @@ func (e *Everywhere) grantLease(r everywhere.Request, done func(answer []byte, e
 		done(nil, nil)
 		return
 	}
+
 	// Replicas with a read lease use this leader's clock to tell which keys may have expired. Until that clock
 	// is in the log, the next leader may continue from an earlier leader's, which may be ahead: see [applied.Clock].
 	logged := func() bool { return e.cfg.State.Clock().Logged > lead.Clock }
@@ -203,6 +207,7 @@ func (e *Everywhere) grantLease(r everywhere.Request, done func(answer []byte, e
 			done(nil, err)
 			return
 		}
+
 		grant := func() { done(lead.Ledger.Grant(r, lead.Now()).Append(nil), nil) }
 		if a, required := lead.Ledger.Probe(r); required {
 			e.sendAnnouncement(lead, r.Replica, a, grant)

@@ -32,11 +32,12 @@ type Lease struct {
 
 	until atomic.Int64 // expiry on the Uptime clock, in ns; 0 if there is no lease
 
-	mu        sync.Mutex
-	lead      *leadership.Period       // the leadership to which the voters granted the lease
-	grants    map[string]time.Duration // by replica: when its promise not to elect another leader expires
-	grantsEnd time.Duration            // when all the voters' promises not to vote will have expired, even unconfirmed ones
-	suspended bool                     // set during a leadership transfer
+	mu     sync.Mutex
+	lead   *leadership.Period       // the leadership to which the voters granted the lease
+	grants map[string]time.Duration // by replica: when its promise not to elect another leader expires
+	// grantsEnd is when all the voters' promises not to vote will have expired, even unconfirmed ones.
+	grantsEnd time.Duration
+	suspended bool // set during a leadership transfer
 }
 
 // NewLease returns a lease that is invalid until [Lease.Maintain] has obtained grants.
@@ -50,6 +51,7 @@ func (l *Lease) Maintain(ctx context.Context) {
 	if l.cfg.Grant == 0 || l.cfg.Peers == nil {
 		return
 	}
+
 	again := time.NewTimer(0)
 	defer again.Stop()
 	for {
@@ -82,6 +84,7 @@ func (l *Lease) requestGrants(lead *leadership.Period) {
 	asked := l.cfg.Uptime()
 	l.noteGrant(asked, l.cfg.Grant)
 	l.mu.Unlock()
+
 	for _, v := range voters {
 		l.cfg.Peers.Heartbeat(v, true, func(p groupapi.HeartbeatResponse, err error) {
 			if err == nil && p.LeaseGrant > 0 {
@@ -105,6 +108,7 @@ func (l *Lease) handleGrant(lead *leadership.Period, voter string, p groupapi.He
 		return
 	}
 	l.grants[voter] = max(asked+p.LeaseGrant-p.LeaseGrant/driftDivisor, l.grants[voter])
+
 	var all []time.Duration
 	for _, v := range l.cfg.Raft.OtherVoters() {
 		all = append(all, l.grants[v])
@@ -135,6 +139,7 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 		}
 		return l.grantsEnd - l.cfg.Uptime()
 	}
+
 	// A voter's promise not to vote may arrive late, which extends the wait.
 	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) {
 		tasks.Sleep(ctx, wait)
@@ -144,7 +149,8 @@ func (l *Lease) Suspend(ctx context.Context) (resume func()) {
 
 // Valid reports whether lead still holds its lease.
 func (l *Lease) Valid(lead *leadership.Period) bool {
-	return l.cfg.Grant > 0 && int64(l.cfg.Uptime()) < l.until.Load() && l.cfg.Lead.Current() == lead && l.cfg.Raft.CurrentTerm() == lead.Term
+	unexpired := l.cfg.Grant > 0 && int64(l.cfg.Uptime()) < l.until.Load()
+	return unexpired && l.cfg.Lead.Current() == lead && l.cfg.Raft.CurrentTerm() == lead.Term
 }
 
 // Recent reports whether the leader holds a lease, or did a moment ago.

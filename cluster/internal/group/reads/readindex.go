@@ -32,12 +32,21 @@ func (r *Reader) ReadIndex(clock bool, done func(error)) {
 		done(groupapi.ErrNotLeader)
 		return
 	}
-	next := r.cfg.State.NextDeadline()
-	if clock || r.cfg.Peers == nil || next != 0 && lead.Now() > next && r.cfg.Admission.DisksFull() == nil {
+	if clock || r.cfg.Peers == nil || r.mustExpireFirst(lead) {
 		r.cfg.Queue.AfterNextEntry(done)
 		return
 	}
 	r.nextRound(func(rs *rounds) { rs.waiting = append(rs.waiting, done) })
+}
+
+// mustExpireFirst reports whether a key is due to expire, and an entry can be written to do that.
+func (r *Reader) mustExpireFirst(lead *leadership.Period) bool {
+	return isOverdue(r.cfg.State.NextDeadline(), lead) && r.cfg.Admission.DisksFull() == nil
+}
+
+// isOverdue reports whether the cluster clock has passed a deadline, which is 0 if there is none.
+func isOverdue(deadline int64, lead *leadership.Period) bool {
+	return deadline != 0 && lead.Now() > deadline
 }
 
 // Confirm is [Reader.ReadIndex] for a request that is answered from the state, without an entry.
@@ -87,6 +96,7 @@ func (r *Reader) nextRound(update func(*rounds)) {
 	rs := &r.rounds
 	var rd *round
 	var orphans []func(error)
+
 	rs.mu.Lock()
 	update(rs)
 	switch lead, delay := r.cfg.Lead.Current(), rs.pacer.Delay(); {
@@ -101,6 +111,7 @@ func (r *Reader) nextRound(update func(*rounds)) {
 		time.AfterFunc(delay, func() { r.nextRound(func(rs *rounds) { rs.scheduled = false }) })
 	}
 	rs.mu.Unlock()
+
 	finish(orphans, groupapi.ErrNotLeader)
 	switch {
 	case rd == nil:
@@ -126,6 +137,7 @@ func (r *Reader) beginRound(lead *leadership.Period) *round {
 	slices.SortStableFunc(rd.voters, func(a, b string) int {
 		return cmp.Compare(r.rounds.lastConfirmed[b], r.rounds.lastConfirmed[a])
 	})
+
 	rd.began = time.Now()
 	rd.timer = time.AfterFunc(hedgeDelay, func() { r.handleRoundTimer(rd) })
 	r.rounds.waiting = nil
@@ -141,6 +153,7 @@ func (r *Reader) askVoters(rd *round, n int) {
 		rd.asked = n
 	}
 	r.rounds.mu.Unlock()
+
 	for _, v := range voters {
 		r.cfg.Peers.Heartbeat(v, false, func(p groupapi.HeartbeatResponse, err error) {
 			r.countResponse(rd, v, err == nil && p.Term == rd.lead.Term)
@@ -156,6 +169,7 @@ func (r *Reader) handleRoundTimer(rd *round) {
 		rd.timer.Reset(left)
 	}
 	r.rounds.mu.Unlock()
+
 	if left > 0 {
 		r.askVoters(rd, len(rd.voters))
 	} else {
@@ -178,6 +192,7 @@ func (r *Reader) countResponse(rd *round, voter string, same bool) {
 	confirmed := rd.need == 0
 	lost := rd.need > rd.outstanding
 	r.rounds.mu.Unlock()
+
 	switch {
 	case confirmed || lost:
 		r.endRound(rd, confirmed)
@@ -204,6 +219,7 @@ func (r *Reader) endRound(rd *round, confirmed bool) {
 		return
 	}
 	rd.timer.Stop()
+
 	if !confirmed || r.cfg.Raft.CurrentTerm() != rd.lead.Term {
 		if r.cfg.Admission.DisksFull() != nil {
 			finish(rd.reads, groupapi.ErrNotLeader) // the caller, package route, retries the reads

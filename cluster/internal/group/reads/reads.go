@@ -75,7 +75,8 @@ func (r *Reader) Begin(clock bool, done func(groupapi.Result)) {
 	lead := r.cfg.Lead.Current()
 	next := r.cfg.State.NextDeadline()
 	read := &confirmedRead{cfg: &r.cfg, clock: clock, done: done}
-	if lead != nil && !clock && r.cfg.Lease.Valid(lead) && (next == 0 || lead.Now() <= next) {
+	leased := lead != nil && !clock && r.cfg.Lease.Valid(lead)
+	if leased && !isOverdue(next, lead) {
 		read.lead = lead
 		r.cfg.State.WhenApplied(r.cfg.Raft.CommitIndex(), read.confirmed)
 		return

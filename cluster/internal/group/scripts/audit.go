@@ -31,6 +31,7 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	if same == maxAudited {
 		return
 	}
+
 	args := make([][]byte, len(c.Args))
 	for i, a := range c.Args {
 		args[i] = bytes.Clone(a)
@@ -43,7 +44,8 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 // auditCalls writes the buffered calls to the audit log. outcome is that of the script's request.
 func (t *speculation) auditCalls(outcome answer.Answer) {
 	err := outcome.Err()
-	if outcome.Status() != fsm.Applied && !errors.Is(err, groupapi.ErrUncertain) && !errors.Is(err, groupapi.ErrStopped) {
+	mayBeApplied := errors.Is(err, groupapi.ErrUncertain) || errors.Is(err, groupapi.ErrStopped)
+	if outcome.Status() != fsm.Applied && !mayBeApplied {
 		return // the script's effects were not applied, so there is nothing to audit
 	}
 	for _, a := range t.audited {

@@ -75,6 +75,7 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 	fork := state.Fork(next.Timestamp, next.Wall)
 	// Only an entry can expire a key, and a ReadIndex round does not know the deadlines that are still in flight.
 	expired := next.Preview != nil && fork.StateVersion() != state.StateVersion()
+
 	b.finished = make(chan struct{})
 	for _, e := range b.requests {
 		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight}
@@ -120,16 +121,28 @@ func (r *Runner) run(b *scriptBatch) {
 			r.finishSlow(t)
 			return
 		}
-		size = size + t.run.size + int(resp.Size(t.replies))
+
+		size += t.run.size + int(resp.Size(t.replies))
 		alone = alone && len(t.run.effects) == 0
-		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
-		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
-		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.
-		if t.run.undone || t.err != nil || t.run.reads.Exclusive() || size > r.cfg.EntryBytes ||
-			r.cfg.Waiters.Awaited(t.run.effects) || time.Since(began) >= r.cfg.SlowAfter/2 {
+		if r.endsBatch(t, size, began) {
 			return
 		}
 	}
+}
+
+// endsBatch reports whether t must be the last request of a batch, which has the given size and start time.
+func (r *Runner) endsBatch(t *evaluated, size int, began time.Time) bool {
+	switch {
+	case t.run.undone, t.err != nil: // the fork has changes that will not be proposed
+		return true
+	case t.run.reads.Exclusive(): // the fork has changes that no read set could validate
+		return true
+	case size > r.cfg.EntryBytes:
+		return true
+	case r.cfg.Waiters.Awaited(t.run.effects): // blocked calls must be served next
+		return true
+	}
+	return time.Since(began) >= r.cfg.SlowAfter/2 // leaves the last script half of the proposer's wait
 }
 
 // evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
@@ -141,6 +154,7 @@ func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
 	default: // every worker is busy
 		r.cfg.Tasks.Go(func() { r.work(b) })
 	}
+
 	var over <-chan time.Time
 	if !unlimited {
 		timer := time.NewTimer(r.cfg.SlowAfter)
@@ -151,6 +165,7 @@ func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
 	case <-b.finished:
 	case <-over:
 	}
+
 	done, left := b.close()
 	r.putBack(left)
 	if len(done)+len(left) < len(b.requests) {

@@ -23,13 +23,15 @@ type builtinScript struct {
 // asBuiltin returns the request as a builtinScript, or nil if the Lua interpreter must run it.
 func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
-	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != oplog.Run || len(e.Request.Reads) > 0 {
+	singleCall := len(calls) == 1 && e.Request.Kind == oplog.Run && len(e.Request.Reads) == 0
+	if e.Retry || e.skipBuiltin || !singleCall {
 		return nil
 	}
 	c := calls[0]
 	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
 		return nil // only running the client's own script enforces read-only mode and ACLs
 	}
+
 	sha, text, known := r.Cached(c, true)
 	if !known {
 		return nil
@@ -38,6 +40,7 @@ func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
 	if like == "" {
 		return nil
 	}
+
 	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
 	return &builtinScript{
 		runner:     r,
@@ -57,10 +60,14 @@ func (r *Runner) Cached(c command.Call, wait bool) (sha, text string, known bool
 	if c.Spec.Scripting == command.RunText {
 		sha = fsm.ScriptSHA(c.Args[1])
 	}
+
 	var m fsm.Machine
 	if wait {
 		m = r.cfg.State.RLock()
-	} else if m = r.cfg.State.TryRLock(); m == nil {
+	} else {
+		m = r.cfg.State.TryRLock()
+	}
+	if m == nil {
 		return sha, "", false
 	}
 	defer r.cfg.State.RUnlock()
@@ -82,6 +89,7 @@ func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []comma
 	if reply.IsError() {
 		return reply, false, false, nil
 	}
+
 	keys, _ := n.call.Spec.Keys(nil, n.call.Args)
 	for _, key := range keys {
 		reads = append(reads, command.KeyVersion{DB: n.call.DB, Key: key, Version: m.Version(n.call.DB, key)})
@@ -98,7 +106,9 @@ func (n *builtinScript) run() {
 	}
 	n.runner.cfg.Reader.Confirm(false, func(c answer.Confirmation) {
 		// A delayed first attempt may find that a retry has been applied, and a further retry may have joined it.
-		if reply, changes, ok, _ := n.try(); ok && !changes && !n.applied() || !c.OK() {
+		reply, changes, ok, _ := n.try()
+		stillNoOp := ok && !changes && !n.applied()
+		if stillNoOp || !c.OK() {
 			n.Done(c.Replies(reply))
 			return
 		}
@@ -122,6 +132,7 @@ func (n *builtinScript) propose() {
 		n.evaluate()
 		return
 	}
+
 	r := n.Request
 	r.Calls = []command.Call{n.call}
 	r.Reads = reads

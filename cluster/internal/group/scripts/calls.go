@@ -51,6 +51,7 @@ type scriptCalls struct {
 	wrote bool
 }
 
+// call executes one command of the script on the fork.
 func (s *scriptCalls) call(args [][]byte) resp.Value {
 	if s.user != "" && s.runner.cfg.Host.CheckACL != nil {
 		if denied := s.runner.cfg.Host.CheckACL(s.user, args); denied.IsError() {
@@ -61,29 +62,12 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	if local := s.local(args); local.Kind != resp.None {
 		return local
 	}
+
 	cmd := s.runner.cfg.Table.Lookup(args)
-	switch {
-	case cmd == nil:
-		return unknownInScript(args)
-	case cmd.Has(command.Internal):
-		return errScriptUnknown
-	case !cmd.ArityOK(len(args)):
-		return errScriptArity
-	case cmd.Has(command.NoScript):
-		return errScriptForbidden
-	case cmd.Has(command.Write) && s.readOnly:
-		return errScriptReadOnly
-	case cmd.Has(command.DenyOOM) && s.noMemory && !s.wrote:
-		return resp.ErrNoMemory
-	case cmd.Has(command.Write) && s.size+admission.ArgBytes(args) > maxEffects:
-		s.stop(errEffectsTooLarge)
-		return resp.Err("ERR " + errEffectsTooLarge.Error())
+	if errReply := s.checkAllowed(cmd, args); errReply.IsError() {
+		return errReply
 	}
-	if level := cmd.Level(args); level > 0 && s.runner.cfg.Host.CheckFeatureLevel != nil {
-		if rejection := s.runner.cfg.Host.CheckFeatureLevel(level); rejection.IsError() {
-			return rejection
-		}
-	}
+
 	c := command.Call{Spec: cmd, DB: s.db, Args: args}
 	if s.marked || cmd.Signed != nil && cmd.Signed(args) {
 		c.Client = s.client
@@ -102,12 +86,38 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 			return resp.Err("MISCONF " + why.Error())
 		}
 	}
+
 	s.wrote = s.wrote || cmd.Has(command.Write)
 	reply := s.record(c, s.fork.TryInScript)
 	if cmd.Auditable() {
 		s.noteAudited(c, reply)
 	}
 	return reply
+}
+
+// checkAllowed returns an error reply if this script may not run a command. cmd is nil if the command is unknown.
+func (s *scriptCalls) checkAllowed(cmd *command.Spec, args [][]byte) resp.Value {
+	switch {
+	case cmd == nil:
+		return unknownInScript(args)
+	case cmd.Has(command.Internal):
+		return errScriptUnknown
+	case !cmd.ArityOK(len(args)):
+		return errScriptArity
+	case cmd.Has(command.NoScript):
+		return errScriptForbidden
+	case cmd.Has(command.Write) && s.readOnly:
+		return errScriptReadOnly
+	case cmd.Has(command.DenyOOM) && s.noMemory && !s.wrote:
+		return resp.ErrNoMemory
+	case cmd.Has(command.Write) && s.size+admission.ArgBytes(args) > maxEffects:
+		s.stop(errEffectsTooLarge)
+		return resp.Err("ERR " + errEffectsTooLarge.Error())
+	}
+	if level := cmd.Level(args); level > 0 && s.runner.cfg.Host.CheckFeatureLevel != nil {
+		return s.runner.cfg.Host.CheckFeatureLevel(level)
+	}
+	return resp.Value{}
 }
 
 // waitTime returns the BLOCK timeout of a stream command in ms, or a negative number for any other call.
@@ -174,12 +184,15 @@ var forbiddenCommands = arities(`
 	auth -2 debug -2 discard 1 exec 1 hello -1 monitor 1 multi 1 psubscribe -2 punsubscribe -1 quit -1 reset 1 role 1
 	bgrewriteaof 1 bgsave -1 failover -1 psync -3 replconf -1 replicaof 3 save 1 shutdown -1 slaveof 3 sync 1
 	ssubscribe -2 subscribe -2 sunsubscribe -1 unsubscribe -1 unwatch 1 wait 3 watch -2
-	acl|cat -2 acl|deluser -3 acl|dryrun -4 acl|genpass -2 acl|getuser 3 acl|list 2 acl|load 2 acl|log -2 acl|save 2 acl|setuser -3 acl|users 2 acl|whoami 2
+	acl|cat -2 acl|deluser -3 acl|dryrun -4 acl|genpass -2 acl|getuser 3 acl|list 2 acl|load 2
+	acl|log -2 acl|save 2 acl|setuser -3 acl|users 2 acl|whoami 2
 	cluster|reset -2 script|debug 3
 	client|caching 3 client|getname 2 client|getredir 2 client|id 2 client|info 2 client|kill -3 client|list -2
-	client|no-evict 3 client|pause -3 client|reply 3 client|setname 3 client|tracking -3 client|trackinginfo 2 client|unblock -3 client|unpause 2
+	client|no-evict 3 client|pause -3 client|reply 3 client|setname 3
+	client|tracking -3 client|trackinginfo 2 client|unblock -3 client|unpause 2
 	config|get -3 config|resetstat 2 config|rewrite 2 config|set -4
-	function|delete 3 function|dump 2 function|flush -2 function|kill 2 function|list -2 function|load -3 function|restore -3 function|stats 2
+	function|delete 3 function|dump 2 function|flush -2 function|kill 2 function|list -2
+	function|load -3 function|restore -3 function|stats 2
 	module|list 2 module|load -3 module|loadex -3 module|unload 3
 	latency|doctor 2 latency|graph 3 latency|histogram -2 latency|history 3 latency|latest 2 latency|reset -2`)
 

@@ -33,28 +33,34 @@ type evaluation struct {
 
 	tries          int
 	abortedEarlier map[int]resp.Value // see [speculation.aborted]
-	holdsLog       bool               // the request runs alone, and proposals pause until it finishes, however long that takes
 	skipBuiltin    bool               // evaluate the script even if it is a known lock script
 	refreshed      bool               // the node has already refreshed its function libraries for this request
-	intent         proposer.Intent    // stops replicas from locally reading the keys that earlier attempts tried to write
+
+	// holdsLog makes the request run alone. Proposals pause until it finishes, however long that takes.
+	holdsLog bool
+	// intent stops replicas from locally reading the keys that earlier attempts tried to write.
+	intent proposer.Intent
 }
 
 // schedule queues a request with scripts for its first or next run.
 func (r *Runner) schedule(e *evaluation) {
-	err := groupapi.ErrNotLeader
-	if r.cfg.Lead.Current() != nil {
-		if !e.refreshed && r.needsUnknownFunction(e.Request.Calls) {
-			e.refreshed = true
-			r.cfg.Host.Engine.Refresh(func() { r.schedule(e) })
-			return
-		}
-		if n := r.asBuiltin(e); n != nil {
-			n.run()
-			return
-		}
-		if err = r.admitNonScripts(e.Request.Calls); err == nil {
-			err = r.enqueue(e)
-		}
+	if r.cfg.Lead.Current() == nil {
+		e.Done(answer.Failed(groupapi.ErrNotLeader))
+		return
+	}
+	if !e.refreshed && r.needsUnknownFunction(e.Request.Calls) {
+		e.refreshed = true
+		r.cfg.Host.Engine.Refresh(func() { r.schedule(e) })
+		return
+	}
+	if n := r.asBuiltin(e); n != nil {
+		n.run()
+		return
+	}
+
+	err := r.admitNonScripts(e.Request.Calls)
+	if err == nil {
+		err = r.enqueue(e)
 	}
 	if err != nil {
 		e.Done(answer.Failed(err))
@@ -78,13 +84,15 @@ func (r *Runner) admitNonScripts(calls []command.Call) error {
 // evaluated is a request whose scripts have run on a copy of the state, with the result.
 type evaluated struct {
 	*evaluation
-	run      speculation
-	lead     *leadership.Period // the leadership during which the scripts ran
-	after    <-chan struct{}    // if not nil, the scripts saw uncommitted entries, and it is closed when those are complete
-	redirect *fsm.WrongGroup    // not nil if another group owns some of the keys; nothing has run
-	watched  bool               // a key that the client WATCHed has changed; nothing has run
-	pristine bool               // no earlier script in the batch had changed the copy of the state
-	replayed bool               // an earlier attempt was applied, and replies holds its replies
+	run  speculation
+	lead *leadership.Period // the leadership during which the scripts ran
+	// after is nil unless the scripts saw uncommitted entries. It is closed when those are complete.
+	after <-chan struct{}
+
+	redirect *fsm.WrongGroup // not nil if another group owns some of the keys; nothing has run
+	watched  bool            // a key that the client WATCHed has changed; nothing has run
+	pristine bool            // no earlier script in the batch had changed the copy of the state
+	replayed bool            // an earlier attempt was applied, and replies holds its replies
 	replies  []resp.Value
 	err      error // why the run is void
 }
@@ -96,6 +104,7 @@ func (r *Runner) try(t *evaluated) {
 	}
 	t.tries++
 	r.runs.Add(1)
+
 	t.redirect = t.run.fork.WatchMigrated(&t.Request)
 	t.watched = t.redirect == nil && slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool {
 		return !t.run.fork.Unchanged(v)
@@ -111,6 +120,7 @@ func (r *Runner) try(t *evaluated) {
 		t.replies = slices.Repeat([]resp.Value{fsm.ErrRestoring}, len(t.Request.Calls))
 		return
 	}
+
 	ctx, running, end := r.running.begin(r.cfg.Tasks.Ctx)
 	defer end()
 	t.run.ctx = ctx
@@ -118,6 +128,7 @@ func (r *Runner) try(t *evaluated) {
 	t.run.aborted = t.abortedEarlier
 	t.replies = t.run.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
 	t.abortedEarlier = t.run.aborted
+
 	if r.cfg.Tasks.Ctx.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
 	} else if buckets := r.cfg.State.Predict(t.run.effects); t.intent.MissesAny(buckets) {
@@ -128,7 +139,11 @@ func (r *Runner) try(t *evaluated) {
 // needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
 // log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
 func (t *evaluated) needsEntry() bool {
-	return !t.replayed && (len(t.run.effects)+len(t.run.messages) > 0 || t.Retry || !t.pristine)
+	if t.replayed {
+		return false
+	}
+	hasEffects := len(t.run.effects)+len(t.run.messages) > 0
+	return hasEffects || t.Retry || !t.pristine
 }
 
 // finishSlow handles the result of a slow script, which has missed the entry of its fork.
@@ -148,7 +163,8 @@ func (r *Runner) finishSlow(t *evaluated) {
 // proposeUnder proposes the effects of a script that ran under lead. If that leadership has ended, the proposal
 // fails with [groupapi.ErrNotLeader]. The effects are charged, because they can be far larger than their request.
 func (r *Runner) proposeUnder(c *proposer.Proposal, lead *leadership.Period) {
-	size, done := int64(len(c.Request)), c.Done
+	size := int64(len(c.Request))
+	done := c.Done
 	err := r.cfg.Admission.DisksFull()
 	if err == nil {
 		err = r.cfg.Budget.Take(admission.Brief, size)
@@ -157,6 +173,7 @@ func (r *Runner) proposeUnder(c *proposer.Proposal, lead *leadership.Period) {
 		done(answer.Failed(err))
 		return
 	}
+
 	c.Done = func(a answer.Answer) {
 		r.cfg.Budget.Release(admission.Brief, size)
 		done(a)

@@ -40,6 +40,7 @@ func (t *speculation) function(c command.Call) resp.Value {
 	case errReply.IsError():
 		return errReply
 	}
+
 	now := &RunningFunction{Name: f.Name, Began: time.Now()}
 	for _, a := range c.Args {
 		now.Command = append(now.Command, string(a))

@@ -33,6 +33,9 @@ type Host struct {
 	CheckFeatureLevel func(level int) resp.Value
 }
 
+// CallFunc executes one command of a script, as redis.call does.
+type CallFunc = func(args [][]byte) resp.Value
+
 // Engine compiles and runs scripts. It is safe for concurrent use.
 type Engine interface {
 	// Compile returns an error reply for a script with a syntax error, else an empty value.
@@ -46,7 +49,13 @@ type Engine interface {
 	// unrestricted one. If ctx is cancelled, Run returns an error reply with the cause.
 	//
 	// complete is false if cancellation or a limit aborted the script. Its changes are then rolled back.
-	Run(ctx context.Context, user string, call func(args [][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, complete bool)
+	Run(
+		ctx context.Context,
+		user string,
+		call CallFunc,
+		sha, text string,
+		keys, argv [][]byte,
+	) (reply resp.Value, complete bool)
 	// Function looks up an FCALL function by name. ok is false if this node does not have it.
 	Function(name string) (f Function, ok bool)
 	// Refresh calls done once this node has all functions loaded before the call, or has failed to fetch them.
@@ -72,5 +81,5 @@ type Function struct {
 	Name  string // as registered by its library
 	Flags Flags
 	// Run calls the function. Its parameters and results are those of [Engine.Run].
-	Run func(ctx context.Context, user string, call func(args [][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, complete bool)
+	Run func(ctx context.Context, user string, call CallFunc, keys, argv [][]byte) (reply resp.Value, complete bool)
 }

@@ -64,7 +64,11 @@ func (r *Runner) RunningFunction() (longest *RunningFunction) {
 	r.running.mu.Lock()
 	defer r.running.mu.Unlock()
 	for s := range r.running.now {
-		if f := s.function; f != nil && time.Since(s.began) > r.cfg.SlowAfter && (longest == nil || f.Began.Before(longest.Began)) {
+		f := s.function
+		if f == nil || time.Since(s.began) <= r.cfg.SlowAfter {
+			continue
+		}
+		if longest == nil || f.Began.Before(longest.Began) {
 			longest = f
 		}
 	}

@@ -1,8 +1,8 @@
 // Package scripts runs a leader's Lua scripts and functions, and logs their effects. The interpreter is an [Engine].
 //
 // Scripts run on a fork: a copy of the state as the next entry will find it, after the entries in flight (see
-// [proposer.NextEntry]). A script's writes to the fork are its effects. They go first in the next entry, which therefore
-// changes the state as if it had run the scripts itself.
+// [proposer.NextEntry]). A script's writes to the fork are its effects. They go first in the next entry, which
+// therefore changes the state as if it had run the scripts itself.
 //
 // The effects are conditional on the request's [fsm.ReadSet]. If an earlier request on the same fork is not applied,
 // all later versions in the entry are lower than on the fork, so a request that has read its writes conflicts.
@@ -111,6 +111,7 @@ func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer))
 	if r.join(id, done) {
 		return
 	}
+
 	e := &evaluation{
 		Request: req,
 		Retry:   retry,
@@ -172,6 +173,7 @@ func (r *Runner) Take() proposer.ScriptBatch {
 		r.mu.Unlock()
 		return nil
 	}
+
 	n := min(len(r.queued), maxScriptBatch)
 	if i := slices.IndexFunc(r.queued[:n], func(e *evaluation) bool { return e.holdsLog }); i >= 0 {
 		n = max(i, 1)
@@ -180,6 +182,7 @@ func (r *Runner) Take() proposer.ScriptBatch {
 	backlog := n < len(r.queued)
 	r.queued = r.queued[n:]
 	r.mu.Unlock()
+
 	if backlog {
 		r.cfg.Queue.RequestEntry(true)
 	}

@@ -59,6 +59,7 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 	t.replyBudget = maxScriptReply
 	t.inTx = inTx
 	t.fork.Track(&t.reads)
+
 	for i, c := range calls {
 		if !inTx {
 			if t.undone || t.size > t.runner.cfg.EntryBytes {
@@ -66,6 +67,7 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 			}
 			t.timeMicros = 0
 		}
+
 		cmd := t.runner.cfg.Table.Lookup(c.Args)
 		c.Spec = cmd
 		t.index = i
@@ -77,6 +79,7 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 		default:
 			replies[i] = t.call(c)
 		}
+
 		size := replies[i].Size()
 		if size > t.replyBudget && !c.Spec.Has(command.Write) {
 			replies[i] = errLongReplies
@@ -101,6 +104,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 	if leadership.IsTimeCommand(c) {
 		return t.time(reply)
 	}
+
 	// The log must have every built-in script that the fork has, or an EVALSHA would fail there after its client was
 	// told that it ran. But a failed EVAL is not logged, and the request that cached the script may be rejected.
 	switch {
@@ -110,7 +114,11 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 		text, _ := t.fork.Script(c.Args[1])
 		t.add(t.loadOf([]byte(text)))
 	}
-	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting) {
+
+	if !c.Spec.Has(command.Write) || reply.IsError() {
+		return reply
+	}
+	if t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting {
 		if effect, ok := t.runner.cfg.Table.Effect(c, reply); ok {
 			t.add(effect)
 		}
@@ -127,7 +135,9 @@ func (t *speculation) add(c command.Call) {
 	t.size += admission.ArgBytes(c.Args)
 	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
 		last := &t.effects[n-1]
-		if last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client && len(last.Args)+len(c.Args)-2 <= maxMergedDelKeys {
+		alike := last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client
+		keys := len(last.Args) + len(c.Args) - 2
+		if alike && keys <= maxMergedDelKeys {
 			last.Args = append(last.Args, c.Args[1:]...)
 			return
 		}
@@ -171,6 +181,7 @@ func (t *speculation) script(c command.Call) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+
 	sha := strings.ToLower(string(c.Args[1]))
 	text := string(c.Args[1])
 	known := true
@@ -184,19 +195,24 @@ func (t *speculation) script(c command.Call) resp.Value {
 		sha = fsm.ScriptSHA(c.Args[1])
 		_, known = t.fork.Script([]byte(sha))
 	}
-	if errReply := t.runner.cfg.Host.Engine.Compile(sha, text); errReply.IsError() {
+
+	engine := t.runner.cfg.Host.Engine
+	if errReply := engine.Compile(sha, text); errReply.IsError() {
 		return errReply
 	}
 	if !known {
 		t.call(t.loadOf(c.Args[1]))
 	}
-	return t.execute(c, t.runner.cfg.Host.Engine.Flags(text), func(ctx context.Context, s *scriptCalls) (resp.Value, bool) {
-		return t.runner.cfg.Host.Engine.Run(ctx, s.user, s.call, sha, text, keys, argv)
+	return t.execute(c, engine.Flags(text), func(ctx context.Context, s *scriptCalls) (resp.Value, bool) {
+		return engine.Run(ctx, s.user, s.call, sha, text, keys, argv)
 	})
 }
 
+// runFunc runs a script or function. Its results are those of [Engine.Run].
+type runFunc func(context.Context, *scriptCalls) (reply resp.Value, complete bool)
+
 // execute runs the script or function of a call, if its flags allow that.
-func (t *speculation) execute(c command.Call, flags Flags, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
+func (t *speculation) execute(c command.Call, flags Flags, run runFunc) resp.Value {
 	only := c.Spec.Has(command.ReadOnlyScript)
 	if only && flags.Declared && !flags.NoWrites {
 		return errScriptWrites
@@ -217,7 +233,7 @@ func (t *speculation) execute(c command.Call, flags Flags, run func(context.Cont
 }
 
 // attempt runs a script, and rolls its changes back if it does not run to completion.
-func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
+func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 	if reply, ok := t.aborted[t.index]; ok {
 		t.undone = true
 		return reply
@@ -225,15 +241,13 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
 	s.stop = stop
-	effects := len(t.effects)
-	messages := len(t.messages)
-	size := t.size
-	before := t.fork
-	audited := len(t.audited)
-	t.begun = effects
+
+	before := t.savepoint()
+	t.begun = before.effects
 	if t.inTx { // later calls in the transaction need a copy of the state without the script's changes
-		before = t.fork.Copy()
+		before.fork = t.fork.Copy()
 	}
+
 	reply, complete := run(ctx, s)
 	switch {
 	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
@@ -246,18 +260,42 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	case reply.Size() > t.replyBudget:
 		reply = errLongReply
 		if !t.inTx && t.replyBudget < maxScriptReply {
-			reply = resp.Value{} // the router resends the call in a new request, whose replies may again use the full size limit
+			// The router resends the call in a new request, whose replies may again use the full size limit.
+			reply = resp.Value{}
 		}
 	default:
 		return reply
 	}
-	t.effects = t.effects[:effects]
-	t.messages = t.messages[:messages]
-	t.size = size
-	t.fork = before
-	t.undone = true
-	t.audited = t.audited[:audited]
+	t.rollBack(before)
 	return reply
+}
+
+// savepoint is how much a speculation had recorded when a script began.
+type savepoint struct {
+	fork     fsm.Fork
+	effects  int
+	messages int
+	audited  int
+	size     int
+}
+
+func (t *speculation) savepoint() savepoint {
+	return savepoint{
+		fork:     t.fork,
+		effects:  len(t.effects),
+		messages: len(t.messages),
+		audited:  len(t.audited),
+		size:     t.size,
+	}
+}
+
+func (t *speculation) rollBack(to savepoint) {
+	t.fork = to.fork
+	t.effects = t.effects[:to.effects]
+	t.messages = t.messages[:to.messages]
+	t.audited = t.audited[:to.audited]
+	t.size = to.size
+	t.undone = true
 }
 
 // loadOf returns a SCRIPT LOAD call for text, because EVAL also caches its script.

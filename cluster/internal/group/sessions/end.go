@@ -31,12 +31,14 @@ func (e *Expirer) splitEverywhere(ids []string) (plain, everywhereIDs []string, 
 		return ids, nil, nil
 	}
 	for _, id := range ids {
-		if b := e.cfg.State.RLock().SessionBuckets(id); len(b) > 0 {
-			everywhereIDs, buckets = append(everywhereIDs, id), buckets.Union(b)
+		b := e.cfg.State.RLock().SessionBuckets(id)
+		e.cfg.State.RUnlock()
+		if len(b) > 0 {
+			everywhereIDs = append(everywhereIDs, id)
+			buckets = buckets.Union(b)
 		} else {
 			plain = append(plain, id)
 		}
-		e.cfg.State.RUnlock()
 	}
 	return plain, everywhereIDs, buckets
 }
@@ -81,9 +83,11 @@ func (e *Expirer) drainSessions(cursor *uint64) (drained bool, err error) {
 	if lead == nil {
 		return false, nil
 	}
+
 	var ids []string
 	ids, *cursor = e.cfg.State.RLock().Draining(*cursor, maxSessionsPerEntry)
 	e.cfg.State.RUnlock()
+
 	ids, everywhereIDs, buckets := e.splitEverywhere(ids)
 	if len(everywhereIDs) > 0 && !e.drainingEverywhere.Swap(true) {
 		e.cfg.Tasks.Go(func() { e.drainEverywhere(lead, everywhereIDs, buckets) })
@@ -106,11 +110,18 @@ func (e *Expirer) drainEverywhere(lead *leadership.Period, ids []string, buckets
 
 // proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
 // the given leadership has ended, it proposes nothing.
-func (e *Expirer) proposeForSessions(lead *leadership.Period, buckets fsm.Buckets, name string, ids []string, args ...string) error {
+func (e *Expirer) proposeForSessions(
+	lead *leadership.Period,
+	buckets fsm.Buckets,
+	name string,
+	ids []string,
+	args ...string,
+) error {
 	req := oplog.Request{Kind: oplog.FromLeader}
 	for _, id := range ids {
 		req.Calls = append(req.Calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
 	}
+
 	done := make(chan error, 1)
 	call := &proposer.Proposal{
 		Request: req.Append(nil),

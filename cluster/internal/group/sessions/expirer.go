@@ -85,6 +85,7 @@ func (e *Expirer) Begin(lead *leadership.Period) {
 	defer e.cfg.State.RUnlock()
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.lead = lead
 	e.byID = map[string]*trackedSession{}
 	e.due = nil
@@ -158,7 +159,8 @@ func (e *Expirer) failed(ids []string) {
 	defer e.mu.Unlock()
 	for _, id := range ids {
 		if s := e.byID[id]; s != nil && s.ending {
-			s.ending, s.at = false, time.Now().Add(expirerMaxSleep)
+			s.ending = false
+			s.at = time.Now().Add(expirerMaxSleep)
 			heap.Push(&e.due, s)
 		}
 	}
@@ -170,7 +172,8 @@ func (e *Expirer) next() (lead *leadership.Period, ended []string, sleep time.Du
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(e.due) > 0 && len(ended) < maxSessionsPerEntry {
-		s, now := e.due[0], time.Now()
+		s := e.due[0]
+		now := time.Now()
 		if s.at.After(now) {
 			return e.lead, ended, min(s.at.Sub(now), expirerMaxSleep)
 		}
@@ -213,6 +216,7 @@ func (e *Expirer) Run() {
 		case err != nil && sleep == 0:
 			sleep = expirerMaxSleep
 		}
+
 		sleeping := sleep > 0
 		if !sleeping {
 			sleep = time.Hour
@@ -258,7 +262,8 @@ func (d *sessionHeap) Push(x any) {
 func (d *sessionHeap) Pop() any {
 	last := len(*d) - 1
 	s := (*d)[last]
-	(*d)[last], *d = nil, (*d)[:last]
+	(*d)[last] = nil
+	*d = (*d)[:last]
 	s.heapIndex = -1
 	return s
 }

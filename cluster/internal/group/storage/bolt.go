@@ -84,6 +84,7 @@ func prepareOnce(path string) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
 		return err
@@ -95,6 +96,7 @@ func prepareOnce(path string) error {
 	if want := pages * page; info.Size() < want {
 		return Damaged(path, fmt.Errorf("file has %d bytes, want at least %d", info.Size(), want))
 	}
+
 	lock, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLock})
 	if err != nil {
 		return boltError(path, err)
@@ -116,10 +118,13 @@ func boltSize(f io.ReaderAt) (page, pages int64, err error) {
 		if binary.NativeEndian.Uint32(b) != boltMagic || binary.NativeEndian.Uint64(b[boltSum:]) != sum.Sum64() {
 			continue // this meta page is invalid, so bbolt uses the other one
 		}
+
 		size := int64(binary.NativeEndian.Uint32(b[boltPageSize:]))
 		tx := binary.NativeEndian.Uint64(b[boltTxID:])
 		if (at == 0 || at == size) && tx >= newest {
-			newest, page, pages = tx, size, int64(binary.NativeEndian.Uint64(b[boltPages:]))
+			newest = tx
+			page = size
+			pages = int64(binary.NativeEndian.Uint64(b[boltPages:]))
 		}
 	}
 	return page, pages, nil

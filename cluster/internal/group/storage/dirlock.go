@@ -18,7 +18,8 @@ func LockDir(dir string) (*os.File, error) {
 	}
 	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
-		return nil, errors.Join(fmt.Errorf("%s is in use by another process: is this node already running?", dir), f.Close())
+		inUse := fmt.Errorf("%s is in use by another process: is this node already running?", dir)
+		return nil, errors.Join(inUse, f.Close())
 	case err != nil:
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", dir, err), f.Close())
 	}

@@ -35,7 +35,8 @@ func (w *WriteLatency) End(bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	took := max(now.Sub(w.began)-time.Duration(bytes)*time.Second/baselineThroughput, 1) // at least 1 ns, because 0 means that there were no writes
+	transfer := time.Duration(bytes) * time.Second / baselineThroughput
+	took := max(now.Sub(w.began)-transfer, 1) // at least 1 ns, because 0 means that there were no writes
 	if w.average == 0 || now.Sub(w.ended) > latencyMaxAge {
 		w.average = took
 	}

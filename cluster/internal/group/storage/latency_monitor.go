@@ -14,7 +14,8 @@ const (
 	window = 5 * time.Second
 	// A disk is marked slow after windowsToSlow consecutive slow windows, and cleared after windowsToRecover
 	// consecutive fast ones.
-	windowsToSlow, windowsToRecover = 3, 12
+	windowsToSlow    = 3
+	windowsToRecover = 12
 )
 
 // SlowDiskDetector decides whether a node's disk is too slow for groups to depend on. It observes the log
@@ -38,12 +39,14 @@ func (d *SlowDiskDetector) Observe(seconds float64) {
 		d.slow = false
 		d.streak = 0
 	}
+
 	d.last = now
 	d.took += time.Duration(seconds * float64(time.Second))
 	d.writes++
 	if now.Sub(d.began) < window {
 		return
 	}
+
 	d.update(d.took/time.Duration(d.writes) >= VerySlowWrite)
 	d.began = now
 	d.took = 0
@@ -56,7 +59,11 @@ func (d *SlowDiskDetector) update(slow bool) {
 		return
 	}
 	d.streak++
-	if slow && d.streak == windowsToSlow || !slow && d.streak == windowsToRecover {
+	needed := windowsToRecover
+	if slow {
+		needed = windowsToSlow
+	}
+	if d.streak == needed {
 		d.slow = slow
 		d.streak = 0
 	}

@@ -33,7 +33,13 @@ type memorySnapshot struct {
 	ended       sync.Once // raft may close a sink that was already closed or cancelled
 }
 
-func (m *memorySnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (m *memorySnapshots) Create(
+	v raft.SnapshotVersion,
+	index, term uint64,
+	c raft.Configuration,
+	ci uint64,
+	t raft.Transport,
+) (raft.SnapshotSink, error) {
 	buffer := raft.NewInmemSnapshotStore()
 	sink, err := buffer.Create(v, index, term, c, ci, t)
 	if err != nil {

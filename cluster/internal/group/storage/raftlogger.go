@@ -18,8 +18,9 @@ import (
 type raftLogger struct {
 	hclog.Logger // a null logger that supplies the remaining methods
 	log          *slog.Logger
-	ctx          context.Context // once it is done, all lines are logged at debug level, since shutdown breaks connections
-	errors       *errorLimiter
+	// Once it is done, all lines are logged at debug level, since shutdown breaks connections.
+	ctx    context.Context
+	errors *errorLimiter
 }
 
 // errorLogInterval is how often a persistent error is logged. Raft reports every attempt to reach a dead peer,
@@ -50,6 +51,7 @@ func (r *errorLimiter) allow(msg string, args []any) bool {
 	return true
 }
 
+// NewLogger returns a logger for the Raft libraries that writes to l. Once ctx is done, it logs only at debug level.
 func NewLogger(ctx context.Context, l *slog.Logger) hclog.Logger {
 	return &raftLogger{
 		Logger: hclog.NewNullLogger(),

@@ -38,7 +38,12 @@ type SpaceMonitor struct {
 
 // NewSpaceMonitor returns a monitor that has checked the disk once. If stat is nil, monitoring is disabled and
 // space is unlimited.
-func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total uint64, err error), log *slog.Logger) *SpaceMonitor {
+func NewSpaceMonitor(
+	dir string,
+	low, reserve uint64,
+	stat func() (free, total uint64, err error),
+	log *slog.Logger,
+) *SpaceMonitor {
 	d := &SpaceMonitor{
 		dir:     dir,
 		low:     low,
@@ -57,6 +62,7 @@ func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total u
 	return d
 }
 
+// Enabled reports whether free space is monitored.
 func (d *SpaceMonitor) Enabled() bool { return d.low > 0 }
 
 // watermarks are the amounts of free space, in bytes, at which the level changes.
@@ -106,13 +112,18 @@ func (m watermarks) level(free uint64, was status.SpaceLevel) status.SpaceLevel 
 // Space returns the state of the disk. It refreshes a stale result, unless another goroutine is already doing
 // so.
 func (d *SpaceMonitor) Space() status.Space {
-	if d.Enabled() && time.Since(d.start).Nanoseconds()-d.checkedAt.Load() > int64(spaceCacheTTL) && d.mu.TryLock() {
+	if d.Enabled() && d.stale() && d.mu.TryLock() {
 		d.refreshLocked()
 		d.mu.Unlock()
 	}
 	now := *d.now.Load()
 	now.Slow = d.Writes.Slow()
 	return now
+}
+
+// stale reports whether the last check is too old for a write to rely on.
+func (d *SpaceMonitor) stale() bool {
+	return time.Since(d.start)-time.Duration(d.checkedAt.Load()) > spaceCacheTTL
 }
 
 func (d *SpaceMonitor) refresh() {
@@ -135,7 +146,9 @@ func (d *SpaceMonitor) refreshLocked() {
 		return
 	}
 	d.failed = false
-	was, m := *d.now.Load(), d.watermarks(total)
+
+	was := *d.now.Load()
+	m := d.watermarks(total)
 	now := status.Space{Level: m.level(free, was.Level), Free: free}
 	if free > m.full {
 		now.Room = free - m.full
@@ -144,6 +157,7 @@ func (d *SpaceMonitor) refreshLocked() {
 		now.Headroom = free - m.low
 	}
 	d.now.Store(&now)
+
 	if now.Level == was.Level {
 		return
 	}
@@ -151,9 +165,11 @@ func (d *SpaceMonitor) refreshLocked() {
 	case status.SpaceOK:
 		d.log.Info("the disk has enough free space again", "dir", d.dir, "free", free)
 	case status.SpaceLow:
-		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space", "dir", d.dir, "free", free, "below", m.low)
+		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space",
+			"dir", d.dir, "free", free, "below", m.low)
 	case status.SpaceFull:
-		d.log.Error("the disk is full: this node stops writing until space is freed", "dir", d.dir, "free", free, "below", m.full)
+		d.log.Error("the disk is full: this node stops writing until space is freed",
+			"dir", d.dir, "free", free, "below", m.full)
 		tasks.Wake(d.wake)
 	}
 }

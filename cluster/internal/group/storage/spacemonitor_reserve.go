@@ -23,7 +23,9 @@ func (d *SpaceMonitor) maintainReserve() {
 	if err != nil {
 		return // refresh has logged the error
 	}
-	m, now, path := d.watermarks(total), *d.now.Load(), filepath.Join(d.dir, reserveFile)
+	m := d.watermarks(total)
+	now := *d.now.Load()
+	path := filepath.Join(d.dir, reserveFile)
 	_, err = os.Stat(path)
 	switch held := err == nil; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):

@@ -1,7 +1,7 @@
 // Package storage manages a node's disk. It opens each replica's Raft log, votes and snapshots, in either
 // raft-boltdb or raft-wal, after repairing what those libraries cannot and rejecting corrupt files. It also
-// locks the data directory, monitors free space and measures write latency. Packages cluster, group and
-// raftshim call it. It never interprets the entries that it stores.
+// locks the data directory, monitors free space and measures write latency. Packages node and replicamanager open
+// the storage, and a group uses it. It never interprets the entries that it stores.
 package storage
 
 import (
@@ -112,6 +112,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	if err != nil {
 		return nil, err
 	}
+
 	defer func() {
 		if p := recover(); p != nil { // bbolt panics on some damaged pages
 			err = Damaged(voteFile(kind, dir), fmt.Errorf("%v", p))
@@ -121,6 +122,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	if err != nil {
 		return nil, err
 	}
+
 	// Sync the directories too. Otherwise a power failure could lose new files, or a snapshot that was renamed
 	// just before the node stopped.
 	for _, d := range []string{filepath.Join(dir, SnapshotDir), dir, filepath.Dir(dir)} {
@@ -150,7 +152,9 @@ func boltError(file string, err error) error {
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("%s is in use by another process: is this node already running?", file)
-	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch):
+	case errors.Is(err, bolterrors.ErrInvalid),
+		errors.Is(err, bolterrors.ErrChecksum),
+		errors.Is(err, bolterrors.ErrVersionMismatch):
 		return Damaged(file, err)
 	}
 	return fmt.Errorf("%s: %w", file, err)

@@ -25,7 +25,7 @@ const (
 
 // segmentBytes is the size of a new segment, which is preallocated. Small segments save space, because a node
 // has one open segment per group and the log is compacted by whole segments. But each new segment costs about
-// six fsyncs. This size holds many full entries (maxEntryBytes in package group). A segment grows if a single
+// six fsyncs. This size holds many full entries (proposer.MaxEntryBytes). A segment grows if a single
 // entry or a follower's batch requires it.
 const segmentBytes = 8 << 20
 
@@ -56,7 +56,8 @@ func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 func prepareMeta(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() == 0 {
-		return Damaged(file, errors.New("file is empty")) // not a crash artifact: the library renames the file into place only once it is complete
+		// Not a crash artifact: the library renames the file into place only once it is complete.
+		return Damaged(file, errors.New("file is empty"))
 	}
 	return prepareBolt(file)
 }
@@ -96,6 +97,7 @@ func NewWAL(c WALConfig) (_ *WAL, err error) {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = segmentBytes
 	}
+
 	k := &walRepair{VFS: c.Files, MetaStore: c.Meta, segmentBytes: uint32(c.SegmentBytes)}
 	w, err := wal.Open(c.Dir, wal.WithMetaStore(k), wal.WithSegmentFiler(segment.NewFiler(c.Dir, k)),
 		wal.WithSegmentSize(c.SegmentBytes), wal.WithLogger(NewLogger(context.Background(), c.Log)))

@@ -112,6 +112,7 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 	if len(s.Segments) == 0 {
 		return s, r.noSegments(dir)
 	}
+
 	last := len(s.Segments) - 1
 	for _, info := range s.Segments[:last] {
 		if err := r.checkSealed(dir, info); err != nil {
@@ -125,6 +126,7 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 	if end.index == 0 {
 		return s, nil
 	}
+
 	newest := &s.Segments[last]
 	newest.MaxIndex = newest.BaseIndex + end.entries - 1
 	newest.IndexStart = uint64(end.index)
@@ -202,6 +204,7 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 		return end, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	file := bytes.NewBuffer(make([]byte, 0, int(s.SizeLimit)+bytes.MinRead))
 	if _, err := file.ReadFrom(io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
 		return end, err
@@ -215,8 +218,10 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 		return end, fmt.Errorf("%w: segment has %d bytes, want at least %d", wal.ErrCorrupt, len(b), s.SizeLimit)
 	}
 	if hasBatch(b, end.offset) {
-		return end, fmt.Errorf("%w: corrupt frame at offset %d is followed by valid entries", wal.ErrCorrupt, end.offset)
+		return end, fmt.Errorf("%w: corrupt frame at offset %d is followed by valid entries",
+			wal.ErrCorrupt, end.offset)
 	}
+
 	clear(b[end.offset:])
 	// Rewrite only the last batch and the zeroed tail. Every earlier batch was synced before the next was
 	// written, but the zeros may come from an earlier repair whose sync failed.
@@ -262,7 +267,8 @@ func findEnd(b []byte) (end segmentEnd) {
 // frameAt reads the header of a frame. It returns the frame's kind, its length or checksum, and the
 // offset of the next frame.
 func frameAt(b []byte, at int) (kind, n uint32, next int) {
-	kind, n = binary.LittleEndian.Uint32(b[at:]), binary.LittleEndian.Uint32(b[at+4:])
+	kind = binary.LittleEndian.Uint32(b[at:])
+	n = binary.LittleEndian.Uint32(b[at+4:])
 	next = at + frameHeader
 	if kind == frameEntry || kind == frameIndex {
 		next += (int(n) + frameHeader - 1) &^ (frameHeader - 1)
@@ -292,7 +298,8 @@ func hasBatch(b []byte, end int) bool {
 // isBatch reports whether a valid batch starts at offset from: scanning frames from offset at must reach one
 // that holds the checksum of the batch. That frame's type is ignored, because it may be corrupt.
 func isBatch(b []byte, from, at int) bool {
-	sum, summed := uint32(0), from
+	sum := uint32(0)
+	summed := from
 	for at+frameHeader <= len(b) {
 		kind, n, next := frameAt(b, at)
 		sum = crc32.Update(sum, crcTable, b[summed:at])

@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/command"
 )
 
-// The state machine, the proposer and scripts call these methods, usually with the state's lock held. They take only the
-// table's lock.
+// The state machine, the proposer and scripts call these methods, usually with the state's lock held. They take only
+// the table's lock.
 
 // KeyChanged is called when an entry stores or deletes a key. It marks the key so that its waiters are rechecked.
 func (s *Service) KeyChanged(db int, key string) {
@@ -19,7 +19,8 @@ func (s *Service) KeyChanged(db int, key string) {
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if k := (applied.Key{DB: db, Name: key}); s.table.pops[k] != nil || s.table.streams[k] != nil || s.table.queued[k] != nil {
+	k := applied.Key{DB: db, Name: key}
+	if s.table.pops[k] != nil || s.table.streams[k] != nil || s.table.queued[k] != nil {
 		s.table.mark(k)
 	}
 }
@@ -89,7 +90,9 @@ func (s *Service) Awaited(calls []command.Call) bool {
 		keys, _ := c.Spec.Keys(nil, c.Args)
 		return slices.ContainsFunc(keys, func(key []byte) bool {
 			k := applied.Key{DB: c.DB, Name: string(key)}
-			return anyNeedsEntry(s.table.pops[k]) || anyNeedsEntry(s.table.queued[k]) || anyNeedsEntry(s.table.streams[k])
+			return anyNeedsEntry(s.table.pops[k]) ||
+				anyNeedsEntry(s.table.queued[k]) ||
+				anyNeedsEntry(s.table.streams[k])
 		})
 	})
 }

@@ -31,6 +31,7 @@ func (t *table) takePosition(w *waiter) {
 	if w.call.Identity == "" {
 		return
 	}
+
 	id := positionID{key: w.keys[0], client: w.call.Identity}
 	p := t.positions[id]
 	if p == nil {
@@ -40,6 +41,7 @@ func (t *table) takePosition(w *waiter) {
 		p = &queuePosition{id: id, since: w.wait.Since}
 		t.positions[id] = p
 	}
+
 	p.waiters++
 	w.queuePosition = p
 	w.keepAge()
@@ -65,6 +67,7 @@ func (t *table) leavePosition(w *waiter, unserved bool) {
 		t.forget(p)
 		return
 	}
+
 	p.expires = time.Now().Add(positionGrace)
 	time.AfterFunc(positionGrace, func() {
 		t.mu.Lock()

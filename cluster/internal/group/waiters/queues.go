@@ -114,7 +114,8 @@ func (t *table) takeReadyKeys() []applied.Key {
 }
 
 // next returns the first call waiting for lock k that still needs serving, or nil. It skips calls that have
-// ended or are failing, and calls whose clients already hold the lock: those are about to get their replies and block no one.
+// ended or are failing, and calls whose clients already hold the lock: those are about to get their replies and block
+// no one.
 func (t *table) next(k applied.Key, holds func(*waiter) bool) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +129,8 @@ func (t *table) next(k applied.Key, holds func(*waiter) bool) *waiter {
 
 // markFailing lists a waiter for [Service.replyToFailing]. t.mu must be held.
 func (t *table) markFailing(w *waiter) {
-	w.failing, t.failing = true, append(t.failing, w)
+	w.failing = true
+	t.failing = append(t.failing, w)
 	t.mark(w.keys[0])
 }
 
@@ -147,7 +149,7 @@ func (t *table) removeFailing(w *waiter, fails bool) *attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.byID[w.id] != w || w.state != stateWaiting:
+	case !t.isIdle(w):
 		return nil
 	case !fails:
 		w.failing = false

@@ -31,6 +31,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 	}
 	readyKeys = append(readyKeys, s.expiredBy(timestamp)...)
 	released := s.releasedBy(calls)
+
 	var unused []*proposer.Proposal
 	c := selection{t: t, timestamp: timestamp}
 	defer func() { // after t.mu is released
@@ -39,21 +40,12 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 			s.addReadyKeys(readyKeys...)
 		}
 	}()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.selections++
-	proposals := map[*waiter]*proposer.Proposal{}
-	for _, p := range queued {
-		w := p.Waiter.(*waiter)
-		if t.byID[w.id] != w || w.state == stateAnswered || proposals[w] != nil {
-			unused = append(unused, p)
-			continue
-		}
-		proposals[w] = p
-		if w.selectedIn != t.selections {
-			c.take(w)
-		}
-	}
+	proposals := proposalsByWaiter{}
+	unused = c.takeProposed(queued, proposals)
 	for _, k := range released {
 		c.addQueued(t.queued[k])
 	}
@@ -69,6 +61,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 			}
 		}
 	}
+
 	requests := make([]*proposer.Proposal, len(c.waiters))
 	for i, w := range c.byAge() {
 		requests[i] = proposals[w]
@@ -129,6 +122,34 @@ type selection struct {
 	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
 }
 
+type proposalsByWaiter map[*waiter]*proposer.Proposal
+
+// takeProposed selects the waiters that have a proposal in the proposer's queue, and adds those to proposals. It
+// returns the rest, which are duplicates or belong to waiters that have their replies.
+func (c *selection) takeProposed(queued []*proposer.Proposal, proposals proposalsByWaiter) []*proposer.Proposal {
+	var unused []*proposer.Proposal
+	for _, p := range queued {
+		w := p.Waiter.(*waiter)
+		if !c.t.awaitsReply(w) || proposals[w] != nil {
+			unused = append(unused, p)
+			continue
+		}
+		proposals[w] = p
+		if !c.has(w) {
+			c.take(w)
+		}
+	}
+	return unused
+}
+
+// has reports whether w is already selected.
+func (c *selection) has(w *waiter) bool { return c.t.selections == w.selectedIn }
+
+// full reports whether the entry has no room for another waiter.
+func (c *selection) full() bool {
+	return len(c.waiters) >= maxWaitersPerEntry || c.bytes > proposer.MaxEntryBytes
+}
+
 // addWokenBy selects the waiters that a write may serve. perKey is [Config.PerKey].
 func (c *selection) addWokenBy(call *command.Call, perKey int) {
 	t := c.t
@@ -153,6 +174,7 @@ func (c *selection) addWokenBy(call *command.Call, perKey int) {
 			c.addGroups(t.streams[k], 1)
 		}
 	}
+
 	for _, key := range c.keys {
 		k := applied.Key{DB: call.DB, Name: string(key)}
 		c.add(t.pops[k], max(len(call.Args)-2, 1)) // every argument after the key may be an element, as in RPUSH
@@ -170,9 +192,9 @@ func (c *selection) addWokenBy(call *command.Call, perKey int) {
 func (c *selection) add(queue []*waiter, n int) {
 	for _, w := range queue {
 		switch {
-		case n == 0, len(c.waiters) >= maxWaitersPerEntry, c.bytes > proposer.MaxEntryBytes:
+		case n == 0, c.full():
 			return
-		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
+		case c.has(w), w.wait.Ended, w.served, w.failing:
 			continue
 		case w.call.Queued && w.arrived > c.timestamp:
 			c.late = true
@@ -200,8 +222,8 @@ func (c *selection) take(w *waiter) {
 }
 
 // addAhead selects the waiters that stand before w in the lock queue of k, up to the first exclusive one. The state
-// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the
-// others. An older call of the same client holds the place for w, as in [Service.waitersAhead].
+// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump
+// the others. An older call of the same client holds the place for w, as in [Service.waitersAhead].
 func (c *selection) addAhead(k applied.Key, w *waiter) {
 	if c.passed == nil {
 		c.passed = map[applied.Key]int{}
@@ -209,7 +231,7 @@ func (c *selection) addAhead(k applied.Key, w *waiter) {
 	queue := c.t.queued[k]
 	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
 		c.add(queue[i:i+1], 1)
-		if !queue[i].call.Shared && queue[i].selectedIn == c.t.selections {
+		if !queue[i].call.Shared && c.has(queue[i]) {
 			return
 		}
 		c.passed[k] = max(c.passed[k], i+1)
@@ -221,7 +243,7 @@ func (c *selection) addAhead(k applied.Key, w *waiter) {
 func (c *selection) addGroups(queue []*waiter, n int) {
 	var taken map[string]int
 	for _, w := range queue {
-		if !w.call.Grouped || w.selectedIn == c.t.selections || taken[w.call.Group] == n {
+		if !w.call.Grouped || c.has(w) || taken[w.call.Group] == n {
 			continue
 		}
 		if w.state == stateWaiting {

@@ -61,13 +61,15 @@ func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 		s.entryDone(w, answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
+
 	lead.Ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
 		c := &proposer.Proposal{
 			Request: w.request,
 			Once:    true,
 			Waiter:  w,
 			Done: func(a answer.Answer) {
-				if !unserved(a) || !s.awaitsOrdinaryKey(w) || !s.table.keepIntent(w, i) {
+				kept := unserved(a) && s.awaitsOrdinaryKey(w) && s.table.keepIntent(w, i)
+				if !kept {
 					i.Close()
 				}
 				s.entryDone(w, a)
@@ -97,9 +99,12 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 		s.proposeWaiterAfter(w, missing.Union(s.cfg.State.Predict([]command.Call{w.call.Call})))
 		return
 	}
+
 	receiver, recheck := s.table.entryDone(w, unserved(a))
 	if receiver != nil {
-		if replies := a.Replies(); w.call.Queued && len(replies) > 0 && !replies[0].IsError() {
+		replies := a.Replies()
+		granted := w.call.Queued && len(replies) > 0 && !replies[0].IsError()
+		if granted {
 			s.cfg.Stats.Waited(w.keys, time.Since(receiver.Since))
 		}
 		receiver.reply(a)
@@ -116,19 +121,23 @@ func (s *Service) ServeReadyKeys() {
 	if len(keys) == 0 || s.cfg.Lead.Current() == nil {
 		return
 	}
+
 	left := keys[:0]
 	var readers []*waiter
 	m := s.cfg.State.RLock()
-	holds, ready := memoize(m.Holds), memoize(m.Ready)
+	holds := memoize(m.Holds)
+	ready := memoize(m.Ready)
+	grantable := func(w *waiter) bool { return w != nil && ready(w) }
 	for _, k := range keys {
 		next := s.table.next(k, holds)
 		now, servable := s.readableNow(m, k, ready)
 		readers = append(readers, now...)
-		if servable || m.Poppable(k.DB, k.Name) || next != nil && ready(next) || s.table.anyUrgent(k) {
+		if servable || m.Poppable(k.DB, k.Name) || grantable(next) || s.table.anyUrgent(k) {
 			left = append(left, k)
 		}
 	}
 	s.cfg.State.RUnlock()
+
 	s.addReadyKeys(left...)
 	s.replyToReaders(false, readers...)
 	s.replyToFailing()

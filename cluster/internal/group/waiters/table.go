@@ -25,16 +25,18 @@ type waiter struct {
 	keys    []applied.Key // the distinct keys that the call waits on; the waiter is in the queue of each
 	targets []applied.Key // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
-	arrived       int64 // when the first attempt reached this leader, on the cluster clock
-	state         state
-	wait          *attempt           // the latest attempt, which receives the reply
-	entries       int                // how many entries in flight contain the call
-	selectedIn    uint64             // number of the last [selection] of waiters for an entry that included this one
-	ready         bool               // an XREAD that could be served on arrival, possibly with an error
-	served        bool               // an entry in flight serves the call, as a preview has shown
-	urgent        bool               // serve regardless of queue position: see [table.markUrgent]
-	failing       bool               // its session has ended, so it blocks no one: see [Service.replyToFailing]
-	deferred      bool               // listed in table.deferred
+	arrived    int64 // when the first attempt reached this leader, on the cluster clock
+	state      state
+	wait       *attempt // the latest attempt, which receives the reply
+	entries    int      // how many entries in flight contain the call
+	selectedIn uint64   // number of the last [selection] of waiters for an entry that included this one
+
+	ready    bool // an XREAD that could be served on arrival, possibly with an error
+	served   bool // an entry in flight serves the call, as a preview has shown
+	urgent   bool // serve regardless of queue position: see [table.markUrgent]
+	failing  bool // its session has ended, so it blocks no one: see [Service.replyToFailing]
+	deferred bool // listed in table.deferred
+
 	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
 	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [table.keepIntent]
 }
@@ -79,7 +81,8 @@ func newWaiter(w *attempt) *waiter {
 func distinct(db int, all [][]byte, except []applied.Key) []applied.Key {
 	keys := make([]applied.Key, 0, len(all))
 	for _, key := range all {
-		if k := (applied.Key{DB: db, Name: string(key)}); !slices.Contains(keys, k) && !slices.Contains(except, k) {
+		k := applied.Key{DB: db, Name: string(key)}
+		if !slices.Contains(keys, k) && !slices.Contains(except, k) {
 			keys = append(keys, k)
 		}
 	}
@@ -88,14 +91,16 @@ func distinct(db int, all [][]byte, except []applied.Key) []applied.Key {
 
 // table holds the leader's waiters. It is empty on followers.
 type table struct {
-	count      atomic.Int64 // number of waiters without a reply; may be read without mu
-	mu         sync.Mutex
-	byID       map[requestID]*waiter
-	pops       map[applied.Key][]*waiter // pop calls by key, oldest first
-	streams    map[applied.Key][]*waiter // XREAD and XREADGROUP calls by key, oldest first
-	queued     map[applied.Key][]*waiter // lock and other queued calls by key, oldest first
-	bySession  map[string][]*waiter      // the waiters whose calls name a session
-	positions  map[positionID]*queuePosition
+	count atomic.Int64 // number of waiters without a reply; may be read without mu
+
+	mu        sync.Mutex
+	byID      map[requestID]*waiter
+	pops      map[applied.Key][]*waiter // pop calls by key, oldest first
+	streams   map[applied.Key][]*waiter // XREAD and XREADGROUP calls by key, oldest first
+	queued    map[applied.Key][]*waiter // lock and other queued calls by key, oldest first
+	bySession map[string][]*waiter      // the waiters whose calls name a session
+	positions map[positionID]*queuePosition
+
 	marked     map[applied.Key]struct{} // keys whose waiters must be rechecked: see [Service.ServeReadyKeys]
 	ready      map[applied.Key]struct{} // keys whose waiters go into the next entry; they stay while the disks are full
 	deferred   []*waiter                // ended calls whose replies depend on a pending grant: see behindGrant
@@ -187,7 +192,8 @@ func (t *table) end(w *waiter, is readiness, next *followUp) {
 		}
 	case is == behindGrant:
 		if !w.deferred {
-			w.deferred, t.deferred = true, append(t.deferred, w)
+			w.deferred = true
+			t.deferred = append(t.deferred, w)
 			t.mark(w.keys[0]) // the older waiter may have left since the caller looked
 			next.known = true
 		}
@@ -244,6 +250,12 @@ func (t *table) waiterOf(wait *groupapi.Wait) *waiter {
 	return w
 }
 
+// awaitsReply reports whether w is in the table and has no reply yet. t.mu must be held.
+func (t *table) awaitsReply(w *waiter) bool { return t.byID[w.id] == w && w.state != stateAnswered }
+
+// isIdle reports whether w is in its queues, and in no entry in flight. t.mu must be held.
+func (t *table) isIdle(w *waiter) bool { return t.byID[w.id] == w && w.state == stateWaiting }
+
 // joinEntry records that one more entry in flight contains the waiter's call. The table's lock must be held.
 func (w *waiter) joinEntry() {
 	w.entries++
@@ -260,7 +272,10 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 	if t.byID[w.id] != w { // the leadership was lost, and all waiters were failed
 		return nil, false
 	}
-	if unserved && w.state == stateInFlight && !(w.wait.Ended && w.entries == 0) {
+
+	timedOut := w.wait.Ended && w.entries == 0
+	keepsWaiting := unserved && w.state == stateInFlight && !timedOut
+	if keepsWaiting {
 		if w.entries == 0 {
 			w.state = stateWaiting
 		}
@@ -272,6 +287,7 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 		}
 		return nil, w.call.Grouped || w.failing
 	}
+
 	t.leavePosition(w, unserved)
 	if w.call.Queued && !unserved {
 		for _, other := range t.queued[w.keys[0]] {
@@ -305,7 +321,7 @@ func (t *table) remove(w *waiter) (receiver *attempt) {
 func (t *table) keepIntent(w *waiter, i *everywhere.Intent) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byID[w.id] != w || w.state == stateAnswered || w.intent != nil {
+	if !t.awaitsReply(w) || w.intent != nil {
 		return false
 	}
 	w.intent = i
@@ -325,6 +341,7 @@ func (t *table) clear() []*attempt {
 			left = append(left, w.wait)
 		}
 	}
+
 	t.byID = nil
 	t.pops = nil
 	t.streams = nil

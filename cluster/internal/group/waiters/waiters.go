@@ -81,24 +81,35 @@ type attempt struct {
 	confirmation answer.Confirmation
 }
 
+// predates reports whether the attempt was sent to the leader of an earlier term: see [groupapi.Wait.Term].
+func (a *attempt) predates(lead *leadership.Period) bool { return a.Term != 0 && a.Term < lead.Term }
+
 // Submit serves a blocking call, immediately or once it is ready. If a waiter with the same ID exists, its reply is
 // redirected to this attempt. reply is called once, and must not block.
 func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 	wait := &attempt{Wait: call, reply: reply}
-	if lead := s.cfg.Lead.Current(); lead == nil || wait.Term != 0 && wait.Term < lead.Term {
+	if lead := s.cfg.Lead.Current(); lead == nil || wait.predates(lead) {
 		wait.reply(answer.Failed(groupapi.ErrNotLeader))
 		return
 	}
 	if wait.Call.Reads {
 		s.waitToRead(wait)
-		return
+	} else {
+		s.waitToWrite(wait)
 	}
-	w, ended := newWaiter(wait), wait.Ended
+}
+
+// waitToWrite serves a call that only a log entry can serve, such as LOCK.ACQUIRE or BLPOP. It decides under the
+// state's lock, and replies or proposes after releasing it.
+func (s *Service) waitToWrite(wait *attempt) {
+	w := newWaiter(wait)
+	ended := wait.Ended
 	w.arrived = s.cfg.Lead.Now()
 	var full error
 	if !ended {
 		full = s.cfg.Admission.Admit(w.request)
 	}
+
 	m := s.cfg.State.RLock()
 	cached, replied := m.CachedOutcome(wait.ProposerID, wait.Seq)
 	errReply := m.ErrorReply(wait.Call)
@@ -107,19 +118,23 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 	// Check now that the caller's proposer ID is registered. Otherwise the entry that could serve the call
 	// would reject it and serve a younger waiter instead.
 	unknown := !ended && !m.HasProposer(wait.ProposerID)
+
 	// Add the waiter while the state's lock still blocks Apply. Otherwise an entry could push to its key unnoticed.
 	var next followUp
+	grantable := wait.Call.Queued && is == servable
 	switch {
 	case replied, unknown:
-	case !rejected && (ended || wait.Call.Queued && is == servable):
+	case !rejected && (ended || grantable):
 		next = s.table.addReady(w, is)
 	default:
 		next = s.table.add(w, is, rejected)
-		if wait.Call.Queued && is != servable && !rejected && !next.known {
+		entered := !rejected && !next.known
+		if entered && wait.Call.Queued && is != servable {
 			is = s.readinessOf(m, w) // its age may have placed it before the waiters that were in its way
 		}
 	}
 	s.cfg.State.RUnlock()
+
 	switch {
 	case replied:
 		wait.reply(answer.Logged(cached))
@@ -134,6 +149,7 @@ func (s *Service) Submit(call *groupapi.Wait, reply func(answer.Answer)) {
 	case is == servable:
 		s.addReadyKeys(w.keys...)
 	}
+
 	if s.cfg.Lead.Current() == nil {
 		s.FailAll() // the leadership was lost, possibly before w entered the table
 	}
@@ -182,10 +198,12 @@ func (s *Service) waitersAhead(m fsm.Machine, w *waiter) (ahead []*waiter) {
 	if m.Fenced(w.call.Call) {
 		return nil
 	}
+
 	holds := memoize(m.Holds)
 	for _, k := range w.keys {
 		next := s.table.next(k, holds)
-		if next != nil && next != w && next.call.Identity != w.call.Identity && !slices.Contains(ahead, next) {
+		otherClient := next != nil && next != w && next.call.Identity != w.call.Identity
+		if otherClient && !slices.Contains(ahead, next) {
 			ahead = append(ahead, next)
 		}
 	}

@@ -18,12 +18,14 @@ func (s *Service) waitToRead(wait *attempt) {
 		s.confirm(func(c answer.Confirmation) { wait.reply(s.readBlocking(c, wait.Call, true)) })
 		return
 	}
+
 	added := newWaiter(wait)
 	m := s.cfg.State.RLock()
 	_, added.ready = m.ReadNow(wait.Call, true)
 	// As in [Service.Submit], the waiter must be in the table before another entry is applied.
 	next := s.table.add(added, blocked, false)
 	s.cfg.State.RUnlock()
+
 	s.followUp(next)
 	if w := s.table.find(wait.Wait); added.ready && w != nil {
 		s.replyToReaders(true, w)
@@ -89,7 +91,10 @@ func (t *table) ofStream(k applied.Key) (list []*waiter) {
 func (t *table) removeReader(w *waiter, ready bool) *attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byID[w.id] != w || w.state != stateWaiting || !ready && !w.wait.Ended {
+	if !t.isIdle(w) {
+		return nil
+	}
+	if !ready && !w.wait.Ended {
 		return nil
 	}
 	return t.remove(w)
