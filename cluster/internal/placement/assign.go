@@ -47,6 +47,7 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 			return nil, fmt.Errorf("%w: region %s is listed twice", ErrInput, r)
 		}
 	}
+
 	t := &topology{
 		goal:     goal,
 		regions:  regions,
@@ -74,7 +75,8 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 		case n.Witness && !slices.Contains(t.witness, n.Region):
 			t.witness = append(t.witness, n.Region)
 		}
-		t.regionOf[n.ID], t.dead[n.ID] = n.Region, n.Dead
+		t.regionOf[n.ID] = n.Region
+		t.dead[n.ID] = n.Dead
 		t.at[n.Region] = append(t.at[n.Region], n.ID)
 		t.mirror[n.Region] = t.mirror[n.Region] || n.Mirror
 	}
@@ -89,7 +91,8 @@ func (t *topology) canLoseRegion() error {
 	for _, r := range slices.Concat(t.regions, t.witness) {
 		have = append(have, fmt.Sprintf("%s %d", r, len(t.at[r])))
 	}
-	populated, replicas := t.spread(1), t.spread(2)
+	populated := t.spread(1)
+	replicas := t.spread(2)
 	if populated < 3 {
 		return fmt.Errorf("%w: surviving the loss of a region needs nodes in three regions, but the cluster has them in %d (%s); "+
 			"add nodes in a third region, or in a witness region",
@@ -142,6 +145,7 @@ func (t *topology) system() Group {
 			break
 		}
 	}
+
 	// If one region must hold a quorum, let it be the first region, in which the leader should run.
 	d := t.newAssignment(System, t.regions[0])
 	for limit := want / 2; len(d.voters) < want; limit++ {
@@ -149,6 +153,7 @@ func (t *topology) system() Group {
 		d.fromAway(limit, want)
 	}
 	d.avoidDead()
+
 	g := d.group()
 	for _, n := range t.nodes {
 		if !slices.Contains(g.Voters, n.ID) {
@@ -172,7 +177,9 @@ func (t *topology) region(name string) Group {
 	}
 	planned := d.voters
 	d.avoidDead()
-	// A node that loses its vote along with a dead one keeps its replica, so that nothing is copied when the vote returns.
+
+	// A node that loses its vote along with a dead one keeps its replica, so that nothing is copied when the vote
+	// returns.
 	// So does a node that is down.
 	keep := slices.DeleteFunc(slices.Clone(planned), func(id string) bool { return t.dead[id] })
 	for _, id := range slices.Concat(d.current.Voters, d.current.Learners) {
@@ -180,6 +187,7 @@ func (t *topology) region(name string) Group {
 			keep = append(keep, id)
 		}
 	}
+
 	g := d.group()
 	g.Learners = d.learners(keep)
 	return g
@@ -226,7 +234,15 @@ func (d *assignment) claim(id string) int {
 	up := !slices.Contains(d.health.Down, id)
 	voter := slices.Contains(d.current.Voters, id)
 	learner := slices.Contains(d.current.Learners, id)
-	inOrder := []bool{voter && up, learner && slices.Contains(d.health.Returned, id), voter, learner && up, learner, up, true}
+	inOrder := []bool{
+		voter && up,
+		learner && slices.Contains(d.health.Returned, id),
+		voter,
+		learner && up,
+		learner,
+		up,
+		true,
+	}
 	return -slices.Index(inOrder, true)
 }
 
@@ -301,25 +317,28 @@ func (d *assignment) learners(keep []string) []string {
 	for _, id := range chosen {
 		d.taken[d.regionOf[id]] += one(!d.dead[id])
 	}
-	add := func(region string) bool {
-		id, ok := d.pick(region, func(id string) bool { return slices.Contains(chosen, id) || !d.canTake(id) })
-		if ok {
+
+	unfit := func(id string) bool { return slices.Contains(chosen, id) || !d.canTake(id) }
+	fill := func(region string, want int) {
+		for d.taken[region] < want {
+			id, ok := d.pick(region, unfit)
+			if !ok {
+				return
+			}
 			chosen = append(chosen, id)
 			d.taken[region]++
 			d.give(id)
 		}
-		return ok
 	}
-	for d.taken[d.home] < MaxVoters && add(d.home) {
-	}
+	fill(d.home, MaxVoters)
 	for _, r := range d.regions {
 		least := 1
 		if d.mirror[r] {
 			least = 2
 		}
-		for d.taken[r] < least && add(r) {
-		}
+		fill(r, least)
 	}
+
 	learners := chosen[len(d.voters):]
 	slices.Sort(learners)
 	return learners
@@ -328,7 +347,8 @@ func (d *assignment) learners(keep []string) []string {
 // group returns the finished group. Preferred leaders are ordered by distance from home, then by how few other
 // groups prefer the node.
 func (d *assignment) group() Group {
-	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // the region's rank by distance; -1 for the leader's own region
+	// The region's rank by distance; -1 for the leader's own region.
+	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) }
 	leaders := slices.DeleteFunc(slices.Clone(d.voters), func(id string) bool {
 		return slices.Contains(d.witness, d.regionOf[id])
 	})

@@ -35,113 +35,181 @@ type Step struct {
 // leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
 // leadership first.
 func NextStep(leader string, members []status.Member, voters, learners []string) Step {
-	voting, up := 0, 0
-	for _, m := range members {
-		if m.Voter {
-			voting++
-			if m.Up {
-				up++
-			}
+	t := newTransition(leader, members, voters, learners)
+	if step, ok := t.demoteDead(); ok {
+		return step
+	}
+	if step, ok := t.removeUnwanted(); ok {
+		return step
+	}
+	if step, ok := t.addMissing(); ok {
+		return step
+	}
+	if step, ok := t.promote(); ok {
+		return step
+	}
+	if len(t.blockers) == 0 {
+		if step, ok := t.retireVoter(); ok {
+			return step
 		}
 	}
-	find := func(name string) *status.Member {
-		if i := slices.IndexFunc(members, func(m status.Member) bool { return m.Name == name }); i >= 0 {
-			return &members[i]
-		}
-		return nil
-	}
-	var waits []string
-	wait := func(format string, args ...any) { waits = append(waits, fmt.Sprintf(format, args...)) }
-	transfer := false
-	leave := func() {
-		transfer = true
-		wait("replica %s must transfer leadership first", leader)
-	}
-	wanted := slices.Concat(voters, learners)
+	return Step{Blocker: strings.Join(t.blockers, "; "), TransferLeadership: t.transfer}
+}
 
-	kept, ready := 0, 0 // of the wanted voters, those that vote already, and the learners that could
+// transition compares a group's members with the wanted ones. Its methods each look for one kind of step, and note
+// what blocks it.
+type transition struct {
+	leader   string
+	members  []status.Member
+	voters   []string // the wanted voters
+	learners []string // the wanted learners
+	wanted   []string // both
+
+	voting int // members that vote
+	up     int // members that vote and are up
+	kept   int // wanted voters that vote already
+	ready  int // wanted voters that are learners and up
+
+	blockers []string
+	transfer bool // see [Step.TransferLeadership]
+}
+
+func newTransition(leader string, members []status.Member, voters, learners []string) *transition {
+	t := &transition{
+		leader:   leader,
+		members:  members,
+		voters:   voters,
+		learners: learners,
+		wanted:   slices.Concat(voters, learners),
+	}
+	for _, m := range members {
+		t.voting += one(m.Voter)
+		t.up += one(m.Voter && m.Up)
+	}
 	for _, name := range voters {
-		if m := find(name); m != nil {
-			kept += one(m.Voter)
-			ready += one(!m.Voter && m.Up)
+		if m := t.member(name); m != nil {
+			t.kept += one(m.Voter)
+			t.ready += one(!m.Voter && m.Up)
 		}
 	}
+	return t
+}
 
-	// A dead voter that is to become a learner is demoted just before its replacement is promoted. Not later: in a
-	// group of three, too few voters would be up for the promotion. Not earlier: it may return during the copy.
-	for _, m := range members {
-		replaced := !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && (ready > 0 || kept == len(voters))
-		if m.Voter && !m.Up && m.Name != leader && replaced && up >= quorum(voting-1) {
-			return Step{Action: Demote, Name: m.Name}
+// demoteDead demotes a dead voter that is to become a learner, just before its replacement is promoted. Not later: in
+// a group of three, too few voters would be up for the promotion. Not earlier: it may return during the copy.
+func (t *transition) demoteDead() (Step, bool) {
+	replaceable := t.ready > 0 || t.kept == len(t.voters)
+	if !replaceable || t.up < quorum(t.voting-1) {
+		return Step{}, false
+	}
+	for _, m := range t.members {
+		deadVoter := m.Voter && !m.Up && m.Name != t.leader
+		becomesLearner := !slices.Contains(t.voters, m.Name) && slices.Contains(t.learners, m.Name)
+		if deadVoter && becomesLearner {
+			return Step{Action: Demote, Name: m.Name}, true
 		}
 	}
-	// Remove unwanted replicas if they are dead, are learners, or are on a node that needs a new replica (a
-	// node must delete the old one before it opens the new). Unwanted live voters stay until all wanted
-	// replicas are in place.
-	for _, m := range members {
-		again := slices.ContainsFunc(wanted, func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.Name) })
-		if slices.Contains(wanted, m.Name) || m.Up && m.Voter && !again {
+	return Step{}, false
+}
+
+// removeUnwanted removes an unwanted replica if it is dead, is a learner, or is on a node that needs a new replica (a
+// node must delete the old one before it opens the new). Other live voters stay until all wanted replicas are in place.
+func (t *transition) removeUnwanted() (Step, bool) {
+	for _, m := range t.members {
+		if slices.Contains(t.wanted, m.Name) {
 			continue
 		}
-		rest := up
-		if m.Voter && m.Up {
-			rest--
+		liveVoter := m.Voter && m.Up
+		onSameNode := func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.Name) }
+		if liveVoter && !slices.ContainsFunc(t.wanted, onSameNode) {
+			continue
 		}
-		switch {
-		case m.Voter && rest < quorum(voting-1):
-			wait("replica %s is down or being replaced; removing it needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
-		case m.Name == leader:
-			leave()
+
+		othersUp := t.up - one(liveVoter)
+		switch need := quorum(t.voting - 1); {
+		case m.Voter && othersUp < need:
+			t.block("replica %s is down or being replaced; removing it needs %d other voters up (currently %d)",
+				m.Name, need, othersUp)
+		case m.Name == t.leader:
+			t.blockOnTransfer()
 		default:
-			return Step{Action: Remove, Name: m.Name}
+			return Step{Action: Remove, Name: m.Name}, true
 		}
 	}
-	for _, name := range wanted {
-		if find(name) == nil {
-			return Step{Action: Add, Name: name}
+	return Step{}, false
+}
+
+// addMissing adds a wanted replica as a learner.
+func (t *transition) addMissing() (Step, bool) {
+	for _, name := range t.wanted {
+		if t.member(name) == nil {
+			return Step{Action: Add, Name: name}, true
 		}
 	}
-	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them indispensable.
-	// So a group that only grows waits until the fifth can follow at once.
-	grows := voting == 3 && kept == 3 && len(voters) == MaxVoters
+	return Step{}, false
+}
+
+// promote gives a wanted voter its vote. All wanted replicas must be members.
+func (t *transition) promote() (Step, bool) {
+	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them
+	// indispensable. So a group that only grows waits until the fifth can follow at once.
+	grows := t.voting == 3 && t.kept == 3 && len(t.voters) == MaxVoters
 	// If one of the three is down, the fourth voter completes the new quorum itself. Demoting the one that is down
 	// first would be safer for availability, but would leave one region a quorum, and so risk acknowledged writes.
-	upAfter := up + one(grows)
-	for _, name := range voters {
-		switch m := find(name); {
+	upAfter := t.up + one(grows)
+
+	for _, name := range t.voters {
+		switch m := t.member(name); {
 		case m.Voter:
 		case !m.Up:
-			wait("replica %s has not caught up yet", name)
-		case grows && ready < 2:
-		case voting > 1 && upAfter < quorum(voting+1):
-			wait("promoting replica %s needs %d voters up (currently %d)", name, quorum(voting+1), up)
+			t.block("replica %s has not caught up yet", name)
+		case grows && t.ready < 2:
+		case t.voting > 1 && upAfter < quorum(t.voting+1):
+			t.block("promoting replica %s needs %d voters up (currently %d)", name, quorum(t.voting+1), t.up)
 		default:
-			return Step{Action: Promote, Name: name}
+			return Step{Action: Promote, Name: name}, true
 		}
 	}
-	if len(waits) > 0 {
-		return Step{Blocker: strings.Join(waits, "; "), TransferLeadership: transfer}
-	}
-	for _, m := range members {
-		if !m.Voter || slices.Contains(voters, m.Name) {
+	return Step{}, false
+}
+
+// retireVoter demotes or removes a voter that is not wanted as one.
+func (t *transition) retireVoter() (Step, bool) {
+	for _, m := range t.members {
+		if !m.Voter || slices.Contains(t.voters, m.Name) {
 			continue
 		}
-		rest := up
-		if m.Up {
-			rest--
-		}
-		switch {
-		case m.Name == leader:
-			leave()
-		case rest < quorum(voting-1):
-			wait("demoting replica %s needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
-		case slices.Contains(learners, m.Name):
-			return Step{Action: Demote, Name: m.Name}
+
+		othersUp := t.up - one(m.Up)
+		switch need := quorum(t.voting - 1); {
+		case m.Name == t.leader:
+			t.blockOnTransfer()
+		case othersUp < need:
+			t.block("demoting replica %s needs %d other voters up (currently %d)", m.Name, need, othersUp)
+		case slices.Contains(t.learners, m.Name):
+			return Step{Action: Demote, Name: m.Name}, true
 		default:
-			return Step{Action: Remove, Name: m.Name}
+			return Step{Action: Remove, Name: m.Name}, true
 		}
 	}
-	return Step{Blocker: strings.Join(waits, "; "), TransferLeadership: transfer}
+	return Step{}, false
+}
+
+// member returns the member with the given name, or nil.
+func (t *transition) member(name string) *status.Member {
+	if i := slices.IndexFunc(t.members, func(m status.Member) bool { return m.Name == name }); i >= 0 {
+		return &t.members[i]
+	}
+	return nil
+}
+
+func (t *transition) block(format string, args ...any) {
+	t.blockers = append(t.blockers, fmt.Sprintf(format, args...))
+}
+
+func (t *transition) blockOnTransfer() {
+	t.transfer = true
+	t.block("replica %s must transfer leadership first", t.leader)
 }
 
 // quorum returns the size of a quorum of n voters.

@@ -180,6 +180,7 @@ func PlanWith(h Health, current []Group, nodes []Node, regions []string, goal Go
 	}
 	m.current = current
 	m.health = h
+
 	groups := []Group{m.system()}
 	names := slices.Clone(regions)
 	for _, g := range current {

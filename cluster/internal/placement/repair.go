@@ -43,19 +43,24 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 			t.replicas[id]++
 		}
 	}
+
 	repaired := slices.Clone(current)
 	for i, g := range current {
 		replicas := slices.Concat(g.Voters, g.Learners)
 		d := t.newAssignment(g.Name, g.Home)
 		d.voters = g.Voters
-		if !slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] }) || d.tolerance(g.Voters, d.up).Nodes < 0 {
+		anyDead := slices.ContainsFunc(replicas, func(id string) bool { return t.dead[id] })
+		if !anyDead || !d.hasQuorum(g.Voters) {
 			continue
 		}
+
 		d.replaceDead()
-		if !slices.Equal(d.voters, g.Voters) {
+		votersChanged := !slices.Equal(d.voters, g.Voters)
+		if votersChanged {
 			repaired[i] = d.group()
 		}
-		if learners := d.learners(replicas); len(learners)+len(d.voters) > len(replicas) || !slices.Equal(d.voters, g.Voters) {
+		learners := d.learners(replicas)
+		if votersChanged || len(learners)+len(d.voters) > len(replicas) {
 			repaired[i].Learners = learners
 		}
 	}
@@ -71,10 +76,11 @@ func Substitute(current []Group, nodes []Node, regions []string, goal Goal, h He
 	}
 	t.current = current
 	t.health = h
+
 	changed := slices.Clone(current)
 	for i, g := range current {
 		d := t.newAssignment(g.Name, g.Home)
-		if d.tolerance(g.Voters, d.up).Nodes < 0 {
+		if !d.hasQuorum(g.Voters) {
 			continue
 		}
 		unfit := func(id string) bool { return !slices.Contains(g.Learners, id) || !d.canTake(id) }
@@ -115,7 +121,8 @@ func (d *assignment) replaceDead() {
 		}
 		options := d.alternatives(id)
 		// A dead node cannot catch up, so it cannot gain a vote. Nor can a group grow while one of three is down.
-		if len(options) == 0 || slices.Contains(d.votingNow(), id) && len(d.voters) <= len(d.votingNow())+1 {
+		mayStay := slices.Contains(d.votingNow(), id) && len(d.voters) <= len(d.votingNow())+1
+		if len(options) == 0 || mayStay {
 			options = slices.Insert(options, 0, d.voters) // first, so that it wins a tie
 		}
 		d.choose(options)
@@ -140,6 +147,7 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 	if id, ok := d.pick(d.regionOf[dead], unfit); ok {
 		return [][]string{append(rest, id)}
 	}
+
 	for _, region := range slices.Concat([]string{d.home}, d.away) {
 		if id, ok := d.pick(region, unfit); ok {
 			options = append(options, append(slices.Clone(rest), id))
@@ -152,11 +160,9 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 			}
 		}
 	}
-	options = slices.DeleteFunc(options, func(voters []string) bool {
-		return !slices.ContainsFunc(voters, func(id string) bool {
-			return d.up(id) && !slices.Contains(d.witness, d.regionOf[id])
-		})
-	})
+
+	canLead := func(id string) bool { return d.up(id) && !slices.Contains(d.witness, d.regionOf[id]) }
+	options = slices.DeleteFunc(options, func(voters []string) bool { return !slices.ContainsFunc(voters, canLead) })
 	slices.SortStableFunc(options, func(a, b []string) int { return slices.Compare(d.cost(a), d.cost(b)) })
 	return options
 }
@@ -179,7 +185,9 @@ func (d *assignment) concentrates(voters []string) bool {
 
 // cost ranks sets of voters of equal merit. Lower is better, and earlier elements decide.
 func (d *assignment) cost(voters []string) []int {
-	promoted, home, copied := 0, 0, 0
+	promoted := 0
+	home := 0
+	copied := 0
 	for _, id := range voters {
 		promoted += one(!slices.Contains(d.votingNow(), id))
 		home += one(d.regionOf[id] == d.home && d.up(id))
@@ -237,6 +245,8 @@ func (t *topology) tolerance(voters []string, up func(id string) bool) Tolerance
 	return ToleranceOf(voters, up, t.locate)
 }
 
+func (t *topology) hasQuorum(voters []string) bool { return t.tolerance(voters, t.up).Nodes >= 0 }
+
 // Tolerance describes the further failures that a group survives.
 type Tolerance struct {
 	// Nodes is how many more voters can fail. It is negative if the group has no quorum.
@@ -266,9 +276,11 @@ func ToleranceOf(voters []string, up func(node string) bool, regionOf func(node 
 
 // Below reports whether t fails to survive something that other survives.
 func (t Tolerance) Below(other Tolerance) bool {
-	return other.Nodes >= 0 && (t.Nodes < other.Nodes || slices.ContainsFunc(t.Fatal, func(region string) bool {
-		return !slices.Contains(other.Fatal, region)
-	}))
+	if other.Nodes < 0 {
+		return false
+	}
+	otherSurvives := func(region string) bool { return !slices.Contains(other.Fatal, region) }
+	return t.Nodes < other.Nodes || slices.ContainsFunc(t.Fatal, otherSurvives)
 }
 
 func without(list []string, id string) []string {

@@ -42,7 +42,8 @@ func (p Placement) Warnings() []string {
 	var warnings []string
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 
-	stops := map[string][]string{} // the nodes whose failure costs groups their quorum, keyed by the list of those groups
+	// The nodes whose failure costs groups their quorum, keyed by the list of those groups.
+	stops := map[string][]string{}
 	var order []string
 	for _, n := range p.nodes {
 		if groups := strings.Join(p.StopsWithout(n.ID), ", "); groups != "" {
@@ -60,6 +61,7 @@ func (p Placement) Warnings() []string {
 				strings.Join(stops[groups], " or "), groups)
 		}
 	}
+
 	if len(p.regions) == 1 {
 		warn("one region: everything stops while %s is down; add a region: phononctl region add NAME", p.regions[0])
 	}
@@ -68,17 +70,16 @@ func (p Placement) Warnings() []string {
 			warn("region %s has no nodes, so other regions host and lead its group; add nodes in %s", r, r)
 		}
 	}
+
 	for _, g := range p.Groups {
 		for _, r := range p.regions {
-			others := p.nodesIn(r)
-			voters := slices.DeleteFunc(slices.Clone(g.Voters), func(id string) bool {
-				return !slices.Contains(others, id)
-			})
-			if g.Name != System && r != g.Home && len(p.nodesIn(g.Home)) > 0 && len(others) > 1 && len(voters) > (len(g.Voters)-1)/2 {
-				warn("group %s stops while region %s is down, because a quorum of its voters is there; add nodes in %s", g.Name, r, g.Home)
+			if p.dependsOnAwayRegion(g, r) {
+				warn("group %s stops while region %s is down, because a quorum of its voters is there; add nodes in %s",
+					g.Name, r, g.Home)
 			}
 		}
 	}
+
 	for _, n := range p.nodes {
 		if groups := p.mirroredBy(n); len(groups) > 0 {
 			warn("one replica for the mirror of %s: while %s is down, the mirror stalls for these groups: %s",
@@ -86,6 +87,20 @@ func (p Placement) Warnings() []string {
 		}
 	}
 	return warnings
+}
+
+// dependsOnAwayRegion reports whether a region's group, although its home has nodes, has no quorum without another
+// region of several nodes.
+func (p Placement) dependsOnAwayRegion(g Group, region string) bool {
+	if g.Name == System || region == g.Home || len(p.nodesIn(g.Home)) == 0 {
+		return false
+	}
+	nodes := p.nodesIn(region)
+	votes := 0
+	for _, id := range g.Voters {
+		votes += one(slices.Contains(nodes, id))
+	}
+	return len(nodes) > 1 && votes > (len(g.Voters)-1)/2
 }
 
 // mirroredBy returns the groups that survive the loss of n, but that n's region could not copy to its mirror
