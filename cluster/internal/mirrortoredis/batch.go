@@ -92,14 +92,23 @@ func (d *batch) all() [][]any {
 
 // put adds the commands that write a key's value to the target Redis. It sends only a delta if change is
 // non-nil and the previous value is known, and the whole value otherwise.
-func (c *copier) put(ctx context.Context, d *batch, db int, key string, i changefeed.Image, change *changefeed.Change) error {
+func (c *copier) put(
+	ctx context.Context,
+	d *batch,
+	db int,
+	key string,
+	i changefeed.Image,
+	change *changefeed.Change,
+) error {
 	to, ok := c.database(db)
 	if !ok {
 		c.noteMissingDatabase(db)
 		return nil
 	}
-	db, key = to, c.mirror.cfg.Target.Prefix+key
+	db = to
+	key = c.mirror.cfg.Target.Prefix + key
 	d.copied++
+
 	if change != nil {
 		if commands, ok := i.Patch(change, key); ok {
 			d.do(db, "RENAME", key, key) // a no-op that fails if another client has deleted the key
@@ -116,6 +125,7 @@ func (c *copier) put(ctx context.Context, d *batch, db int, key string, i change
 			return nil
 		}
 	}
+
 	if i.Bytes() > int64(c.byteLimit) {
 		return c.putLarge(ctx, d, db, key, i)
 	}
@@ -138,6 +148,7 @@ func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i c
 			return err
 		}
 	}
+
 	send := func() error {
 		d.do(db, "PEXPIRE", part, time.Hour.Milliseconds())
 		return c.commit(ctx, d)
@@ -154,12 +165,17 @@ func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i c
 	if err := send(); err != nil {
 		return err
 	}
+
 	// If the temporary key was evicted or deleted meanwhile, it holds only the elements added since.
-	if n, err := c.conn.length(ctx, db, part, i.Type()); err != nil {
+	n, err := c.conn.length(ctx, db, part, i.Type())
+	if err != nil {
 		return err
-	} else if n != i.Len() {
-		return fmt.Errorf("%w: keys such as %s in database %d disappear: set maxmemory-policy of that Redis to noeviction, and let no other client delete them", errRefused, part, db)
 	}
+	if n != i.Len() {
+		return fmt.Errorf("%w: keys such as %s in database %d disappear: set maxmemory-policy of that Redis to noeviction, and let no other client delete them",
+			errRefused, part, db)
+	}
+
 	d.do(db, "RENAME", part, key)
 	d.do(db, "PERSIST", key)
 	expire(d, db, key, i)

@@ -40,6 +40,7 @@ func (c *copier) commit(ctx context.Context, d *batch) error {
 	if err != nil {
 		return err
 	}
+
 	switch took := time.Since(began); {
 	case took > slowTransaction:
 		c.byteLimit = max(c.byteLimit/2, minByteLimit)
@@ -96,6 +97,7 @@ func (c *copier) nextCursor() cursor {
 			at = s.from
 		}
 	}
+
 	// Standby nodes judge from the cursor's fields epoch and seen whether the writer's replica is up to date,
 	// so reread both for every transaction, even in the middle of a large value.
 	var epoch, seen uint64
@@ -103,6 +105,7 @@ func (c *copier) nextCursor() cursor {
 	if epoch != c.progress.epoch {
 		at = position{} // reset the position: the data being sent is from the previous epoch
 	}
+
 	last := c.conn.cursor
 	next := cursor{
 		cluster:    c.mirror.cfg.Cluster,

@@ -35,7 +35,8 @@ type item struct {
 func (v *verifier) differing(ctx context.Context, to int, list []item) (map[string]difference, error) {
 	found := map[string]difference{}
 	for len(list) > 0 {
-		n, bytes := 0, int64(0)
+		n := 0
+		bytes := int64(0)
 		for n < len(list) && (n == 0 || bytes < verifyBytes) {
 			bytes += list[n].image.Bytes()
 			n++
@@ -55,6 +56,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 		}
 		return nil
 	}
+
 	p := v.conn.redis.Pipeline()
 	p.Do(ctx, "SELECT", to)
 	clock := p.Time(ctx)
@@ -72,6 +74,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 	if err := errors.Join(clock.Err(), back.Err()); err != nil {
 		return classify(err)
 	}
+
 	for n, it := range list {
 		ms, err := left[n].Int64()
 		if err != nil {
@@ -81,24 +84,34 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 		if ms >= 0 {
 			expireAt = clock.Val().UnixMilli() + ms
 		}
-		off := it.image.ExpireAt() - expireAt
 		switch {
 		case ms == -2:
 			found[it.key] = missing
 		case values[n].Err() != nil || !equal(it.image, values[n].Val()):
 			found[it.key] = different
-		case (it.image.ExpireAt() == 0) != (expireAt == 0) || max(off, -off) > ttlTolerance:
+		case !sameExpiry(it.image.ExpireAt(), expireAt):
 			found[it.key] = ttl
 		}
 	}
 	return nil
 }
 
+// sameExpiry reports whether two expiry times count as equal. They are in Unix ms, or 0 for none.
+func sameExpiry(a, b int64) bool {
+	return (a == 0) == (b == 0) && max(a-b, b-a) <= ttlTolerance
+}
+
 // compareKey compares one key. If toCopy is false, it checks that the key is absent from the target.
-func (v *verifier) compareKey(ctx context.Context, to int, key string, i changefeed.Image, toCopy bool) (difference, error) {
+func (v *verifier) compareKey(
+	ctx context.Context,
+	to int,
+	key string,
+	i changefeed.Image,
+	toCopy bool,
+) (difference, error) {
 	if toCopy {
 		found := map[string]difference{}
-		err := v.compareAll(ctx, to, []item{{key, i}}, found)
+		err := v.compareAll(ctx, to, []item{{key: key, image: i}}, found)
 		return found[key], err
 	}
 	there, err := v.conn.do(ctx, to, "EXISTS", v.mirror.cfg.Target.Prefix+key)

@@ -67,37 +67,32 @@ type connection struct {
 //
 // It is not a method of Target, because importers would reach the Redis client through its result.
 func dial(ctx context.Context, t *Target, key string) (*connection, error) {
-	type answer struct {
-		at   int
-		conn *connection
-		err  error
-	}
-	answers := make(chan answer, len(t.Addresses))
+	answers := make(chan dialResult, len(t.Addresses))
 	for i, addr := range t.Addresses {
 		go func() {
 			conn, err := dialTo(ctx, t, addr, key)
-			answers <- answer{at: i, conn: conn, err: err}
+			answers <- dialResult{at: i, conn: conn, err: err}
 		}()
 	}
-	var best answer
+
+	var best dialResult
 	var late <-chan time.Time
 	errs := make([]error, len(t.Addresses))
 	for left := len(t.Addresses); left > 0; left-- {
 		select {
 		case a := <-answers:
-			if a.err != nil {
+			switch {
+			case a.err != nil:
 				errs[a.at] = fmt.Errorf("%s: %w", t.Addresses[a.at], a.err)
-				continue
-			}
-			if best.conn == nil {
+			case best.conn == nil:
 				late = time.After(othersTimeout)
-			} else if order := a.conn.cursor.compare(best.conn.cursor); order < 0 || order == 0 && a.at > best.at {
-				a.conn.close()
-				continue
-			} else {
+				best = a
+			case a.betterThan(best):
 				best.conn.close()
+				best = a
+			default:
+				a.conn.close()
 			}
-			best = a
 		case <-late:
 			go func() {
 				for range left {
@@ -113,6 +108,21 @@ func dial(ctx context.Context, t *Target, key string) (*connection, error) {
 		return best.conn, nil
 	}
 	return nil, errors.Join(errs...)
+}
+
+// dialResult is the outcome of dialing one of the target's addresses.
+type dialResult struct {
+	at   int // the index of the address
+	conn *connection
+	err  error
+}
+
+// betterThan reports whether r has the newer cursor, or an equal one at an earlier address.
+func (r dialResult) betterThan(other dialResult) bool {
+	if order := r.conn.cursor.compare(other.conn.cursor); order != 0 {
+		return order > 0
+	}
+	return r.at < other.at
 }
 
 func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
@@ -142,6 +152,7 @@ func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, erro
 	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
 	// this node can still give up the writer role in the target.
 	conn.stop = context.AfterFunc(ctx, func() { time.AfterFunc(resignTimeout, func() { _ = conn.client.Close() }) })
+
 	err := conn.checkServer(ctx)
 	if err == nil {
 		err = conn.checkTransactions(ctx)
@@ -192,6 +203,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	if err != nil {
 		return classify(err)
 	}
+
 	info := externalredis.Info(text)
 	switch {
 	case info["phonond_version"] != "":
@@ -234,7 +246,8 @@ func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCu
 		}
 		next, err := parseCursor(at.Val())
 		if err != nil {
-			return fmt.Errorf("%w: the key %s of database %d %w: delete it if nothing else uses it", errRefused, conn.key, conn.cursorDB, err)
+			return fmt.Errorf("%w: the key %s of database %d %w: delete it if nothing else uses it",
+				errRefused, conn.key, conn.cursorDB, err)
 		}
 		conn.cursor = next
 		return nil
@@ -318,6 +331,7 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 	if err := done.Err(); err != nil && !errors.Is(err, redis.Nil) {
 		return classify(first) // the first error is more specific than EXECABORT
 	}
+
 	replies, _ := done.Val().([]any)
 	for i, r := range replies {
 		if errReply, ok := r.(error); ok {
@@ -341,6 +355,7 @@ func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 	if _, err := p.Exec(ctx); back.Err() != nil {
 		return classify(err)
 	}
+
 	for to, reply := range found {
 		if reply.Err() != nil {
 			conn.missingDBs = append(conn.missingDBs, to)
@@ -394,12 +409,20 @@ func classify(err error) error {
 		return err
 	}
 	text := err.Error()
-	switch word, _, _ := strings.Cut(text, " "); {
+	switch {
 	case strings.Contains(text, "OOM "):
 		return fmt.Errorf("%w: %s", errFull, text)
-	case word == "READONLY", word == "NOAUTH", word == "WRONGPASS", word == "NOPERM", word == "MISCONF", word == "DENIED", word == "MOVED",
-		word == "CROSSSLOT", strings.Contains(text, "invalid password"), strings.Contains(text, "without any password"):
+	case isRefusal(text):
 		return fmt.Errorf("%w: %s", errRefused, text)
 	}
 	return err
+}
+
+// isRefusal reports whether an error reply will recur until an operator changes something.
+func isRefusal(text string) bool {
+	switch code, _, _ := strings.Cut(text, " "); code {
+	case "READONLY", "NOAUTH", "WRONGPASS", "NOPERM", "MISCONF", "DENIED", "MOVED", "CROSSSLOT":
+		return true
+	}
+	return strings.Contains(text, "invalid password") || strings.Contains(text, "without any password")
 }

@@ -89,6 +89,7 @@ func (c *copier) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		c.noteError(err)
 		if time.Since(began) > maxRetryDelay {
 			pause = maxRetryDelay / 16
@@ -110,6 +111,7 @@ func (c *copier) serve(ctx context.Context) error {
 		c.resign(ctx)
 		c.conn.close()
 	}()
+
 	if err := c.inherit(ctx); err != nil {
 		return err
 	}
@@ -150,8 +152,8 @@ func (c *copier) checkCluster() error {
 }
 
 func (c *copier) errForeign(group string, at cursor) error {
-	return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): restore its backup, choose another prefix, or delete that key", errRefused,
-		at.cluster, c.mirror.cursorKey(group), c.conn.cursorDB)
+	return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): restore its backup, choose another prefix, or delete that key",
+		errRefused, at.cluster, c.mirror.cursorKey(group), c.conn.cursorDB)
 }
 
 // standBy waits until the cursor names this node as the writer or this node can take over. A nil result means
@@ -163,13 +165,18 @@ func (c *copier) standBy(ctx context.Context) error {
 	last := conn.cursor
 	since := time.Now()
 	defer c.published.update(func(n *storedStatus) { n.unattended = time.Time{} })
+
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
+
 		// A writer that updates the cursor is alive, but its replica may be partitioned from the group. So if
 		// our replica is ahead, keep waiting only as long as the writer's replica advances too.
-		if conn.cursor.heartbeat != last.heartbeat && (conn.cursor.seen != last.seen || !ahead) {
-			last, since = conn.cursor, time.Now()
+		alive := conn.cursor.heartbeat != last.heartbeat
+		keepsUp := conn.cursor.seen != last.seen || !ahead
+		if alive && keepsUp {
+			last = conn.cursor
+			since = time.Now()
 		}
 		c.published.update(func(n *storedStatus) {
 			n.unattended = time.Time{}
@@ -177,19 +184,17 @@ func (c *copier) standBy(ctx context.Context) error {
 				n.unattended = since
 			}
 		})
-		// If the cursor names no writer, take over immediately. If the cursor was deleted, only the last writer
-		// may do that. Other nodes wait for the timeout: they may have missed the last cursor updates, so their
-		// replicas may be older than the target.
-		free := conn.cursor.writer == "" && (conn.cursor.exists() || c.known.writer == "" || c.known.writer == c.mirror.cfg.Node)
+
 		switch {
 		case behind:
 		case conn.cursor.writer == c.mirror.cfg.Node:
 			return nil
-		case free, time.Since(since) >= c.takeoverTimeout:
+		case c.isVacant(conn.cursor), time.Since(since) >= c.takeoverTimeout:
 			return c.takeOver(ctx)
 		case conn.cursor.version > first:
 			c.takeoverTimeout = takeoverTimeout // the writer is making progress
 		}
+
 		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
 			return err
 		}
@@ -200,6 +205,16 @@ func (c *copier) standBy(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// isVacant reports whether this node may take over immediately, because the cursor names no writer. If the cursor was
+// deleted, only the last writer may do that. Other nodes wait for the timeout: they may have missed the last cursor
+// updates, so their replicas may be older than the target.
+func (c *copier) isVacant(at cursor) bool {
+	if at.writer != "" {
+		return false
+	}
+	return at.exists() || c.known.writer == "" || c.known.writer == c.mirror.cfg.Node
 }
 
 // takeOver makes this node the writer.
@@ -219,6 +234,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 		}
 		now.close()
 	}
+
 	next := last
 	next.cluster = c.mirror.cfg.Cluster
 	next.writer = c.mirror.cfg.Node
@@ -228,6 +244,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 			return err
 		}
 	}
+
 	err := conn.commit(ctx, nil, next, 0)
 	if errors.Is(err, errFull) {
 		err = conn.deleteByScript(ctx, conn.cursorDB, nil, next)
@@ -264,7 +281,9 @@ func (c *copier) copy(ctx context.Context) error {
 		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer
 	})
-	began, first := time.Now(), c.conn.cursor.version
+
+	began := time.Now()
+	first := c.conn.cursor.version
 	for c.progress.generation == c.replicaGeneration() {
 		if err := c.followOwnership(ctx); err != nil {
 			return err
@@ -273,14 +292,18 @@ func (c *copier) copy(ctx context.Context) error {
 			c.mayReplace = true
 			c.startResync()
 		}
+
 		more, err := c.step(ctx)
 		if err != nil {
-			if at := c.conn.cursor; errors.Is(err, errCursorChanged) && at.exists() && at.writer != c.mirror.cfg.Node && c.progress.written.version <= first {
+			at := c.conn.cursor
+			replaced := errors.Is(err, errCursorChanged) && at.exists() && at.writer != c.mirror.cfg.Node
+			if replaced && c.progress.written.version <= first {
 				// Back off: two nodes that keep taking over from each other would make no progress.
 				c.takeoverTimeout = min(2*c.takeoverTimeout, maxTakeoverTimeout)
 			}
 			return err
 		}
+
 		c.noteSuccess(Writer)
 		if time.Since(began) > maxTakeoverTimeout {
 			c.takeoverTimeout = takeoverTimeout
@@ -288,16 +311,24 @@ func (c *copier) copy(ctx context.Context) error {
 		if more {
 			continue
 		}
-		if c.changes.Len() > 0 {
-			err = c.wait(ctx, batchDelay, nil)
-		} else if err = c.wait(ctx, heartbeatInterval, c.changes.Wait()); err == nil && c.changes.Len() > 0 {
-			err = c.wait(ctx, batchDelay, nil)
-		}
-		if err != nil {
+		if err := c.awaitChanges(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// awaitChanges returns once a batch of changes has accumulated, or a heartbeat is due.
+func (c *copier) awaitChanges(ctx context.Context) error {
+	if c.changes.Len() == 0 {
+		if err := c.wait(ctx, heartbeatInterval, c.changes.Wait()); err != nil {
+			return err
+		}
+		if c.changes.Len() == 0 {
+			return nil
+		}
+	}
+	return c.wait(ctx, batchDelay, nil)
 }
 
 // wait returns after d, after a change, or when a resync is requested.
@@ -325,6 +356,7 @@ func (c *copier) checkKeys(ctx context.Context) error {
 	if err := c.checkOtherGroups(ctx); err != nil || c.resync.Load() {
 		return err
 	}
+
 	for db := range command.Databases {
 		to, ok := c.database(db)
 		for from := ""; ok && from != "0"; {

@@ -31,6 +31,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 				}
 			})
 		})
+
 		for _, key := range payloads {
 			if v.mirror.Wanted(db, key) || matchesAny(v.mirror.filter.exclude, key) {
 				continue
@@ -41,6 +42,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 			}
 		}
 	}
+
 	v.comparison.update(func(r *Comparison) {
 		r.Uncovered += count
 		r.UncoveredExamples = append(r.UncoveredExamples, examples...)

@@ -40,7 +40,11 @@ const firstGeneration = "0"
 // cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
 
-var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis", "origin", "time"}
+var cursorFields = []string{
+	"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice",
+	"life", "ownership", "changed", "basis",
+	"origin", "time",
+}
 
 // errCursor is returned for a hash that is not a valid cursor.
 var errCursor = errors.New("is not a mirror cursor")
@@ -65,7 +69,11 @@ func (c cursor) compare(o cursor) int {
 
 // values returns the values in the order of cursorFields.
 func (c cursor) values() []any {
-	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection, c.generation, c.ownership, c.changed, c.basis, c.origin, c.time}
+	return []any{
+		c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection,
+		c.generation, c.ownership, c.changed, c.basis,
+		c.origin, c.time,
+	}
 }
 
 // write returns the command that stores the cursor.
@@ -93,6 +101,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	if len(list) != len(cursorFields) {
 		return c, errCursor
 	}
+
 	text := make([]string, len(list))
 	none := 0
 	for i, v := range list {
@@ -105,6 +114,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	if none == len(list) {
 		return c, nil
 	}
+
 	c.cluster = text[0]
 	c.writer = text[6]
 	c.selection = text[8]
@@ -114,6 +124,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	c.basis = text[12]
 	c.origin = text[13]
 	c.time = text[14]
+
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
 		*p, err = strconv.ParseUint(text[i], 10, 64)
 		if err != nil {

@@ -40,12 +40,14 @@ func copiesValue(key string, i changefeed.Image) bool {
 //
 // The mirror's cursors count too. They exist only in the target, so a sweep would otherwise delete them.
 func bookkeeping(key string) bool {
-	if strings.HasSuffix(key, ".lock") || key == "phonon_heartbeat" || key == "phonon.heartbeat" || strings.HasPrefix(key, cursorKey) {
+	isHeartbeat := key == "phonon_heartbeat" || key == "phonon.heartbeat"
+	if isHeartbeat || strings.HasSuffix(key, ".lock") || strings.HasPrefix(key, cursorKey) {
 		return true
 	}
 	if _, ok := fsm.AggregatorOf(key); ok {
 		return true
 	}
+
 	dot := strings.LastIndexByte(key, '.')
 	if dot < 0 || !strings.HasPrefix(key, "phonon_") {
 		return false

@@ -1,6 +1,6 @@
 // Package mirrortoredis copies the cluster's keys and values to an ordinary Redis, the target, for readers that only
-// speak to Redis. Each region can have its own target. Package cluster owns a node's mirror, and cmd/phononctl
-// shows its status. The mirror never writes to the cluster.
+// speak to Redis. Each region can have its own target. Package replicamanager owns a node's mirror, and the admin
+// commands and the metrics show its status. The mirror never writes to the cluster.
 //
 // # How a copy works
 //
@@ -225,6 +225,7 @@ func New(cfg Config) (Mirror, error) {
 	if len(cfg.Target.Include) == 0 {
 		cfg.Target.Include = DefaultInclude
 	}
+
 	logging.Disable() // go-redis would duplicate the node's log on stderr
 	m := &mirror{
 		cfg:                cfg,
@@ -248,6 +249,7 @@ func (m *mirror) Add(s Source, c *changefeed.Feed) {
 		return strings.Compare(c.group, name)
 	})
 	m.copiers = slices.Insert(m.copiers, at, k)
+
 	ctx, stop := context.WithCancel(m.ctx)
 	k.stop = stop
 	m.tasks.Go(func() {
@@ -285,7 +287,8 @@ func (m *mirror) Status() (list []Status) {
 func (m *mirror) Resync() {
 	for _, c := range m.all() {
 		if c.isWriterOrVacant() {
-			c.force.Store(m.cfg.Layout.Restored() != Restore{} && c.status().State == Refused)
+			restored := m.cfg.Layout.Restored() != Restore{}
+			c.force.Store(restored && c.status().State == Refused)
 			c.resync.Store(true)
 			tasks.Wake(c.woken)
 		}

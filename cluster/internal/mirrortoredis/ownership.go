@@ -53,6 +53,7 @@ func (c *copier) followOwnership(ctx context.Context) error {
 	if !c.mirror.cfg.Layout.Moving() || time.Since(o.since) >= stallTimeout {
 		o.published = now
 	}
+
 	if time.Since(o.readAt) >= heartbeatInterval {
 		others, err := c.readOthers(ctx, c.conn)
 		if err != nil {
@@ -61,6 +62,7 @@ func (c *copier) followOwnership(ctx context.Context) error {
 		o.others = others
 		o.readAt = time.Now()
 	}
+
 	if basis := basisOf(o.published, o.others); basis != o.basis {
 		o.basis = basis
 		c.startResync()
@@ -97,6 +99,7 @@ func (c *copier) cursorsOf(ctx context.Context, conn *connection, groups []strin
 	if err != nil && !externalredis.IsReply(err) {
 		return nil, err
 	}
+
 	cursors := map[string]cursor{}
 	for i, reply := range replies {
 		if err := reply.Err(); err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE") {

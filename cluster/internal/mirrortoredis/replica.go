@@ -21,11 +21,14 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			c.known.seen = last.seen
 		}
 	}
+
 	mine := cursor{generation: c.replicaGeneration()}
 	for more := true; more; {
 		c.source.View(func(m fsm.State) {
-			mine.epoch, mine.seen = m.Epoch(), m.StateVersion()
-			behind, ahead = c.later(c.known, mine), c.later(mine, at)
+			mine.epoch = m.Epoch()
+			mine.seen = m.StateVersion()
+			behind = c.later(c.known, mine)
+			ahead = c.later(mine, at)
 			if !sameGeneration(c.known.generation, mine.generation) {
 				// A recovery generation that this node has not heard of is newer than its own. After a
 				// recovery, a replica is empty until its first snapshot.

@@ -21,13 +21,16 @@ type Status struct {
 	Writer string `json:"writer"` // the writer according to the cursor, "" if there is none
 
 	LagEntries uint64 `json:"lag_entries"` // log entries since the oldest change not yet copied
-	LagMs      int64  `json:"lag_ms"`      // the largest of: the age of the oldest uncopied change, of a pending scan, and of the replica's state
-	Waiting    int    `json:"waiting"`     // changed keys not yet copied, plus keys that database scans have not reached
+	// LagMs is the largest of: the age of the oldest uncopied change, of a pending scan, and of the replica's state.
+	LagMs int64 `json:"lag_ms"`
+	// Changed keys not yet copied, plus keys that database scans have not reached.
+	Waiting int `json:"waiting"`
 
 	Copied   uint64 `json:"copied"`  // keys copied since the node started
 	Deleted  uint64 `json:"deleted"` // keys deleted since the node started
 	Commands uint64 `json:"commands"`
-	Resyncs  uint64 `json:"resyncs"` // how often the mirror has finished all pending database scans since the node started
+	// Resyncs is how often the mirror has finished all pending database scans since the node started.
+	Resyncs uint64 `json:"resyncs"`
 
 	Error   string `json:"error"`    // the last error
 	ErrorMs int64  `json:"error_ms"` // the age of the last error, -1 if there was none
@@ -47,10 +50,12 @@ type State string
 
 // The states of a group's copy.
 const (
-	OK          State = "ok"
-	Resync      State = "resync"      // the mirror is scanning whole databases for missed changes
-	Takeover    State = "takeover"    // after a restore, the mirror is checking that the previous cluster has stopped writing
-	Stale       State = "stale"       // the local replica is stale, so the target may be missing changes that this node has not seen
+	OK     State = "ok"
+	Resync State = "resync" // the mirror is scanning whole databases for missed changes
+	// After a restore, the mirror is checking that the previous cluster has stopped writing.
+	Takeover State = "takeover"
+	// The local replica is stale, so the target may be missing changes that this node has not seen.
+	Stale       State = "stale"
 	Unreachable State = "unreachable" // the target does not respond
 	Incomplete  State = "incomplete"  // a database is missing from the target; its keys are not copied
 	Full        State = "full"        // the target is out of memory; deletions still go through
@@ -100,8 +105,9 @@ type Comparison struct {
 	TookMs   int64    `json:"took_ms"`
 
 	// Uncovered counts phonon's data keys that the mirror's settings do not copy. They are not differences.
-	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // some of the keys that the settings omit, with advice; at most maxUncovered per database
+	Uncovered uint64 `json:"uncovered"`
+	// Some of the keys that the settings omit, with advice; at most maxUncovered per database.
+	UncoveredExamples []string `json:"uncovered_examples"`
 }
 
 // Equal reports whether the comparison is finished and has found no difference.
@@ -130,6 +136,7 @@ func (c *copier) status() Status {
 	if !n.errAt.IsZero() {
 		s.ErrorMs = time.Since(n.errAt).Milliseconds()
 	}
+
 	now := c.source.Now()
 	c.source.View(func(m fsm.State) {
 		first, ok := c.changes.Oldest()
@@ -148,11 +155,13 @@ func (c *copier) status() Status {
 			s.LagMs = max(s.LagMs, time.Since(w.began).Milliseconds())
 		}
 	})
+
 	age, reason := c.replicaAge()
 	if age > heartbeatSlack {
 		s.LagMs = max(s.LagMs, age.Milliseconds())
 	}
-	if age >= staleAfter && (s.State == OK || s.State == Resync || s.State == Incomplete) {
+	working := s.State == OK || s.State == Resync || s.State == Incomplete
+	if working && age >= staleAfter {
 		s.State = Stale
 		s.Error = reason
 		s.ErrorMs = 0
@@ -234,9 +243,14 @@ func (c *copier) noteError(err error) {
 	case !externalredis.IsReply(err):
 		state = Unreachable
 	}
-	c.published.update(func(n *storedStatus) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })
+	c.published.update(func(n *storedStatus) {
+		n.state = state
+		n.err = err.Error()
+		n.errAt = time.Now()
+	})
 	if c.outage.isNew(err) {
-		c.log.Warn("cannot write to the mirror's target, will try again", "state", state, "waiting", c.changes.Len(), "error", err)
+		c.log.Warn("cannot write to the mirror's target, will try again",
+			"state", state, "waiting", c.changes.Len(), "error", err)
 	}
 }
 
@@ -248,7 +262,8 @@ func (c *copier) noteMissingDatabase(db int) {
 	}
 	c.incomplete = true
 	to, _ := c.mirror.cfg.Target.database(db)
-	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror", c.conn.addr, to, db)
+	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror",
+		c.conn.addr, to, db)
 	c.published.update(func(n *storedStatus) {
 		n.err = text
 		n.errAt = time.Now()
@@ -258,7 +273,8 @@ func (c *copier) noteMissingDatabase(db int) {
 
 // noteSuccess records that the target is responding, and logs the end of an outage.
 func (c *copier) noteSuccess(role Role) {
-	state, sweeps := OK, []sweep(nil)
+	state := OK
+	var sweeps []sweep
 	switch {
 	case role == Writer && len(c.progress.sweeps) > 0:
 		state = Resync
@@ -276,7 +292,8 @@ func (c *copier) noteSuccess(role Role) {
 		n.writer = c.conn.cursor.writer
 	})
 	if c.outage.ended() {
-		c.log.Info("the mirror's target is available again", "target", c.conn.addr, "role", role, "waiting", c.changes.Len())
+		c.log.Info("the mirror's target is available again",
+			"target", c.conn.addr, "role", role, "waiting", c.changes.Len())
 	}
 }
 

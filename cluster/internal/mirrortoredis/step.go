@@ -67,6 +67,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		c.resume()
 		return true, nil
 	}
+
 	if len(list) > 0 {
 		c.published.update(func(n *storedStatus) {
 			n.copying = len(list)
@@ -77,24 +78,30 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	done, err := c.copyAll(ctx, list, end)
 	c.published.update(func(n *storedStatus) { n.copying = 0 })
 	if err != nil {
-		var back []changefeed.Change
-		for _, s := range list[done:] {
-			back = append(back, s.change)
-		}
-		// Drop the old values that deltas are based on: the target may not have them.
-		c.changes.KeepOldValues(false)
-		c.changes.Return(back)
+		c.putBack(list[done:])
 		if errors.Is(err, errFull) {
 			return false, errors.Join(err, c.freeMemory(ctx))
 		}
 		return false, err
 	}
+
 	if len(c.progress.sweeps) > 0 && !restoring {
 		if err := c.sweep(ctx); !errors.Is(err, errRestoring) {
 			return true, err
 		}
 	}
 	return more, nil
+}
+
+// putBack returns changes that may not have reached the target to the change list.
+func (c *copier) putBack(list []pendingChange) {
+	var back []changefeed.Change
+	for _, s := range list {
+		back = append(back, s.change)
+	}
+	// Drop the old values that deltas are based on: the target may not have them.
+	c.changes.KeepOldValues(false)
+	c.changes.Return(back)
 }
 
 // endPosition returns how far the target is up to date once the changes taken from the list are copied.
@@ -129,6 +136,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 			done = n + 1
 		}
 	}
+
 	if d.empty() && time.Since(c.lastHeartbeat) < heartbeatInterval {
 		c.progress.reached = end
 		return len(list), nil
@@ -140,9 +148,9 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 	return len(list), nil
 }
 
-// advance commits a batch and then sets c.progress.reached to the given position. The cursor receives that position only
-// with the next transaction, because one command of a transaction can fail while the others, including the
-// cursor update, succeed.
+// advance commits a batch and then sets c.progress.reached to the given position. The cursor receives that position
+// only with the next transaction, because one command of a transaction can fail while the others, including the cursor
+// update, succeed.
 func (c *copier) advance(ctx context.Context, d *batch, to position) error {
 	err := c.commit(ctx, d)
 	// An empty batch has nothing left to send, even after an error: commit may have executed the transaction
@@ -158,6 +166,7 @@ func (c *copier) advance(ctx context.Context, d *batch, to position) error {
 func (c *copier) freeMemory(ctx context.Context) error {
 	// Update the cursor first, or a standby node would consider this one dead and take over.
 	err := c.deleteByScript(ctx, nil)
+
 	var rest [][]changefeed.Change
 	for left := c.changes.Len(); left > 0 && err == nil; left -= pageSize {
 		var changes, later []changefeed.Change
@@ -186,6 +195,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	for _, list := range slices.Backward(rest) {
 		c.changes.Return(list)
 	}
+
 	for _, s := range c.progress.sweeps { // the target may be full of deleted keys that only a scan finds
 		for s.findExtra && err == nil {
 			err = c.deleteExtra(ctx, s)

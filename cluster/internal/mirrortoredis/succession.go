@@ -42,12 +42,13 @@ func (c *copier) inherit(ctx context.Context) error {
 	last := c.succession
 	forced := c.force.Swap(false)
 	switch {
-	case r == Restore{} || at.exists() && !c.isPredecessor(at, r):
+	case r == Restore{}, at.exists() && !c.isPredecessor(at, r):
 		c.succession = succession{}
 		return nil
 	case last.restore == r && !forced && (last.refusal != nil || !at.exists()):
 		return last.refusal
 	}
+
 	groups, err := c.findGroups(ctx)
 	if err != nil {
 		return err
@@ -56,24 +57,32 @@ func (c *copier) inherit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for now, began := first, time.Now(); ; {
+
+	now := first
+	began := time.Now()
+	for {
 		predecessor, refusal := c.checkPredecessor(r, first, now, forced)
 		if predecessor == "" || refusal != nil {
 			c.succession = succession{restore: r, refusal: refusal}
 			return cmp.Or(refusal, c.conn.watch(ctx))
 		}
 		if time.Since(began) >= c.mirror.predecessorTimeout {
-			if err := c.replaceCursors(ctx, r, now); err == nil {
-				c.log.Info("took the mirror over after a restore", "target", c.conn.addr, "previous_cluster", predecessor)
+			err := c.replaceCursors(ctx, r, now)
+			if err == nil {
+				c.log.Info("took the mirror over after a restore",
+					"target", c.conn.addr, "previous_cluster", predecessor)
 				return c.conn.watch(ctx)
-			} else if !errors.Is(err, errCursorChanged) {
+			}
+			if !errors.Is(err, errCursorChanged) {
 				return err
 			}
 		}
+
 		c.published.update(func(n *storedStatus) {
 			n.state = Takeover
 			n.errAt = time.Now()
-			n.err = fmt.Sprintf("waiting until cluster %s has not written for %v", predecessor, c.mirror.predecessorTimeout)
+			n.err = fmt.Sprintf("waiting until cluster %s has not written for %v",
+				predecessor, c.mirror.predecessorTimeout)
 		})
 		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
 			return err
@@ -86,7 +95,10 @@ func (c *copier) inherit(ctx context.Context) error {
 
 // isPredecessor reports whether a cursor belongs to the backup's cluster, or to another one of the same origin.
 func (c *copier) isPredecessor(at cursor, r Restore) bool {
-	return at.exists() && at.cluster != c.mirror.cfg.Cluster && (at.cluster == r.Cluster || at.cluster == r.Origin || at.origin == r.Origin)
+	if !at.exists() || at.cluster == c.mirror.cfg.Cluster {
+		return false
+	}
+	return at.cluster == r.Cluster || at.cluster == r.Origin || at.origin == r.Origin
 }
 
 // checkPredecessor compares two readings of the cursors. It returns the id of a predecessor, "" if there is none,
@@ -98,7 +110,8 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 		}
 		id = at.cluster
 		if at != first[group] || at.writtenAfter(r.TimeMs) && !forced {
-			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"", errRefused, id)
+			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"",
+				errRefused, id)
 		}
 	}
 	if id != "" && r.Partial && !forced {
@@ -137,8 +150,10 @@ func (c *copier) replaceCursors(ctx context.Context, r Restore, cursors map[stri
 		next := cursor{cluster: c.mirror.cfg.Cluster, origin: r.Origin, heartbeat: at.heartbeat + 1, time: timestamp()}
 		next.epoch, next.index = c.mirror.cfg.Layout.RestoredAt(group)
 		keys = append(keys, c.mirror.cursorKey(group))
-		args = append(append(args, at.cluster, at.heartbeat), next.pairs()...)
+		args = append(args, at.cluster, at.heartbeat)
+		args = append(args, next.pairs()...)
 	}
+
 	err := c.conn.redis.Do(ctx, slices.Concat([]any{"EVAL", replaceScript, len(keys)}, keys, args)...).Err()
 	if errors.Is(err, redis.Nil) {
 		return errCursorChanged

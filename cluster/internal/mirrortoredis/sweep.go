@@ -39,10 +39,16 @@ type sweep struct {
 	scanFrom  string
 }
 
+// sends reports whether the sweep is looking for a key with this version and expiry.
+func (s *sweep) sends(i changefeed.Image) bool {
+	return i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0)
+}
+
 // resume determines which changes the target is missing. It is called whenever this node starts copying,
 // including after an error, and after a recovery or restore of the group.
 func (c *copier) resume() {
-	at, generation := c.conn.cursor, c.replicaGeneration()
+	at := c.conn.cursor
+	generation := c.replicaGeneration()
 	if at == c.progress.written && at.selection == c.conn.selection && generation == c.progress.generation {
 		// No other node has written, and the settings are unchanged.
 		for _, s := range c.progress.sweeps {
@@ -51,6 +57,7 @@ func (c *copier) resume() {
 		c.changes.KeepOldValues(len(c.progress.sweeps) == 0)
 		return
 	}
+
 	c.progress.written = at
 	c.progress.sweeps = nil
 	c.progress.generation = generation
@@ -59,7 +66,8 @@ func (c *copier) resume() {
 	c.source.View(func(m fsm.State) {
 		c.progress.epoch = m.Epoch()
 		c.progress.offset = at.offset
-		if !sameGeneration(at.generation, generation) || at.epoch != c.progress.epoch || at.version == 0 || at.selection != c.conn.selection {
+		sameHistory := sameGeneration(at.generation, generation) && at.epoch == c.progress.epoch
+		if !sameHistory || at.version == 0 || at.selection != c.conn.selection {
 			c.progress.offset = m.Offset()
 			c.startResync()
 			return
@@ -88,6 +96,7 @@ func (c *copier) findGaps(m fsm.State) {
 		}
 		c.progress.reached = position{version: known, index: m.Index()}
 	}
+
 	if drift := m.Offset() - c.progress.offset; max(drift, -drift) > maxDrift {
 		c.progress.offset = m.Offset()
 		for db := range command.Databases {
@@ -102,7 +111,8 @@ const maxDrift = 300
 // startResync adds a full sweep of every database. It resets the cursor to version 0, so that the next writer
 // starts over if this one does not finish.
 func (c *copier) startResync() {
-	c.progress.sweeps, c.progress.reached = nil, position{version: c.changes.Since()}
+	c.progress.sweeps = nil
+	c.progress.reached = position{version: c.changes.Since()}
 	for db := range command.Databases {
 		c.addSweep(sweep{db: db, findExtra: true})
 	}
@@ -135,6 +145,7 @@ func (c *copier) sweep(ctx context.Context) error {
 			return c.deleteExtra(ctx, s)
 		}
 	}
+
 	s := c.progress.sweeps[0]
 	next, err := c.sendPage(ctx, s)
 	if err != nil {
@@ -144,6 +155,7 @@ func (c *copier) sweep(ctx context.Context) error {
 	if next != 0 {
 		return nil
 	}
+
 	c.progress.sweeps = c.progress.sweeps[1:]
 	if len(c.progress.sweeps) == 0 {
 		c.changes.KeepOldValues(true)
@@ -158,7 +170,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	err = c.viewComplete(func(m fsm.State) {
 		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i changefeed.Image) {
 			s.read++
-			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
+			if s.sends(i) && c.isCopied(m, s.db, key, i) {
 				list = append(list, item{key: key, image: i})
 			}
 		})
@@ -166,6 +178,7 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	if err != nil {
 		return 0, err
 	}
+
 	d := newBatch()
 	for _, f := range list {
 		if err := c.put(ctx, d, s.db, f.key, f.image, nil); err != nil {
@@ -191,6 +204,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	if err != nil {
 		return err
 	}
+
 	d := newBatch()
 	for len(keys) > 0 {
 		n := min(pageSize, len(keys))
@@ -211,6 +225,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 			return err
 		}
 	}
+
 	s.scanFrom = next
 	s.findExtra = next != "0"
 	return nil
@@ -218,7 +233,12 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 
 // scan returns one page of the target's keys that match the filter, without the prefix. from and next are SCAN
 // cursors; next is "0" at the end.
-func (c *copier) scan(ctx context.Context, conn *connection, db int, from string) (keys []string, next string, err error) {
+func (c *copier) scan(
+	ctx context.Context,
+	conn *connection,
+	db int,
+	from string,
+) (keys []string, next string, err error) {
 	if slices.Contains(conn.missingDBs, db) {
 		return nil, "0", nil
 	}

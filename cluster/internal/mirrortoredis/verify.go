@@ -14,7 +14,8 @@ import (
 
 func (m *mirror) Verify() {
 	for _, c := range m.all() {
-		mine, start := c.isWriterOrVacant(), false
+		mine := c.isWriterOrVacant()
+		start := false
 		c.comparison.update(func(r *Comparison) {
 			start = mine && !r.Running
 			switch {
@@ -59,7 +60,9 @@ func (c *copier) verify(ctx context.Context) {
 	began := time.Now()
 	err := c.verifyAll(ctx)
 	c.comparison.update(func(r *Comparison) {
-		r.Running, r.TookMs, r.Keys = false, time.Since(began).Milliseconds(), r.Compared
+		r.Running = false
+		r.TookMs = time.Since(began).Milliseconds()
+		r.Keys = r.Compared
 		if err != nil {
 			r.Error = err.Error()
 		}
@@ -75,6 +78,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 		return err
 	}
 	defer conn.close()
+
 	v := &verifier{copier: c, conn: conn}
 	c.comparison.update(func(r *Comparison) { r.Keys = v.keys() })
 	var suspects []dbKey
@@ -90,6 +94,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 			suspects = append(suspects, found...)
 		}
 	}
+
 	for round := 1; len(suspects) > 0; round++ {
 		if err := v.catchUp(ctx); err != nil {
 			return err
@@ -136,6 +141,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 		}
 		v.comparison.update(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
+
 	for from := ""; from != "0"; {
 		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"))
 		if err != nil {
@@ -159,11 +165,14 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 func (v *verifier) catchUp(ctx context.Context) error {
 	var epoch, version uint64
 	v.source.View(func(m fsm.State) { epoch, version = m.Epoch(), m.StateVersion() })
-	for began := time.Now(); ; {
+
+	began := time.Now()
+	for {
 		if err := v.conn.watch(ctx); err != nil {
 			return err
 		}
-		if at := v.conn.cursor; sameGeneration(at.generation, v.replicaGeneration()) && at.epoch >= epoch && at.version >= version {
+		at := v.conn.cursor
+		if sameGeneration(at.generation, v.replicaGeneration()) && at.epoch >= epoch && at.version >= version {
 			if due, err := v.resyncDue(ctx); !due || err != nil {
 				return err
 			}
@@ -171,7 +180,8 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		if time.Since(began) > catchUpTime {
 			return fmt.Errorf("timed out waiting for the mirror to catch up: see \"phononctl mirror status\"")
 		}
-		if !tasks.Sleep(ctx, heartbeatInterval/4) { // do not use copier.wait, which would consume the copier's wake-up signal
+		if !tasks.Sleep(ctx, heartbeatInterval/4) {
+			// Do not use copier.wait, which would consume the copier's wake-up signal.
 			return ctx.Err()
 		}
 	}
@@ -204,12 +214,9 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 			if differs == same {
 				continue
 			}
-			changed := false
-			v.source.View(func(m fsm.State) {
-				now, there := payload(m, s.db, s.key)
-				changed = !m.Serves([]byte(s.key)) || there != toCopy || there && now.Version() != i.Version()
-			})
-			if changed || differs == missing && i.ExpireAt() != 0 && v.expires(i) { // i may be nil for an extra key
+
+			// Only for a missing key is i known not to be nil.
+			if v.changedSince(s, i, toCopy) || differs == missing && v.expires(i) {
 				if !last {
 					remain = append(remain, s)
 				}
@@ -221,8 +228,24 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 	return remain, nil
 }
 
+// changedSince reports whether a key has migrated or changed since [payload] returned i and toCopy.
+func (v *verifier) changedSince(k dbKey, i changefeed.Image, toCopy bool) (changed bool) {
+	v.source.View(func(m fsm.State) {
+		now, there := payload(m, k.db, k.key)
+		if !m.Serves([]byte(k.key)) || there != toCopy {
+			changed = true
+			return
+		}
+		changed = there && now.Version() != i.Version()
+	})
+	return changed
+}
+
 // expires reports whether a key is about to expire, or may just have expired in the target.
 func (v *verifier) expires(i changefeed.Image) bool {
+	if i.ExpireAt() == 0 {
+		return false
+	}
 	var now int64
 	clock := v.source.Now()
 	v.source.View(func(m fsm.State) { now = clock + m.Offset() })
@@ -230,7 +253,16 @@ func (v *verifier) expires(i changefeed.Image) bool {
 }
 
 func (r *Comparison) found(d difference, s dbKey) {
-	*map[difference]*uint64{missing: &r.Missing, extra: &r.Extra, different: &r.Different, ttl: &r.TTL}[d]++
+	switch d {
+	case missing:
+		r.Missing++
+	case extra:
+		r.Extra++
+	case different:
+		r.Different++
+	case ttl:
+		r.TTL++
+	}
 	if len(r.Examples) < maxExamples {
 		r.Examples = append(r.Examples, fmt.Sprintf("database %d, %.200q: %s", s.db, s.key, d))
 	}
