@@ -31,7 +31,7 @@
 //
 // # Files
 //
-// Each group has a copier, which decides whether this node is the writer (copier.go). The writer takes changes
+// Each group has a copier (copier.go), which stands by until it is the writer (takeover.go). The writer takes changes
 // from the list (step.go), turns them into commands (batch.go), and commits those with the cursor (commit.go)
 // over its connection (connection.go). sweep.go implements sweeps, verify.go is the operator's read-only
 // comparison of target and cluster, and coverage.go finds payloads that the settings omit.
