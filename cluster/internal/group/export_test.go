@@ -13,6 +13,7 @@ import (
 
 func (g *Group) Admission() *admission.Controller { return g.admission }
 func (g *Group) Lease() *reads.Lease              { return g.lease }
+func (g *Group) Limits() Limits                   { return g.cfg.Limits }
 func (g *Group) Period() *leadership.Period       { return g.lead.Current() }
 func (g *Group) Queue() *proposer.Queue           { return g.queue }
 func (g *Group) Raft() *raftshim.Raft             { return g.raft }

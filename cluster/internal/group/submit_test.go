@@ -108,7 +108,7 @@ func TestPartitionedLeaderReportsNoTimeoutAndNoConflict(t *testing.T) {
 
 func TestEverythingThatLeaderQueuesSharesOneBudget(t *testing.T) {
 	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
-		for range n.Config.Limits.SlowScripts {
+		for range n.Limits().SlowScripts {
 			n.Send(n.Request(grouptest.Call("EVAL", "sleep 4s", "0")), false)
 			time.Sleep(2 * grouptest.SlowScript)
 		}

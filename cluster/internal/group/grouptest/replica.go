@@ -20,7 +20,7 @@ import (
 // Replica is a running replica of the group.
 type Replica struct {
 	*group.Group
-	Config  group.Config // as passed to [group.Open]
+	Config  group.Config // as passed to [group.Open], without its defaults
 	Harness *Harness
 	Node    string
 	opened  atomic.Bool // true once the embedded Group is set
