@@ -125,6 +125,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	if w.caller != nil || w.stopped || slices.ContainsFunc(failed, unavailable) { // more waiting would be in vain
 		return c.errorOf(failed)
 	}
+
 	if !slices.ContainsFunc(failed, failure.isPending) {
 		failed = append(failed, w.awaitUntracked(ctx, c.created.Add(-c.o.Hard))...)
 	}
@@ -136,7 +137,9 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 }
 
 // expire merges entries, and waits for the generations that this ends and for those that earlier returns.
-func (c *Cache[T]) expire(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) failures {
+func (c *Cache[T]) expire(
+	ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID,
+) failures {
 	c.lendValues(ctx, w, entries, earlier)
 	attempt := func() (unmerged, unstored failures) {
 		ended, unmerged := c.flush(ctx, entries)
@@ -236,6 +239,7 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 		}
 		c.mu.Lock()
 	}
+
 	cancelled := context.Cause(ctx)
 	stopped := errors.Join(c.p.Err(), cancelled)
 	for _, e := range batch {
@@ -268,7 +272,9 @@ func (c *Cache[T]) markFrozen(batch []*cached[T]) {
 }
 
 // mergeFrozen merges reserved entries, and releases them. stalled is the error from [Process.mergeAll].
-func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended []generationID, failed failures, stalled error) {
+func (c *Cache[T]) mergeFrozen(
+	ctx context.Context, batch []*cached[T],
+) (ended []generationID, failed failures, stalled error) {
 	if len(batch) == 0 {
 		return nil, nil, nil
 	}
@@ -280,6 +286,7 @@ func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended [
 			}
 		}
 	}
+
 	reserved := c.x.reserve(len(batch))
 	merges := make([]*merge, len(batch))
 	for i, e := range batch {
@@ -301,21 +308,23 @@ func (c *Cache[T]) mergeFrozen(ctx context.Context, batch []*cached[T]) (ended [
 	var claims []*job
 	spilled := false
 	for _, m := range merges {
-		if !m.merged {
+		if m.state != mergeApplied {
 			failed = append(failed, failure{resource: m.ref.resource, err: m.err})
-		} else if m.last {
-			ended = append(ended, generationID{resource: m.ref.resource, generation: m.released.Generation})
+		} else if m.receipt.endedGeneration {
+			ended = append(ended, generationID{resource: m.ref.resource, generation: m.receipt.completion.Generation})
 			spilled = spilled || m.noClaim
 		}
-		if won := m.ref.claimOf(m.released, c.recordType); won != nil {
+		if won := m.ref.claimOf(m.receipt.completion, c.recordType); won != nil {
 			claims = append(claims, won)
-		} else if m.merged || m.expired {
+		} else if m.leavesCache() {
 			m.ref.unregister()
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.x.merged(reserved, ended, claims, spilled) // under c.mu, so that a concurrent flush finds either the entry or its generation
+	// Under c.mu, so that a concurrent flush finds either the entry or its generation.
+	c.x.merged(reserved, ended, claims, spilled)
 	c.unfreeze(batch, merges)
 	return ended, failed, stalled
 }
@@ -332,14 +341,14 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 		e.doubt = m.doubt
 		e.split = m.split
 		c.lastErr = m.err
-		if !m.merged && !m.expired {
+		if !m.leavesCache() {
 			e.noteFailure(m.err)
 			c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
 			continue
 		}
 		delete(c.entries, e.name)
 		c.order.Remove(e.place)
-		if m.expired {
+		if m.state == mergeExpired {
 			e.lost = m.err
 			c.unknown = append(c.unknown, e)
 		}

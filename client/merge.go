@@ -2,19 +2,36 @@ package client
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
-// This file is the client's side of REF.MERGE: docs/commands.md describes the command.
+// This file drives merges to their outcome. merge_attempt.go sends the single calls of REF.MERGE, which
+// docs/commands.md describes.
+
+// mergeState is the progress of a merge within one flush. A merge alternates between the first two states until it
+// reaches one of the others, which are final. A conflict or a retryable error leaves the state as it is.
+//
+// Whether an unanswered attempt may have been applied is a separate matter, which outlasts the flush: see [doubt].
+type mergeState int
+
+const (
+	// mergePending means that REF.MERGE is sent next, once the reference has been acquired.
+	mergePending mergeState = iota
+	// mergeUnreferenced means that REF.MERGE found no reference, so REF.ACQUIRE must be sent again.
+	mergeUnreferenced
+	// mergeApplied means that the cluster has the update.
+	mergeApplied
+	// mergeFailed means that this flush cannot merge the update, which stays in the cache.
+	mergeFailed
+	// mergeExpired means that the cluster may have forgotten the merge, so its outcome will never be known. The update
+	// must not be sent again.
+	mergeExpired
+)
 
 // doubt records, across flushes, that a merge may have been applied. The zero value means it certainly was not.
 type doubt struct {
@@ -35,26 +52,37 @@ type merge struct {
 	// encode returns the record with the update merged into it. stored is nil if there is no record. If stored
 	// cannot be decoded without loss and canSplit is set, encode returns the update alone, and sets split.
 	encode func(stored []byte, storedType string, canSplit bool) (payload []byte, split bool, err error)
-	doubt  doubt
+
+	state   mergeState
+	doubt   doubt
+	err     error        // of the latest attempt
+	receipt mergeReceipt // zero unless the state is mergeApplied
 
 	stored     []byte // the record as last reported by the cluster
 	storedType string
 	conflicts  int       // how often the cluster has reported another record, the first time included
 	contended  time.Time // when it first did
-	noRef      bool      // REF.MERGE found no reference, so REF.ACQUIRE must be sent again
-	noSession  bool      // the cluster has reported that the session has ended
 
-	// The merge's outcome. If neither merged nor expired is set, the update still belongs to the cache.
-	finished bool
-	merged   bool
-	expired  bool // the cluster may have forgotten the merge, so its outcome will never be known
-	err      error
-	released Completion // the reply of a successful merge; it has a token if it has won the claim
-	last     bool       // the merge has ended the generation
-	split    bool       // an attempt has asked to end the stored record's generation
-
-	hasReceiptKey bool // [Client.emulateMerge] has created a key that marks this merge as applied
+	// These hold in any state, and are never reset.
+	sessionEnded bool // the cluster has said so, and no delayed REF.ACQUIRE can restore the reference
+	split        bool // an attempt has asked to end the stored record's generation
 }
+
+// mergeReceipt describes a merge that was applied.
+type mergeReceipt struct {
+	completion      Completion // it has a token if the merge has won the claim
+	endedGeneration bool
+	dialect         mergeDialect // of the attempt that got the reply
+}
+
+// finished reports whether the state is final.
+func (m *merge) finished() bool { return m.state != mergePending && m.state != mergeUnreferenced }
+
+// retrying reports whether the latest attempt has failed, and another will follow.
+func (m *merge) retrying() bool { return !m.finished() && m.err != nil }
+
+// leavesCache reports whether the update must never be sent again.
+func (m *merge) leavesCache() bool { return m.state == mergeApplied || m.state == mergeExpired }
 
 // An update that has lost maxConflicts races, over at least conflictTime, starts a record of its own. A worker that is
 // farther from the cluster than its rivals might never win.
@@ -69,7 +97,39 @@ func (m *merge) starves() bool {
 
 // fail records an attempt's error, and finishes the merge unless the error is retryable.
 func (m *merge) fail(err error) {
-	m.err, m.finished = wrapBackpressure(err), !isUnavailable(err) || errors.Is(err, redis.ErrClosed)
+	m.err = wrapBackpressure(err)
+	retryable := isUnavailable(err) && !errors.Is(err, redis.ErrClosed)
+	if !retryable && !m.finished() {
+		m.state = mergeFailed
+	}
+}
+
+// noteConflict records the stored record, into which the next attempt must merge the update.
+func (m *merge) noteConflict(stored []byte, storedType string) {
+	m.stored = stored
+	m.storedType = storedType
+	m.conflicts++
+	if m.conflicts == 1 {
+		m.contended = time.Now()
+	}
+}
+
+// noteNoReference records that the cluster has neither the reference nor a receipt of the merge. It returns an error
+// if that proves nothing, because a receipt is kept only for receiptTTL.
+func (m *merge) noteNoReference(now time.Time, receiptTTL time.Duration) error {
+	age := now.Sub(m.doubt.since)
+	if m.doubt.exists() && age >= validFor(receiptTTL) {
+		m.state = mergeExpired
+		return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
+	}
+
+	// The merge is known to have failed only once the session has ended. Until then, a delayed REF.ACQUIRE
+	// could restore the reference and let a delayed REF.MERGE succeed.
+	m.state = mergeUnreferenced
+	if m.sessionEnded {
+		m.doubt = doubt{}
+	}
+	return nil
 }
 
 // mergeAll merges updates in pipelines until all have finished. It returns an error if ctx is done or no merge
@@ -90,9 +150,10 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 		p.acquireMissing(ctx, active)
 		p.reacquire(ctx, active)
 		p.sendMerges(ctx, active)
-		failing := slices.ContainsFunc(active, func(m *merge) bool { return !m.finished && m.err != nil })
+
+		failing := slices.ContainsFunc(active, (*merge).retrying)
 		before := len(open)
-		open = slices.DeleteFunc(open, func(m *merge) bool { return m.finished })
+		open = slices.DeleteFunc(open, (*merge).finished)
 		if len(open) < before {
 			stalled.Reset(p.stallTimeout())
 		}
@@ -105,8 +166,9 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 			break
 		}
 	}
+
 	for _, m := range merges {
-		if !m.merged {
+		if m.state != mergeApplied {
 			m.err = m.failure(err, p.Err())
 		}
 	}
@@ -118,8 +180,9 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 // just the last, may have been applied.
 func (m *merge) failure(stopped, processErr error) error {
 	err := m.err
-	if !m.finished {
-		if err = errors.Join(processErr, stopped); m.err != nil {
+	if !m.finished() {
+		err = errors.Join(processErr, stopped)
+		if m.err != nil {
 			err = fmt.Errorf("%w: last attempt: %w", err, m.err)
 		}
 	}
@@ -154,18 +217,24 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	session := p.ID()
 	for _, m := range merges {
-		if m.noRef && !m.finished && (p.Err() == nil || m.doubt.exists()) {
+		if m.state != mergeUnreferenced {
+			continue
+		}
+		if p.Err() == nil || m.doubt.exists() {
 			lost = append(lost, m)
 			commands = append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
 		}
 	}
+
 	for i, r := range p.c.pipeline(ctx, commands) {
 		_, err := p.noteUnknownOutcome(r.value, r.err)
 		switch m := lost[i]; {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
-			m.noRef = false
+			m.state = mergePending
 		case errors.Is(p.wrapSessionLost(session, err), ErrSessionLost):
-			m.noRef, m.noSession = false, true // the next REF.MERGE reveals whether an earlier attempt was applied
+			// The next REF.MERGE reveals whether an earlier attempt was applied.
+			m.state = mergePending
+			m.sessionEnded = true
 		default:
 			m.fail(err)
 		}
@@ -177,21 +246,18 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var ready []*merge
 	for _, m := range merges {
 		switch ended := p.Err(); {
-		case m.finished:
+		case m.finished():
 		case ended != nil && !m.doubt.exists():
 			m.fail(ended)
-		case !m.noRef && m.ref.held.Load():
+		case m.state == mergePending && m.ref.held.Load():
 			ready = append(ready, m)
 		}
 	}
 	if len(ready) == 0 {
 		return
 	}
-	native, err := p.c.supportsMerge(ctx, ready[0].ref.resource)
-	hasOptions := false
-	if native {
-		hasOptions, err = p.c.supportsMergeOptions(ctx, ready[0].ref.resource)
-	}
+
+	supported, err := p.c.probeDialect(ctx, ready[0].ref.resource)
 	if err != nil {
 		for _, m := range ready {
 			m.fail(err)
@@ -202,15 +268,12 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var batch []attempt
 	size := 0
 	for _, m := range ready {
-		a := attempt{merge: m, emulated: !native || m.doubt.emulated, complete: !time.Now().Before(m.due)}
-		a.hasOptions = hasOptions && !a.emulated
-		a.coalesces = a.hasOptions && !p.c.jobs.coalesce.refusedWithin(coalesceRetry)
-		a.mayOverride = a.coalesces && p.c.jobs.coalesce.confirmed.Load()
+		a := attempt{merge: m, dialect: p.c.dialectFor(m, supported), complete: !time.Now().Before(m.due)}
 		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
 			continue
 		}
-		if len(batch) > 0 && (size+len(a.payload) > maxPipelineBytes || a.risky || batch[0].risky || a.emulated != batch[0].emulated) {
+		if !a.canJoin(batch, size) {
 			p.sendAttempts(ctx, batch)
 			batch, size = nil, 0
 		}
@@ -220,213 +283,30 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	p.sendAttempts(ctx, batch)
 }
 
-// encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
-func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
-	a.payload, a.splits, err = a.encode(a.stored, a.storedType, a.hasOptions)
-	if err != nil {
-		return err
-	}
-	a.risky, err = c.checkSize(ctx, len(a.payload))
-	tooLarge := errors.Is(err, ErrRecord) && a.hasOptions && a.stored != nil
-	if !tooLarge && (err != nil || !a.mayOverride || !a.starves()) {
-		return err
-	}
-	a.payload, _, err = a.encode(nil, "", false)
-	if err != nil {
-		return err
-	}
-	a.splits = true
-	a.risky, err = c.checkSize(ctx, len(a.payload))
-	return err
-}
-
-// attempt is one call of REF.MERGE.
-type attempt struct {
-	*merge
-	payload  []byte
-	emulated bool
-	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
-
-	hasOptions       bool // the cluster takes MAXAGE, NOCLAIM and SPLIT
-	complete, splits bool
-	coalesces        bool // it has COALESCE
-	mayOverride      bool // the cluster takes the digest "*"
-}
-
-// longestMaxAge is the highest MAXAGE of REF.MERGE, in ms.
-const longestMaxAge = 1 << 40
-
-func (a attempt) command() []any {
-	expected := "*"
-	if !a.splits || !a.mayOverride {
-		expected = digest(a.stored)
-	}
-	args := append(make([]any, 0, 13), "REF.MERGE", a.ref.resource, a.ref.owner, expected, a.payload, "TYPE", a.recordType)
-	if a.complete {
-		args = append(args, "COMPLETE")
-	}
-	if !a.hasOptions {
-		return args
-	}
-	args = append(args, "MAXAGE", min(max(time.Until(a.due).Milliseconds(), 1), longestMaxAge))
-	if a.noClaim {
-		args = append(args, "NOCLAIM")
-	}
-	if a.splits {
-		args = append(args, "SPLIT")
-	}
-	if a.coalesces {
-		args = append(args, "COALESCE")
-	}
-	return args
-}
-
-// sendAttempts sends a batch of merges, either all as REF.MERGE or all emulated, and records their outcomes.
-func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
-	sent := p.c.now()
-	results := make([]result, len(batch))
-	if len(batch) > 0 && batch[0].emulated {
-		forEach(len(batch), concurrency, func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
-	} else {
-		commands := make([][]any, len(batch))
-		for i, a := range batch {
-			commands[i] = a.command()
-			a.split = a.split || a.splits
-		}
-		results = p.c.pipeline(ctx, commands)
-		p.c.window.observe(results)
-	}
-	for i, r := range results {
-		a, err := batch[i], r.err
-		if err == nil {
-			err = p.recordReply(a, r.value, sent)
-		}
-		switch {
-		case err == nil:
-			a.err = nil
-			if a.coalesces && !a.mayOverride {
-				p.c.jobs.coalesce.confirmed.Store(true)
-			}
-			continue
-		case a.coalesces && p.c.jobs.coalesce.lacksOption(err),
-			a.hasOptions && p.c.jobs.mergeOptions.lacksOption(err),
-			!a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
-			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
-		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
-			a.doubt = doubt{since: sent, emulated: a.emulated}
-		}
-		a.fail(err)
-	}
-}
-
-// recordReply records the reply to an attempt.
-func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
-	m := a.merge
-	list, _ := reply.([]any)
-	switch {
-	case len(list) > 0 && list[0] == "merged":
-		var err error
-		m.released, m.last, err = parseRelease(m.ref.resource, list[1:])
-		m.merged = err == nil
-		m.finished = err == nil
-		m.hasReceiptKey = err == nil && a.emulated
-		return err
-	case len(list) >= 3 && list[0] == "changed":
-		m.stored = payloadOf(list[1])
-		m.storedType, _ = list[2].(string)
-		m.conflicts++
-		if m.conflicts == 1 {
-			m.contended = time.Now()
-		}
-	case len(list) == 2 && list[0] == "noref":
-		window, _ := list[1].(int64)
-		if age := p.c.now().Sub(m.doubt.since); m.doubt.exists() && age >= validFor(time.Duration(window)*time.Millisecond) {
-			m.expired = true
-			return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
-		}
-		// The merge is known to have failed only once the session has ended. Until then, a delayed REF.ACQUIRE
-		// could restore the reference and let a delayed REF.MERGE succeed.
-		m.noRef = true
-		if m.noSession {
-			m.doubt = doubt{}
-		}
-	default:
-		return errBadReply
-	}
-	// Nothing was merged when this attempt was sent, but a delayed attempt may still be applied later.
-	if m.doubt.exists() {
-		m.doubt.since = sent
-	}
-	return nil
-}
-
 // splitGenerations returns the generations that successful merges with SPLIT have ended, and that are not stored yet.
 // The reply names only the update's own generation, so this takes those since the reference was acquired.
 func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended []generationID) {
 	var splits []*merge
 	var commands [][]any
 	for _, m := range merges {
-		if m.merged && m.split {
+		if m.state == mergeApplied && m.split {
 			splits = append(splits, m)
 			commands = append(commands, []any{"REF.INSPECT", m.ref.resource})
 		}
 	}
+
 	for i, r := range p.c.pipeline(ctx, commands) {
-		m := splits[i]
+		acquiredIn := splits[i].ref.generation
+		mergedInto := splits[i].receipt.completion.Generation
 		rows, err := decodeAs[[]RecordInfo](r.value, r.err)
 		if err != nil {
-			rows = []RecordInfo{{Generation: m.ref.generation}, {Generation: m.released.Generation - 1}}
+			rows = []RecordInfo{{Generation: acquiredIn}, {Generation: mergedInto - 1}}
 		}
 		for _, row := range rows {
-			if row.Generation >= m.ref.generation && row.Generation < m.released.Generation {
-				ended = append(ended, generationID{resource: m.ref.resource, generation: row.Generation})
+			if acquiredIn <= row.Generation && row.Generation < mergedInto {
+				ended = append(ended, generationID{resource: splits[i].ref.resource, generation: row.Generation})
 			}
 		}
 	}
 	return ended
-}
-
-// digest returns the digest of a payload for REF.MERGE.
-func digest(payload []byte) string {
-	if payload == nil {
-		return ""
-	}
-	sum := sha256.Sum256(payload)
-	return hex.EncodeToString(sum[:])
-}
-
-// The minimum and default values of the nodes' setting resp.max_bulk.
-const (
-	minMaxBulk     = 64 << 10
-	defaultMaxBulk = 16 << 20
-)
-
-// checkSize rejects a payload above the nodes' limit, which would make a node close the connection. risky is
-// set if the limit is unknown because the user may not run CONFIG GET.
-func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error) {
-	if size <= minMaxBulk {
-		return false, nil
-	}
-	limit := c.maxBulk.Load()
-	if int64(size) > limit { // the cached limit is unset, or the nodes may have raised it since
-		var settings struct {
-			MaxBulk string `json:"proto_max_bulk_len"`
-		}
-		reply, err := c.doCancelable(ctx, "CONFIG", "GET", "proto-max-bulk-len")
-		if isUnavailable(err) {
-			return false, withOutcome(ErrNotApplied, err)
-		}
-		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {
-			limit, _ = strconv.ParseInt(settings.MaxBulk, 10, 64)
-			c.maxBulk.Store(limit)
-		}
-	}
-	risky = limit == 0
-	if risky {
-		limit = defaultMaxBulk
-	}
-	if int64(size) > limit {
-		return risky, fmt.Errorf("%w: the record has %d bytes, and the limit is %d (resp.max_bulk)", ErrRecord, size, limit)
-	}
-	return risky, nil
 }

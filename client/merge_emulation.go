@@ -17,7 +17,8 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 	if c.hasMerge.Load() {
 		return true, nil
 	}
-	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "") // a harmless probe: a random owner has no reference
+	// A harmless probe: a random owner has no reference.
+	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "")
 	switch {
 	case needsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
 		return false, nil
@@ -51,86 +52,121 @@ func (r *Reference) receiptKey() string {
 //
 // If no key can mark the merge as applied (see receiptKey), a lost reply ends as an unknown outcome.
 func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
-	// The call may outlive ctx, so it must not read a.merge.
-	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
-	nodelist := "phonon_" + resource + ".nodelist"
-	release := []any{"REF.RELEASE", resource, owner}
-	if a.complete {
-		release = append(release, "COMPLETE")
+	e := &emulatedMerge{
+		resource:   a.ref.resource,
+		owner:      a.ref.owner,
+		holdersKey: "phonon_" + a.ref.resource + ".nodelist",
+		receiptKey: a.ref.receiptKey(),
+		expected:   digest(a.stored),
+		payload:    a.payload,
+		complete:   a.complete,
 	}
-	merged := func(release any) any {
-		list, ok := release.([]any)
-		if !ok { // a repeated REF.RELEASE gets its original reply only if it released the last reference
-			list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
+	value, err := runCancelable(ctx, func() (any, error) {
+		err := c.redis.Watch(ctx, func(tx *redis.Tx) error { return e.run(ctx, tx) }, e.resource, e.holdersKey)
+		if err == nil || errors.Is(err, redis.Nil) || errors.Is(err, redis.TxFailedErr) {
+			return e.reply, nil
 		}
-		return append([]any{"merged"}, list...)
-	}
-
-	value, err := runCancelable(ctx, func() (reply any, _ error) {
-		committing := false
-		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
-			pipe := tx.Pipeline()
-			// Read the "applied" marker last, in case a delayed transaction has just removed the reference.
-			held := pipe.HExists(ctx, nodelist, owner)
-			stored := pipe.Do(ctx, "GET", resource)
-			applied := pipe.Get(ctx, receipt)
-			pipe.Exec(ctx)
-			errs := []error{held.Err(), stored.Err()}
-			window := time.Duration(0)
-			if receipt != "" && !redis.HasErrorPrefix(applied.Err(), "NOPERM") {
-				errs = append(errs, applied.Err())
-				window = emulatedReceiptTTL
-			}
-			for _, err := range errs {
-				if err != nil && !errors.Is(err, redis.Nil) {
-					return err
-				}
-			}
-			reply = []any{"changed", stored.Val(), ""}
-			switch {
-			case window > 0 && applied.Err() == nil:
-				again := tx.Pipeline()
-				answer := again.Do(ctx, release...)
-				_, err := again.Exec(ctx)
-				reply = merged(answer.Val())
-				return err
-			case !held.Val():
-				reply = []any{"noref", window.Milliseconds()}
-				return nil
-			case digest(payloadOf(stored.Val())) != expected:
-				return nil
-			}
-			committing = true
-			pipe = tx.TxPipeline()
-			pipe.Set(ctx, resource, a.payload, 0)
-			if window > 0 {
-				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // NX and PX keep the mirror from copying this marker to Redis
-			}
-			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
-			answer := pipe.Do(ctx, release...)
-			_, err := pipe.Exec(ctx)
-			if err == nil {
-				reply = merged(answer.Val())
-			}
-			return err
-		}, resource, nodelist)
-		switch classified := Classify(err); {
-		case err == nil, errors.Is(err, redis.Nil), errors.Is(err, redis.TxFailedErr):
-			return reply, nil
-		case !committing && isUnavailable(classified):
-			return nil, withOutcome(ErrNotApplied, classified)
-		default:
-			return nil, classified
+		err = Classify(err)
+		if !e.committing && isUnavailable(err) {
+			return nil, withOutcome(ErrNotApplied, err)
 		}
+		return nil, err
 	})
 	return result{value: value, err: err}
+}
+
+// emulatedMerge is the transaction of one attempt. It may outlive its context, so it must not refer to the merge.
+type emulatedMerge struct {
+	resource   string
+	owner      string
+	holdersKey string
+	receiptKey string
+	expected   string // the digest of the stored record
+	payload    []byte
+	complete   bool
+
+	reply      any  // what REF.MERGE would reply
+	committing bool // the transaction may have been sent
+}
+
+// run reads the watched keys, and commits if the reference exists and the record is the expected one.
+func (e *emulatedMerge) run(ctx context.Context, tx *redis.Tx) error {
+	// Read the receipt last, in case a delayed transaction has just removed the reference.
+	pipe := tx.Pipeline()
+	held := pipe.HExists(ctx, e.holdersKey, e.owner)
+	stored := pipe.Do(ctx, "GET", e.resource)
+	receipt := pipe.Get(ctx, e.receiptKey)
+	pipe.Exec(ctx)
+
+	errs := []error{held.Err(), stored.Err()}
+	var receiptTTL time.Duration // 0 if there can be no receipt
+	if e.receiptKey != "" && !redis.HasErrorPrefix(receipt.Err(), "NOPERM") {
+		errs = append(errs, receipt.Err())
+		receiptTTL = emulatedReceiptTTL
+	}
+	for _, err := range errs {
+		if err != nil && !errors.Is(err, redis.Nil) {
+			return err
+		}
+	}
+
+	e.reply = []any{"changed", stored.Val(), ""} // also if WATCH aborts the transaction
+	switch {
+	case receiptTTL > 0 && receipt.Err() == nil: // an earlier attempt was applied
+		again := tx.Pipeline()
+		released := again.Do(ctx, e.releaseCommand()...)
+		_, err := again.Exec(ctx)
+		e.reply = mergedReply(released.Val())
+		return err
+	case !held.Val():
+		e.reply = []any{"noref", receiptTTL.Milliseconds()}
+		return nil
+	case digest(payloadOf(stored.Val())) != e.expected:
+		return nil
+	}
+	return e.commit(ctx, tx, receiptTTL)
+}
+
+// commit writes the record and the receipt, and releases the reference, atomically.
+func (e *emulatedMerge) commit(ctx context.Context, tx *redis.Tx, receiptTTL time.Duration) error {
+	e.committing = true
+	pipe := tx.TxPipeline()
+	pipe.Set(ctx, e.resource, e.payload, 0)
+	if receiptTTL > 0 {
+		// NX and PX keep the mirror from copying the receipt to Redis.
+		pipe.Do(ctx, "SET", e.receiptKey, 1, "NX", "PX", receiptTTL.Milliseconds())
+	}
+	pipe.Do(ctx, "REF.TOUCH", e.resource, e.owner, "MODIFIED")
+	released := pipe.Do(ctx, e.releaseCommand()...)
+	if _, err := pipe.Exec(ctx); err != nil {
+		return err
+	}
+	e.reply = mergedReply(released.Val())
+	return nil
+}
+
+func (e *emulatedMerge) releaseCommand() []any {
+	args := []any{"REF.RELEASE", e.resource, e.owner}
+	if e.complete {
+		args = append(args, "COMPLETE")
+	}
+	return args
+}
+
+// mergedReply converts the reply to REF.RELEASE into that of a successful REF.MERGE.
+func mergedReply(released any) any {
+	list, ok := released.([]any)
+	if !ok { // a repeated REF.RELEASE gets its original reply only if it released the last reference
+		list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
+	}
+	return append([]any{"merged"}, list...)
 }
 
 // deleteReceipts deletes the "applied" marker keys of finished emulated merges. Any that remain expire.
 func (c *Client) deleteReceipts(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	for _, m := range merges {
-		if m.hasReceiptKey && m.ref.receiptKey() != "" {
+		if m.receipt.dialect == dialectEmulated && m.ref.receiptKey() != "" {
 			commands = append(commands, []any{"DEL", m.ref.receiptKey()})
 		}
 	}

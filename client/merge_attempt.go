@@ -1,0 +1,264 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+)
+
+// mergeDialect is the form of REF.MERGE that an attempt uses. It depends on the cluster's release and on the user's
+// permissions. Each dialect includes the features of the one before it.
+type mergeDialect int
+
+const (
+	dialectEmulated mergeDialect = iota + 1 // a transaction instead of the command: see [Client.emulateMerge]
+	dialectBasic                            // TYPE and COMPLETE
+	dialectOptions                          // MAXAGE, NOCLAIM and SPLIT
+	dialectCoalesce                         // COALESCE, which the cluster may yet refuse
+	dialectOverride                         // the digest "*", once the cluster has accepted COALESCE
+)
+
+// probeDialect returns the highest dialect that the cluster supports, up to dialectOptions. The others have no probe.
+func (c *Client) probeDialect(ctx context.Context, resource string) (mergeDialect, error) {
+	native, err := c.supportsMerge(ctx, resource)
+	if !native {
+		return dialectEmulated, err
+	}
+	hasOptions, err := c.supportsMergeOptions(ctx, resource)
+	if !hasOptions {
+		return dialectBasic, err
+	}
+	return dialectOptions, err
+}
+
+// dialectFor returns the dialect of a merge's next attempt, given the result of [Client.probeDialect].
+func (c *Client) dialectFor(m *merge, supported mergeDialect) mergeDialect {
+	switch {
+	case m.doubt.emulated:
+		return dialectEmulated
+	case supported < dialectOptions, c.jobs.coalesce.refusedWithin(coalesceRetry):
+		return supported
+	case c.jobs.coalesce.confirmed.Load():
+		return dialectOverride
+	default:
+		return dialectCoalesce
+	}
+}
+
+// dialectRefused reports whether err means that a node lacks the dialect, and remembers which option it has refused.
+func (c *Client) dialectRefused(d mergeDialect, err error) bool {
+	if d >= dialectCoalesce && c.jobs.coalesce.lacksOption(err) {
+		return true
+	}
+	if d >= dialectOptions && c.jobs.mergeOptions.lacksOption(err) {
+		return true
+	}
+	// The node that replied may not know yet that the upgrade has finished.
+	return d >= dialectBasic && needsUpgrade(err)
+}
+
+// attempt is one call of REF.MERGE.
+type attempt struct {
+	*merge
+	dialect  mergeDialect
+	payload  []byte
+	complete bool // the generation is due, and ends with this merge
+	splits   bool // the payload is the update alone, and starts a record of its own
+	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
+}
+
+func (a attempt) emulated() bool { return a.dialect == dialectEmulated }
+
+// canJoin reports whether the attempt may be sent with a batch whose payloads have size bytes.
+func (a attempt) canJoin(batch []attempt, size int) bool {
+	if len(batch) == 0 {
+		return true
+	}
+	if a.risky || batch[0].risky {
+		return false
+	}
+	return a.emulated() == batch[0].emulated() && size+len(a.payload) <= maxPipelineBytes
+}
+
+// encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
+func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
+	canSplit := a.dialect >= dialectOptions
+	a.payload, a.splits, err = a.encode(a.stored, a.storedType, canSplit)
+	if err != nil {
+		return err
+	}
+	a.risky, err = c.checkSize(ctx, len(a.payload))
+	tooLarge := errors.Is(err, ErrRecord) && canSplit && a.stored != nil
+	starving := err == nil && a.dialect >= dialectOverride && a.starves()
+	if !tooLarge && !starving {
+		return err
+	}
+
+	a.payload, _, err = a.encode(nil, "", false)
+	if err != nil {
+		return err
+	}
+	a.splits = true
+	a.risky, err = c.checkSize(ctx, len(a.payload))
+	return err
+}
+
+// longestMaxAge is the highest MAXAGE of REF.MERGE, in ms.
+const longestMaxAge = 1 << 40
+
+func (a attempt) command() []any {
+	expected := "*"
+	if !a.splits || a.dialect < dialectOverride {
+		expected = digest(a.stored)
+	}
+	args := make([]any, 0, 13)
+	args = append(args, "REF.MERGE", a.ref.resource, a.ref.owner, expected, a.payload, "TYPE", a.recordType)
+	if a.complete {
+		args = append(args, "COMPLETE")
+	}
+	if a.dialect < dialectOptions {
+		return args
+	}
+
+	args = append(args, "MAXAGE", min(max(time.Until(a.due).Milliseconds(), 1), longestMaxAge))
+	if a.noClaim {
+		args = append(args, "NOCLAIM")
+	}
+	if a.splits {
+		args = append(args, "SPLIT")
+	}
+	if a.dialect >= dialectCoalesce {
+		args = append(args, "COALESCE")
+	}
+	return args
+}
+
+// sendAttempts sends a batch of merges, either all as REF.MERGE or all emulated, and records their outcomes.
+func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
+	sent := p.c.now()
+	results := make([]result, len(batch))
+	if len(batch) > 0 && batch[0].emulated() {
+		forEach(len(batch), concurrency, func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
+	} else {
+		commands := make([][]any, len(batch))
+		for i, a := range batch {
+			commands[i] = a.command()
+			a.split = a.split || a.splits
+		}
+		results = p.c.pipeline(ctx, commands)
+		p.c.window.observe(results)
+	}
+
+	for i, r := range results {
+		p.recordResult(batch[i], r, sent)
+	}
+}
+
+// recordResult updates a merge with the reply to an attempt, or with its error.
+func (p *Process) recordResult(a attempt, r result, sent time.Time) {
+	m := a.merge
+	err := r.err
+	if err == nil {
+		err = p.recordReply(a, r.value, sent)
+	}
+
+	switch {
+	case err == nil:
+		m.err = nil
+		if a.dialect == dialectCoalesce {
+			p.c.jobs.coalesce.confirmed.Store(true)
+		}
+	case p.c.dialectRefused(a.dialect, err):
+		m.fail(fmt.Errorf("%w: %w", ErrNotApplied, err))
+	default:
+		mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)
+		if mayBeApplied && !m.doubt.exists() {
+			m.doubt = doubt{since: sent, emulated: a.emulated()}
+		}
+		m.fail(err)
+	}
+}
+
+// recordReply records the reply to an attempt.
+func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
+	m := a.merge
+	list, _ := reply.([]any)
+	switch {
+	case len(list) > 0 && list[0] == "merged":
+		completion, last, err := parseRelease(m.ref.resource, list[1:])
+		if err != nil {
+			return err
+		}
+		m.state = mergeApplied
+		m.receipt = mergeReceipt{completion: completion, endedGeneration: last, dialect: a.dialect}
+		return nil
+	case len(list) >= 3 && list[0] == "changed":
+		storedType, _ := list[2].(string)
+		m.noteConflict(payloadOf(list[1]), storedType)
+	case len(list) == 2 && list[0] == "noref":
+		receiptMs, _ := list[1].(int64)
+		if err := m.noteNoReference(p.c.now(), time.Duration(receiptMs)*time.Millisecond); err != nil {
+			return err
+		}
+	default:
+		return errBadReply
+	}
+
+	// Nothing was merged when this attempt was sent, but a delayed attempt may still be applied later.
+	if m.doubt.exists() {
+		m.doubt.since = sent
+	}
+	return nil
+}
+
+// digest returns the digest of a payload for REF.MERGE.
+func digest(payload []byte) string {
+	if payload == nil {
+		return ""
+	}
+	sum := sha256.Sum256(payload)
+	return hex.EncodeToString(sum[:])
+}
+
+// The minimum and default values of the nodes' setting resp.max_bulk.
+const (
+	minMaxBulk     = 64 << 10
+	defaultMaxBulk = 16 << 20
+)
+
+// checkSize rejects a payload above the nodes' limit, which would make a node close the connection. risky is
+// set if the limit is unknown because the user may not run CONFIG GET.
+func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error) {
+	if size <= minMaxBulk {
+		return false, nil
+	}
+
+	limit := c.maxBulk.Load()
+	if int64(size) > limit { // the cached limit is unset, or the nodes may have raised it since
+		var settings struct {
+			MaxBulk string `json:"proto_max_bulk_len"`
+		}
+		reply, err := c.doCancelable(ctx, "CONFIG", "GET", "proto-max-bulk-len")
+		if isUnavailable(err) {
+			return false, withOutcome(ErrNotApplied, err)
+		}
+		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {
+			limit, _ = strconv.ParseInt(settings.MaxBulk, 10, 64)
+			c.maxBulk.Store(limit)
+		}
+	}
+
+	risky = limit == 0
+	if risky {
+		limit = defaultMaxBulk
+	}
+	if int64(size) > limit {
+		return risky, fmt.Errorf("%w: the record has %d bytes, and the limit is %d (resp.max_bulk)", ErrRecord, size, limit)
+	}
+	return risky, nil
+}
