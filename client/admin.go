@@ -73,7 +73,8 @@ type Group struct {
 	HomeRegion   string    `json:"home_region"` // the region where the leader should run
 	Term         uint64    `json:"term"`
 	Replicas     []Replica `json:"replicas"`
-	Pinned       string    `json:"pinned,omitempty"` // the node outside the home region to which an operator has pinned leadership
+	// The node outside the home region to which an operator has pinned leadership.
+	Pinned string `json:"pinned,omitempty"`
 }
 
 // Replica is one node's copy of a group.
@@ -299,7 +300,9 @@ func readAs[T any](ctx context.Context, c *Client, args ...any) (T, error) {
 func (c *Client) read(ctx context.Context, args ...any) (v any, err error) {
 	for range readAttempts {
 		v, err = c.Do(ctx, args...)
-		if _, replied := errors.AsType[redis.Error](err); replied || !errors.Is(err, ErrUnknownOutcome) || ctx.Err() != nil {
+		_, replied := errors.AsType[redis.Error](err)
+		replyLost := !replied && errors.Is(err, ErrUnknownOutcome)
+		if !replyLost || ctx.Err() != nil {
 			break
 		}
 	}

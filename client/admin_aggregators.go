@@ -26,7 +26,8 @@ func (a Admin) Aggregator(ctx context.Context, name string) (AggregatorInfo, err
 	if redis.HasErrorPrefix(err, "NOAGGREGATOR") || needsUpgrade(err) {
 		err = redis.Nil
 	}
-	info.Name, info.DB = name, a.DB()
+	info.Name = name
+	info.DB = a.DB()
 	return info, err
 }
 

@@ -82,6 +82,7 @@ func (a Admin) Stats(ctx context.Context) (s Stats, _ error) {
 	if err != nil {
 		return s, err
 	}
+
 	var reported struct {
 		Databases []struct {
 			DeadLetters string `json:"dead_letters"` // a string is empty if the field is missing
@@ -120,6 +121,7 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 			others = append(others, d.DB)
 		}
 	}
+
 	// Database 0 is always asked, so that a missing permission for the list is reported. A second one shows whether
 	// SELECT is permitted, before all others would be denied too.
 	first := append([]int{0}, others[:min(len(others), 1)]...)
@@ -132,6 +134,7 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 			calls.Go(func() { lists[i], errs[i] = list(a.In(db)) })
 		}
 		calls.Wait()
+
 		for i, err := range errs {
 			switch {
 			case err == nil:

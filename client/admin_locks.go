@@ -120,9 +120,10 @@ func (f LockFilter) only(locks []LockInfo) []LockInfo {
 	other := func(owner, sender, session string) bool {
 		addr, name, _ := strings.Cut(sender, " ")
 		names := []string{owner, sender, session, addr, name}
-		return f.Holder != "" && !slices.Contains(names, f.Holder) || !slices.ContainsFunc(names, func(name string) bool {
-			return strings.Contains(name, f.Client)
-		})
+		if f.Holder != "" && !slices.Contains(names, f.Holder) {
+			return true
+		}
+		return !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, f.Client) })
 	}
 	for i := range locks {
 		l := &locks[i]
@@ -154,6 +155,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	if f.NoTTL {
 		args = append(args, "NOTTL")
 	}
+
 	all, at := []LockInfo{}, map[string]int{}
 	for {
 		list, next, err := a.lockPage(ctx, args)
@@ -171,8 +173,10 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 				all[i] = l
 			}
 		}
+
 		args[1] = next
-		if next == "0" || limited && len(all) >= f.Most {
+		enough := limited && len(all) >= f.Most
+		if next == "0" || enough {
 			return f.only(all), nil
 		}
 		pageSize = min(2*pageSize, lockPageSize)
@@ -253,10 +257,14 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	if q.MaxClients > 0 {
 		args = append(args, "CLIENTS", q.MaxClients)
 	}
+
 	list, err := readAs[[]LockInfo](ctx, a.c, args...)
 	for i := range list {
 		l := &list[i]
-		l.DB, l.HolderCount, l.WaiterCount = a.DB(), max(l.HolderCount, len(l.Holders)), max(l.WaiterCount, len(l.Queue)) // older leaders do not count
+		l.DB = a.DB()
+		// Older leaders do not count.
+		l.HolderCount = max(l.HolderCount, len(l.Holders))
+		l.WaiterCount = max(l.WaiterCount, len(l.Queue))
 	}
 	return list, err
 }
@@ -264,7 +272,8 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 // Lock describes a lock or semaphore. It returns [redis.Nil] if it is not held.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 	l, err := readAs[LockInfo](ctx, a.c, "LOCK.INFO", key)
-	l.Key, l.DB = key, a.DB()
+	l.Key = key
+	l.DB = a.DB()
 	return l, err
 }
 
@@ -306,7 +315,8 @@ type Resource struct {
 // Resources lists up to count referenced resources, most references first.
 func (a Admin) Resources(ctx context.Context, count int) ([]Resource, error) {
 	list, err := readAs[[]Resource](ctx, a.c, "REF.LIST", "COUNT", count)
-	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) }) // the reply is sorted only within each group
+	// The reply is sorted only within each group.
+	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) })
 	for i := range list {
 		list[i].DB = a.DB()
 	}

@@ -53,7 +53,11 @@ type RecordInfo struct {
 
 // CompareRecords orders records by descending age, for [slices.SortFunc]. Those of unknown age come last.
 func CompareRecords(x, y RecordInfo) int {
-	return cmp.Or(cmp.Compare(y.AgeMs, x.AgeMs), cmp.Compare(x.Resource, y.Resource), cmp.Compare(x.DB, y.DB), cmp.Compare(x.Generation, y.Generation))
+	return cmp.Or(
+		cmp.Compare(y.AgeMs, x.AgeMs),
+		cmp.Compare(x.Resource, y.Resource),
+		cmp.Compare(x.DB, y.DB),
+		cmp.Compare(x.Generation, y.Generation))
 }
 
 // RecordFilter selects records. An empty field matches all.
@@ -93,7 +97,8 @@ func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo
 			continue
 		}
 		// The server cannot select by attempts, so the list grows until it has enough failing records, or all.
-		for page := (RecordFilter{State: state, Type: f.Type, Prefix: f.Prefix, Count: count}); ; page.Count = min(page.Count, AllRecords/8) * 8 {
+		page := RecordFilter{State: state, Type: f.Type, Prefix: f.Prefix, Count: count}
+		for {
 			list, err := a.Records(ctx, page)
 			if err != nil {
 				return nil, err
@@ -104,6 +109,7 @@ func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo
 				all = append(all, list...)
 				break
 			}
+			page.Count = min(page.Count, AllRecords/8) * 8
 		}
 	}
 	return oldestRecords(all, count), nil
@@ -135,6 +141,7 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 	if len(rows) == 0 {
 		return r, redis.Nil
 	}
+
 	var rest struct {
 		Payload string `json:"payload"`
 	}

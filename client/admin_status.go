@@ -17,18 +17,20 @@ type Status struct {
 	// DefaultPlacement is the placement of keys that match no rule: "primary" (the first region) or "spread"
 	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Release 0.1.0 reports neither,
 	// and always spreads keys.
-	DefaultPlacement string   `json:"default_placement,omitempty"`
-	PlacementRules   string   `json:"placement_rules,omitempty"`
-	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated regions that only vote; not counted in Regions
-	UptimeSeconds    int64    `json:"uptime_seconds"`
-	Regions          int      `json:"regions"`
-	Nodes            int      `json:"nodes"`
-	Groups           int      `json:"groups"`
-	Healthy          bool     `json:"healthy"`                  // every group is readable and writable
-	LastBackup       int64    `json:"last_backup,omitempty"`    // Unix seconds of the last successful backup; 0 if none
-	BackTo           string   `json:"back_to,omitempty"`        // during an upgrade, the release to which rollback is still possible
-	MembersPaused    bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
-	Warnings         []string `json:"warnings"`
+	DefaultPlacement string `json:"default_placement,omitempty"`
+	PlacementRules   string `json:"placement_rules,omitempty"`
+	// Comma-separated regions that only vote; not counted in Regions.
+	WitnessRegions string `json:"witness_regions,omitempty"`
+	UptimeSeconds  int64  `json:"uptime_seconds"`
+	Regions        int    `json:"regions"`
+	Nodes          int    `json:"nodes"`
+	Groups         int    `json:"groups"`
+	Healthy        bool   `json:"healthy"`               // every group is readable and writable
+	LastBackup     int64  `json:"last_backup,omitempty"` // Unix seconds of the last successful backup; 0 if none
+	// During an upgrade, the release to which rollback is still possible.
+	BackTo        string   `json:"back_to,omitempty"`
+	MembersPaused bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
+	Warnings      []string `json:"warnings"`
 	// Health has the health of each group. Release 0.2.0 and earlier do not report it.
 	Health []GroupHealth `json:"health,omitempty"`
 
@@ -89,7 +91,8 @@ type GroupHealth struct {
 	// FatalNodes and FatalRegions are the failures that the survival goal covers, but that would stop the group.
 	FatalNodes   []string `json:"fatal_nodes,omitempty"`
 	FatalRegions []string `json:"fatal_regions,omitempty"`
-	Pinned       string   `json:"pinned,omitempty"` // the node outside the home region to which an operator has pinned leadership
+	// The node outside the home region to which an operator has pinned leadership.
+	Pinned string `json:"pinned,omitempty"`
 }
 
 // NeededNode is a node without which a group would become unavailable.
@@ -144,7 +147,8 @@ func (s Status) unready() []UnreadyNode {
 	list := slices.Clone(s.UnreadyNodes)
 	for _, g := range s.Health {
 		for _, r := range g.Replicas {
-			if r.Trouble != "" && !strings.HasSuffix(r.Trouble, " disk") && !slices.ContainsFunc(list, func(n UnreadyNode) bool { return n.Node == r.Node }) {
+			listed := slices.ContainsFunc(list, func(n UnreadyNode) bool { return n.Node == r.Node })
+			if r.Trouble != "" && !strings.HasSuffix(r.Trouble, " disk") && !listed {
 				list = append(list, UnreadyNode{Node: r.Node, Why: r.Trouble, Down: r.Trouble == "does not answer"})
 			}
 		}

@@ -42,7 +42,8 @@ type AggregatorOptions[K Key, V any] struct {
 	StoreTimeout time.Duration
 	// TTL is how long after this process has died another one takes over storing. Default [DefaultAggregatorTTL].
 	TTL time.Duration
-	// OnError is called with the errors that occur in the background, and must not wait for Close. By default, they are logged.
+	// OnError is called with the errors that occur in the background, and must not wait for Close. By default, they are
+	// logged.
 	OnError func(error)
 }
 
@@ -76,14 +77,25 @@ type source[K Key] struct {
 	told    bool // the application has seen that the chain is lost
 }
 
+// coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
+func (s *source[K]) coveredBy(at Position) bool {
+	if s.counted.IsZero() || at == s.counted {
+		return true
+	}
+	return !at.IsZero() && at.after(s.counted)
+}
+
 // NewAggregator declares an aggregator, and starts to store it if o says how. It returns an error that wraps [ErrConfig]
 // if another process has declared a field with another operator, or if the cluster's release is too old. If the cluster
 // is unavailable, the declaration is repeated in the background.
-func NewAggregator[K Key, V any](ctx context.Context, c *Client, name string, o AggregatorOptions[K, V]) (*Aggregator[K, V], error) {
+func NewAggregator[K Key, V any](
+	ctx context.Context, c *Client, name string, o AggregatorOptions[K, V],
+) (*Aggregator[K, V], error) {
 	s, err := newSchema(name, reflect.TypeFor[V]())
 	if err = cmp.Or(err, o.complete(name)); err != nil {
 		return nil, err
 	}
+
 	a := &Aggregator[K, V]{
 		cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError},
 		sources: map[string]*source[K]{},
@@ -94,6 +106,7 @@ func NewAggregator[K Key, V any](ctx context.Context, c *Client, name string, o 
 	if err := a.cluster.declare(ctx); err != nil && (!isUnavailable(err) || ctx.Err() != nil) {
 		return nil, err
 	}
+
 	a.sender = newSender[K](a.cluster)
 	if stores {
 		a.storer = newStorer(context.WithoutCancel(ctx), a.cluster, o)
@@ -103,7 +116,9 @@ func NewAggregator[K Key, V any](ctx context.Context, c *Client, name string, o 
 
 // complete checks the options, and fills in the defaults.
 func (o *AggregatorOptions[K, V]) complete(name string) error {
-	o.Every, o.StoreTimeout, o.TTL = cmp.Or(o.Every, DefaultInterval), cmp.Or(o.StoreTimeout, DefaultStoreTimeout), cmp.Or(o.TTL, DefaultAggregatorTTL)
+	o.Every = cmp.Or(o.Every, DefaultInterval)
+	o.StoreTimeout = cmp.Or(o.StoreTimeout, DefaultStoreTimeout)
+	o.TTL = cmp.Or(o.TTL, DefaultAggregatorTTL)
 	if o.OnError == nil {
 		o.OnError = func(err error) { slog.Error("phonond: aggregator failed", "name", name, "error", err) }
 	}
@@ -173,7 +188,9 @@ func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) 
 	case at == s.last && slices.Equal(a.event.keys, s.event.keys) && slices.Equal(a.event.values, s.event.values):
 		return nil // the same event again
 	case !at.after(s.last):
-		return fmt.Errorf("%w: the positions of %s must increase, but %v follows %v; for an event with several keys, use AddManyFrom", ErrRecord, s.chain.name, at, s.last)
+		return fmt.Errorf(
+			"%w: the positions of %s must increase, but %v follows %v; for an event with several keys, use AddManyFrom",
+			ErrRecord, s.chain.name, at, s.last)
 	case at.after(s.counted):
 		a.sender.add(s.chain, &a.event, at)
 		s.counted = at
@@ -187,7 +204,11 @@ func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) 
 func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 	e := &a.event
 	width := len(a.cluster.schema.columns)
-	e.keys, e.values, e.size = e.keys[:0], slices.Grow(e.values[:0], width*len(rows))[:width*len(rows)], 0
+	cells := width * len(rows)
+	e.keys = e.keys[:0]
+	e.values = slices.Grow(e.values[:0], cells)[:cells]
+	e.size = 0
+
 	for i := range rows {
 		a.current = rows[i].Values
 		e.keys = append(e.keys, rows[i].Key)
@@ -203,6 +224,7 @@ func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 		}
 		e.size += size
 	}
+
 	if len(rows) > a.sender.batchRows || e.size > 4*batchBytes {
 		return fmt.Errorf("%w: one event may have at most %d rows and 4 MiB", ErrRecord, a.sender.batchRows)
 	}
@@ -229,6 +251,7 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 	if err != nil && !errors.Is(err, redis.Nil) {
 		return at, err
 	}
+
 	a.sender.mu.Lock()
 	defer a.sender.mu.Unlock()
 	switch s := a.sources[name]; {
@@ -236,7 +259,7 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 	case s.chain.lost == nil && s.chain.acknowledged == cell:
 		s.last = Position{}
 		return s.counted, nil
-	case s.chain.lost == nil && (s.counted.IsZero() || at == s.counted || !at.IsZero() && at.after(s.counted)): // another reader is ahead
+	case s.chain.lost == nil && s.coveredBy(at): // another reader is ahead
 	default: // a caller that only reports its progress would skip the lost events
 		s.told = true
 		if s.chain.lost == nil {
@@ -249,7 +272,8 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 }
 
 // Flush returns when everything that was added is durable in the cluster. If it makes no progress for
-// [Config.Timeout], it returns [ErrUnknownOutcome]. The events are still being sent: flush again, and do not add them again.
+// [Config.Timeout], it returns [ErrUnknownOutcome]. The events are still being sent: flush again, and do not add them
+// again.
 func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.sender.flush(ctx); err != nil {
 		return err
@@ -308,7 +332,9 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 	if a.confirm.Load() {
 		args = append(args, "CONFIRM")
 	}
-	switch _, err := a.c.doCancelable(ctx, args...); {
+
+	_, err := a.c.doCancelable(ctx, args...)
+	switch {
 	case needsUpgrade(err):
 		return fmt.Errorf("%w: aggregators need phonond 0.5.0 or later on all nodes: %w", ErrConfig, err)
 	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):

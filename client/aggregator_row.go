@@ -96,12 +96,14 @@ func newColumn(f reflect.StructField) (c column, _ error) {
 	if !f.IsExported() || !slices.Contains([]string{"sum", "min", "max", "last"}, c.operator) {
 		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` whose operator is sum, min, max or last")
 	}
+
 	t := f.Type
 	c.pointer = t.Kind() == reflect.Pointer
 	if c.pointer {
 		t = t.Elem()
 	}
-	c.kind, c.bytes = t.Kind(), t == reflect.TypeFor[Bytes]()
+	c.kind = t.Kind()
+	c.bytes = t == reflect.TypeFor[Bytes]()
 	switch {
 	case c.kind == reflect.Int:
 		c.kind = reflect.Int64
@@ -120,7 +122,7 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 		if c.pointer {
 			f = f.Elem()
 		}
-		*v = (value{present: f.IsValid()})
+		*v = value{present: f.IsValid()}
 		switch {
 		case !v.present:
 		case c.kind == reflect.Int64:
@@ -128,7 +130,8 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 		case c.kind == reflect.String:
 			v.text = f.String()
 			if len(v.text) > maxCell-2 {
-				return 0, fmt.Errorf("%w: the value of %s has %d bytes, and the limit is %d", ErrRecord, c.name, len(v.text), maxCell-2)
+				return 0, fmt.Errorf("%w: the value of %s has %d bytes, and the limit is %d",
+					ErrRecord, c.name, len(v.text), maxCell-2)
 			}
 			size += len(v.text)
 		default:
@@ -144,13 +147,14 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 // merge adds next to row. It returns false, and changes nothing, if a sum would overflow.
 func (s *schema) merge(row, next []value) bool {
 	for i := range s.columns {
-		a, b := &row[i], &next[i]
-		if s.columns[i].operator == "sum" && ((a.integer+b.integer > a.integer) != (b.integer > 0) || math.IsInf(a.float+b.float, 0)) {
+		if s.columns[i].operator == "sum" && sumOverflows(&row[i], &next[i]) {
 			return false
 		}
 	}
+
 	for i := range s.columns {
-		switch a, b, op := &row[i], &next[i], s.columns[i].operator; {
+		a, b, op := &row[i], &next[i], s.columns[i].operator
+		switch {
 		case !b.present:
 		case op == "sum":
 			a.present = true
@@ -167,6 +171,11 @@ func (s *schema) merge(row, next []value) bool {
 		}
 	}
 	return true
+}
+
+func sumOverflows(a, b *value) bool {
+	wraps := (a.integer+b.integer > a.integer) != (b.integer > 0)
+	return wraps || math.IsInf(a.float+b.float, 0)
 }
 
 // encode returns the cell of a value. A sum of 0 is left out, so that a worker that lacks the field can store the row.
@@ -312,5 +321,6 @@ func (p Position) cell() string {
 
 // after reports whether p is later than a position of the same kind, or than the zero value.
 func (p Position) after(q Position) bool {
-	return q.IsZero() || p.offset > q.offset || p.millis > q.millis || p.millis == q.millis && p.sequence > q.sequence
+	laterInStream := p.millis > q.millis || p.millis == q.millis && p.sequence > q.sequence
+	return q.IsZero() || p.offset > q.offset || laterInStream
 }

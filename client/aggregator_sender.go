@@ -14,9 +14,12 @@ import (
 const (
 	// Events are combined for this long before they are sent. A process that dies loses a writer's unsent events, whereas
 	// those of a source are read again.
-	writerLinger, sourceLinger = 250 * time.Millisecond, time.Second
+	writerLinger = 250 * time.Millisecond
+	sourceLinger = time.Second
 	// A batch is one AGG.ADD. It ends at any of these limits, so that it does not hold up the cluster's other clients.
-	batchRows, batchCells, batchBytes = 16384, 100_000, 1 << 20
+	batchRows  = 16384
+	batchCells = 100_000
+	batchBytes = 1 << 20
 	// maxBatches is how many full batches a sender holds. Then adding waits.
 	maxBatches = 8
 	// One attempt sends about pipelinedBatches full batches, so that even a busy cluster answers it within the timeout.
@@ -102,7 +105,8 @@ func (s *sender[K]) lockWithRoom(ctx context.Context) error {
 	s.mu.Lock()
 	if s.full() && !s.await(ctx, func() bool { return s.closed || !s.full() }) {
 		defer s.mu.Unlock()
-		return endedBy(ctx, withOutcome(ErrNotApplied, fmt.Errorf("%w: %s holds too many unsent events: %w", ErrBackpressure, s.cluster.schema.name, s.reason())))
+		err := fmt.Errorf("%w: %s holds too many unsent events: %w", ErrBackpressure, s.cluster.schema.name, s.reason())
+		return endedBy(ctx, withOutcome(ErrNotApplied, err))
 	}
 	if s.closed {
 		s.mu.Unlock()
@@ -123,7 +127,8 @@ func (s *sender[K]) await(ctx context.Context, holds func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.cluster.c.timeout)
 	defer cancel()
 	defer context.AfterFunc(s.cluster.c.open, cancel)()
-	for signal(s.wake); !holds() && ctx.Err() == nil; {
+	signal(s.wake)
+	for !holds() && ctx.Err() == nil {
 		changed := s.changed
 		s.mu.Unlock()
 		select {
@@ -150,6 +155,7 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 		c.open = b
 		signal(s.wake)
 	}
+
 	width := len(schema.columns)
 	grown := schema.hasText
 	for n, key := range e.keys {
@@ -163,8 +169,10 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 		}
 	}
 	if grown {
-		b.size, s.bytes = b.size+e.size, s.bytes+e.size
+		b.size += e.size
+		s.bytes += e.size
 	}
+
 	b.position = at
 	if len(b.keys) >= s.batchRows || b.size >= batchBytes {
 		s.seal(c)
@@ -198,17 +206,22 @@ func (s *sender[K]) flush(ctx context.Context) error {
 		}
 		awaited = append(awaited, c.sealed...)
 	}
+
 	ended := func(b *batch[K]) bool { return b.ended }
 	before := s.changed
-	for waiting := 0; len(awaited) > 0 && len(awaited) != waiting; awaited = slices.DeleteFunc(awaited, ended) {
-		waiting = len(awaited)
+	for len(awaited) > 0 {
+		waiting := len(awaited)
 		s.await(ctx, func() bool {
-			return slices.ContainsFunc(awaited, ended) || s.changed != before && errors.Is(s.failure, ErrConfig)
+			refused := s.changed != before && errors.Is(s.failure, ErrConfig)
+			return refused || slices.ContainsFunc(awaited, ended)
 		})
+		awaited = slices.DeleteFunc(awaited, ended)
+		if len(awaited) == waiting {
+			return endedBy(ctx, fmt.Errorf("%w: events of %s are not durable yet, and will be sent again: %w",
+				ErrUnknownOutcome, s.cluster.schema.name, s.reason()))
+		}
 	}
-	if len(awaited) > 0 {
-		return endedBy(ctx, fmt.Errorf("%w: events of %s are not durable yet, and will be sent again: %w", ErrUnknownOutcome, s.cluster.schema.name, s.reason()))
-	}
+
 	err := s.dropped
 	s.dropped = nil
 	return err
@@ -227,7 +240,8 @@ func (s *sender[K]) abandon() {
 	rows := s.rows
 	s.mu.Unlock()
 	if rows > 0 {
-		s.cluster.report(fmt.Errorf("%w before the aggregator %s: %d unsent rows are lost unless they have a source", ErrClosed, s.cluster.schema.name, rows))
+		s.cluster.report(fmt.Errorf("%w before the aggregator %s: %d unsent rows are lost unless they have a source",
+			ErrClosed, s.cluster.schema.name, rows))
 	}
 }
 
@@ -250,6 +264,7 @@ func (s *sender[K]) run(ctx context.Context) {
 			}
 			continue
 		}
+
 		failure := s.send(ctx, due)
 		if failure == nil {
 			backoff = retryEvery
@@ -279,13 +294,15 @@ func (s *sender[K]) collect() (due []sending[K], next time.Duration) {
 			}
 			s.seal(c)
 		}
+
 		previous := c.acknowledged
 		for i, b := range c.sealed {
 			room -= len(b.keys)
 			if i > 0 && (s.failure != nil || room < 0) {
 				break
 			}
-			due, previous = append(due, sending[K]{chain: c, batch: b, name: c.name, previous: previous, first: i == 0}), b.position.cell()
+			due = append(due, sending[K]{chain: c, batch: b, name: c.name, previous: previous, first: i == 0})
+			previous = b.position.cell()
 		}
 	}
 	return due, next
@@ -343,7 +360,8 @@ func (s *sender[K]) command(d sending[K]) []any {
 		kind = "WRITER"
 	}
 	args := make([]any, 0, 6+len(schema.fields)+len(b.keys)+len(b.values))
-	args = append(append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell()), schema.fields...)
+	args = append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell())
+	args = append(args, schema.fields...)
 	for n, key := range b.keys {
 		args = append(args, encodeKey(key))
 		for i := range schema.columns {
@@ -357,9 +375,11 @@ func (s *sender[K]) command(d sending[K]) []any {
 // A source's events up to that position are counted, even if another reader has sent them.
 func (s *sender[K]) observe(d sending[K], position string) {
 	c := d.chain
-	switch i := slices.IndexFunc(c.sealed, func(b *batch[K]) bool { return b.position.cell() == position }); {
+	i := slices.IndexFunc(c.sealed, func(b *batch[K]) bool { return b.position.cell() == position })
+	switch {
 	case i >= 0:
-		c.acknowledged, c.acknowledgedAt = position, s.cluster.c.now()
+		c.acknowledged = position
+		c.acknowledgedAt = s.cluster.c.now()
 		s.end(c, c.sealed[:i+1])
 	case !d.first:
 	case c == s.writer:
@@ -392,7 +412,8 @@ func (s *sender[K]) doubtfulBatches() []*batch[K] {
 
 // checkWriter replaces the writer before the cluster may forget it. A first batch would otherwise be applied again.
 func (s *sender[K]) checkWriter() {
-	switch doubtful, now := s.doubtfulBatches(), s.cluster.c.now(); {
+	doubtful, now := s.doubtfulBatches(), s.cluster.c.now()
+	switch {
 	case len(doubtful) == 0 && now.Sub(s.writer.acknowledgedAt) > writerTime/2:
 		s.renameWriter()
 	case len(doubtful) > 0 && s.writer.acknowledged == "" && now.Sub(doubtful[0].doubtfulSince) > writerTime:
@@ -413,5 +434,7 @@ func (s *sender[K]) replaceWriter() {
 }
 
 func (s *sender[K]) renameWriter() {
-	s.writer.name, s.writer.acknowledged, s.writer.acknowledgedAt = randomID()+randomID(), "", s.cluster.c.now()
+	s.writer.name = randomID() + randomID()
+	s.writer.acknowledged = ""
+	s.writer.acknowledgedAt = s.cluster.c.now()
 }

@@ -61,6 +61,7 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 			tx.close(ctx)
 		}
 	}()
+
 	tx.dialect, err = g.findDialect(ctx, tx.conn)
 	if err != nil {
 		return nil, false, err
@@ -70,7 +71,9 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 			return nil, false, err
 		}
 	}
-	read, last := tx.sql(readGuard), int64(0)
+
+	var last int64
+	read := tx.sql(readGuard)
 	if tx.dialect == mysql {
 		read += " FOR UPDATE"
 	}
@@ -79,9 +82,10 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 	}
 	switch {
 	case last == -generation:
-		return nil, false, fmt.Errorf("%w: Store has committed the transaction, so generation %d may be partly stored; remove the commit or DDL "+
-			"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
-			"phonond_aggregators to %d", ErrConfig, generation, generation-1)
+		return nil, false, fmt.Errorf(
+			"%w: Store has committed the transaction, so generation %d may be partly stored; remove the commit or DDL "+
+				"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
+				"phonond_aggregators to %d", ErrConfig, generation, generation-1)
 	case max(last, -last) >= generation:
 		return tx, true, nil
 	}
@@ -93,7 +97,8 @@ func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) 
 		return known, nil
 	}
 	var version string
-	switch err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version); {
+	err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version)
+	switch {
 	case err != nil && conn.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) != nil:
 		return 0, err
 	case err != nil:
@@ -112,16 +117,22 @@ func (tx *guardedTx) lock(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	var settings []string
 	lock := lockGuard
 	timeout := strconv.FormatInt(min(milliseconds(tx.guard.timeout), math.MaxInt32), 10)
 	switch tx.dialect {
 	case postgres: // at the commit, a deferred constraint would not tell which row is at fault
-		settings = []string{"SET LOCAL statement_timeout = " + timeout, "SET LOCAL idle_in_transaction_session_timeout = " + timeout, "SET CONSTRAINTS ALL IMMEDIATE"}
+		settings = []string{
+			"SET LOCAL statement_timeout = " + timeout,
+			"SET LOCAL idle_in_transaction_session_timeout = " + timeout,
+			"SET CONSTRAINTS ALL IMMEDIATE",
+		}
 	case mysql:
 		settings = []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}
 		lock = lockMySQLGuard
 	}
+
 	for _, statement := range settings {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
 			return err
@@ -174,7 +185,9 @@ func (tx *guardedTx) write(ctx context.Context, store func() error) (rejection, 
 		_, err = tx.ExecContext(ctx, "RELEASE SAVEPOINT phonond_rows")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the transaction has ended or failed in Store, which must neither commit, roll back nor ignore errors: %w", errors.Join(rejection, err))
+		return nil, fmt.Errorf(
+			"the transaction has ended or failed in Store, which must neither commit, roll back nor ignore errors: %w",
+			errors.Join(rejection, err))
 	}
 	return rejection, nil
 }
@@ -233,7 +246,8 @@ func concernsRow(err error) bool {
 			return code.CanInt() && slices.Contains(sqliteRowCodes, code.Int())
 		}
 	}
+
 	// pgx and database/sql check the range of an integer before they send it.
-	return slices.ContainsFunc([]string{"than maximum value for int", "than minimum value for int", "values with high bit set"},
-		func(text string) bool { return strings.Contains(err.Error(), text) })
+	rangeErrors := []string{"than maximum value for int", "than minimum value for int", "values with high bit set"}
+	return slices.ContainsFunc(rangeErrors, func(text string) bool { return strings.Contains(err.Error(), text) })
 }

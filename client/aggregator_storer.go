@@ -15,7 +15,8 @@ import (
 
 const (
 	// How often a worker asks for a generation: usually, and while it leaves.
-	claimInterval, leaveInterval = time.Second, 100 * time.Millisecond
+	claimInterval = time.Second
+	leaveInterval = 100 * time.Millisecond
 	// expiryMargin is how long after its TTL the cluster may end the session of a dead worker.
 	expiryMargin = 2 * time.Second
 	// maxOverdueAttempts is how many attempts may still run after their deadline. Each keeps a connection.
@@ -61,6 +62,7 @@ func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o 
 	if o.DB != nil {
 		s.guard = &guard{db: o.DB, number: cluster.c.options.DB, name: cluster.schema.name, timeout: o.StoreTimeout}
 	}
+
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.turn <- struct{}{}
 	go func() {
@@ -72,14 +74,17 @@ func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o 
 }
 
 func (s *storer[K, V]) run(ctx context.Context) {
-	for reported := ""; !s.left.Load() && ctx.Err() == nil; {
+	reported := ""
+	for !s.left.Load() && ctx.Err() == nil {
 		claim, err := s.claim(ctx)
 		wait := min(cmp.Or(claim.delay, s.o.Every), jitter(claimInterval))
 		if claim.token != 0 {
-			if err = s.store(ctx, claim); err == nil {
+			err = s.store(ctx, claim)
+			if err == nil {
 				wait = 0
 			}
 		}
+
 		switch {
 		case err != nil && err.Error() != reported && ctx.Err() == nil:
 			reported = err.Error()
@@ -109,7 +114,8 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	s.turn <- struct{}{}
 	stop()
 	if err = s.storeRest(ctx); err != nil {
-		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w", ErrPending, s.cluster.schema.name, causeError{err})
+		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w",
+			ErrPending, s.cluster.schema.name, causeError{err})
 	}
 	if s.process != nil {
 		s.process.Close(ctx) // if that fails, the session expires
@@ -120,7 +126,8 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 func (s *storer[K, V]) storeRest(ctx context.Context) error {
 	// After this time, the workers that are still registered were alive when this one began to leave.
 	certain := time.Now().Add(s.o.TTL + expiryMargin)
-	for last := int64(0); ; {
+	last := int64(0)
+	for {
 		claim, err := s.claim(ctx)
 		last = cmp.Or(last, claim.newest)
 		switch {
@@ -153,13 +160,16 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 		}
 		s.process.registerOwner(s.owner) // the process holds nothing that it could lose, so it replaces a lost session
 	}
+
 	options := []any{"EVERY", milliseconds(s.o.Every)}
 	if s.left.Load() {
 		options = append(options, "LEAVE")
 	}
 	reply, err := replyAs[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
 		session := s.process.ID()
-		r := s.cluster.pipeline(ctx, [][]any{slices.Concat([]any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}, options, s.cluster.schema.fields)})[0]
+		args := []any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}
+		args = slices.Concat(args, options, s.cluster.schema.fields)
+		r := s.cluster.pipeline(ctx, [][]any{args})[0]
 		if err := s.process.wrapSessionLost(session, r.err); errors.Is(err, ErrSessionLost) {
 			signal(s.process.renewNow)
 			return nil, withOutcome(ErrNotApplied, err)
@@ -199,6 +209,7 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 		cancel(fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout))
 	})
 	defer a.deadline.Stop()
+
 	ended := make(chan error, 1)
 	s.running.Add(1)
 	go func() {
@@ -212,6 +223,7 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 		}()
 		err = a.run(limited)
 	}()
+
 	var err error
 	select {
 	case err = <-ended:
@@ -221,7 +233,8 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	if err == nil {
 		return nil
 	}
-	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err)) // the next claim replaces this one anyway
+	// The next claim replaces this one anyway.
+	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err))
 	return fmt.Errorf("store generation %d: %w", claim.oldest, err)
 }
 
@@ -285,6 +298,7 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 	if stored {
 		return tx.positions, nil
 	}
+
 	write := func(rows []Row[K, V], _ string) (rejection, err error) {
 		return tx.write(ctx, func() error { return a.o.Store(ctx, tx.Tx, rows) })
 	}
@@ -292,7 +306,8 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
 			return err
 		}
-		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) { // after the commit, a retry would skip them
+		// After the commit, a retry would skip them.
+		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) {
 			if r.err != nil {
 				return r.err
 			}
@@ -303,6 +318,7 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 	if err != nil {
 		return "", err
 	}
+
 	if a.positions != nil {
 		tx.positions = *a.positions
 	}
@@ -319,13 +335,15 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.cell, y.cell) })
 	err = a.bisect(all, "", func(rows []Row[K, V], path string) (rejection, err error) {
 		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
 		if path != "" {
 			key += ":" + path
 		}
-		if err = a.o.StoreOnce(ctx, key, rows); errors.Is(err, errPermanent) {
+		err = a.o.StoreOnce(ctx, key, rows)
+		if errors.Is(err, errPermanent) {
 			return err, nil
 		}
 		return nil, err
@@ -333,6 +351,7 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if len(a.rejected) == 0 {
 		return a.done(ctx, "")
 	}
@@ -351,11 +370,14 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 // eachPage reads the generation. It rejects the rows that the types K and V cannot hold.
 func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
 	schema := a.cluster.schema
-	for cursor := any("0"); ; {
-		reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", append([]any{a.token, cursor}, schema.fields...)...))
+	cursor := any("0")
+	for {
+		args := append([]any{a.token, cursor}, schema.fields...)
+		reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", args...))
 		if err != nil || len(reply) != 2 {
 			return cmp.Or(err, errBadReply)
 		}
+
 		cells, _ := reply[1].([]any)
 		page := make([]readRow[K, V], 0, len(cells)/(1+len(schema.columns)))
 		for cells := range slices.Chunk(cells, 1+len(schema.columns)) {
@@ -366,6 +388,7 @@ func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[
 				a.rejected = append(a.rejected, rejection{key: key, err: err})
 			}
 		}
+
 		a.deadline.Reset(a.o.StoreTimeout)
 		if err := f(page); err != nil || reply[0] == "0" {
 			return err
@@ -384,13 +407,15 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 		rows[i] = page[i].row
 	}
 	a.deadline.Reset(a.o.StoreTimeout)
-	switch rejected, err := write(rows, path); {
+	rejected, err := write(rows, path)
+	switch {
 	case err != nil || rejected == nil:
 		return err
 	case len(page) == 1:
 		a.rejected = append(a.rejected, rejection{key: page[0].cell, err: rejected})
 		return nil
 	}
+
 	if err := a.bisect(page[:len(page)/2], path+"0", write); err != nil {
 		return err
 	}

@@ -88,12 +88,14 @@ func (e *cached[T]) stuck() bool { return e.blocked || e.failures > 0 }
 
 // NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
-	if u.Merge == nil || u.Execute == nil && u.ExecuteBatch == nil {
+	canExecute := u.Execute != nil || u.ExecuteBatch != nil
+	if u.Merge == nil || !canExecute {
 		return nil, fmt.Errorf("%w: Update.Merge and either Update.Execute or Update.ExecuteBatch are required", ErrConfig)
 	}
 	if (u.Encode == nil) != (u.Decode == nil) {
 		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
 	}
+
 	detached := u.ExecuteBatch != nil || o.BackgroundReferences || o.ExecuteTimeout > 0 || o.MaxAttempts > 0
 	o = o.withDefaults()
 	c := &Cache[T]{
@@ -109,6 +111,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		order:      list.New(),
 		merged:     make(chan struct{}),
 	}
+
 	c.detached.Store(detached)
 	c.work, c.abort = context.WithCancel(p.ctx)
 	c.running, c.stop = context.WithCancel(c.work)
@@ -177,7 +180,8 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 			if len(failed) == 0 || next.hasAlternative && failed[0].isStuck() {
 				continue
 			}
-			if err = failed[0].err; next.obstacle.name != name {
+			err = failed[0].err
+			if next.obstacle.name != name {
 				err = markedError{error: otherUpdateError{err}, mark: ErrBackpressure}
 			}
 			return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", next.obstacle.name, err))
@@ -261,13 +265,15 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	acquiring, cancel := context.WithTimeout(ctx, c.p.stallTimeout())
 	defer cancel()
 	ref := c.p.newReference(c.o.Prefix + name)
-	if err = ref.take(acquiring); ref.escape(err) {
+	err = ref.take(acquiring)
+	if ref.escape(err) {
 		err = ref.take(acquiring)
 	}
 	blocked := errors.Is(err, ErrBackpressure)
 	if blocked {
 		err = nil
 	}
+
 	c.mu.Lock()
 	c.adding--
 	added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil
@@ -275,6 +281,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 		c.insert(name, ref, update).blocked = blocked
 	}
 	c.mu.Unlock()
+
 	if !added && ref.held.Load() {
 		_, err = ref.Release(ctx, nil)
 	} else if !added {
@@ -369,7 +376,8 @@ func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) b
 func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err error) {
 	c.mu.Lock()
 	e := c.entries[name]
-	if ok = e != nil && !e.frozen(); ok {
+	ok = e != nil && !e.frozen()
+	if ok {
 		delete(c.entries, name)
 		c.order.Remove(e.place)
 	}
@@ -377,6 +385,7 @@ func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err
 	if !ok {
 		return update, false, nil
 	}
+
 	if e.acquiring != nil {
 		<-e.acquiring
 	}
@@ -388,7 +397,7 @@ func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err
 	defer cancel()
 	done, last, err := c.p.abandon(later, e.ref.resource, e.ref.owner)
 	if last {
-		w.add([]generationID{{done.Resource, done.Generation}}, false)
+		w.add([]generationID{{resource: done.Resource, generation: done.Generation}}, false)
 		err = w.wait(ctx).first()
 	}
 	return e.record, true, err

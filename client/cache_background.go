@@ -9,7 +9,8 @@ import (
 
 // expireLoop expires updates after Soft or Hard, and retries merges of unknown outcome, until the cache is closed.
 func (c *Cache[T]) expireLoop() {
-	for pause(c.running, min(max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond), time.Second)) {
+	interval := min(max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond), time.Second)
+	for pause(c.running, interval) {
 		now := time.Now()
 		_, failed := c.flush(c.work, c.selectEntries(func(e *cached[T]) bool {
 			due := now.Sub(e.began) >= c.o.Hard || now.Sub(e.touched) >= c.o.Soft || e.doubt.exists()
@@ -17,6 +18,7 @@ func (c *Cache[T]) expireLoop() {
 		}))
 		c.report(failed)
 	}
+
 	c.mu.Lock()
 	left, closed := c.order.Len(), c.closed
 	c.mu.Unlock()
@@ -81,7 +83,9 @@ func (c *Cache[T]) acquireLoop() {
 
 // isCrowded reports whether updates must expire to make room. c.mu must be held.
 func (c *Cache[T]) isCrowded() bool {
-	return c.order.Len()-c.merging > c.o.Size-c.o.Size/4 || c.waiting > 0 && c.order.Len() >= c.o.Size
+	nearlyFull := c.order.Len()-c.merging > c.o.Size-c.o.Size/4
+	blocksSet := c.waiting > 0 && c.order.Len() >= c.o.Size
+	return nearlyFull || blocksSet
 }
 
 // evictLoop merges the least recently used updates while the cache is crowded. It spares half of the capacity.
@@ -92,6 +96,7 @@ func (c *Cache[T]) evictLoop() {
 		if !c.isCrowded() || c.p.Err() != nil { // see Cache.freeze
 			return nil
 		}
+
 		var batch []*cached[T]
 		now := time.Now()
 		want := min(c.order.Len()-c.merging-c.o.Size/2, flushBatch)
@@ -146,6 +151,7 @@ func (c *Cache[T]) awaitRoom(ctx context.Context) error {
 	defer cancel()
 	retry := time.NewTicker(maxPoll) // failed updates become due again without a signal
 	defer retry.Stop()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waiting++
@@ -158,6 +164,7 @@ func (c *Cache[T]) awaitRoom(ctx context.Context) error {
 			}
 			return withOutcome(ErrNotApplied, err)
 		}
+
 		signal(c.evictNow)
 		merged := c.merged
 		c.mu.Unlock()

@@ -28,6 +28,11 @@ type selector struct {
 	accepts func(resource string, pending []pendingCompletion) bool
 }
 
+// sharesOnly reports whether a type is not selected, but may be executed to reach a completion behind it.
+func (s selector) sharesOnly(recordType string) bool {
+	return s.shares != nil && !slices.Contains(s.types, recordType) && s.shares(recordType)
+}
+
 // claimRequest asks for the oldest completion of a resource.
 type claimRequest struct {
 	resource string
@@ -101,6 +106,7 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 			open = append(open, i)
 		}
 	}
+
 	if p.c.jobs.claim.usable() {
 		send := func(indexes []int, types func(i int) []string) {
 			who := make([]claimant, len(indexes))
@@ -116,10 +122,14 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 			}
 		}
 		send(open, func(int) []string { return sel.types })
-		shared := slices.DeleteFunc(slices.Clone(open), func(i int) bool {
-			r := &results[i]
-			return r.state != RecordReady || requests[i].until == 0 || sel.shares == nil || slices.Contains(sel.types, r.recordType) || !sel.shares(r.recordType)
-		})
+
+		var shared []int
+		for _, i := range open {
+			inTheWay := results[i].state == RecordReady && requests[i].until != 0
+			if inTheWay && sel.sharesOnly(results[i].recordType) {
+				shared = append(shared, i)
+			}
+		}
 		send(shared, func(i int) []string { return []string{results[i].recordType} })
 		open = slices.DeleteFunc(open, func(i int) bool { return !p.c.jobs.claim.refusedBy(results[i].err) })
 	}
@@ -153,6 +163,7 @@ func parseClaim(resource string, reply any) claimResult {
 		s, _ := list[i].(string)
 		return s
 	}
+
 	switch {
 	case len(list) >= 8 && list[0] == stateClaimed:
 		done := Completion{

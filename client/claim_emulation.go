@@ -20,11 +20,13 @@ type pendingCompletion struct {
 }
 
 // emulateClaims answers the requests with the given indexes by means of REF.INFO and REF.WAITLAST.
-func (p *Process) emulateClaims(ctx context.Context, s session, requests []claimRequest, results []claimResult, indexes []int, sel selector) {
+func (p *Process) emulateClaims(
+	ctx context.Context, s session, requests []claimRequest, results []claimResult, indexes []int, sel selector,
+) {
 	var inspected []int
 	var commands [][]any
 	for _, i := range indexes {
-		results[i] = (claimResult{state: stateNone})
+		results[i] = claimResult{state: stateNone}
 		if !requests[i].verify { // these commands know no dead letters
 			inspected = append(inspected, i)
 			commands = append(commands, []any{"REF.INFO", requests[i].resource})
@@ -80,7 +82,8 @@ func (p *Process) emulateClaims(ctx context.Context, s session, requests []claim
 
 // parsePending returns the completions in a reply to REF.INFO.
 func parsePending(r result) ([]pendingCompletion, error) {
-	if redis.HasErrorPrefix(r.err, "NOPERM") { // users created for earlier releases may not run REF.INFO: assume one without a type
+	// Users created for earlier releases may not run REF.INFO: assume one without a type.
+	if redis.HasErrorPrefix(r.err, "NOPERM") {
 		return make([]pendingCompletion, 1), nil
 	}
 	info, err := decodeAs[struct {

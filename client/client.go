@@ -117,6 +117,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var begin func(ctx context.Context, cn *redis.Conn) error
 	if cfg.ReadNear {
 		begin = func(ctx context.Context, cn *redis.Conn) error { return cn.ReadOnly(ctx).Err() }
@@ -192,14 +193,14 @@ func (c *Client) Close() error {
 // Classify wraps a go-redis error from phonond in [ErrNotApplied] or [ErrUnknownOutcome], according to whether
 // the command may have been applied. It returns nil and ordinary error replies unchanged.
 func Classify(err error) error {
-	var dial *DialError
 	var reply redis.Error
 	switch {
 	case err == nil || errors.Is(err, redis.Nil):
 		return err
-	case errors.As(err, &dial) || errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, redis.ErrClosed):
+	case failedBeforeSending(err):
 		return fmt.Errorf("%w: %w", ErrNotApplied, err)
-	case !errors.As(err, &reply) || redis.HasErrorPrefix(err, "TIMEOUT"): // without a reply, the connection broke or timed out
+	case !errors.As(err, &reply) || redis.HasErrorPrefix(err, "TIMEOUT"):
+		// Without a reply, the connection broke or timed out.
 		return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
 	for _, prefix := range []string{"CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF"} {
@@ -208,4 +209,13 @@ func Classify(err error) error {
 		}
 	}
 	return err
+}
+
+// failedBeforeSending reports whether err means that go-redis got no connection for the command.
+func failedBeforeSending(err error) bool {
+	var dial *DialError
+	return errors.As(err, &dial) ||
+		errors.Is(err, redis.ErrPoolTimeout) ||
+		errors.Is(err, redis.ErrPoolExhausted) ||
+		errors.Is(err, redis.ErrClosed)
 }

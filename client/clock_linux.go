@@ -22,7 +22,9 @@ func asleep() time.Duration {
 		if after-before > minSuspension/2 {
 			continue // the goroutine was preempted between the clock readings
 		}
-		if last := slept.Load(); int64(boot-before) < last+int64(minSuspension) || slept.CompareAndSwap(last, int64(boot-before)) {
+		last := slept.Load()
+		total := int64(boot - before)
+		if total < last+int64(minSuspension) || slept.CompareAndSwap(last, total) {
 			return time.Duration(slept.Load())
 		}
 	}

@@ -93,9 +93,12 @@ func (p *Process) completeUntil(ctx context.Context, q claimRequest, next *job, 
 			case o.Generation >= q.until:
 				return nil
 			}
-			next, wait = o.next, minPoll
+			next = o.next
+			wait = minPoll
 		}
-		switch r := p.claimAll(ctx, []claimRequest{q}, selector{})[0]; {
+
+		r := p.claimAll(ctx, []claimRequest{q}, selector{})[0]
+		switch {
 		case r.claim != nil:
 			next = r.claim
 		case r.err != nil && !isTransient(r.err):

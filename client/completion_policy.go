@@ -82,8 +82,11 @@ func (r *retryPolicy) strike(id generationID) int {
 		maps.DeleteFunc(r.strikes, func(_ generationID, s strikes) bool { return now.Sub(s.latest) >= strikeTTL })
 		r.swept = now
 	}
+
 	s, known := r.strikes[id]
-	if now.Sub(r.lastStored) >= workingWindow || !r.lastStored.After(s.latest) || !known && len(r.strikes) >= maxStruck {
+	databaseWorks := now.Sub(r.lastStored) < workingWindow && r.lastStored.After(s.latest)
+	hasRoom := known || len(r.strikes) < maxStruck
+	if !databaseWorks || !hasRoom {
 		return 0
 	}
 	if r.strikes == nil {

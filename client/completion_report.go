@@ -79,7 +79,8 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 
 	var refused []*outcome
 	for i, o := range all {
-		r, failed := replies[i], o.err != nil && !o.yield
+		r := replies[i]
+		failed := o.err != nil && !o.yield
 		if failed && canFail && p.c.jobs.fail.refusedBy(r.err) {
 			refused = append(refused, o)
 			continue
@@ -91,7 +92,9 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 		if !errors.Is(r.err, redis.Nil) {
 			o.reportErr = r.err
 		}
-		switch list, _ := r.value.([]any); {
+
+		list, _ := r.value.([]any)
+		switch {
 		case !failed:
 			if !o.yield {
 				p.delays.clear(o.Resource)
@@ -121,13 +124,16 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 		for _, o := range all {
 			if o.chain {
 				w := p.newClaimant(s)
-				chained, who, first = append(chained, o), append(who, w), append(first, w.command(claimRequest{resource: o.Resource, until: o.until}, sel.types))
+				chained = append(chained, o)
+				who = append(who, w)
+				first = append(first, w.command(claimRequest{resource: o.Resource, until: o.until}, sel.types))
 			}
 		}
 	}
 	if len(chained) == 0 {
 		return p.c.pipelineRetrying(ctx, commands)
 	}
+
 	replies := p.c.pipeline(ctx, first)
 	p.c.window.observe(replies)
 	for n, o := range chained {
@@ -135,6 +141,7 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 		p.c.jobs.claim.refusedBy(r.err)
 		o.next = r.claim
 	}
+
 	var unanswered []int
 	var again [][]any
 	for i := range all {

@@ -83,6 +83,7 @@ func newDialer(cfg Config) (*dialer, error) {
 	if d.connect == nil {
 		d.connect = new(net.Dialer).DialContext
 	}
+
 	home, ok := cfg.Regions[cfg.Region]
 	if cfg.Region != "" && !ok {
 		return nil, fmt.Errorf("%w: region %q is not in Regions", ErrConfig, cfg.Region)
@@ -92,6 +93,7 @@ func newDialer(cfg Config) (*dialer, error) {
 	for _, r := range slices.Sorted(maps.Keys(cfg.Regions)) {
 		d.add(shuffled(cfg.Regions[r]))
 	}
+
 	for _, a := range d.addrs {
 		if _, _, err := net.SplitHostPort(a); err != nil {
 			return nil, fmt.Errorf("%w: the address %q is not host:port", ErrConfig, a)
@@ -157,7 +159,8 @@ func (d *dialer) dial(ctx context.Context, network, _ string) (net.Conn, error) 
 // failed dial.
 func (d *dialer) awaitNode(ctx context.Context) error {
 	var last error
-	for wait, began := retryEvery, time.Now(); !d.reached.Load(); wait = min(2*wait, retryMax/2) {
+	began := time.Now()
+	for wait := retryEvery; !d.reached.Load(); wait = min(2*wait, retryMax/2) {
 		conn, err := d.dial(ctx, "tcp", "")
 		if err == nil {
 			return conn.Close()
@@ -166,7 +169,8 @@ func (d *dialer) awaitNode(ctx context.Context) error {
 		if errors.As(err, &failed) || last == nil {
 			last = err
 		}
-		if failed != nil && failed.nothingListens() && time.Since(began) >= d.timeout || !pause(ctx, jitter(wait)) {
+		wrongAddresses := failed != nil && failed.nothingListens() && time.Since(began) >= d.timeout
+		if wrongAddresses || !pause(ctx, jitter(wait)) {
 			return last
 		}
 	}
@@ -177,7 +181,8 @@ func (d *dialer) awaitNode(ctx context.Context) error {
 func (e *DialError) nothingListens() bool {
 	return !slices.ContainsFunc(e.Attempts, func(a Attempt) bool {
 		var dns *net.DNSError
-		return !errors.Is(a.Err, syscall.ECONNREFUSED) && !(errors.As(a.Err, &dns) && dns.IsNotFound)
+		noSuchHost := errors.As(a.Err, &dns) && dns.IsNotFound
+		return !noSuchHost && !errors.Is(a.Err, syscall.ECONNREFUSED)
 	})
 }
 
@@ -218,6 +223,7 @@ func (d *dialer) open(ctx context.Context, network, addr string, limit time.Dura
 	if err != nil {
 		return nil, err
 	}
+
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	conn, err := d.greet(ctx, raw, addr)
 	if !stop() {
@@ -272,6 +278,7 @@ func probe(conn io.ReadWriter) error {
 			return err
 		}
 	}
+
 	switch reply := strings.TrimSuffix(string(line), "\r\n"); {
 	case reply == "+PONG" || strings.HasPrefix(reply, "-NOAUTH"):
 		return nil

@@ -110,7 +110,8 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 			continue
 		}
 		var err error
-		if probe, err = d.check(ctx, probe, addr); err == nil {
+		probe, err = d.check(ctx, probe, addr)
+		if err == nil {
 			wait = checkEvery
 		} else if ctx.Err() == nil {
 			d.note(addr, err)
@@ -125,7 +126,8 @@ func (d *dialer) stalled(n *node) (stalled bool) {
 	defer d.mu.Unlock()
 	for c := range n.conns {
 		reads := c.reads.Load()
-		stalled = stalled || reads%2 == 1 && reads == c.seen
+		inSameRead := reads%2 == 1 && reads == c.seen
+		stalled = stalled || inSameRead
 		c.seen = reads
 	}
 	return stalled
@@ -156,8 +158,9 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 
 // answered reports whether a node may still be alive despite a dial error, so that its connections are kept.
 func answered(err error) bool {
-	return errors.As(err, new(pingError)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
-		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // out of file descriptors here, not the node's fault
+	tlsRejected := errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError))
+	outOfDescriptors := errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // not the node's fault
+	return errors.As(err, new(pingError)) || tlsRejected || outOfDescriptors
 }
 
 // abandon closes all connections to a node that hangs.

@@ -65,7 +65,8 @@ func fieldsOf(t reflect.Type) map[string]int {
 	fields := map[string]int{}
 	for i := range t.NumField() {
 		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
-		fields[name], fields[strings.ReplaceAll(name, "_", "-")] = i, i
+		fields[name] = i
+		fields[strings.ReplaceAll(name, "_", "-")] = i
 	}
 	fieldIndexes.Store(t, fields)
 	return fields
@@ -140,6 +141,7 @@ func decodeScalar(dst reflect.Value, src any) error {
 	default:
 		return fmt.Errorf("%w: %T instead of a scalar", errBadReply, src)
 	}
+
 	switch dst.Kind() {
 	case reflect.String:
 		dst.SetString(text)

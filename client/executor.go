@@ -96,6 +96,7 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 		watchers:  map[*watcher]struct{}{},
 	}
 	x.polling, x.stopPolling = context.WithCancel(p.ctx)
+
 	var earlier []*executor
 	p.mu.Lock()
 	if x.types == nil {
@@ -105,6 +106,7 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	p.executors = append(p.executors, x)
 	p.replaceRetired(x.types)
 	p.mu.Unlock()
+
 	p.start(func() {
 		x.takeOverLoop(earlier)
 		x.drain()
@@ -247,7 +249,8 @@ func (x *executor) admit(c *job, fits bool) {
 	switch {
 	case !fits:
 		x.reports = append(x.reports, &outcome{job: c, yield: true})
-	case c.crashes >= suspectCrashes || x.active[c.Resource] > 1: // an earlier claim may be queued if the cluster has revoked it
+	case c.crashes >= suspectCrashes || x.active[c.Resource] > 1:
+		// An earlier claim of the resource may be queued if the cluster has revoked it.
 		x.parts = append(x.parts, []*job{c})
 	default:
 		x.queue = append(x.queue, c)
@@ -263,6 +266,7 @@ func (x *executor) dispatch() {
 		x.queue = nil
 		x.parts = nil
 	}
+
 	for x.canStart() && len(x.parts)+len(x.queue) > 0 {
 		var batch []*job
 		isPart := len(x.parts) > 0
@@ -275,6 +279,7 @@ func (x *executor) dispatch() {
 		x.lastStart = time.Now()
 		go x.work(batch, isPart)
 	}
+
 	if len(x.reports) > 0 && x.reporters < reportDepth && !x.gathering {
 		x.reporters++
 		x.gathering = true
@@ -288,7 +293,9 @@ func (x *executor) finish(all []*outcome) {
 	defer x.mu.Unlock()
 	for _, o := range all {
 		waiting := x.tracked.generations[o.Resource]
-		o.chain = o.err == nil && !o.yield && (!o.fresh || len(waiting) > 0 && waiting[len(waiting)-1] > o.Generation)
+		succeeded := o.err == nil && !o.yield
+		laterWaits := len(waiting) > 0 && waiting[len(waiting)-1] > o.Generation
+		o.chain = succeeded && (!o.fresh || laterWaits)
 	}
 	x.reports = append(x.reports, all...)
 	x.dispatch()
@@ -322,6 +329,7 @@ func (x *executor) sendReports(gather bool) {
 	x.dispatch()
 	x.notify()
 	x.mu.Unlock()
+
 	for _, e := range failed { // onError may call the cache, so this goroutine must hold nothing by now
 		if x.p.Err() == nil {
 			x.onError(e.resource, e.callbackError())
@@ -343,6 +351,7 @@ func (x *executor) release(o *outcome) event {
 	} else if o.dead || o.chain && !x.p.c.jobs.claim.usable() {
 		signal(x.rescan) // another completion may have become ready
 	}
+
 	e := event{
 		generationID: generationID{resource: o.Resource, generation: o.Generation},
 		stored:       o.stored(),

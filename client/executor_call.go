@@ -42,7 +42,8 @@ func (x *executor) work(batch []*job, isPart bool) {
 		x.dispatch()
 		signal(x.freed)
 	}()
-	switch failed, err := x.try(batch); {
+	failed, err := x.try(batch)
+	switch {
 	case len(failed) <= 1:
 		x.failAlone(failed, err)
 	case isPart || errors.Is(err, errPermanent):
@@ -64,6 +65,7 @@ func (x *executor) probe(batch []*job, batchErr error) {
 			return
 		}
 	}
+
 	// A record gets its last attempt alone, so that it never becomes a dead letter because of others.
 	limit := x.policy.batchLimit()
 	isLast := func(c *job) bool { return c.attempts+1 >= int64(limit) }
@@ -138,7 +140,9 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	if len(ready) == 0 {
 		return nil, nil
 	}
-	if err = x.call(ready, values); err == nil {
+
+	err = x.call(ready, values)
+	if err == nil {
 		x.policy.noteStored()
 	} else if ready[0].lease.Err() == nil {
 		return ready, err
@@ -169,6 +173,7 @@ func (x *executor) call(batch []*job, values []any) error {
 		defer cancel()
 		overdue = time.After(max(x.timeout+min(x.timeout, returnGrace), x.timeout)) // the sum may overflow
 	}
+
 	x.mu.Lock()
 	x.lastStart = time.Now()
 	for _, c := range batch {
@@ -186,6 +191,7 @@ func (x *executor) call(batch []*job, values []any) error {
 		}()
 		err = recovering(func() error { return x.execute(ctx, running.batch, values) })
 	}()
+
 	var err error
 	select {
 	case err = <-returned:

@@ -24,7 +24,8 @@ type tracker struct {
 
 func (t *tracker) add(id generationID) {
 	list := t.generations[id.resource]
-	switch i, found := slices.BinarySearch(list, id.generation); {
+	i, found := slices.BinarySearch(list, id.generation)
+	switch {
 	case found:
 	case t.size >= t.limit:
 		t.overflowed = time.Now()
@@ -82,7 +83,10 @@ func (x *executor) untrack(id generationID) {
 // other retries.
 func (x *executor) checkTracked() {
 	next := func() bool {
-		return pause(x.polling, jitter(x.p.o.TTL/2)) || len(x.allTracked()) > 0 && pause(x.p.ctx, jitter(x.p.o.TTL/2))
+		if pause(x.polling, jitter(x.p.o.TTL/2)) {
+			return true
+		}
+		return len(x.allTracked()) > 0 && pause(x.p.ctx, jitter(x.p.o.TTL/2))
 	}
 	for next() {
 		w := x.watch(x.p.ctx)
@@ -100,23 +104,28 @@ func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures
 	x.mu.Lock()
 	overflowed := x.tracked.overflowed
 	x.mu.Unlock()
+
 	for found := !overflowed.IsZero(); found; {
 		asked := time.Now()
 		rows, err := x.list(ctx, fullListing, "")
 		if err != nil {
-			return failures{{x.prefix + "*", pendingError(fmt.Errorf("list the unstored records: %w", err))}}
+			err = fmt.Errorf("list the unstored records: %w", err)
+			return failures{{resource: x.prefix + "*", err: pendingError(err)}}
 		}
 		found = false
 		for _, row := range rows {
 			// The margin covers the differences between the clocks of the nodes.
 			merged := asked.Add(-time.Duration(row.AgeMs) * time.Millisecond)
-			if row.State == RecordOpen || row.AgeMs >= 0 && merged.After(overflowed.Add(time.Second)) || row.State == RecordDead && merged.Before(oldest) {
+			tooRecent := row.AgeMs >= 0 && merged.After(overflowed.Add(time.Second))
+			earlierDeadLetter := row.State == RecordDead && merged.Before(oldest)
+			if row.State == RecordOpen || tooRecent || earlierDeadLetter {
 				continue
 			}
 			// REF.PENDING has no types or generations, so only its records that this cache can claim are waited for.
-			w.add([]generationID{{row.Resource, row.Generation}}, row.Generation == anyGeneration)
+			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, row.Generation == anyGeneration)
 			found = found || row.Generation != anyGeneration
 		}
+
 		if failed := w.wait(ctx); len(failed) > 0 {
 			if !slices.ContainsFunc(failed, failure.isPending) { // like tracked dead letters, these are reported once
 				x.accountFor(overflowed)

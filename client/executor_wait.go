@@ -111,9 +111,10 @@ func (w *watcher) add(ids []generationID, optional bool) {
 }
 
 func (w *watcher) enqueue(t *target) {
-	t.pollAt = (time.Time{})
+	t.pollAt = time.Time{}
 	if !t.due {
-		t.due, w.due = true, append(w.due, t)
+		t.due = true
+		w.due = append(w.due, t)
 	}
 }
 
@@ -133,7 +134,9 @@ func (w *watcher) wait(ctx context.Context) (failed failures) {
 	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for w.noteProgress(); ; {
+
+	w.noteProgress()
+	for {
 		now := time.Now()
 		executing := !now.Before(w.deadline) && w.isExecuting() // first, because the call may end with an event
 		w.applyEvents()
@@ -154,9 +157,11 @@ func (w *watcher) wait(ctx context.Context) (failed failures) {
 			}
 		}
 		if len(w.targets) == 0 {
-			failed, w.failed = w.failed, nil
+			failed = w.failed
+			w.failed = nil
 			return failed
 		}
+
 		if w.ask(ctx) {
 			continue
 		}
@@ -205,6 +210,7 @@ func (w *watcher) resolve(t *target, generation uint64, dead error) {
 	t.err = nil
 	t.lastError = ""
 	t.interval = minPoll
+
 	i, found := slices.BinarySearch(t.generations, generation)
 	if !found {
 		return
@@ -215,6 +221,7 @@ func (w *watcher) resolve(t *target, generation uint64, dead error) {
 	}
 	if dead == nil || reported {
 		w.x.untrack(generationID{resource: t.resource, generation: generation})
+
 	}
 	t.generations = slices.Delete(t.generations, i, i+1)
 	if len(t.generations) == 0 {
@@ -282,10 +289,12 @@ func (w *watcher) ask(ctx context.Context) bool {
 	if w.caller != nil { // the claims that fill the executor may all be waiting like this one
 		room = x.p.c.window.size()
 	}
+
 	var requests []claimRequest
 	for len(w.due) > 0 && len(requests) < room {
 		t := w.due[0]
-		w.due, t.due = w.due[1:], false
+		w.due = w.due[1:]
+		t.due = false
 		if w.targets[t.resource] != t {
 			continue
 		}
@@ -298,6 +307,7 @@ func (w *watcher) ask(ctx context.Context) bool {
 	if len(requests) == 0 {
 		return false
 	}
+
 	for i, r := range x.claim(ctx, requests, w.caller != nil) {
 		if t := w.targets[requests[i].resource]; t != nil {
 			w.applyResult(t, requests[i], r)
@@ -347,6 +357,7 @@ func (w *watcher) applyObstacle(t *target, r claimResult) {
 		delete(w.targets, t.resource)
 		return
 	}
+
 	if r.lastError != "" {
 		t.lastError = r.lastError
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,8 +39,8 @@ func (g *grant) Context() context.Context { return g.ctx }
 // Key returns the key, or the first of several.
 func (g *grant) Key() string { return g.keys[0] }
 
-// claim is a request for a grant.
-type claim struct {
+// grantRequest describes the command that asks for a grant.
+type grantRequest struct {
 	command string // LOCK.ACQUIRE, LOCK.MULTI or SEM.ACQUIRE
 	kind    string
 	keys    []string
@@ -48,7 +49,7 @@ type claim struct {
 }
 
 // args returns the command with its arguments.
-func (q *claim) args(session, owner string) []any {
+func (q *grantRequest) args(session, owner string) []any {
 	args := []any{q.command}
 	if q.command == "LOCK.MULTI" {
 		args = append(args, len(q.keys))
@@ -56,15 +57,23 @@ func (q *claim) args(session, owner string) []any {
 	for _, k := range q.keys {
 		args = append(args, k)
 	}
-	return append(append(args, owner, milliseconds(q.ttl), "SESSION", session), q.options...)
+	args = append(args, owner, milliseconds(q.ttl), "SESSION", session)
+	return append(args, q.options...)
 }
 
-// acquire obtains a grant. If others hold it, acquire blocks until ctx is done, or returns ErrNotAcquired if
-// wait is false.
-func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, error) {
+// waitMode says what a request does while others hold what it asks for.
+type waitMode int
+
+const (
+	failIfHeld  waitMode = iota // return ErrNotAcquired
+	queueIfHeld                 // wait in the cluster's queue until the context is done
+)
+
+// acquire obtains a grant, and watches for its loss.
+func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*grant, error) {
 	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.newOwner()}
 	g.unregister = p.registerOwner(g.owner)
-	reply, sent, err := p.claim(ctx, q, g.owner, wait)
+	reply, sent, err := p.requestGrant(ctx, q, g.owner, mode)
 	switch {
 	case errors.Is(err, redis.Nil):
 		err = ErrNotAcquired
@@ -75,14 +84,16 @@ func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, erro
 		g.unregister()
 		return nil, err
 	}
+
 	g.token = uint64(reply[0])
 	p.mu.Lock()
 	g.ctx, g.end = context.WithCancelCause(p.ctx)
 	p.held[g] = struct{}{}
 	p.mu.Unlock()
 	p.listening.Do(func() { p.start(p.listen) })
+
 	if q.ttl > 0 {
-		err = g.limit(ctx, q.ttl, sent)
+		err = g.startTTL(ctx, q.ttl, sent)
 	}
 	if ended := g.ended(); ended != nil { // the grant was lost before it was returned
 		err = ended
@@ -94,23 +105,28 @@ func (p *Process) acquire(ctx context.Context, q claim, wait bool) (*grant, erro
 	return g, nil
 }
 
-// claim sends the acquire command, which is idempotent per owner. It returns the send time, or the zero time if
+// requestGrant sends the acquire command, which is idempotent per owner. It returns the send time, or the zero time if
 // the command had to queue.
-func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (reply []int64, sent time.Time, err error) {
-	reply, err = inSession(p, ctx, owner, func(asking context.Context, session string) ([]int64, error) {
-		args := q.args(session, owner)
-		limit := asking
-		if !wait { // a non-blocking caller should not wait long for the cluster either
-			short, cancel := context.WithTimeout(asking, p.c.timeout)
+func (p *Process) requestGrant(
+	ctx context.Context, q grantRequest, owner string, mode waitMode,
+) (reply []int64, sent time.Time, err error) {
+	reply, err = inSession(ctx, p, owner, func(ctx context.Context, session string) ([]int64, error) {
+		if mode == failIfHeld { // a non-blocking caller should not wait long for the cluster either
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, p.c.timeout)
 			defer cancel()
-			limit = short
 		}
-		v, err := retry(limit, func() (any, error) {
+
+		// The first request does not wait, so it can use a pooled connection.
+		args := q.args(session, owner)
+		v, err := retry(ctx, func() (any, error) {
 			sent = p.c.now()
-			return p.noteUnknownOutcome(p.c.doCancelable(limit, args...))
+			return p.noteUnknownOutcome(p.c.doCancelable(ctx, args...))
 		})
-		if errors.Is(err, redis.Nil) && wait {
-			v, err = p.waitForGrant(asking, args...)
+
+		heldByOthers := errors.Is(err, redis.Nil)
+		if heldByOthers && mode == queueIfHeld {
+			v, err = p.waitForGrant(ctx, args...)
 			sent = time.Time{}
 		}
 		return numbers(v, err)
@@ -118,9 +134,41 @@ func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (
 	return reply, sent, err
 }
 
-// limit schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had
-// to queue, the start of the TTL is unknown, so limit renews the grant.
-func (g *grant) limit(ctx context.Context, ttl time.Duration, sent time.Time) error {
+// pollInterval is how often waitForGrant polls while a resent request is queued.
+const pollInterval = time.Second
+
+// waitForGrant sends an acquire command with WAIT and blocks until it is granted. If the connection breaks, it
+// resends the command through another node. The cluster may then grant the first request, in which case leaders
+// of earlier releases never answer the second; so waitForGrant also polls without WAIT.
+func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
+	wait := func() (any, error) {
+		blocking := append(slices.Clip(args), "WAIT", 0)
+		return p.noteUnknownOutcome(p.c.wait(ctx, blocking...))
+	}
+	v, err := wait()
+	if !isUnavailable(err) {
+		return v, err
+	}
+
+	resend := func(ctx context.Context) (any, error) { return retry(ctx, wait) }
+	poll := func(ctx context.Context) (any, error) { return p.pollForGrant(ctx, args) }
+	return race(ctx, resend, poll)
+}
+
+// pollForGrant repeats an acquire command without WAIT until the cluster grants it or replies with an error.
+func (p *Process) pollForGrant(ctx context.Context, args []any) (any, error) {
+	for pause(ctx, pollInterval) {
+		v, err := p.noteUnknownOutcome(p.c.doCancelable(ctx, args...))
+		if !isUnavailable(err) && !errors.Is(err, redis.Nil) {
+			return v, err
+		}
+	}
+	return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(ctx))
+}
+
+// startTTL schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had
+// to queue, the start of the TTL is unknown, so startTTL renews the grant.
+func (g *grant) startTTL(ctx context.Context, ttl time.Duration, sent time.Time) error {
 	if sent.IsZero() {
 		return g.renew(ctx, ttl)
 	}
@@ -147,6 +195,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 	asking, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(g.ctx, func() { cancel(context.Cause(g.ctx)) })()
+
 	sent := g.p.c.now()
 	for _, key := range g.keys {
 		n, err := number(g.p.c.doRetrying(asking, g.kind+".RENEW", key, decimal(g.token), milliseconds(ttl)))
@@ -199,19 +248,22 @@ func (g *grant) release(ctx context.Context) error {
 		return g.ended()
 	}
 	defer g.unregister()
+
 	g.end(context.Canceled)
 	g.renewing.Lock()
 	if g.stopTimer != nil {
 		g.stopTimer()
 	}
 	g.renewing.Unlock()
-	if why := context.Cause(g.ctx); why != context.Canceled { // the grant was already lost, or is released with its session
-		return why
+	if why := context.Cause(g.ctx); why != context.Canceled {
+		return why // the grant was already lost, or is released with its session
 	}
+
 	args := []any{g.kind + ".RELEASE", g.keys[0], decimal(g.token)}
 	for _, k := range g.keys[1:] {
 		args = append(args, k)
 	}
+
 	// The release is idempotent: the token keeps it from releasing a newer grant.
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()

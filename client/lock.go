@@ -42,27 +42,27 @@ type Lock struct{ *grant }
 // If ctx is done first, Lock returns its error immediately, and a grant that arrives later is released in the
 // background. While no node is reachable, Lock keeps waiting until the session is lost.
 func (p *Process) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return p.lock(ctx, []string{key}, o, true)
+	return p.lock(ctx, []string{key}, o, queueIfHeld)
 }
 
 // TryLock is like [Process.Lock], but returns [ErrNotAcquired] instead of waiting.
 func (p *Process) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return p.lock(ctx, []string{key}, o, false)
+	return p.lock(ctx, []string{key}, o, failIfHeld)
 }
 
 // LockAll blocks until all keys are free and acquires them atomically under one token, so callers cannot
 // deadlock. The keys must be in one region, or the cluster replies CROSSSLOT. That always holds for keys with
 // the same {hash tag}, and for all keys if the cluster neither spreads keys nor has placement rules.
 func (p *Process) LockAll(ctx context.Context, keys []string, o LockOptions) (*Lock, error) {
-	return p.lock(ctx, keys, o, true)
+	return p.lock(ctx, keys, o, queueIfHeld)
 }
 
-func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, wait bool) (*Lock, error) {
-	q := claim{command: "LOCK.ACQUIRE", kind: "LOCK", keys: slices.Clone(keys), ttl: o.TTL, options: o.args()}
+func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, mode waitMode) (*Lock, error) {
+	q := grantRequest{command: "LOCK.ACQUIRE", kind: "LOCK", keys: slices.Clone(keys), ttl: o.TTL, options: o.args()}
 	if len(keys) != 1 {
 		q.command = "LOCK.MULTI"
 	}
-	g, err := p.acquire(ctx, q, wait)
+	g, err := p.acquire(ctx, q, mode)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,9 @@ func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, wait b
 // lock is lost. WithLock returns f's error, which also wraps [ErrLost] or [ErrSessionLost] if the lock was lost
 // before f returned. At most one LockOptions may be given; if it has a TTL, f must call [Lock.Renew] to run
 // longer.
-func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.Context, l *Lock) error, options ...LockOptions) (err error) {
+func (p *Process) WithLock(
+	ctx context.Context, key string, f func(ctx context.Context, l *Lock) error, options ...LockOptions,
+) (err error) {
 	var o LockOptions
 	switch len(options) {
 	case 0:
@@ -82,6 +84,7 @@ func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.C
 	default:
 		return fmt.Errorf("%w: WithLock takes one LockOptions, not %d", ErrConfig, len(options))
 	}
+
 	l, err := p.Lock(ctx, key, o)
 	if err != nil {
 		return err
@@ -90,13 +93,15 @@ func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.C
 		if context.Cause(l.Context()) == context.Canceled {
 			return // f has released the lock itself
 		}
-		switch released := l.Unlock(ctx); {
+		released := l.Unlock(ctx)
+		switch {
 		case err == nil:
 			err = released
 		case errors.Is(released, ErrLost) || errors.Is(released, ErrSessionLost):
 			err = fmt.Errorf("%w: %w", released, err)
 		}
 	}()
+
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.Context(), func() { cancel(context.Cause(l.Context())) })()
@@ -152,21 +157,21 @@ type Permits struct{ *grant }
 // Acquire blocks until it acquires n permits. Waiters are served in FIFO order. Its errors are those of
 // [Process.Lock].
 func (s Semaphore) Acquire(ctx context.Context, n int) (*Permits, error) {
-	return s.acquire(ctx, n, true)
+	return s.acquire(ctx, n, queueIfHeld)
 }
 
 // TryAcquire acquires n permits, or returns [ErrNotAcquired] without waiting if fewer are free.
 func (s Semaphore) TryAcquire(ctx context.Context, n int) (*Permits, error) {
-	return s.acquire(ctx, n, false)
+	return s.acquire(ctx, n, failIfHeld)
 }
 
-func (s Semaphore) acquire(ctx context.Context, n int, wait bool) (*Permits, error) {
-	g, err := s.p.acquire(ctx, claim{
+func (s Semaphore) acquire(ctx context.Context, n int, mode waitMode) (*Permits, error) {
+	g, err := s.p.acquire(ctx, grantRequest{
 		command: "SEM.ACQUIRE",
 		kind:    "SEM",
 		keys:    []string{s.key},
 		options: []any{"LIMIT", s.limit, "PERMITS", n},
-	}, wait)
+	}, mode)
 	if err != nil {
 		return nil, err
 	}

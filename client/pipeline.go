@@ -46,8 +46,9 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []result {
 	if len(commands) == 1 {
 		v, err := c.doRetrying(ctx, commands[0]...)
-		return []result{{v, err}}
+		return []result{{value: v, err: err}}
 	}
+
 	results := slices.Repeat([]result{{err: ErrNotApplied}}, len(commands))
 	c.retryWithTimeout(ctx, func(ctx context.Context) (_ any, again error) {
 		var open []int
@@ -112,6 +113,7 @@ func forEach(n, limit int, f func(i int)) {
 		f(0)
 		return
 	}
+
 	next := make(chan int)
 	var workers sync.WaitGroup
 	for range min(limit, n) {

@@ -99,6 +99,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 	if o.Name == "" {
 		o.Name = randomID()
 	}
+
 	p := &Process{
 		c:         c,
 		o:         o,
@@ -108,6 +109,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		busy:      map[string]bool{},
 		stopTimer: func() {},
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	if err := c.dialer.awaitNode(ctx); err != nil {
@@ -119,6 +121,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 	if err != nil {
 		return nil, err
 	}
+
 	p.ctx, p.end = context.WithCancelCause(context.Background())
 	forget := context.AfterFunc(c.open, func() { p.end(fmt.Errorf("%w: the client is closed", ErrSessionLost)) })
 	context.AfterFunc(p.ctx, func() { forget() })
@@ -150,10 +153,12 @@ func (p *Process) Err() error { return context.Cause(p.ctx) }
 func (p *Process) Close(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
+
 	p.end(ErrClosed)
 	p.mu.Lock()
 	p.stopTimer()
 	p.mu.Unlock() // after this, Process.start launches no more goroutines
+
 	over := make(chan struct{})
 	go func() {
 		p.done.Wait()
@@ -163,6 +168,7 @@ func (p *Process) Close(ctx context.Context) error {
 	case <-over:
 	case <-ctx.Done():
 	}
+
 	// Do not wait beyond the session's remaining TTL: by then the cluster has expired the session anyway.
 	ctx, cancel = context.WithTimeout(ctx, max(p.left(), time.Second))
 	defer cancel()
@@ -188,7 +194,8 @@ func validFor(ttl time.Duration) time.Duration { return ttl - ttl/drift }
 // runCallbacks calls OnJeopardy and OnLost. It runs in its own goroutine, so they may block or close the
 // process.
 func (p *Process) runCallbacks() {
-	for jeopardy := false; ; {
+	jeopardy := false
+	for {
 		until := p.left() - p.o.TTL/2 // time until the session is in jeopardy (half its TTL unconfirmed)
 		if now := until <= 0; now != jeopardy && p.ctx.Err() == nil {
 			jeopardy = now
@@ -197,6 +204,7 @@ func (p *Process) runCallbacks() {
 			}
 			continue
 		}
+
 		var begins <-chan time.Time
 		if !jeopardy {
 			begins = time.After(until)
@@ -237,66 +245,74 @@ func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
 	perNode := max(limit/2, minHeartbeatTimeout) // dial timeout per node
 	trip := p.distance(0)
-	l := p.c.newDedicatedConn(perNode+2*trip, 0)
+	conn := p.c.newDedicatedConn(perNode+2*trip, 0)
 	failed := 0
 	connecting := connectTrips * trip
-	defer func() { l.close() }()
-	again := heartbeatBackoff
-	for wait := jitter(max(p.o.TTL/heartbeatsPerTTL-connecting, heartbeatBackoff)); p.ctx.Err() == nil; {
+	defer func() { conn.close() }()
+
+	backoff := heartbeatBackoff
+	wait := jitter(max(p.o.TTL/heartbeatsPerTTL-connecting, heartbeatBackoff))
+	for p.ctx.Err() == nil {
 		select {
 		case <-p.ctx.Done():
 			return
 		case <-time.After(wait):
 		case <-p.renewNow:
 		}
-		say := p.heartbeat
+
+		renew := p.heartbeat
 		if p.needsNewSession() {
-			say = p.reopenSession
+			renew = p.reopenSession
 		}
-		err := say(l, limit+trip+connecting)
+		err := renew(conn, limit+trip+connecting)
 		if err == nil {
 			wait = jitter(p.o.TTL / heartbeatsPerTTL)
-			again = heartbeatBackoff
+			backoff = heartbeatBackoff
 			failed = 0
 			connecting = 0
 			continue
 		}
+
 		if isUnavailable(err) {
-			l.close()
+			conn.close()
 			failed++
 			skip := 0 // the first node may be partitioned, so later dials start with other nodes
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
 			trip = p.distance(failed)
-			l = p.c.newDedicatedConn(perNode+2*trip, skip)
+			conn = p.c.newDedicatedConn(perNode+2*trip, skip)
 			connecting = connectTrips * trip
 		}
-		wait, again = jitter(again), min(2*again, limit)
+		wait = jitter(backoff)
+		backoff = min(2*backoff, limit)
 	}
 }
 
 // heartbeat renews the session once. If the cluster reports lost grants, heartbeat first finds out which; only
 // then does the reply confirm the remaining grants.
-func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
+func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	id, sent := p.ID(), p.c.now()
-	reply, err := numbers(l.do(ctx, "SESSION.KEEPALIVE", id))
+	reply, err := numbers(conn.do(ctx, "SESSION.KEEPALIVE", id))
 	switch {
 	case err != nil:
 		return p.wrapSessionLost(id, err)
 	case len(reply) < 2:
 		return errBadReply
 	}
+
 	p.mu.Lock()
-	losses, orphansUntil := reply[1] > p.losses, time.Now().Before(p.orphansUntil)
+	hasLosses := reply[1] > p.losses
+	mayHaveOrphans := time.Now().Before(p.orphansUntil)
 	p.mu.Unlock()
-	if losses || orphansUntil {
-		if err := p.reconcile(l, max(limit, time.Second)); err != nil {
+	if hasLosses || mayHaveOrphans {
+		if err := p.reconcile(conn, max(limit, time.Second)); err != nil {
 			return err
 		}
 	}
+
 	p.mu.Lock()
 	p.losses = reply[1]
 	p.mu.Unlock()

@@ -46,7 +46,8 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 
 // shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
-	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
+	sharedByPrefix := c.o.Prefix != DefaultPrefix && c.o.Type == ""
+	return recordType == "" || recordType == c.recordType || sharedByPrefix
 }
 
 // accepts reports whether this cache may store the oldest of a resource's pending payloads. That payload, or
@@ -68,7 +69,8 @@ type codec[T any] struct {
 func newCodec[T any](u Update[T], o CacheOptions) codec[T] {
 	c := codec[T]{retired: parseFieldPatterns(o.RetiredFields), isJSON: u.Encode == nil}
 	if c.isJSON {
-		c.encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // pass a pointer, so that marshalers with pointer receivers are used
+		// Pass a pointer, so that marshalers with pointer receivers are used.
+		c.encode = func(v T) ([]byte, error) { return json.Marshal(&v) }
 		c.decode = func(b []byte) (v T, err error) {
 			err = json.Unmarshal(b, &v)
 			return v, err
@@ -111,8 +113,10 @@ func (c *codec[T]) unmarshal(payload []byte) (record T, err error) {
 		}
 		return record, err
 	}
+
 	var lost string
-	_ = recovering(func() error { // a record that cannot be encoded can still be stored, and its next merge reports the error
+	// A record that cannot be encoded can still be stored, and its next merge reports the error.
+	_ = recovering(func() error {
 		kept, err := c.encode(record)
 		if err == nil {
 			lost = lostField(payload, kept, c.retired, c.recode)
@@ -120,7 +124,9 @@ func (c *codec[T]) unmarshal(payload []byte) (record T, err error) {
 		return err
 	})
 	if lost != "" {
-		return record, fmt.Errorf("%w %q: leave the record to a program that knows it, or list it in CacheOptions.RetiredFields", ErrUnknownField, lost)
+		return record, fmt.Errorf(
+			"%w %q: leave the record to a program that knows it, or list it in CacheOptions.RetiredFields",
+			ErrUnknownField, lost)
 	}
 	return record, nil
 }
@@ -146,7 +152,9 @@ func (c *codec[T]) adopt(update T) (T, error) {
 }
 
 // encode implements merge.encode for an entry.
-func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string, canSplit bool) (payload []byte, split bool, err error) {
+func (c *Cache[T]) encode(
+	e *cached[T], stored []byte, storedType string, canSplit bool,
+) (payload []byte, split bool, err error) {
 	record := e.record
 	switch {
 	case stored == nil:
@@ -154,15 +162,18 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string, canSpl
 		err = fmt.Errorf("its type is %q, not %q: use another Prefix, or the same Type", storedType, c.recordType)
 	default:
 		var before T
-		if before, err = c.codec.unmarshal(stored); err == nil {
+		before, err = c.codec.unmarshal(stored)
+		if err == nil {
 			err = recovering(func() error {
 				record = c.u.Merge(before, record)
 				return nil
 			})
-		} else if split = canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)); split {
+		} else if canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)) {
+			split = true
 			err = nil
 		}
 	}
+
 	if err == nil {
 		err = c.codec.check(record)
 	}

@@ -28,7 +28,9 @@ func (d detacher) detach(v reflect.Value, depth int) bool {
 		return false
 	case t.Kind() == reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); !isFlat(f.Type()) && !(d.isJSON && t.Field(i).Tag.Get("json") == "-") && !d.detach(f, depth+1) {
+			f := v.Field(i)
+			staysShared := isFlat(f.Type()) || d.isJSON && t.Field(i).Tag.Get("json") == "-"
+			if !staysShared && !d.detach(f, depth+1) {
 				return false
 			}
 		}
@@ -59,6 +61,7 @@ func (d detacher) detach(v reflect.Value, depth int) bool {
 	case t.Kind() == reflect.Interface && isFlat(v.Elem().Type()):
 		return true
 	}
+
 	own := reflect.New(v.Elem().Type()) // v is a pointer or an interface value
 	own.Elem().Set(v.Elem())
 	if !d.detach(own.Elem(), depth+1) {
@@ -93,6 +96,7 @@ func isFlat(t reflect.Type) bool {
 	default:
 		return true
 	}
+
 	if known, ok := flatStructs.Load(t); ok {
 		return known.(bool)
 	}

@@ -108,11 +108,14 @@ func replaceZero(v any, changed *bool) (other any, zero bool) {
 		return v, hasScalars // otherwise the names are the information, as in a set
 	case json.Number:
 		f, err := v.Float64()
-		other, zero = 1, err == nil && f == 0
+		other = 1
+		zero = err == nil && f == 0
 	case string:
-		other, zero = "1111", v == "" // also valid as base64
+		other = "1111" // also valid as base64
+		zero = v == ""
 	case bool:
-		other, zero = true, !v
+		other = true
+		zero = !v
 	}
 	*changed = *changed || zero
 	return other, zero

@@ -38,13 +38,12 @@ func checkValue(v reflect.Value, untyped bool, depth int) error {
 	if v.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, t.Implements) {
 		return nil
 	}
-	const maxExact = 1 << 53
 	switch kind := v.Kind(); {
 	case kind == reflect.String && !utf8.ValidString(v.String()):
 		return fmt.Errorf("JSON would change the string %.40q, which is not UTF-8: use []byte", v.String())
 	case v.CanFloat() && (math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0)):
 		return fmt.Errorf("JSON cannot encode %v", v.Float())
-	case untyped && (v.CanInt() && (v.Int() > maxExact || v.Int() < -maxExact) || v.CanUint() && v.Uint() > maxExact):
+	case untyped && exceedsFloat64(v):
 		return fmt.Errorf("JSON would round %v in an interface value: use a field of an integer type", v)
 	case kind == reflect.Chan, kind == reflect.Func, v.CanComplex():
 		return fmt.Errorf("JSON cannot encode a %v", v.Type())
@@ -68,13 +67,23 @@ func checkValue(v reflect.Value, untyped bool, depth int) error {
 	return nil
 }
 
+// exceedsFloat64 reports whether v is an integer outside the range in which a float64 is exact.
+func exceedsFloat64(v reflect.Value) bool {
+	const maxExact = 1 << 53
+	if v.CanInt() {
+		return v.Int() > maxExact || v.Int() < -maxExact
+	}
+	return v.CanUint() && v.Uint() > maxExact
+}
+
 func checkFields(v reflect.Value, untyped bool, depth int) error {
 	for _, f := range jsonFieldsOf(v.Type()) {
 		value, err := v.FieldByIndexErr(f.index)
 		switch {
 		case err != nil, value.IsZero(): // err means a nil embedded pointer
 		case f.dropped != "":
-			return fmt.Errorf("JSON would drop the %s field %s of %v: encode it, or tag it `json:\"-\"`", f.dropped, f.name, v.Type())
+			return fmt.Errorf("JSON would drop the %s field %s of %v: encode it, or tag it `json:\"-\"`",
+				f.dropped, f.name, v.Type())
 		default:
 			if err := checkValue(value, untyped, depth+1); err != nil {
 				return err
@@ -92,6 +101,17 @@ type jsonField struct {
 	dropped string // why encoding/json omits the field; "" if it is encoded
 }
 
+// shadowedBy reports whether encoding/json omits f because of another field of the same name.
+func (f jsonField) shadowedBy(other jsonField) bool {
+	if other.name != f.name || slices.Equal(other.index, f.index) {
+		return false
+	}
+	if len(other.index) != len(f.index) {
+		return len(other.index) < len(f.index)
+	}
+	return other.tagged || !f.tagged
+}
+
 var jsonFields sync.Map // cache from reflect.Type to []jsonField
 
 func jsonFieldsOf(t reflect.Type) []jsonField {
@@ -101,10 +121,7 @@ func jsonFieldsOf(t reflect.Type) []jsonField {
 	fields := appendFields(nil, nil, t)
 	visible := slices.DeleteFunc(slices.Clone(fields), func(f jsonField) bool { return f.dropped != "" })
 	for i, f := range fields {
-		if f.dropped == "" && slices.ContainsFunc(visible, func(other jsonField) bool {
-			return other.name == f.name && !slices.Equal(other.index, f.index) &&
-				(len(other.index) < len(f.index) || len(other.index) == len(f.index) && (other.tagged || !f.tagged))
-		}) {
+		if f.dropped == "" && slices.ContainsFunc(visible, f.shadowedBy) {
 			fields[i].dropped = "shadowed"
 		}
 	}
@@ -115,7 +132,8 @@ func jsonFieldsOf(t reflect.Type) []jsonField {
 // appendFields appends the fields of the last struct in path. The earlier ones are the structs that embed it.
 func appendFields(fields []jsonField, index []int, path ...reflect.Type) []jsonField {
 	t := path[len(path)-1]
-	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect") // unexported fields of protobuf messages are only caches
+	// Unexported fields of protobuf messages are only caches.
+	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect")
 	for f := range t.Fields() {
 		tag, inner := f.Tag.Get("json"), f.Type
 		name, _, _ := strings.Cut(tag, ",")

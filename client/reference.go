@@ -47,9 +47,10 @@ func (p *Process) newReference(resource string) *Reference {
 
 // take acquires the reference. It is idempotent per owner.
 func (r *Reference) take(ctx context.Context) error {
-	reply, err := inSession(r.p, ctx, r.owner, func(asking context.Context, session string) ([]int64, error) {
+	reply, err := inSession(ctx, r.p, r.owner, func(asking context.Context, session string) ([]int64, error) {
 		return retry(asking, func() ([]int64, error) {
-			return numbers(r.p.noteUnknownOutcome(r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)))
+			v, err := r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)
+			return numbers(r.p.noteUnknownOutcome(v, err))
 		})
 	})
 	if err != nil {
@@ -190,11 +191,13 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 		_, last, err = r.p.abandon(later, r.resource, r.owner)
 		return last, err
 	}
+
 	c, last, err := r.p.dereference(later, r.resource, r.owner)
 	if err != nil || !last {
 		return false, err
 	}
-	return true, r.p.completeUntil(ctx, claimRequest{resource: r.resource, until: c.Generation}, r.claimOf(c, ""), complete)
+	request := claimRequest{resource: r.resource, until: c.Generation}
+	return true, r.p.completeUntil(ctx, request, r.claimOf(c, ""), complete)
 }
 
 // claimOf returns the claim that the release of the reference has won, or nil if c has no token. The reference's
@@ -221,7 +224,9 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (c Comple
 }
 
 // dereference sends REF.RELEASE. If the reference was the last, it returns the resource's final payload.
-func (p *Process) dereference(ctx context.Context, resource, owner string, options ...any) (c Completion, last bool, err error) {
+func (p *Process) dereference(
+	ctx context.Context, resource, owner string, options ...any,
+) (c Completion, last bool, err error) {
 	if err := p.Err(); err != nil {
 		return c, false, err
 	}
@@ -250,7 +255,14 @@ func parseRelease(resource string, reply any) (c Completion, last bool, err erro
 		return c, false, err
 	}
 	token, _ := list[4].(int64)
-	return Completion{Resource: resource, TimesModified: ns[2], Generation: uint64(ns[3]), Token: uint64(token), Payload: payloadOf(list[5])}, ns[1] == 1, nil
+	c = Completion{
+		Resource:      resource,
+		TimesModified: ns[2],
+		Generation:    uint64(ns[3]),
+		Token:         uint64(token),
+		Payload:       payloadOf(list[5]),
+	}
+	return c, ns[1] == 1, nil
 }
 
 // payloadOf converts the payload field of a reply to bytes. It returns nil only if there is no payload.

@@ -34,7 +34,11 @@ type causeError struct{ err error }
 func (e causeError) Error() string      { return e.err.Error() }
 func (e causeError) As(target any) bool { return errors.As(e.err, target) }
 func (e causeError) Is(target error) bool {
-	return target != ErrNotApplied && target != ErrUnknownOutcome && target != errPermanent && target != errUnsuitable && errors.Is(e.err, target)
+	switch target {
+	case ErrNotApplied, ErrUnknownOutcome, errPermanent, errUnsuitable:
+		return false
+	}
+	return errors.Is(e.err, target)
 }
 
 // withOutcome wraps err so that it matches outcome (ErrNotApplied or ErrUnknownOutcome) and not the other. The
@@ -102,17 +106,18 @@ func (c *Client) doHedged(ctx context.Context, sent *atomic.Int32, args ...any) 
 	if len(c.dialer.addrs) == 1 {
 		return c.doCancelable(ctx, args...)
 	}
-	return race(ctx, func(ctx context.Context) (any, error) {
-		return c.doCancelable(ctx, args...)
-	}, func(ctx context.Context) (any, error) {
+
+	first := func(ctx context.Context) (any, error) { return c.doCancelable(ctx, args...) }
+	hedge := func(ctx context.Context) (any, error) {
 		if !pause(ctx, hedgeDelay) {
 			return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(ctx))
 		}
 		sent.Add(1)
-		l := c.newDedicatedConn(c.dialer.timeout, 1)
-		defer l.close()
-		return l.do(ctx, args...)
-	})
+		conn := c.newDedicatedConn(c.dialer.timeout, 1)
+		defer conn.close()
+		return conn.do(ctx, args...)
+	}
+	return race(ctx, first, hedge)
 }
 
 // race runs the functions concurrently, returns the first result, and cancels the others.

@@ -34,7 +34,8 @@ func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sen
 	// the first request.
 	sent = p.c.now()
 	id, err = text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
-	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL { // opening was so slow that much of the TTL may have elapsed
+	// Opening was so slow that much of the TTL may have elapsed.
+	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL {
 		sent = p.c.now()
 		_, err = do("SESSION.KEEPALIVE", id)
 	}
@@ -63,10 +64,10 @@ func (p *Process) needsNewSession() bool {
 }
 
 // reopenSession replaces the session with a new one.
-func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
+func (p *Process) reopenSession(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
-	id, sent, err := p.openSession(func(args ...any) (any, error) { return l.do(ctx, args...) })
+	id, sent, err := p.openSession(func(args ...any) (any, error) { return conn.do(ctx, args...) })
 	if err != nil {
 		return err
 	}
@@ -121,7 +122,8 @@ func (p *Process) expire(until time.Time) {
 
 // isConfirmed reports whether the session is known to exist. p.mu must be held.
 func (p *Process) isConfirmed() bool {
-	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0 // check the clock, since expire runs late after a suspension
+	// Check the clock, since expire runs late after a suspension.
+	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0
 }
 
 // holds reports whether the process holds any lock, permit or reference. p.mu must be held.
@@ -134,8 +136,8 @@ func (p *Process) holds() bool {
 	return false
 }
 
-// wrapSessionLost wraps an error in ErrSessionLost if it means that the session has ended. If this is the current session, and
-// the process holds anything, the process ends, too.
+// wrapSessionLost wraps an error in ErrSessionLost if it means that the session has ended. If this is the current
+// session, and the process holds anything, the process ends, too.
 func (p *Process) wrapSessionLost(id string, err error) error {
 	if !redis.HasErrorPrefix(err, "NOSESSION") {
 		return err
@@ -168,7 +170,9 @@ func (p *Process) keep(owner, id string) bool {
 
 // inSession calls ask, which must be idempotent, to acquire a grant for owner in the current session. If the
 // session is lost before that completes, it retries in the next session.
-func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ctx context.Context, id string) (T, error)) (none T, _ error) {
+func inSession[T any](
+	ctx context.Context, p *Process, owner string, ask func(ctx context.Context, id string) (T, error),
+) (none T, _ error) {
 	asking, cancel := p.withProcess(ctx)
 	defer cancel()
 	for {
@@ -181,7 +185,10 @@ func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ct
 		if err == nil && p.keep(owner, s.id) {
 			return v, nil
 		}
-		if err = p.wrapSessionLost(s.id, err); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrSessionLost) {
+
+		err = p.wrapSessionLost(s.id, err)
+		sessionLost := s.ctx.Err() != nil || errors.Is(err, ErrSessionLost)
+		if err != nil && !sessionLost {
 			return none, p.failure(ctx, err)
 		}
 		signal(p.renewNow)

@@ -39,7 +39,8 @@ func (p *Process) listen() {
 
 // receiveLosses receives messages until the connection breaks, or does not answer a PING.
 func (p *Process) receiveLosses(sub *redis.PubSub) {
-	for asked := false; ; {
+	asked := false
+	for {
 		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/heartbeatsPerTTL)
 		var late net.Error
 		switch {
@@ -65,20 +66,22 @@ type owned struct {
 }
 
 // reconcile reads the session's grants from the cluster, marks the missing ones as lost, and releases orphans.
-func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
+func (p *Process) reconcile(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	p.mu.Lock()
 	held := slices.Collect(maps.Keys(p.held))
 	p.mu.Unlock()
+
 	id := p.ID()
 	type info struct {
 		Owns []owned `json:"owns"`
 	}
-	session, err := decodeAs[info](l.do(ctx, "SESSION.INFO", id))
+	session, err := decodeAs[info](conn.do(ctx, "SESSION.INFO", id))
 	if err != nil {
 		return p.wrapSessionLost(id, err)
 	}
+
 	type grantOf struct {
 		key   string
 		token uint64
@@ -95,6 +98,7 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 			}
 		}
 	}
+
 	for _, o := range session.Owns {
 		p.releaseOrphan(o)
 	}

@@ -43,17 +43,22 @@ func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
 func (x *executor) takeOverLoop(earlier []*executor) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for listedFully, requested := time.Now(), true; ; {
+	listedFully := time.Now()
+	requested := true
+	for {
 		x.mu.Lock()
 		x.dispatch() // gives up the queue of a stalled executor
 		waiting := x.tracked.size > 0
 		x.mu.Unlock()
+
 		count := shortListing
 		if time.Since(listedFully) >= x.p.o.TTL/2 {
-			count, listedFully = fullListing, time.Now()
+			count = fullListing
+			listedFully = time.Now()
 		}
 		// REF.PENDING is costly, so without REF.RECORDS there are fewer polls.
-		if requested || waiting || count == fullListing || x.p.c.jobs.records.usable() {
+		worthPolling := requested || waiting || count == fullListing || x.p.c.jobs.records.usable()
+		if worthPolling {
 			rows, err := x.list(x.p.ctx, count, RecordReady)
 			x.p.warnRefused(err)
 			if x.types == nil {
@@ -68,6 +73,7 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 				signal(x.rescan)
 			}
 		}
+
 		timer.Reset(jitter(min(takeoverEvery, x.p.o.TTL/2)))
 		select {
 		case <-x.rescan:
@@ -101,14 +107,17 @@ func (x *executor) handles(row RecordInfo) bool {
 func (x *executor) list(ctx context.Context, count int, states ...string) (rows []RecordInfo, err error) {
 	c := x.p.c
 	if c.jobs.records.usable() {
-		if rows, err = x.listRecords(ctx, count, states); !c.jobs.records.refusedBy(err) {
+		rows, err = x.listRecords(ctx, count, states)
+		if !c.jobs.records.refusedBy(err) {
 			return slices.DeleteFunc(rows, func(row RecordInfo) bool { return !x.handles(row) }), err
 		}
 	}
+
 	reply, err := c.doCancelable(ctx, "REF.PENDING")
 	resources, _ := reply.([]any)
 	for _, e := range resources {
-		if resource, _ := e.(string); x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
+		resource, _ := e.(string)
+		if x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
 			rows = append(rows, RecordInfo{
 				Resource:   resource,
 				Generation: anyGeneration,
@@ -131,6 +140,7 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 			commands = append(commands, append(slices.Clip(args), "TYPE", t))
 		}
 	}
+
 	for _, r := range x.p.c.pipeline(ctx, commands) {
 		part, err := decodeAs[[]RecordInfo](r.value, r.err)
 		if err != nil {
@@ -145,12 +155,14 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 	var ordinary, suspects []claimRequest
 	for _, row := range rows {
-		if q := (claimRequest{resource: row.Resource}); row.Crashes >= suspectCrashes {
+		q := claimRequest{resource: row.Resource}
+		if row.Crashes >= suspectCrashes {
 			suspects = append(suspects, q)
 		} else {
 			ordinary = append(ordinary, q)
 		}
 	}
+
 	stale := time.NewTimer(takeoverEvery)
 	defer stale.Stop()
 	for len(ordinary)+len(suspects) > 0 && x.polling.Err() == nil {
@@ -158,6 +170,7 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 		room := min(x.room(x.capacity), max(takeoverBatch, x.batchSize*x.concurrency), x.p.c.window.size())
 		suspected := x.suspects > 0
 		x.mu.Unlock()
+
 		var requests []claimRequest
 		if room > 0 && !suspected { // first, so that a steady supply of ordinary records cannot starve the suspects
 			requests = takeFirst(&suspects, 1)
@@ -170,6 +183,7 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 		if len(requests) > 0 {
 			continue
 		}
+
 		select {
 		case <-x.freed:
 		case <-stale.C:
@@ -191,7 +205,8 @@ func (x *executor) leftovers(ctx context.Context) (all []generationID) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for resource := range x.active {
-		all = append(all, generationID{resource: resource, generation: 1}) // counts as stored once the current claim has ended
+		// Counts as stored once the current claim has ended.
+		all = append(all, generationID{resource: resource, generation: 1})
 	}
 	return all
 }

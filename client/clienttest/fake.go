@@ -127,11 +127,13 @@ func (n *Node) handle(conn redcon.Conn, cmd redcon.Command) {
 		conn.Close()
 		return
 	}
+
 	s, ok := conn.Context().(*session)
 	if !ok {
 		s = &session{proto: 2, known: n.password == ""}
 		conn.SetContext(s)
 	}
+
 	args := make([]string, len(cmd.Args))
 	for i, a := range cmd.Args {
 		args[i] = string(a)

@@ -46,11 +46,13 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 			return err
 		}
 	}
+
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback()
+
 	// Concurrent batches lock rows in the same order, and so do not deadlock.
 	byResource := func(a, b client.Record[T]) int { return cmp.Compare(a.Resource, b.Resource) }
 	for _, r := range slices.SortedFunc(slices.Values(records), byResource) {
@@ -60,6 +62,7 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 				return err
 			}
 		}
+
 		result, err := tx.ExecContext(ctx, advance, number, name, int64(r.Generation))
 		if err != nil {
 			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
@@ -102,7 +105,8 @@ func isPostgres(ctx context.Context, db *sql.DB) (bool, error) {
 func rowName(ctx context.Context, tx *sql.Tx, db int, resource string) (string, error) {
 	if isText(resource) {
 		var one int
-		err := tx.QueryRowContext(ctx, "SELECT 1 FROM phonond_generations WHERE db = $1 AND resource = $2", db, resource).Scan(&one)
+		const query = "SELECT 1 FROM phonond_generations WHERE db = $1 AND resource = $2"
+		err := tx.QueryRowContext(ctx, query, db, resource).Scan(&one)
 		if !errors.Is(err, sql.ErrNoRows) {
 			return resource, err
 		}
