@@ -33,7 +33,8 @@ func findConfusables(data []byte) (found Problems) {
 	for line := range bytes.Lines(data) {
 		number++
 		text, _, _ := strings.Cut(strings.TrimRight(string(line), "\r\n"), " #")
-		switch start := strings.TrimSpace(text); {
+		start := strings.TrimSpace(text)
+		switch {
 		case strings.HasPrefix(start, "#"), start == "":
 			continue
 		case strings.HasPrefix(start, "```"):
@@ -42,6 +43,7 @@ func findConfusables(data []byte) (found Problems) {
 		case secretLine(start):
 			text = text[:strings.Index(text, start)] // check only the indentation of a line that may hold a secret
 		}
+
 		column, indented := 0, true
 		for _, r := range text {
 			column++

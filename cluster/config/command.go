@@ -13,8 +13,10 @@ import (
 
 var commandHelp = cli.Page{
 	Usage: []string{"phonond config check --config FILE [flags]"},
-	About: "Check a node's configuration, certificates and data directory, and report all errors. It starts nothing. The exit code is 1 if the node would not start.\n" +
-		`It reads the file, PHONOND_ variables and flags as "phonond server" would; "phonond server --help" lists the flags.`,
+	About: "Check a node's configuration, certificates and data directory, and report all errors. It starts " +
+		"nothing. The exit code is 1 if the node would not start.\n" +
+		`It reads the file, PHONOND_ variables and flags as "phonond server" would; "phonond server --help" lists ` +
+		`the flags.`,
 	Sections: []cli.Section{{Title: "Flags", Items: []cli.Item{configFlag}}},
 	Examples: []cli.Example{
 		{
@@ -38,6 +40,7 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 		fmt.Fprint(stderr, commandHelp)
 		return 2
 	}
+
 	warnings, err := Check(args, environ, existing)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(stdout, commandHelp)
@@ -47,6 +50,7 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 		fmt.Fprintln(stderr, err)
 		return 1
 	}
+
 	for _, w := range warnings {
 		fmt.Fprintln(stderr, "warning:", w)
 	}
@@ -57,8 +61,9 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 // Check is like [Load], but also validates the certificates and, unless existing is nil, the data directory.
 func Check(args, environ []string, existing DataCheck) (warnings []string, err error) {
 	c, err := Load(args, environ)
-	if c != nil && c.Validate() == nil { // with invalid settings, a valid certificate could appear to belong to another node
-		found := Problems(nil)
+	// With invalid settings, a valid certificate could appear to belong to another node.
+	if c != nil && c.Validate() == nil {
+		var found Problems
 		errors.As(err, &found)
 		err = append(found, c.checkFiles()...).errOrNil()
 	}

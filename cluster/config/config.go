@@ -1,5 +1,5 @@
 // Package config loads and validates one node's configuration from a YAML file, PHONOND_* environment variables
-// and flags. Each setting is an entry in the table in settings.go, which defines its key, flag, variable,
+// and flags. Each setting is an entry in a table in settings_*.go, which defines its key, flag, variable,
 // default and text in docs/configuration.md. cmd/phonond loads the configuration and passes it to the node. The
 // package never opens a port or writes a file.
 package config
@@ -310,7 +310,8 @@ func advertisedAddr(advertise, listen, fallback string) string {
 	if !anyHost(host) {
 		return listen
 	}
-	if host, _, err = net.SplitHostPort(fallback); err != nil {
+	host, _, err = net.SplitHostPort(fallback)
+	if err != nil {
 		return listen
 	}
 	return net.JoinHostPort(host, port)

@@ -70,12 +70,14 @@ func ownChain(use, setting string, conf *tls.Config, roots []Certificate) []Cert
 	if conf == nil || len(conf.Certificates) == 0 || conf.Certificates[0].Leaf == nil {
 		return nil
 	}
+
 	candidates := slices.Clone(roots)
 	for _, cert := range chain(conf.Certificates[0]) {
 		candidates = append(candidates, Certificate{Cert: cert, Use: use, Setting: setting, Issuer: true})
 	}
 	slices.SortStableFunc(candidates, lastExpiryFirst)
-	list := []Certificate{{conf.Certificates[0].Leaf, use, setting, false}}
+
+	list := []Certificate{{Cert: conf.Certificates[0].Leaf, Use: use, Setting: setting}}
 	for {
 		last := list[len(list)-1]
 		at := slices.IndexFunc(candidates, func(c Certificate) bool { return pki.IssuedBy(last.Cert, c.Cert) })

@@ -65,11 +65,11 @@ func problemsOf(key string, err error) Problems {
 	if err == nil {
 		return nil
 	}
-	found := Problems(nil)
+	var found Problems
 	if !errors.As(err, &found) {
 		found = Problems{{Text: err.Error()}}
 	}
-	if whole := (*lineError)(nil); errors.As(err, &whole) {
+	if whole, ok := errors.AsType[*lineError](err); ok {
 		for i := range found {
 			found[i].line = whole.line
 		}
@@ -94,6 +94,7 @@ func Load(args, environ []string) (*Config, error) {
 	if path == "" {
 		path = envPath
 	}
+
 	if path != "" {
 		data, err := readFile(path)
 		if err != nil {
@@ -103,17 +104,23 @@ func Load(args, environ []string) (*Config, error) {
 			return nil, append(l.confusables, l.problems...)
 		}
 	}
+
 	for _, given := range env {
 		if given.text == "" && l.settings[given.key].value.String() != "" {
-			c.loadWarnings = append(c.loadWarnings, fmt.Sprintf("%s is empty, which clears %s from %s: unset the variable, or remove the setting", given.where, given.key, path))
+			c.loadWarnings = append(c.loadWarnings, fmt.Sprintf(
+				"%s is empty, which clears %s from %s: unset the variable, or remove the setting",
+				given.where, given.key, path))
 		}
 	}
 	for _, given := range slices.Concat(env, flags) {
-		l.record(given.key, given.where, hintTrailingPeriod(given.text, l.settings[given.key].value.Set(given.text)))
+		err := l.settings[given.key].value.Set(given.text)
+		l.record(given.key, given.where, hintTrailingPeriod(given.text, err))
 	}
+
 	l.c.Normalize()
 	l.problems = append(l.problems, l.c.readSecrets()...)
-	if found := (Problems)(nil); errors.As(l.c.Validate(), &found) {
+	var found Problems
+	if errors.As(l.c.Validate(), &found) {
 		for _, p := range found {
 			// A setting that failed to parse still has its default. Do not report it twice.
 			if !slices.ContainsFunc(l.problems, func(q Problem) bool { return q.Key == p.Key }) {
@@ -157,6 +164,7 @@ func (l *loader) flags(args []string) (found []given, path string, err error) {
 			return nil
 		})
 	}
+
 	switch err := fs.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return nil, "", err
@@ -182,7 +190,8 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 		text = input.Variable(text)
 		key, known := keys[variable]
 		switch {
-		case known && text == "" && !l.settings[key].optional(): // an empty variable counts as unset, unless the setting may be empty
+		case known && text == "" && !l.settings[key].optional():
+			// An empty variable counts as unset, unless the setting may be empty.
 		case known:
 			found = append(found, given{key: key, where: variable, text: text})
 		case variable == envPrefix+"CONFIG":
@@ -212,8 +221,9 @@ func Usage(w io.Writer) error {
 		}
 		return cli.Item{Term: name, Text: text + ")"}
 	}
+
 	flags := []cli.Item{configFlag}
-	mirror := []cli.Item(nil)
+	var mirror []cli.Item
 	for _, s := range Settings() {
 		flags = append(flags, describe("--"+s.Flag(), s))
 	}

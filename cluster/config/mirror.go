@@ -63,22 +63,84 @@ const redisPort = "6379"
 // settings returns the settings table of one region's mirror, bound to the fields of m.
 func (m *Mirror) settings() []Setting {
 	return []Setting{
-		{"addresses", "", "Addresses of the Redis and its replicas. The node uses the first one that is a reachable master. The default port is 6379.",
-			items{p: &m.Addresses, valid: checkRedis, what: "list of host or host:port"}},
-		{"username", "", "The Redis user. Default: its default user.", text(&m.Username)},
-		{"password", "", "The user's password.", secret(&m.Password)},
-		{"password_file", "", "A file containing the password, as an alternative to password. Only the region's nodes read it. It must not be world-readable.", text(&m.PasswordFile)},
-		{"tls.enabled", "false", "Whether to connect with TLS.", boolean(&m.TLS.Enabled)},
-		{"tls.ca", "", "PEM file with the CAs for the Redis's certificate. Default: the system roots.", text(&m.TLS.CA)},
-		{"tls.cert", "", "PEM file with a client certificate.", text(&m.TLS.Cert)},
-		{"tls.key", "", "PEM file with the client certificate's key. It must not be world-readable.", text(&m.TLS.Key)},
-		{"tls.server_name", "", "The name in the Redis's certificate. Default: the host in addresses.", text(&m.TLS.ServerName)},
-		{"databases", "", "Maps the databases to copy to their numbers in the Redis: {1: 0} copies only database 1, into database 0. Default: all, with the same numbers.", databases{&m.Databases}},
-		{"include", "*.*", "Glob patterns, as in KEYS, of the keys to copy. The default matches keys that contain a dot, such as phonon's updates and models, but not those of a Go cache whose prefix" +
-			" and names have no dot. Locks, counts, node lists, registries and sessions are never copied.", patterns(&m.Include)},
-		{"exclude", "", "Glob patterns of keys not to copy, even if include matches them.", patterns(&m.Exclude)},
-		{"prefix", "", "Prefix added to key names in the Redis. Patterns are matched without it.", text(&m.Prefix)},
-		{"rate_limit", "0", "Maximum commands per second for each group. 0 means no limit.", count(&m.RateLimit, 0, 10_000_000)},
+		{
+			Key: "addresses",
+			Help: "Addresses of the Redis and its replicas. The node uses the first one that is a reachable " +
+				"master. The default port is 6379.",
+			value: items{p: &m.Addresses, valid: checkRedis, what: "list of host or host:port"},
+		},
+		{
+			Key:   "username",
+			Help:  "The Redis user. Default: its default user.",
+			value: text(&m.Username),
+		},
+		{
+			Key:   "password",
+			Help:  "The user's password.",
+			value: secret(&m.Password),
+		},
+		{
+			Key: "password_file",
+			Help: "A file containing the password, as an alternative to password. Only the region's nodes read it. " +
+				"It must not be world-readable.",
+			value: text(&m.PasswordFile),
+		},
+		{
+			Key:     "tls.enabled",
+			Default: "false",
+			Help:    "Whether to connect with TLS.",
+			value:   boolean(&m.TLS.Enabled),
+		},
+		{
+			Key:   "tls.ca",
+			Help:  "PEM file with the CAs for the Redis's certificate. Default: the system roots.",
+			value: text(&m.TLS.CA),
+		},
+		{
+			Key:   "tls.cert",
+			Help:  "PEM file with a client certificate.",
+			value: text(&m.TLS.Cert),
+		},
+		{
+			Key:   "tls.key",
+			Help:  "PEM file with the client certificate's key. It must not be world-readable.",
+			value: text(&m.TLS.Key),
+		},
+		{
+			Key:   "tls.server_name",
+			Help:  "The name in the Redis's certificate. Default: the host in addresses.",
+			value: text(&m.TLS.ServerName),
+		},
+		{
+			Key: "databases",
+			Help: "Maps the databases to copy to their numbers in the Redis: {1: 0} copies only database 1, into " +
+				"database 0. Default: all, with the same numbers.",
+			value: databases{&m.Databases},
+		},
+		{
+			Key:     "include",
+			Default: "*.*",
+			Help: "Glob patterns, as in KEYS, of the keys to copy. The default matches keys that contain a dot, " +
+				"such as phonon's updates and models, but not those of a Go cache whose prefix and names have no " +
+				"dot. Locks, counts, node lists, registries and sessions are never copied.",
+			value: patterns(&m.Include),
+		},
+		{
+			Key:   "exclude",
+			Help:  "Glob patterns of keys not to copy, even if include matches them.",
+			value: patterns(&m.Exclude),
+		},
+		{
+			Key:   "prefix",
+			Help:  "Prefix added to key names in the Redis. Patterns are matched without it.",
+			value: text(&m.Prefix),
+		},
+		{
+			Key:     "rate_limit",
+			Default: "0",
+			Help:    "Maximum commands per second for each group. 0 means no limit.",
+			value:   count(&m.RateLimit, 0, 10_000_000),
+		},
 	}
 }
 
@@ -101,6 +163,7 @@ func (m *Mirror) check() (wrong Problems) {
 	for _, s := range m.settings() {
 		wrong = append(wrong, problemsOf(s.Key, s.value.check())...)
 	}
+
 	if len(m.Addresses) == 0 {
 		fail("addresses", "is not set: give the Redis as host or host:port")
 	}
@@ -122,14 +185,22 @@ func (m *Mirror) check() (wrong Problems) {
 // conflictsWith reports whether two regions' mirrors would delete each other's keys. Mirrors with equal
 // settings do not conflict: they are one copy with one writer.
 func (m *Mirror) conflictsWith(o *Mirror) bool {
-	if !intersects(m.hosts(), o.hosts()) ||
-		m.Databases != nil && o.Databases != nil && !intersects(slices.Collect(maps.Values(m.Databases)), slices.Collect(maps.Values(o.Databases))) {
+	if !intersects(m.hosts(), o.hosts()) || !m.sharesDatabase(o) {
 		return false
 	}
 	if m.Prefix == o.Prefix {
-		return !maps.Equal(m.Databases, o.Databases) || !slices.Equal(m.Include, o.Include) || !slices.Equal(m.Exclude, o.Exclude)
+		sameKeys := slices.Equal(m.Include, o.Include) && slices.Equal(m.Exclude, o.Exclude)
+		return !sameKeys || !maps.Equal(m.Databases, o.Databases)
 	}
 	return strings.HasPrefix(m.Prefix, o.Prefix) || strings.HasPrefix(o.Prefix, m.Prefix)
+}
+
+// sharesDatabase reports whether two mirrors write to a database of the same number.
+func (m *Mirror) sharesDatabase(o *Mirror) bool {
+	if m.Databases == nil || o.Databases == nil {
+		return true
+	}
+	return intersects(slices.Collect(maps.Values(m.Databases)), slices.Collect(maps.Values(o.Databases)))
 }
 
 func intersects[T comparable](a, b []T) bool {
@@ -157,6 +228,7 @@ func (c *Config) OwnMirror() (*Mirror, *tls.Config, error) {
 	if !m.TLS.Enabled {
 		return &m, nil, nil
 	}
+
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: m.TLS.ServerName}
 	var err error
 	if m.TLS.CA != "" {
@@ -248,8 +320,9 @@ func (v mirrorsValue) check() error {
 		for _, other := range regions[:i] {
 			if o := (*v.p)[other]; m.conflictsWith(&o) {
 				wrong = append(wrong, Problem{
-					Key:  region + ".prefix",
-					Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: use different databases, prefixes that do not overlap, or identical settings",
+					Key: region + ".prefix",
+					Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: " +
+						"use different databases, prefixes that do not overlap, or identical settings",
 				})
 			}
 		}
@@ -335,7 +408,8 @@ func (v databases) check() error {
 		case to < 0: // only negative numbers are rejected: the upper bound depends on the Redis's configuration
 			return fmt.Errorf("there is no database %d in a Redis", to)
 		case twice:
-			return fmt.Errorf("%d and %d both map to %d: keys with the same name would overwrite each other", other, from, to)
+			return fmt.Errorf("%d and %d both map to %d: keys with the same name would overwrite each other",
+				other, from, to)
 		}
 		taken[to] = from
 	}

@@ -10,7 +10,9 @@ var notByRestart = []string{
 }
 
 // switchedByRestart lists the settings that a running node can change, but not turn on or off.
-var switchedByRestart = []string{"resp.password", "resp.tls.cert", "resp.tls.client_ca", "cluster.tls.cert", "gossip.keys"}
+var switchedByRestart = []string{
+	"resp.password", "resp.tls.cert", "resp.tls.client_ca", "cluster.tls.cert", "gossip.keys",
+}
 
 // AwaitingRestart returns the settings of next that a node started with c can apply only by restarting.
 func (c *Config) AwaitingRestart(next *Config) (keys []string) {

@@ -103,9 +103,11 @@ func (v rulesValue) check() error {
 	if n := len(*v.p); n > placement.MaxRules {
 		return fmt.Errorf("there are %d rules, at most %d are supported", n, placement.MaxRules)
 	}
+
 	seen := map[Rule]bool{}
 	for _, r := range *v.p {
-		ruleKey := Rule{Prefix: r.Prefix} // a prefix may have two rules: one that names a region, and one that says "everywhere"
+		// A prefix may have two rules: one that names a region, and one that says "everywhere".
+		ruleKey := Rule{Prefix: r.Prefix}
 		if strings.EqualFold(r.Region, placement.Everywhere) {
 			ruleKey.Region = placement.Everywhere
 		}
@@ -128,12 +130,14 @@ func TrapIn(prefix string) string {
 		if tag != "" {
 			write = strconv.Quote(tag)
 		}
-		return fmt.Sprintf("%q never matches keys with a {hash tag}, because rules compare only the tag: write %s", prefix, write)
+		return fmt.Sprintf("%q never matches keys with a {hash tag}, because rules compare only the tag: write %s",
+			prefix, write)
 	}
 	if plain := strings.TrimRight(prefix, "*"); plain == "" && prefix != "" {
 		return fmt.Sprintf("%q is not a prefix: to place all keys without a rule, set the default placement", prefix)
 	} else if plain != prefix {
-		return fmt.Sprintf("%q matches only keys with a literal *, because a prefix is not a pattern: write %q", prefix, plain)
+		return fmt.Sprintf("%q matches only keys with a literal *, because a prefix is not a pattern: write %q",
+			prefix, plain)
 	}
 	return ""
 }
@@ -147,6 +151,7 @@ func (c *Config) Normalize() {
 	for i, w := range c.WitnessRegions {
 		c.WitnessRegions[i] = c.canonicalRegion(w)
 	}
+
 	c.PlacementRules = slices.Clone(c.PlacementRules)
 	for i := range c.PlacementRules {
 		r := &c.PlacementRules[i]
@@ -158,6 +163,7 @@ func (c *Config) Normalize() {
 			r.Region = ""
 		}
 	}
+
 	// Release 0.1.0 had no HTTP port, so its files may use the default HTTP address for another listener.
 	for _, addr := range []string{c.RESP.Listen, c.Cluster.Listen, c.Gossip.Listen} {
 		if c.HTTP.Listen == httpDefault && overlap(addr, httpDefault) {

@@ -99,7 +99,9 @@ func readSecret(path string) ([]byte, error) {
 		return nil, err
 	}
 	if mode := st.Mode().Perm(); mode&0o007 != 0 {
-		return nil, fmt.Errorf("%s is world-accessible (mode %04o): run chmod o= %s, or in Kubernetes set the secret's defaultMode to 0440", path, mode, path)
+		return nil, fmt.Errorf(
+			"%s is world-accessible (mode %04o): run chmod o= %s, or in Kubernetes set the secret's defaultMode to 0440",
+			path, mode, path)
 	}
 	return readFile(path)
 }
@@ -125,14 +127,17 @@ func (c *Config) readSecrets() (problems Problems) {
 			problems = append(problems, Problem{Key: key, Text: err.Error()})
 		}
 	}
+
 	passwords := func(path string, data []byte, most int) ([]input.Secret, error) {
 		lines, warnings, err := input.Secrets(path, data)
 		c.loadWarnings = append(c.loadWarnings, warnings...)
 		if len(lines) > most {
-			return nil, fmt.Errorf("%s:%d: the file has %d passwords, but at most %d are allowed", path, lines[most].Line, len(lines), most)
+			return nil, fmt.Errorf("%s:%d: the file has %d passwords, but at most %d are allowed",
+				path, lines[most].Line, len(lines), most)
 		}
 		return lines, err
 	}
+
 	read("resp.password_file", c.RESP.PasswordFile, c.RESP.Password != "", func(data []byte) error {
 		lines, err := passwords(c.RESP.PasswordFile, data, maxPasswords)
 		var all []string
@@ -151,6 +156,7 @@ func (c *Config) readSecrets() (problems Problems) {
 		}
 		return nil
 	})
+
 	for _, region := range c.Mirror.Regions() {
 		m := c.Mirror[region]
 		if region == c.Region || m.Password != "" { // other regions' password files exist only on their own nodes
@@ -164,6 +170,7 @@ func (c *Config) readSecrets() (problems Problems) {
 			})
 		}
 	}
+
 	read("gossip.keys_file", c.Gossip.KeysFile, len(c.Gossip.Keys) > 0, func(data []byte) (err error) {
 		c.Gossip.Keys, err = gossipKeysIn(c.Gossip.KeysFile, data)
 		return err
@@ -191,8 +198,10 @@ func gossipKeysIn(path string, data []byte) (keys Secrets, err error) {
 func (c *Config) SecretFiles() []string {
 	own := c.Mirror[c.Region]
 	files := []string{
-		c.RESP.PasswordFile, c.RESP.TLS.Cert, c.RESP.TLS.Key, c.RESP.TLS.ClientCA, c.Cluster.TLS.Cert, c.Cluster.TLS.Key, c.Cluster.TLS.CA,
-		c.Gossip.KeysFile, own.PasswordFile, own.TLS.CA, own.TLS.Cert, own.TLS.Key,
+		c.RESP.PasswordFile, c.RESP.TLS.Cert, c.RESP.TLS.Key, c.RESP.TLS.ClientCA,
+		c.Cluster.TLS.Cert, c.Cluster.TLS.Key, c.Cluster.TLS.CA,
+		c.Gossip.KeysFile,
+		own.PasswordFile, own.TLS.CA, own.TLS.Cert, own.TLS.Key,
 	}
 	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }

@@ -32,6 +32,7 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: ca}
+
 	named, err := pki.IdentityFromCert(cert.Leaf)
 	self := c.Identity(c.Node)
 	if err == nil && named != self {

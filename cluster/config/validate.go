@@ -54,6 +54,29 @@ func (c *Config) checkTopology(v *Problems) {
 		v.fail("regions", "is not set: list each region's nodes")
 		return
 	}
+
+	c.checkKeyOwners(v)
+
+	i := slices.IndexFunc(c.Regions, func(r Region) bool { return r.Name == c.Region })
+	if c.Region != "" && i < 0 {
+		v.fail("region", "%s is not in regions: %v", c.Region, c.Regions.Names())
+	} else if i >= 0 && !slices.Contains(c.Regions[i].Hosts, c.ClusterAddr()) {
+		v.fail("regions",
+			"%s does not list this node, %s: add it there, or set cluster.advertise to the address under which it is listed",
+			c.Region, c.ClusterAddr())
+	}
+
+	_, err := c.plan()
+	switch {
+	case errors.Is(err, placement.ErrImpossible):
+		v.fail("survival_goal", "%v, or choose the goal %q", err, GoalNode)
+	case err != nil:
+		v.fail("regions", "%v", err)
+	}
+}
+
+// checkKeyOwners checks that some region owns keys, and that rules and mirrors name only such regions.
+func (c *Config) checkKeyOwners(v *Problems) {
 	for _, w := range c.WitnessRegions {
 		if !slices.Contains(c.Regions.Names(), w) {
 			v.fail("witness_regions", "%s is not in regions", w)
@@ -67,7 +90,8 @@ func (c *Config) checkTopology(v *Problems) {
 		switch {
 		case r.Region == "", r.Region == placement.Everywhere, slices.Contains(homes, r.Region):
 		case slices.Contains(c.WitnessRegions, r.Region):
-			v.fail("placement_rules", "%q goes to %s, a witness region, which owns no keys: name one of %s, or write %s or %s",
+			v.fail("placement_rules",
+				"%q goes to %s, a witness region, which owns no keys: name one of %s, or write %s or %s",
 				r.Prefix, r.Region, strings.Join(homes, ", "), PlacementSpread, placement.Everywhere)
 		default:
 			v.fail("placement_rules", "%q goes to %q, which is not in regions: name one of %s, or write %s or %s",
@@ -78,18 +102,6 @@ func (c *Config) checkTopology(v *Problems) {
 		if homes := c.Homes(); !slices.Contains(homes, r) {
 			v.fail("mirror."+r, "%s is not one of the regions that own keys: %v", r, homes)
 		}
-	}
-	if i := slices.IndexFunc(c.Regions, func(r Region) bool { return r.Name == c.Region }); c.Region != "" && i < 0 {
-		v.fail("region", "%s is not in regions: %v", c.Region, c.Regions.Names())
-	} else if i >= 0 && !slices.Contains(c.Regions[i].Hosts, c.ClusterAddr()) {
-		v.fail("regions", "%s does not list this node, %s: add it there, or set cluster.advertise to the address under which it is listed",
-			c.Region, c.ClusterAddr())
-	}
-	switch _, err := c.plan(); {
-	case errors.Is(err, placement.ErrImpossible):
-		v.fail("survival_goal", "%v, or choose the goal %q", err, GoalNode)
-	case err != nil:
-		v.fail("regions", "%v", err)
 	}
 }
 
@@ -118,8 +130,12 @@ func (c *Config) plan() (placement.Placement, error) {
 // checkListeners checks that the ports do not conflict, and that other nodes can reach this one.
 func (c *Config) checkListeners(v *Problems) {
 	listen := []struct{ key, addr string }{ // an empty address, or Off, conflicts with no other listener
-		{"resp.listen", c.RESP.Listen}, {"cluster.listen", c.Cluster.Listen}, {"gossip.listen", c.Gossip.Listen},
-		{"resp.replica_listen", c.RESP.ReplicaListen}, {"http.listen", c.HTTP.Listen}, {"sentinel.listen", c.Sentinel.Listen},
+		{"resp.listen", c.RESP.Listen},
+		{"cluster.listen", c.Cluster.Listen},
+		{"gossip.listen", c.Gossip.Listen},
+		{"resp.replica_listen", c.RESP.ReplicaListen},
+		{"http.listen", c.HTTP.Listen},
+		{"sentinel.listen", c.Sentinel.Listen},
 	}
 	for i, a := range listen {
 		for _, b := range listen[:i] {
@@ -128,8 +144,10 @@ func (c *Config) checkListeners(v *Problems) {
 			}
 		}
 	}
+
 	if host, _, err := net.SplitHostPort(c.Cluster.Listen); err == nil && anyHost(host) && c.Cluster.Advertise == "" {
-		v.fail("cluster.advertise", "is not set, and cluster.listen is a wildcard address: specify the address that peers dial")
+		v.fail("cluster.advertise",
+			"is not set, and cluster.listen is a wildcard address: specify the address that peers dial")
 	}
 }
 
@@ -153,30 +171,40 @@ func overlap(a, b string) bool {
 // checkSecurity checks that ports reachable from the network are protected.
 func (c *Config) checkSecurity(v *Problems) {
 	tls := c.Cluster.TLS
-	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
+	given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" }))
+	switch {
 	case given == 0 && !input.Loopback(c.Cluster.Listen):
-		v.fail("cluster.tls", "is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1", c.Cluster.Listen)
+		v.fail("cluster.tls",
+			"is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1",
+			c.Cluster.Listen)
 	case given != 0 && given != 3:
 		v.fail("cluster.tls", "is incomplete: set cert, key and ca")
 	case given == 3 && c.Node == "":
-		v.fail("node", "is not set, but cluster.tls requires it, because the certificate carries it (%s)", c.Identity("NODE").URI())
+		v.fail("node", "is not set, but cluster.tls requires it, because the certificate carries it (%s)",
+			c.Identity("NODE").URI())
 	}
+
 	switch r := c.RESP.TLS; {
 	case (r.Cert == "") != (r.Key == ""):
 		v.fail("resp.tls", "is incomplete: set cert and key")
 	case r.ClientCA != "" && r.Cert == "":
 		v.fail("resp.tls.client_ca", "needs resp.tls.cert and resp.tls.key")
 	}
+
 	if len(c.Gossip.Keys) == 0 && c.Gossip.KeysFile == "" && !input.Loopback(c.Gossip.Listen) {
 		v.fail("gossip.keys", "is not set, and %s can be reached from other machines: generate a key for all nodes with \"openssl rand -base64 32\", or listen on 127.0.0.1",
 			c.Gossip.Listen)
 	}
+
 	own := c.Mirror[c.Region]
 	for _, a := range own.hosts() {
-		if a == c.RESP.Listen || a == c.RESPAddr() || input.Loopback(a) && overlap(a, c.RESP.Listen) {
-			v.fail("mirror."+c.Region+".addresses", "%s is this node's own client address: specify the address of the Redis", a)
+		viaLoopback := input.Loopback(a) && overlap(a, c.RESP.Listen)
+		if a == c.RESP.Listen || a == c.RESPAddr() || viaLoopback {
+			v.fail("mirror."+c.Region+".addresses",
+				"%s is this node's own client address: specify the address of the Redis", a)
 		}
 	}
+
 	if n := len(c.Gossip.Keys); n > maxGossipKeys {
 		v.fail("gossip.keys", "there are %d, at most %d are supported", n, maxGossipKeys)
 	}
@@ -215,13 +243,21 @@ func gossipKey(s string) ([]byte, error) {
 func (c *Config) Warnings() []string {
 	warnings := slices.Clone(c.loadWarnings)
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	for _, w := range []string{c.MaxMemory.UnitWarning("max_memory"), c.RESP.MaxBuffers.UnitWarning("resp.max_buffers"), c.Disk.Low.UnitWarning("disk.low")} {
+
+	unitWarnings := []string{
+		c.MaxMemory.UnitWarning("max_memory"),
+		c.RESP.MaxBuffers.UnitWarning("resp.max_buffers"),
+		c.Disk.Low.UnitWarning("disk.low"),
+	}
+	for _, w := range unitWarnings {
 		if w != "" {
 			warnings = append(warnings, w)
 		}
 	}
+
 	for _, port := range [][2]string{{"resp.listen", c.RESP.Listen}, {"resp.replica_listen", c.RESP.ReplicaListen}} {
-		switch key, addr := port[0], port[1]; {
+		key, addr := port[0], port[1]
+		switch {
 		case addr == "", input.Loopback(addr):
 		case c.RESP.Password == "" && c.RESP.TLS.ClientCA == "":
 			warn("%s is %s, but resp.password is not set: remote clients are rejected", key, addr)
@@ -229,12 +265,15 @@ func (c *Config) Warnings() []string {
 			warn("%s is %s without resp.tls: passwords and data cross the network in the clear", key, addr)
 		}
 	}
+
 	if s := c.Sentinel; s.Listen != Off && !input.Loopback(s.Listen) && input.Loopback(c.RESPAddr()) {
-		warn("sentinel.listen is %s, but it would send remote clients to %s: set resp.listen or resp.advertise", s.Listen, c.RESPAddr())
+		warn("sentinel.listen is %s, but it would send remote clients to %s: set resp.listen or resp.advertise",
+			s.Listen, c.RESPAddr())
 	}
 	if c.Sentinel.Auth == AuthRequired && c.RESP.Password == "" && c.RESP.UsersFile == "" {
 		warn("sentinel.auth is required, but resp.password is not set: Sentinel clients need no password")
 	}
+
 	for _, r := range c.PlacementRules {
 		if trap := TrapIn(r.Prefix); trap != "" {
 			warn("placement_rules: %s", trap)
@@ -244,9 +283,11 @@ func (c *Config) Warnings() []string {
 		m := c.Mirror[r]
 		far := slices.IndexFunc(m.hosts(), func(a string) bool { return !input.Loopback(a) })
 		if far >= 0 && !m.TLS.Enabled && (m.Password != "" || m.PasswordFile != "") {
-			warn("mirror.%s has a password, which crosses the network to %s in the clear: set tls.enabled", r, m.hosts()[far])
+			warn("mirror.%s has a password, which crosses the network to %s in the clear: set tls.enabled",
+				r, m.hosts()[far])
 		}
 	}
+
 	if longest := 3 * c.Raft.ElectionTimeout; c.RequestTimeout < longest {
 		warn("request_timeout is %s, an election may take %s: clients will see errors when a leader fails",
 			shortDuration(c.RequestTimeout), shortDuration(longest))

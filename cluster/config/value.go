@@ -94,7 +94,9 @@ func name(p *string) value {
 
 func checkName(s string) error {
 	ok := func(r rune) bool {
-		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '.' || r == '_' || r == '-'
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		digit := '0' <= r && r <= '9'
+		return letter || digit || r == '.' || r == '_' || r == '-'
 	}
 	switch {
 	case len(s) > MaxName:
@@ -205,7 +207,9 @@ func optional[T ~string](v scalar[T]) value {
 	return v
 }
 
-func ranged[T int | time.Duration | Size](p *T, parse func(string) (T, error), format func(T) string, lo, hi T, what string) value {
+func ranged[T int | time.Duration | Size](
+	p *T, parse func(string) (T, error), format func(T) string, lo, hi T, what string,
+) value {
 	return scalar[T]{
 		p:      p,
 		parse:  parse,
@@ -357,11 +361,11 @@ type items struct {
 }
 
 func list(p *[]string) value {
-	return items{p: p, hidden: false, valid: alwaysValid[string], what: "list of strings"}
+	return items{p: p, valid: alwaysValid[string], what: "list of strings"}
 }
 
 func names(p *[]string) value {
-	return items{p: p, hidden: false, valid: checkName, what: "list of names"}
+	return items{p: p, valid: checkName, what: "list of names"}
 }
 
 func secrets(p *Secrets) value {

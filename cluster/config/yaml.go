@@ -33,7 +33,8 @@ func at(n *yaml.Node, err error) error {
 }
 
 // redisConfLine matches a line found in nearly every redis.conf and in no valid phonond configuration.
-var redisConfLine = regexp.MustCompile(`(?m)^(port|bind|protected-mode|daemonize|appendonly|databases|save|requirepass|maxmemory) +[^:#\s]`)
+var redisConfLine = regexp.MustCompile(
+	`(?m)^(port|bind|protected-mode|daemonize|appendonly|databases|save|requirepass|maxmemory) +[^:#\s]`)
 
 // parseYAML returns the root node of a document, or nil if it contains only comments.
 func parseYAML(data []byte) (*yaml.Node, error) {
@@ -42,7 +43,8 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	switch err := dec.Decode(&root); {
 	case errors.Is(err, io.EOF):
 		return nil, nil
-	case err != nil && strings.Contains(err.Error(), "anchor"): // hide the YAML library's error: it quotes the text, which may be a password
+	case err != nil && strings.Contains(err.Error(), "anchor"):
+		// Hide the YAML library's error: it quotes the text, which may be a password.
 		return nil, &lineError{
 			line: aliasLine(data),
 			err:  errors.New("anchors are not supported: quote a value that starts with * or &"),
@@ -77,12 +79,14 @@ func (l *loader) file(path string, data []byte) bool {
 		})
 		return false
 	}
+
 	root, err := parseYAML(data)
 	found := problemsOf("", err)
 	if root != nil {
 		found = l.settings.read(root, "")
 		l.warnOfCutPasswords(path, root)
 	}
+
 	odd := findConfusables(data)
 	if err != nil && len(odd) > 0 { // the YAML library's error about look-alike characters is unhelpful
 		found = nil
@@ -97,8 +101,11 @@ func (l *loader) file(path string, data []byte) bool {
 func (l *loader) warnOfCutPasswords(path string, n *yaml.Node) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
-		if strings.HasSuffix("."+k.Value, ".password") && v.Style&^yaml.TaggedStyle == 0 && v.LineComment != "" {
-			l.c.loadWarnings = append(l.c.loadWarnings, fmt.Sprintf("%s:%d: the # and the text after it are a comment, not part of the password: put the password in single quotes", path, v.Line))
+		unquoted := v.Style&^yaml.TaggedStyle == 0
+		if strings.HasSuffix("."+k.Value, ".password") && unquoted && v.LineComment != "" {
+			l.c.loadWarnings = append(l.c.loadWarnings, fmt.Sprintf(
+				"%s:%d: the # and the text after it are a comment, not part of the password: put the password in single quotes",
+				path, v.Line))
 		}
 		l.warnOfCutPasswords(path, v)
 	}
@@ -138,6 +145,7 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 		fail(n.Line, strings.TrimSuffix(prefix, "."), "settings were expected here, NAME: VALUE")
 		return wrong
 	}
+
 	lines := map[string]int{}
 	for i := 0; i < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
@@ -147,14 +155,17 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 			continue
 		}
 		lines[key] = k.Line
+
 		name, _, glued := strings.Cut(key, ":")
 		s, known := t[key]
+		afterInlinePassword := i > 0 && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password"
 		switch {
 		case known:
 			wrong = append(wrong, problemsOf(key, setYAML(s.value, v))...)
 		case t.isSection(key):
 			wrong = append(wrong, t.read(v, key+".")...)
-		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // the key k may be the rest of a password with an unquoted comma, so do not print it
+		case afterInlinePassword && v.Tag == "!!null":
+			// The key may be the rest of a password with an unquoted comma, so do not print it.
 			fail(k.Line, prefix+"password", "quote a password that contains a comma")
 		case glued: // do not print the text after the colon, which may be a password
 			fail(k.Line, name, "write a space between the colon and the value")
@@ -233,6 +244,9 @@ func setYAML(v value, n *yaml.Node) error {
 
 // stringOf returns a scalar verbatim, without YAML's type coercion: 012 stays "012", and no stays "no".
 func stringOf(n *yaml.Node) (string, error) {
+	standardTag := slices.Contains([]string{"!!str", "!!int", "!!float", "!!bool"}, n.Tag)
+	tagged := n.Style&yaml.TaggedStyle != 0
+	quoted := n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0
 	switch {
 	case n.Kind == yaml.AliasNode:
 		return "", at(n, errors.New("anchors are not supported: repeat the value"))
@@ -240,8 +254,7 @@ func stringOf(n *yaml.Node) (string, error) {
 		return "", at(n, errors.New("one value was expected, not a list or a mapping"))
 	case n.Tag == "!!null":
 		return "", at(n, errors.New("has no value: give one, or remove the line"))
-	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains([]string{"!!str", "!!int", "!!float", "!!bool"}, n.Tag),
-		n.Value == "" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0:
+	case tagged && !standardTag, n.Value == "" && !quoted:
 		return "", at(n, errors.New("YAML does not parse this as a string: quote a value that starts with !, | or >"))
 	}
 	return n.Value, nil

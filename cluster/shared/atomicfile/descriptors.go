@@ -30,7 +30,8 @@ func IsOutOfDescriptors(err error) bool {
 // and retries.
 func RetryOpen(f func() error) error {
 	defer refillSpares()
-	for began := time.Now(); ; {
+	began := time.Now()
+	for {
 		err := f()
 		if !IsOutOfDescriptors(err) {
 			return err

@@ -1,4 +1,4 @@
-// Package bulk paces backups, imports and restores in favour of clients.
+// Package bulk paces backups, imports and restores in favour of clients. Nodes and phononctl both use it.
 //
 // Bulk work is a sequence of steps. On an idle cluster they are as large and as concurrent as the work likes. While
 // clients are active, the work yields: its steps are small, because a client's command may have to wait for a whole

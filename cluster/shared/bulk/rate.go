@@ -24,7 +24,8 @@ func RemoteRate(do func(context.Context, ...any) (any, error), command string) R
 func CounterRate(count func() int64) RateFunc {
 	const window = 50 * time.Millisecond
 	return func(ctx context.Context) (int64, error) {
-		before, began := count(), time.Now()
+		before := count()
+		began := time.Now()
 		select {
 		case <-time.After(window):
 			return int64(float64(count()-before) / time.Since(began).Seconds()), nil

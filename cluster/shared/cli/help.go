@@ -40,6 +40,7 @@ func (p Page) String() string {
 		fmt.Fprintf(&b, "%6s %s\n", label, usage)
 		label = "or:"
 	}
+
 	paragraphs := func(text string) {
 		for line := range strings.Lines(text) {
 			fmt.Fprintf(&b, "\n%s\n", Hang(strings.TrimSpace(line), 0, Columns))
@@ -51,6 +52,7 @@ func (p Page) String() string {
 			fmt.Fprintf(&b, "\n%s:\n%s", s.Title, list(s.Items, termWidth(p.Sections...)))
 		}
 	}
+
 	b.WriteString("\nExamples:\n")
 	for i, e := range p.Examples {
 		if i > 0 {
@@ -105,7 +107,9 @@ func Flag(name, argument, usage, byDefault string) Item {
 // Parse parses flags, which may be mixed with positional arguments, and returns the latter. If args ask for help,
 // it prints the page with the flags; if they are invalid, the error. In both cases exit is true, and the caller
 // exits with code.
-func Parse(flags *flag.FlagSet, page Page, args []string, stdout, stderr io.Writer) (positional []string, code int, exit bool) {
+func Parse(
+	flags *flag.FlagSet, page Page, args []string, stdout, stderr io.Writer,
+) (positional []string, code int, exit bool) {
 	flags.SetOutput(io.Discard)
 	for {
 		switch err := flags.Parse(args); {
@@ -123,7 +127,8 @@ func Parse(flags *flag.FlagSet, page Page, args []string, stdout, stderr io.Writ
 		case flags.NArg() == 0:
 			return positional, 0, false
 		}
-		positional, args = append(positional, flags.Arg(0)), flags.Args()[1:]
+		positional = append(positional, flags.Arg(0))
+		args = flags.Args()[1:]
 	}
 }
 

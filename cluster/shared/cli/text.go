@@ -82,8 +82,9 @@ func prefix(s string, columns int) string {
 
 var (
 	// phrase matches a suggested command, which is quoted or runs to the end of its clause, or else a word.
-	phrase = regexp.MustCompile(` *(?:("(?:phononctl|phonond) [^"]*"[^ ]*|phononctl (?:[^ ]*[^ .,;:] +|[^ ]+: +)*[^ ]+)|[^ ]+)`)
-	word   = regexp.MustCompile(` *[^ ]+`)
+	phrase = regexp.MustCompile(
+		` *(?:("(?:phononctl|phonond) [^"]*"[^ ]*|phononctl (?:[^ ]*[^ .,;:] +|[^ ]+: +)*[^ ]+)|[^ ]+)`)
+	word = regexp.MustCompile(` *[^ ]+`)
 )
 
 // Wrap breaks one line of text into lines that fit into the given columns. It breaks at spaces, and within a word
@@ -96,11 +97,14 @@ func Wrap(text string, columns int) []string {
 	if Width(text) <= columns {
 		return []string{text}
 	}
+
 	var lines []string
 	line := ""
 	add := func(s string, room int, continued string) {
 		if line != "" && Width(line)+Width(s) > room {
-			lines, line, s = append(lines, line+continued), "", strings.TrimLeft(s, " ")
+			lines = append(lines, line+continued)
+			line = ""
+			s = strings.TrimLeft(s, " ")
 		}
 		line += s
 		for head := prefix(line, room); head != line; head = prefix(line, room) {
@@ -108,6 +112,7 @@ func Wrap(text string, columns int) []string {
 			line = line[len(head):]
 		}
 	}
+
 	for _, m := range phrase.FindAllStringSubmatch(text, -1) {
 		command := m[1]
 		if Width(command) <= columns {

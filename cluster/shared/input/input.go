@@ -28,6 +28,7 @@ func Text(b []byte) []byte {
 	default:
 		return b
 	}
+
 	units := make([]uint16, 0, len(b)/2)
 	for i := 2; i+1 < len(b); i += 2 {
 		units = append(units, order.Uint16(b[i:]))
@@ -89,7 +90,8 @@ func Size(s string) (n int64, ok bool) {
 	}
 	whole, err := strconv.ParseInt(m[1], 10, 64)
 	unit := units[m[3]]
-	if err != nil || unit == 0 || whole > (1<<62)/unit || m[2] != "" && unit == 1 {
+	fractionOfByte := m[2] != "" && unit == 1
+	if err != nil || unit == 0 || whole > (1<<62)/unit || fractionOfByte {
 		return 0, false
 	}
 	hundredths, _ := strconv.ParseInt((m[2] + "00")[:2], 10, 64) // the pattern guarantees digits

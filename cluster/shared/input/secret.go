@@ -41,11 +41,14 @@ func Secrets(path string, data []byte) (secrets []Secret, warnings []string, err
 		}
 		secrets = append(secrets, Secret{Line: i + 1, Text: text, Raw: raw})
 	}
+
 	switch {
 	case len(secrets) > 0:
 		return secrets, warnings, nil
 	case comment > 0:
-		return nil, nil, fmt.Errorf("%s:%d: the line begins with # and is a comment, so the file has no secret: add one; a password that starts with # must be given in an environment variable", path, comment)
+		return nil, nil, fmt.Errorf(
+			"%s:%d: the line begins with # and is a comment, so the file has no secret: add one; a password that starts with # must be given in an environment variable",
+			path, comment)
 	}
 	return nil, nil, fmt.Errorf("%s is empty", path)
 }

@@ -22,7 +22,10 @@ func ValidName(s string) bool {
 		return false
 	}
 	for _, c := range []byte(s) {
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '-' || c == '_') {
+		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+		digit := c >= '0' && c <= '9'
+		punctuation := c == '.' || c == '-' || c == '_'
+		if !letter && !digit && !punctuation {
 			return false
 		}
 	}

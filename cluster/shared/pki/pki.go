@@ -103,13 +103,15 @@ func Renew(path string, end time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	a.cert.NotAfter = end
 	der, err := a.sign(a.cert, a.key)
 	if err != nil {
 		return err
 	}
 	_, others := pem.Decode(input.Text(old))
-	return atomicfile.ReplaceAs(path+".crt", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), others...), 0o644)
+	renewed := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return atomicfile.ReplaceAs(path+".crt", append(renewed, others...), 0o644)
 }
 
 func create(path, name string, v Validity) (*Authority, error) {
@@ -128,6 +130,7 @@ func create(path, name string, v Validity) (*Authority, error) {
 			KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		},
 	}
+
 	der, err := a.sign(a.cert, key)
 	if err != nil {
 		return nil, err
@@ -184,6 +187,7 @@ func (a *Authority) issue(path string, v Validity, c *x509.Certificate) error {
 	if c.NotAfter.After(a.cert.NotAfter) {
 		c.NotAfter = a.cert.NotAfter // a certificate cannot outlive its CA
 	}
+
 	der, err := a.sign(c, key)
 	if err != nil {
 		return err
@@ -210,7 +214,8 @@ func write(path string, der []byte, key *ecdsa.PrivateKey) error {
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.ReplaceAs(path+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600); err != nil {
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
+	if err := atomicfile.ReplaceAs(path+".key", keyPEM, 0o600); err != nil {
 		return err
 	}
 	return atomicfile.ReplaceAs(path+".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o644)
