@@ -24,7 +24,8 @@ import (
 func (a *app) backup() *cobra.Command {
 	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Args: argCount(1, 1)}
 	partial := c.Flags().Bool("partial", false, "omit the keys of unavailable groups instead of failing")
-	nightly := c.Flags().String("nightly", "", "run the nightly job with the settings in `FILE`: take a lock, write to a directory, upload, and retry")
+	nightly := c.Flags().String("nightly", "",
+		"run the nightly job with the settings in `FILE`: take a lock, write to a directory, upload, and retry")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
@@ -33,6 +34,7 @@ func (a *app) backup() *cobra.Command {
 		}
 		return a.makeBackup(ctx, args[0], *partial)
 	})
+
 	verify := &cobra.Command{Use: "verify FILE", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		in, err := infile.Open(ctx, args[0], a.stdin)
@@ -86,7 +88,8 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 			return usageError{errors.New("will not write a binary backup to a terminal: name a file, or pipe the output")}
 		}
 		signal.Ignore(syscall.SIGPIPE) // SIGPIPE would kill phononctl without an error message
-		if s, err = j.Create(ctx, a.stdout); errors.Is(err, syscall.EPIPE) {
+		s, err = j.Create(ctx, a.stdout)
+		if errors.Is(err, syscall.EPIPE) {
 			err = errors.New("write to stdout: broken pipe")
 		}
 	} else {
@@ -96,6 +99,7 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 		})
 	}
 	done()
+
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted: no backup was written")
@@ -104,6 +108,7 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 	case err != nil:
 		return fmt.Errorf("backup failed: %w", err)
 	}
+
 	defer a.warnAbout(s.Header)
 	if err := j.Done(context.WithoutCancel(ctx), s); err != nil {
 		a.notify("phononctl: the backup is complete, but recording its time in the cluster failed: %v", err)
@@ -146,6 +151,7 @@ func replaceFile(name string, write func(io.Writer) error) (err error) {
 			return err
 		}
 	}
+
 	dir := filepath.Dir(name)
 	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // CreateTemp uses mode 0600
 	if err != nil {
@@ -168,7 +174,14 @@ func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-
 func (p printer) summary(s backup.Summary) error {
 	return p.view(s, backupTable, func() (rows [][]string) {
 		for _, g := range s.Groups {
-			rows = append(rows, []string{g.Group.Group, strconv.Itoa(g.Keys), strconv.Itoa(g.Locks), strconv.Itoa(g.Semaphores), strconv.Itoa(g.References), formatTime(g.TimeMs)})
+			rows = append(rows, []string{
+				g.Group.Group,
+				strconv.Itoa(g.Keys),
+				strconv.Itoa(g.Locks),
+				strconv.Itoa(g.Semaphores),
+				strconv.Itoa(g.References),
+				formatTime(g.TimeMs),
+			})
 		}
 		return rows
 	})
@@ -187,19 +200,28 @@ func (a *app) restore() *cobra.Command {
 	c.Flags().BoolVar(&keysOnly, "keys-only", false, "do not restore users, settings and placement rules")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: replace only keys that start with `TEXT`")
-	c.Flags().BoolVar(&inPlace.users, "with-users", false, "restore users and cluster-wide settings even with --replace, or into the backup's own cluster")
-	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: only validate, and report what would be deleted and stored")
-	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` in which to back up the existing keys first, or none (default: a file in the current directory)")
+	c.Flags().BoolVar(&inPlace.users, "with-users", false,
+		"restore users and cluster-wide settings even with --replace, or into the backup's own cluster")
+	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false,
+		"with --replace: only validate, and report what would be deleted and stored")
+	c.Flags().StringVar(&inPlace.save, "save", "",
+		"with --replace: new `FILE` in which to back up the existing keys first, or none (default: a file in the "+
+			"current directory)")
+
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
 		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // an empty --prefix is probably an unset shell variable
 			return usageError{errors.New("--prefix is empty, so nothing was done: omit it to restore all keys")}
 		}
-		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{users: inPlace.users}) ||
-			cancel && (keysOnly || inPlace.users) || keysOnly && inPlace.users {
+		wrongArgs := cancel != (len(args) == 0)
+		cancelWithOptions := cancel && (inPlace.wanted || keysOnly || inPlace.users)
+		lacksReplace := !inPlace.wanted && inPlace != (replaceFlags{users: inPlace.users})
+		contradictory := keysOnly && inPlace.users
+		if wrongArgs || cancelWithOptions || lacksReplace || contradictory {
 			return usageOf(c, args)
 		}
+
 		switch {
 		case cancel:
 			_, err := a.client.Do(ctx, "PHONON.RESTORE", "CANCEL")
@@ -218,6 +240,7 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 		return err
 	}
 	defer in.Close()
+
 	j, done := a.job()
 	j.KeysOnly = keysOnly
 	j.WithUsers = withUsers
@@ -231,16 +254,21 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 			err = fileError(in.Name(), err)
 		}
 		if begun { // do not wrap err, or app.report would add advice such as "Nothing was done", which is wrong here
-			return fmt.Errorf("%v\nThe cluster rejects clients until the restore completes. Run the same command again to start over, or run \"phononctl restore --cancel\"", err)
+			return fmt.Errorf("%v\nThe cluster rejects clients until the restore completes. Run the same command again to start over, or run \"phononctl restore --cancel\"",
+				err)
 		}
 		return err
 	}
+
 	defer a.warnAbout(r.Header)
 	defer a.listSkipped(r.Applied)
 	return a.out.view(r, nil, func() [][]string {
-		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
+		took := inMs(r.TookMs).Round(time.Second / 10)
+		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), took)}}
 		if n := r.Applied.MetadataCounts; n != (backup.MetadataCounts{}) {
-			rows = append(rows, []string{"with", fmt.Sprintf("%s, %s, %s", plural(n.Users, "user"), plural(n.Settings, "setting"), plural(n.Rules, "placement rule"))})
+			counts := fmt.Sprintf("%s, %s, %s",
+				plural(n.Users, "user"), plural(n.Settings, "setting"), plural(n.Rules, "placement rule"))
+			rows = append(rows, []string{"with", counts})
 		}
 		if expired := r.Keys() - r.Restored; expired > 0 {
 			rows = append(rows, []string{"expired since the backup", plural(expired, "key")})
@@ -272,7 +300,8 @@ func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, parti
 			a.notify("phononctl: "+format, args...)
 		},
 	}
-	switch r, err := j.Run(ctx); {
+	r, err := j.Run(ctx)
+	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted")
 	case err != nil:

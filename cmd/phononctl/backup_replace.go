@@ -39,6 +39,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	if o.save == "" {
 		o.save = "before-restore-" + time.Now().UTC().Format("20060102T150405.000Z") + ".backup"
 	}
+
 	saved := false
 	j, done := a.job()
 	j.WithUsers = o.users
@@ -46,7 +47,8 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		if o.save == "none" {
 			return nil
 		}
-		err := o.checkSaveAbsent() // check again that the --save file does not exist: the first check may have been long ago
+		// Check again that the --save file does not exist: the first check may have been long ago.
+		err := o.checkSaveAbsent()
 		if err == nil {
 			err = replaceFile(o.save, write)
 		}
@@ -54,6 +56,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		return err
 	})
 	done()
+
 	if saved {
 		r.Saved = o.save
 		a.notify("phononctl: saved the previous keys to %s", o.save)
@@ -61,6 +64,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	if pending && o.users && r.Applied == nil {
 		a.notify("phononctl: users and settings were not restored")
 	}
+
 	switch {
 	case err == nil:
 		return a.replaced(r, o)
@@ -69,7 +73,8 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	case errors.Is(err, backup.ErrUsers):
 		return fmt.Errorf("%w\nRun the restore again", err)
 	case errors.Is(err, backup.ErrCommitted):
-		return fmt.Errorf("%v\nThe cluster will complete the restore; phononctl status shows when it is done%s", err, o.undo(saved))
+		return fmt.Errorf("%v\nThe cluster will complete the restore; phononctl status shows when it is done%s",
+			err, o.undo(saved))
 	case errors.Is(err, backup.ErrRolledBack):
 		return fmt.Errorf("%w: this command has changed nothing", err)
 	case ctx.Err() != nil:
@@ -78,7 +83,8 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		err = fileError(in.Name(), err)
 	}
 	if pending {
-		return fmt.Errorf("%v\nIt is unknown whether the restore committed. The cluster will replace either all of the keys or none; phononctl status shows when it is done%s", err, o.undo(saved))
+		return fmt.Errorf("%v\nIt is unknown whether the restore committed. The cluster will replace either all of the keys or none; phononctl status shows when it is done%s",
+			err, o.undo(saved))
 	}
 	return unchanged(ctx, j, err)
 }
@@ -143,13 +149,15 @@ func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 
 // unchanged returns the error for a restore that changed nothing, noting any restore that is still in progress.
 func unchanged(ctx context.Context, j *backup.Job, err error) error {
-	switch s, failed := j.StateAfter(ctx); {
+	s, failed := j.StateAfter(ctx)
+	switch {
 	case failed != nil:
 		return fmt.Errorf("this command has changed nothing: %w", err) // wrap err, so that app.report adds its advice
 	case s.ID != "":
 		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
-	return fmt.Errorf("the cluster is unchanged: %v", err) // do not wrap err: app.report's advice for an unknown outcome would be wrong
+	// Do not wrap err: app.report's advice for an unknown outcome would be wrong.
+	return fmt.Errorf("the cluster is unchanged: %v", err)
 }
 
 // replaced prints the result of an in-place restore.
@@ -158,14 +166,21 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 	if o.dryRun {
 		t = toReplaceTable
 	}
-	if err := a.out.view(r, t, func() (rows [][]string) {
+	err := a.out.view(r, t, func() (rows [][]string) {
 		for _, p := range r.Places {
-			rows = append(rows, []string{p.Region, strconv.Itoa(p.Database), strconv.Itoa(p.Deleted), strconv.Itoa(p.Stored)})
+			rows = append(rows, []string{
+				p.Region,
+				strconv.Itoa(p.Database),
+				strconv.Itoa(p.Deleted),
+				strconv.Itoa(p.Stored),
+			})
 		}
 		return rows
-	}); err != nil || a.out.json {
+	})
+	if err != nil || a.out.json {
 		return err
 	}
+
 	if r.Applied != nil {
 		a.notify("phononctl: restored %s and %s", plural(r.Applied.Users, "user"), plural(r.Applied.Settings, "setting"))
 		a.listSkipped(*r.Applied)
@@ -175,7 +190,8 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		a.notify("phononctl: locks and resources left unchanged because clients hold them: %d", r.Kept)
 	}
 	if n := len(r.Skipped); n > 0 {
-		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again", n, r.Skipped[:min(n, 5)])
+		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again",
+			n, r.Skipped[:min(n, 5)])
 	}
 	return nil
 }

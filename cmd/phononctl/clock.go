@@ -49,6 +49,7 @@ func (a *app) setTime() *cobra.Command {
 	c := &cobra.Command{Use: "set", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "only show the effect on keys")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		wrong, err := a.correctTime(ctx, true)
 		if err != nil {
@@ -63,6 +64,7 @@ func (a *app) setTime() *cobra.Command {
 				return err
 			}
 		}
+
 		done, err := a.correctTime(ctx, false)
 		if err != nil {
 			return err
@@ -90,11 +92,15 @@ func timeChanges(wrong []client.TimeChange) (texts []string) {
 		way := "ahead"
 		ended := "sooner"
 		if by < 0 {
-			by, way, ended = -by, "back", "later"
+			by = -by
+			way = "back"
+			ended = "later"
 		}
 		say("Group %s: the time is set %s by %v.", g.Group, way, by)
 		if g.Expiring > 0 {
-			say("  %d of its keys expire. Relative TTLs are unchanged, and EXPIRETIME will show their correct deadlines.", g.Expiring)
+			say(
+				"  %d of its keys expire. Relative TTLs are unchanged, and EXPIRETIME will show their correct deadlines.",
+				g.Expiring)
 			say("  Keys with an absolute deadline (EXPIREAT, SET with EXAT) keep it, so they expire %v %s.", by, ended)
 			say("  Deadlines that were set on locks, or below feature level 6, have become relative TTLs: set those again.")
 		}

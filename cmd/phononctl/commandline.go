@@ -33,8 +33,11 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		args = []string{"version"}
 	}
 	if i := slices.Index(args, "--"); i >= 0 {
-		args, l.child, l.dashes = args[:i], args[i+1:], true
+		l.child = args[i+1:]
+		l.dashes = true
+		args = args[:i]
 	}
+
 	given, err := l.scan(args, flagsOf(root))
 	wantsHelp := errors.Is(err, pflag.ErrHelp)
 	if len(l.positional) > 0 && l.positional[0] == "help" {
@@ -43,7 +46,8 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		wantsHelp = true
 	}
 	l.findCommand()
-	if strings.HasPrefix(pathOf(l.command), recordsName+" ") { // clients choose the names of resources, which may start with a dash
+	// Clients choose the names of resources, which may start with a dash.
+	if strings.HasPrefix(pathOf(l.command), recordsName+" ") {
 		l.positional = append(l.positional, l.child...)
 		l.child = nil
 	}
@@ -57,7 +61,9 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		l.positional = nil
 		return l, nil
 	}
-	if given, err = translateRedisFlags(l.command, given); err != nil {
+
+	given, err = translateRedisFlags(l.command, given)
+	if err != nil {
 		return l, usageError{err}
 	}
 	for _, g := range given {
@@ -88,10 +94,12 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 			l.positional = append(l.positional, arg)
 			continue
 		}
+
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
 		f := l.flag(name, flags)
 		// -h asks for help only at the end of the line. Anywhere else, exit code 0 would hide that the command did not run.
-		if r := redisFlag(name); r != nil && arg[1] != '-' && (r != hostFlag || hasValue || len(args) > 0 || l.dashes) {
+		endsLine := !hasValue && len(args) == 0 && !l.dashes
+		if r := redisFlag(name); r != nil && arg[1] != '-' && (r != hostFlag || !endsLine) {
 			f = r
 		}
 		switch {

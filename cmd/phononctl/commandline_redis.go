@@ -36,11 +36,14 @@ func redisFlag(letter string) *pflag.Flag {
 
 // translateRedisFlags replaces -h and -p with --addr, and -a with --password.
 func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []givenFlag, err error) {
-	host, port, found := defaultHost, "", false
+	host := defaultHost
+	port := ""
+	found := false
 	for _, g := range given {
 		switch g.Flag {
 		case hostFlag:
-			host, found = g.value, true
+			host = g.value
+			found = true
 			if host == "" || host[0] == '-' {
 				return nil, errors.New("-h needs a host, as in redis-cli; for help, use --help")
 			}
@@ -48,7 +51,8 @@ func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []give
 				return nil, fmt.Errorf("missing command: as in redis-cli, -h %s names a host", host)
 			}
 		case portFlag:
-			port, found = g.value, true
+			port = g.value
+			found = true
 			if !isPort(port) {
 				return nil, fmt.Errorf("-p %s: want a port, as in redis-cli", port)
 			}
@@ -61,6 +65,7 @@ func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []give
 	if !found {
 		return translated, nil
 	}
+
 	if slices.ContainsFunc(given, func(g givenFlag) bool { return g.Name == "addr" }) {
 		return nil, errors.New("use --addr HOST:PORT, or -h HOST and -p PORT, not both")
 	}

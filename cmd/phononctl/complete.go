@@ -26,17 +26,33 @@ type source func(ctx context.Context, a *app, before []string, typed string) []s
 
 // registerCompletions sets up shell completion for node ids, lock names and similar arguments.
 func (a *app) registerCompletions(root *cobra.Command) {
-	for path, sources := range map[string][]source{
-		"node leave": {nodeNames}, "node remove": {nodeNames}, "node may-restart": {nodeNames},
-		"transfer-leader": {groupNames, otherVoters}, "digest": {groupNames}, "recover": {groupNames},
-		"region remove": {regionNames}, "region primary": {regionNames}, "region witness": {regionNames},
-		"mirror status": {regionNames}, "mirror resync": {regionNames}, "mirror verify": {regionNames},
-		"place": {placedPrefixes, places}, "lock info": {lockNames}, "lock force": {lockNames, tokens},
-		"refs": {resourceNames}, "references": {resourceNames}, "sessions close": {sessionIDs},
-		"records list": {recordNames}, "records show": {recordNames, generations},
-		"records retry": {recordNames, generations}, "records drop": {recordNames, generations},
-		"records aggregator": {recordNames}, "records forget": {recordNames},
-	} {
+	sourcesByCommand := map[string][]source{
+		"node leave":         {nodeNames},
+		"node remove":        {nodeNames},
+		"node may-restart":   {nodeNames},
+		"transfer-leader":    {groupNames, otherVoters},
+		"digest":             {groupNames},
+		"recover":            {groupNames},
+		"region remove":      {regionNames},
+		"region primary":     {regionNames},
+		"region witness":     {regionNames},
+		"mirror status":      {regionNames},
+		"mirror resync":      {regionNames},
+		"mirror verify":      {regionNames},
+		"place":              {placedPrefixes, places},
+		"lock info":          {lockNames},
+		"lock force":         {lockNames, tokens},
+		"refs":               {resourceNames},
+		"references":         {resourceNames},
+		"sessions close":     {sessionIDs},
+		"records list":       {recordNames},
+		"records show":       {recordNames, generations},
+		"records retry":      {recordNames, generations},
+		"records drop":       {recordNames, generations},
+		"records aggregator": {recordNames},
+		"records forget":     {recordNames},
+	}
+	for path, sources := range sourcesByCommand {
 		c, _, _ := root.Find(strings.Fields(path))
 		c.ValidArgsFunction = a.completer(sources)
 	}
@@ -121,7 +137,8 @@ func recordNames(ctx context.Context, a *app, _ []string, typed string) []string
 	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
 		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
 	})
-	return slices.Compact(slices.Sorted(slices.Values(mapSlice(list, func(r client.RecordInfo) string { return r.Resource }))))
+	names := mapSlice(list, func(r client.RecordInfo) string { return r.Resource })
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 func generations(ctx context.Context, a *app, before []string, _ string) []string {
@@ -136,7 +153,8 @@ func generations(ctx context.Context, a *app, before []string, _ string) []strin
 // resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.
 func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
 	const prefix, suffix = "phonon_", ".nodelist"
-	for cursor := uint64(0); len(names) < maxCompletions; {
+	cursor := uint64(0)
+	for len(names) < maxCompletions {
 		keys, next, err := a.client.Redis().Scan(ctx, cursor, prefix+typed+"*"+suffix, 1000).Result()
 		for _, key := range keys {
 			names = append(names, strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix))

@@ -46,15 +46,25 @@ const (
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST[:PORT]` of a node, or several separated by commas, tried in order (env PHONONCTL_ADDR); default: from --config, or "+defaultAddr)
-	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"), "client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: /etc/phonond")
+	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"),
+		"`HOST[:PORT]` of a node, or several separated by commas, tried in order (env PHONONCTL_ADDR); default: "+
+			"from --config, or "+defaultAddr)
+	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"),
+		"client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: "+
+			"/etc/phonond")
 	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "ACL user `NAME` (env PHONONCTL_USER)")
-	fs.StringVar(&o.password, "password", "", "the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
-	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` containing the password, in the same format as on a node (env PHONONCTL_PASSWORD_FILE)")
-	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "timeout for the command; for lock, mirror, import, export, backup, restore, recover, records retry and records drop: for each request")
+	fs.StringVar(&o.password, "password", "",
+		"the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
+	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"),
+		"`FILE` containing the password, in the same format as on a node (env PHONONCTL_PASSWORD_FILE)")
+	timeVar(fs, &o.timeout, "timeout", defaultTimeout,
+		"timeout for the command; for lock, mirror, import, export, backup, restore, recover, records retry and "+
+			"records drop: for each request")
 	fs.BoolVar(&o.tls, "tls", false, "use TLS")
-	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"), "`FILE` with CA certificates to trust instead of the system roots (env PHONONCTL_CACERT); implies --tls")
-	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"), "client certificate `FILE` (env PHONONCTL_CERT); implies --tls")
+	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"),
+		"`FILE` with CA certificates to trust instead of the system roots (env PHONONCTL_CACERT); implies --tls")
+	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"),
+		"client certificate `FILE` (env PHONONCTL_CERT); implies --tls")
 	fs.StringVar(&o.key, "key", input.Getenv("PHONONCTL_KEY"), "client key `FILE` (env PHONONCTL_KEY); implies --tls")
 	fs.StringVar(&o.sni, "sni", "", "server `NAME` to verify, if it differs from the host; implies --tls")
 }
@@ -114,6 +124,7 @@ func (o *connection) config() (cfg client.Config, err error) {
 			return cfg, err
 		}
 	}
+
 	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2, Dial: o.dial}
 	cfg.Password, err = o.findPassword()
 	if err != nil {
@@ -122,9 +133,11 @@ func (o *connection) config() (cfg client.Config, err error) {
 	if o.timeout <= 0 {
 		return cfg, errors.New("--timeout must be positive")
 	}
-	if !o.tls && o.cacert == "" && o.cert == "" && o.key == "" && o.sni == "" {
+	usesTLS := o.tls || o.cacert != "" || o.cert != "" || o.key != "" || o.sni != ""
+	if !usesTLS {
 		return cfg, nil
 	}
+
 	cfg.TLS = &tls.Config{ServerName: o.sni, MinVersion: tls.VersionTLS12}
 	if o.cacert != "" {
 		pem, err := os.ReadFile(o.cacert)
@@ -173,7 +186,8 @@ var nodeDefaults = "/etc/phonond/" + defaultsFile
 // certified by its cluster's CA.
 func (o *connection) applyDefaults() error {
 	path := o.defaults
-	switch info, err := os.Stat(path); {
+	info, err := os.Stat(path)
+	switch {
 	case path == "none", path == "" && (o.tls || o.cacert != ""):
 		return nil
 	case path == "":
@@ -188,6 +202,7 @@ func (o *connection) applyDefaults() error {
 	case err != nil:
 		return fmt.Errorf("--config: %w", err)
 	}
+
 	fields := map[string]*string{"addr": &o.addr, "user": &o.user, "sni": &o.sni}
 	files := map[string]*string{"password-file": &o.passwordFile, "cacert": &o.cacert, "cert": &o.cert, "key": &o.key}
 	for i, line := range strings.Split(string(input.Text(data)), "\n") {
@@ -196,13 +211,15 @@ func (o *connection) applyDefaults() error {
 			continue
 		}
 		name, value, _ := strings.Cut(line, "=")
-		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		name = strings.TrimSpace(name)
+		value = strings.TrimSpace(value)
 		field := fields[name]
 		if files[name] != nil {
 			field = files[name]
 		}
 		if field == nil || value == "" { // do not echo the line: it may contain a password
-			return fmt.Errorf("%s:%d: write NAME=VALUE, where NAME is addr, user, password-file, cacert, cert, key or sni", path, i+1)
+			return fmt.Errorf(
+				"%s:%d: write NAME=VALUE, where NAME is addr, user, password-file, cacert, cert, key or sni", path, i+1)
 		}
 		if files[name] != nil && !filepath.IsAbs(value) {
 			value = filepath.Join(filepath.Dir(path), value)

@@ -53,11 +53,15 @@ func inDatabases[T any](ctx context.Context, a *app, list func(client.Admin) ([]
 
 // find reads a lock or resource from the database named by --db, or else from database 0, or else from the only one
 // that has it. If none does, it returns what it has read first.
-func find[T any](ctx context.Context, a *app, name string, read func(client.Admin) (v T, found bool, err error)) (T, bool, error) {
+func find[T any](
+	ctx context.Context, a *app, name string, read func(client.Admin) (v T, found bool, err error),
+) (T, bool, error) {
 	first, found, firstErr := read(a.client.Admin())
-	if found || firstErr != nil && !holdsOtherData(firstErr) || a.db.given {
+	failed := firstErr != nil && !holdsOtherData(firstErr)
+	if found || failed || a.db.given {
 		return first, found, firstErr
 	}
+
 	var values [client.Databases]T
 	dbs, err := inDatabases(ctx, a, func(db client.Admin) (dbs []int, err error) {
 		var found bool

@@ -36,6 +36,7 @@ func help(w io.Writer, c *cobra.Command) {
 	for i := 0; i < len(t.examples); i += 2 {
 		page.Examples = append(page.Examples, cli.Example{Comment: t.examples[i], Command: t.examples[i+1]})
 	}
+
 	switch pathOf(c) {
 	case "":
 		for _, group := range commandGroups {

@@ -33,7 +33,7 @@ type copyFlags struct {
 	url, match, state string
 	exclude, dbs      []string
 	replace, skip     bool
-	dryRun, trust     bool
+	dryRun, noVerify  bool
 	force, partial    bool // --force and --allow-partial, which only import has
 	parallel          int
 }
@@ -43,22 +43,31 @@ const defaultParallel = 8
 func (m *copyFlags) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&m.match, "match", "", "copy only keys that match a `PATTERN`")
 	fs.StringArrayVar(&m.exclude, "exclude", nil, "skip keys that match a `PATTERN`; may be repeated")
-	fs.StringArrayVar(&m.dbs, "db", nil, "`DATABASE` to copy, or 1:0 to copy database 1 into 0; may be repeated (default: all)")
-	fs.BoolVar(&m.replace, "replace", false, "overwrite conflicting keys and function libraries, instead of stopping at the first")
+	fs.StringArrayVar(&m.dbs, "db", nil,
+		"`DATABASE` to copy, or 1:0 to copy database 1 into 0; may be repeated (default: all)")
+	fs.BoolVar(&m.replace, "replace", false,
+		"overwrite conflicting keys and function libraries, instead of stopping at the first")
 	fs.BoolVar(&m.skip, "skip", false, "keep conflicting keys and function libraries in the target")
 	fs.BoolVar(&m.dryRun, "dry-run", false, "write nothing; only report what would and would not be copied")
-	fs.BoolVar(&m.trust, "no-verify", false, "skip the comparison after the copy")
-	fs.IntVar(&m.parallel, "parallel", defaultParallel, "`NUMBER` of concurrent batches; lower it to reduce the impact on other clients")
-	fs.StringVar(&m.state, "state", "", "checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named after the Redis or the RDB file)")
+	fs.BoolVar(&m.noVerify, "no-verify", false, "skip the comparison after the copy")
+	fs.IntVar(&m.parallel, "parallel", defaultParallel,
+		"`NUMBER` of concurrent batches; lower it to reduce the impact on other clients")
+	fs.StringVar(&m.state, "state", "",
+		"checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named "+
+			"after the Redis or the RDB file)")
 }
 
 func (a *app) importKeys() *cobra.Command {
 	var m copyFlags
 	c := &cobra.Command{Use: "import --from URL|FILE", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "from", "", "an RDB file, which may be gzipped, - for standard input, or the `URL` of a Redis or a Sentinel: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
+	c.Flags().StringVar(&m.url, "from", "",
+		"an RDB file, which may be gzipped, - for standard input, or the `URL` of a Redis or a Sentinel: "+
+			"redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
-	c.Flags().BoolVar(&m.partial, "allow-partial", false, "accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is not synchronized")
+	c.Flags().BoolVar(&m.partial, "allow-partial", false,
+		"accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is "+
+			"not synchronized")
 	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {
@@ -75,7 +84,9 @@ func (a *app) importKeys() *cobra.Command {
 func (a *app) exportKeys() *cobra.Command {
 	var m copyFlags
 	c := &cobra.Command{Use: "export --to URL", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "to", "", "Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; the password may also be given in "+redisPassword)
+	c.Flags().StringVar(&m.url, "to", "",
+		"Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; "+
+			"the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.copyKeys(ctx, "export", &m) })
 	return c
@@ -89,6 +100,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if err != nil {
 		return exitCode{code: exitUsage, text: err.Error()}
 	}
+
 	var other transfer.Server
 	var address redisAddress
 	var db string
@@ -96,7 +108,8 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		o.File, err = openRDB(ctx, m.url, a.stdin)
 		if err == nil {
 			defer o.File.Close()
-			other.Name, m.url = o.File.Name(), o.File.Name()
+			other.Name = o.File.Name()
+			m.url = o.File.Name()
 			if o.File.IsPipe() { // a name such as /dev/fd/63 means nothing to the next run
 				other.Name = "stdin"
 				m.url = infile.Stdin
@@ -112,6 +125,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 			text: map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error(),
 		}
 	}
+
 	if db != "" && (verb == "export" || o.Databases != nil) {
 		return exitCode{code: exitUsage, text: "name databases with --db, not in the URL"}
 	}
@@ -122,8 +136,10 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		}
 	}
 	if o.State == "" {
-		o.State = "phononctl-" + verb + "-" + strings.NewReplacer(":", "-", "[", "", "]", "").Replace(filepath.Base(other.Name)) + ".json"
+		name := strings.NewReplacer(":", "-", "[", "", "]", "").Replace(filepath.Base(other.Name))
+		o.State = "phononctl-" + verb + "-" + name + ".json"
 	}
+
 	cluster, err := clusterServer(ctx, a, o.Workers)
 	if err != nil {
 		return err
@@ -132,10 +148,12 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	o.Log = show.println
 	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.println}
 	if o.File == nil {
-		if other, err = address.resolve(ctx, o.Log); err != nil {
+		other, err = address.resolve(ctx, o.Log)
+		if err != nil {
 			return copyError(err, o, transfer.Report{})
 		}
 	}
+
 	o.From = cluster
 	o.To = other
 	if verb == "import" {
@@ -145,6 +163,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		o.CheckCapacity = record.checkEarly
 		o.Pacer = bulk.NewPacer(bulk.Loads, bulk.RemoteRate(a.client.Do, "PHONON.IMPORT"))
 	}
+
 	c := transfer.New(o)
 	done := show.follow(c.Progress)
 	r, err := c.Run(ctx)
@@ -155,6 +174,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if err != nil {
 		return copyError(err, o, r)
 	}
+
 	if err := a.out.view(r, nil, func() [][]string { return reportRows(r) }); err != nil {
 		return err
 	}
@@ -173,9 +193,11 @@ func copyError(err error, o transfer.Options, r transfer.Report) error {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted" + resume(o, r))
 	case errors.Is(err, transfer.ErrTaken):
-		return fmt.Errorf("%w, and this process has stopped: let the other process finish, or give this copy its own state file with --state", err)
+		return fmt.Errorf("%w, and this process has stopped: let the other process finish, or give this copy its own state file with --state",
+			err)
 	case errors.Is(err, transfer.ErrExists):
-		return fmt.Errorf("%w; --replace overwrites such keys, and --skip leaves them as they are; use --replace if clients write to the source during the copy%s", err, resume(o, r))
+		return fmt.Errorf("%w; --replace overwrites such keys, and --skip leaves them as they are; use --replace if clients write to the source during the copy%s",
+			err, resume(o, r))
 	case errors.Is(err, transfer.ErrLibrary):
 		return fmt.Errorf("%w; --replace overwrites such libraries, and --skip leaves them as they are", err)
 	case isAuthError(err): // the error is from the Redis: the cluster has already accepted our credentials
@@ -183,7 +205,9 @@ func copyError(err error, o transfer.Options, r transfer.Report) error {
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
 	case errors.Is(err, transfer.ErrTimeout):
-		return fmt.Errorf("%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://", err)
+		return fmt.Errorf(
+			"%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://",
+			err)
 	case errors.Is(err, transfer.ErrRestarted):
 		return fmt.Errorf("%w: run the same command again to start over", err)
 	}
@@ -195,7 +219,8 @@ func resume(o transfer.Options, r transfer.Report) string {
 	if o.DryRun || r.Keys == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (%d of %d keys are done; rerun the same command to resume from the state file %s)", r.Keys, r.Total, o.State)
+	return fmt.Sprintf(" (%d of %d keys are done; rerun the same command to resume from the state file %s)",
+		r.Keys, r.Total, o.State)
 }
 
 // options converts the flags to transfer options.
@@ -205,7 +230,7 @@ func (m *copyFlags) options() (o transfer.Options, err error) {
 		Exclude:    m.exclude,
 		AllowStale: m.partial,
 		DryRun:     m.dryRun,
-		NoVerify:   m.trust,
+		NoVerify:   m.noVerify,
 		State:      m.state,
 		Workers:    m.parallel,
 	}
@@ -259,7 +284,8 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 	if err != nil {
 		return s, err
 	}
-	cfg.PoolSize, cfg.Protocol = workers+1, 2 // the extra connection is for scanning the keys
+	cfg.PoolSize = workers + 1 // the extra connection is for scanning the keys
+	cfg.Protocol = 2
 	open := func(db int, _ transfer.ConnectHook) *redis.Client {
 		cfg := cfg
 		cfg.DB = db

@@ -79,7 +79,8 @@ func (r *importRecord) finish(ctx context.Context, err error) {
 	case r.flags.dryRun:
 	case err == nil: // an earlier run may have stored a record even if this one did not
 		if err := r.do(ctx, "END", r.source); err != nil && r.stored {
-			r.say("The import is complete, but \"phononctl status\" may still list it until \"phononctl import --cancel\": " + err.Error())
+			r.say("The import is complete, but \"phononctl status\" may still list it until \"phononctl import --cancel\": " +
+				err.Error())
 		}
 	case r.stored && (errors.Is(err, transfer.ErrExists) || errors.Is(err, transfer.ErrLibrary)):
 		r.flags.skip = true // suggest --skip, which overwrites nothing: the same command would stop at the conflict again
@@ -113,14 +114,16 @@ func (m *copyFlags) importArgs() string {
 	if m.parallel != defaultParallel {
 		add("--parallel", strconv.Itoa(m.parallel))
 	}
-	for _, f := range []struct {
-		name string
-		set  bool
-	}{{"--replace", m.replace}, {"--skip", m.skip}, {"--no-verify", m.trust}, {"--force", m.force}, {"--allow-partial", m.partial}} {
-		if f.set {
-			args = append(args, f.name)
+	addIf := func(set bool, flag string) {
+		if set {
+			args = append(args, flag)
 		}
 	}
+	addIf(m.replace, "--replace")
+	addIf(m.skip, "--skip")
+	addIf(m.noVerify, "--no-verify")
+	addIf(m.force, "--force")
+	addIf(m.partial, "--allow-partial")
 	return strings.Join(args, " ")
 }
 

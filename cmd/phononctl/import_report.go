@@ -16,7 +16,8 @@ func reportRows(r transfer.Report) (rows [][]string) {
 	if r.DryRun {
 		verb = "would copy"
 	}
-	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", plural(r.Copied, "key"), size(r.Bytes), inMs(r.TookMs).Round(time.Second/10))})
+	took := inMs(r.TookMs).Round(time.Second / 10)
+	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", plural(r.Copied, "key"), size(r.Bytes), took)})
 	for _, l := range r.Libraries {
 		if l.Reason == "" {
 			rows = append(rows, []string{"functions", "library " + l.Name})
@@ -24,17 +25,20 @@ func reportRows(r transfer.Report) (rows [][]string) {
 			rows = append(rows, []string{"not copied", "library " + l.Name + ": " + l.Reason})
 		}
 	}
-	for _, row := range []struct {
-		name string
-		keys int64
-	}{{"already present", r.Equal}, {"expired or deleted", r.Gone}, {"excluded", r.Excluded}} {
-		if row.keys > 0 {
-			rows = append(rows, []string{row.name, plural(row.keys, "key")})
+
+	addCount := func(name string, keys int64) {
+		if keys > 0 {
+			rows = append(rows, []string{name, plural(keys, "key")})
 		}
 	}
+	addCount("already present", r.Equal)
+	addCount("expired or deleted", r.Gone)
+	addCount("excluded", r.Excluded)
+
 	add := func(name string, list []transfer.Keys) {
 		for _, k := range list {
-			rows = append(rows, []string{name, fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
+			text := fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))
+			rows = append(rows, []string{name, text})
 		}
 	}
 	add("not copied", r.Skipped)
@@ -43,6 +47,7 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		rows = append(rows, []string{"incomplete", gap})
 	}
 	add("differ", r.Differ)
+
 	if r.Compared > 0 && len(r.Differ) == 0 {
 		result := ": none differs"
 		if len(r.Incomplete) > 0 {
@@ -81,6 +86,7 @@ func reportError(r transfer.Report, o transfer.Options) error {
 		}
 		differ += k.Keys
 	}
+
 	refused := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool {
 		return l.Reason != "" && (o.Existing != transfer.Skip || l.Reason != transfer.ErrLibrary.Error())
 	})
@@ -90,7 +96,9 @@ func reportError(r transfer.Report, o transfer.Options) error {
 	case left > 0:
 		return fmt.Errorf("%s cannot be copied: see above", plural(left, "key"))
 	case differ > 0:
-		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", plural(differ, "key"))
+		return fmt.Errorf(
+			"%s differ between the two sides: if clients still write, stop them and run the command again with --replace",
+			plural(differ, "key"))
 	case len(r.Incomplete) > 0:
 		return errors.New("some keys cannot be copied completely: see above")
 	}

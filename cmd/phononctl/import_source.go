@@ -46,7 +46,8 @@ func openRDB(ctx context.Context, path string, stdin io.Reader) (*infile.File, e
 		}
 		return nil, fmt.Errorf("%s is a directory: name the RDB file, usually dump.rdb", path)
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	path, err = filepath.Abs(path)
+	if err != nil {
 		return nil, err
 	}
 	return infile.Open(ctx, path, stdin)
@@ -85,31 +86,41 @@ func (r redisAddress) Open(db int, greet transfer.ConnectHook) *redis.Client {
 // may contain a password.
 func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db string, err error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Hostname() == "" || u.Scheme != "redis" && u.Scheme != "rediss" || u.Fragment != "" {
+	isRedisURL := err == nil && (u.Scheme == "redis" || u.Scheme == "rediss")
+	if !isRedisURL || u.Hostname() == "" || u.Fragment != "" {
 		return s, "", errors.New("name the Redis as redis://HOST:PORT, or rediss://HOST:PORT for TLS; percent-encode special characters in a password, such as / (%2F) and # (%23)")
 	}
+
 	parameters, err := url.ParseQuery(u.RawQuery) // u.Query() would silently drop malformed parameters
 	db = cmp.Or(strings.Trim(u.Path, "/"), parameters.Get("db"))
 	for name, values := range parameters {
-		if !slices.Contains([]string{"db", "client_name", "skip_verify", "master_name", "sentinel_username"}, name) || len(values) > 1 || values[0] == "" || name == "db" && values[0] != db {
+		known := slices.Contains([]string{"db", "client_name", "skip_verify", "master_name", "sentinel_username"}, name)
+		oneValue := len(values) == 1 && values[0] != ""
+		secondDatabase := name == "db" && values[0] != db
+		if !known || !oneValue || secondDatabase {
 			err = errors.New(name)
 		}
 	}
 	if err != nil {
-		return s, "", errors.New("the URL of the Redis may have one database, and the parameters db, client_name and skip_verify (for a Sentinel also master_name and sentinel_username), each once and with a value")
+		return s, "", errors.New("the URL of the Redis may have one database, and the parameters db, client_name and skip_verify " +
+			"(for a Sentinel also master_name and sentinel_username), each once and with a value")
 	}
-	s.master, s.sentinelUser = parameters.Get("master_name"), parameters.Get("sentinel_username")
+
+	s.master = parameters.Get("master_name")
+	s.sentinelUser = parameters.Get("sentinel_username")
 	for _, name := range []string{"db", "master_name", "sentinel_username"} {
 		parameters.Del(name)
 	}
 	if hasOnlyPassword(u) {
 		u.User = url.UserPassword("", u.User.Username())
 	}
-	u.Path, u.RawQuery = "", parameters.Encode()
+	u.Path = ""
+	u.RawQuery = parameters.Encode()
 	o, err := redis.ParseURL(u.String())
 	if err != nil {
 		return s, "", errors.New("the Redis URL has a parameter with an invalid value")
 	}
+
 	if o.Password == "" {
 		o.Password = input.Getenv(redisPassword)
 	}
@@ -142,11 +153,13 @@ func isAuthError(err error) bool {
 // resolve returns the server that has the keys: r itself, or its master if r is a Sentinel.
 func (r redisAddress) resolve(ctx context.Context, say func(string)) (transfer.Server, error) {
 	sentinel, err := r.dialSentinel(ctx)
-	switch late, ok := errors.AsType[net.Error](err); {
+	late, ok := errors.AsType[net.Error](err)
+	switch {
 	case ok && late.Timeout():
 		return transfer.Server{}, fmt.Errorf("%s %w", r.Addr, transfer.ErrTimeout)
 	case isAuthError(err):
-		return transfer.Server{}, fmt.Errorf("%s: %w (if it is a Sentinel with its own password, set %s)", r.Addr, err, sentinelPassword)
+		return transfer.Server{}, fmt.Errorf("%s: %w (if it is a Sentinel with its own password, set %s)",
+			r.Addr, err, sentinelPassword)
 	case err != nil:
 		return transfer.Server{}, fmt.Errorf("%s: %w", r.Addr, err)
 	case sentinel != nil:
@@ -171,10 +184,11 @@ func (r redisAddress) resolve(ctx context.Context, say func(string)) (transfer.S
 // then the master's, then none, which is how most Sentinels run.
 func (r redisAddress) dialSentinel(ctx context.Context) (_ *redis.Client, first error) {
 	type login struct{ user, password string }
-	logins := []login{{r.Username, r.Password}, {}}
+	logins := []login{{user: r.Username, password: r.Password}, {}}
 	if password := input.Getenv(sentinelPassword); password != "" {
 		logins = slices.Insert(logins, 0, login{user: r.sentinelUser, password: password})
 	}
+
 	for _, l := range slices.Compact(logins) {
 		r.Username = l.user
 		r.Password = l.password

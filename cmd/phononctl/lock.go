@@ -43,15 +43,18 @@ func (a *app) lock() *cobra.Command {
 		j.child = a.line.child
 		return runLocked(ctx, &j)
 	})
+
 	info := &cobra.Command{Use: "info KEY", Args: argCount(1, 1)}
 	info.RunE = a.timed(func(ctx context.Context, words []string) error { return lockInfo(ctx, a, words[0]) })
 	audit := &cobra.Command{Use: "audit", Args: argCount(0, 0)}
 	audit.RunE = a.timed(func(ctx context.Context, _ []string) error { return lockAudit(ctx, a) })
+
 	force := &cobra.Command{Use: "force KEY TOKEN", Args: argCount(2, 2), Annotations: mutating}
 	reason := force.Flags().String("reason", "", "`TEXT` to record for lock audit")
 	force.RunE = a.timed(func(ctx context.Context, words []string) error {
 		return lockForce(ctx, a, words[0], words[1], *reason)
 	})
+
 	a.db.flag(c.Flags(), "database `NUMBER` of the lock (default 0)")
 	a.db.flag(force.Flags(), "database `NUMBER` of the lock (default 0)")
 	a.db.flag(info.Flags(), findsDatabase)
@@ -76,11 +79,14 @@ func newLockFlags(fs *pflag.FlagSet) *lockFlags {
 	fs.BoolVar(&f.shared, "shared", false, "share the lock with other holders that use --shared")
 	fs.IntVar(&f.limit, "limit", 0, "use a semaphore with `NUMBER` permits; all holders must pass the same number")
 	fs.BoolVar(&f.try, "try", false, "do not wait for the lock")
-	timeVar(fs, &f.ttl, "ttl", 15*time.Second, "session TTL, from 1s to 24h: the lock is released this long after this machine dies")
+	timeVar(fs, &f.ttl, "ttl", 15*time.Second,
+		"session TTL, from 1s to 24h: the lock is released this long after this machine dies")
 	timeVar(fs, &f.wait, "wait", 0, "maximum time to wait for the lock (default: no limit)")
 	timeVar(fs, &f.delay, "delay", 0, "lock delay: how long the lock stays unavailable after its holder loses it")
-	timeVar(fs, &f.killAfter, "kill-after", 5*time.Second, "time from SIGTERM to SIGKILL if the lock is lost or cannot be renewed; --ttl is at least twice this")
-	timeVar(fs, &f.holdAtLeast, "hold-at-least", 0, "hold the lock at least this long from the command's start, even if it exits sooner")
+	timeVar(fs, &f.killAfter, "kill-after", 5*time.Second,
+		"time from SIGTERM to SIGKILL if the lock is lost or cannot be renewed; --ttl is at least twice this")
+	timeVar(fs, &f.holdAtLeast, "hold-at-least", 0,
+		"hold the lock at least this long from the command's start, even if it exits sooner")
 	fs.StringVar(&f.meta, "meta", "", "`TEXT` to show in lock info")
 	return f
 }
@@ -97,7 +103,9 @@ type lockJob struct {
 func (f *lockFlags) check(words, child []string, dashes bool) error {
 	switch hint := lockVerbHint(words[0]); {
 	case hint != "" && (!dashes || len(words) > 1):
-		return fmt.Errorf("%q is not a subcommand, so nothing was run: %s.\nTo take a lock of that name: phononctl lock %[1]s -- CMD", words[0], hint)
+		return fmt.Errorf(
+			"%q is not a subcommand, so nothing was run: %s.\nTo take a lock of that name: phononctl lock %[1]s -- CMD",
+			words[0], hint)
 	case len(child) == 0:
 		return errors.New("missing command: use phononctl lock NAME -- CMD [ARG ...]; \"phononctl locks\" lists the locks")
 	case len(words) != 1:
@@ -113,7 +121,14 @@ func (f *lockFlags) check(words, child []string, dashes bool) error {
 	case f.try && f.wait > 0:
 		return errors.New("--try does not wait: remove --wait or --try")
 	}
-	for name, d := range map[string]time.Duration{"wait": f.wait, "delay": f.delay, "kill-after": f.killAfter, "hold-at-least": f.holdAtLeast} {
+
+	durations := map[string]time.Duration{
+		"wait":          f.wait,
+		"delay":         f.delay,
+		"kill-after":    f.killAfter,
+		"hold-at-least": f.holdAtLeast,
+	}
+	for name, d := range durations {
 		if d < 0 {
 			return fmt.Errorf("--%s %v: must not be negative", name, d)
 		}
@@ -136,7 +151,9 @@ func (f *lockFlags) checkTimes() error {
 		f.ttl = max(f.ttl, 2*f.killAfter)
 	}
 	if f.ttl > client.MaxSessionTTL {
-		return fmt.Errorf("--kill-after %v is too long: the command must exit before the session expires, and the maximum TTL is %v", f.killAfter, client.MaxSessionTTL)
+		return fmt.Errorf(
+			"--kill-after %v is too long: the command must exit before the session expires, and the maximum TTL is %v",
+			f.killAfter, client.MaxSessionTTL)
 	}
 	return nil
 }

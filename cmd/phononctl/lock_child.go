@@ -42,8 +42,10 @@ type child struct {
 func (j *lockJob) startChild(l grant) (*child, error) {
 	c := &child{group: syscall.Getpgrp()}
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0); err == nil {
-		c.tty, c.shared = tty, tracksOrphans || foreground(tty) == c.group
+		c.tty = tty
+		c.shared = tracksOrphans || foreground(tty) == c.group
 	}
+
 	cmd := exec.Command(j.child[0], j.child[1:]...)
 	cmd.Stdin = os.Stdin
 	cmd.Stdout = os.Stdout
@@ -53,6 +55,7 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 	if c.shared {
 		cmd.SysProcAttr.Pgid = c.group
 	}
+
 	syscall.Setpgid(0, 0) // ctrl-Z must stop the command but not the supervisor, so that the lock stays held
 	adoptOrphans()
 	dieWithParent(cmd.SysProcAttr)
@@ -80,7 +83,8 @@ func (c *child) wait(ended chan<- syscall.WaitStatus) {
 	defer close(ended)
 	for {
 		var status syscall.WaitStatus
-		switch pid, err := syscall.Wait4(-1, &status, 0, nil); {
+		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		switch {
 		case err == syscall.EINTR:
 		case err != nil: // no children are left
 			return
@@ -92,7 +96,8 @@ func (c *child) wait(ended chan<- syscall.WaitStatus) {
 
 // forward forwards a signal received by phononctl to the command.
 func (c *child) forward(s syscall.Signal) {
-	switch typed := s == syscall.SIGINT || s == syscall.SIGQUIT; {
+	typed := s == syscall.SIGINT || s == syscall.SIGQUIT
+	switch {
 	case !c.shared:
 		syscall.Kill(-c.group, s)
 	case typed && foreground(c.tty) == c.group: // the terminal has already sent the signal to the command
@@ -124,6 +129,7 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 			text: fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context())),
 		}
 	}
+
 	began := time.Now()
 	runtime.LockOSThread() // Pdeathsig fires when the thread that started the command exits
 	defer runtime.UnlockOSThread()
@@ -131,22 +137,43 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 	if err != nil {
 		return err
 	}
+
+	status, why := j.watchChild(c, l, signals, d)
+	if why != "" {
+		c.signal(syscall.SIGKILL, 0)               // kill the descendants that wait(2) does not see
+		return exitCode{code: exitLost, text: why} // closing the session releases the lock
+	}
+
+	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
+		err = j.extendHold(p, l, left)
+	} else {
+		err = unlock(l)
+	}
+	if err != nil {
+		return exitCode{code: exitLost, text: fmt.Sprintf("the lock was lost while the command ran: %v", err)}
+	}
+	return exitError(status)
+}
+
+// watchChild forwards signals to the command until it exits. If the command had to be terminated, why is the reason.
+func (j *lockJob) watchChild(
+	c *child, l grant, signals <-chan os.Signal, d jeopardyChan,
+) (status syscall.WaitStatus, why string) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go c.wait(ended)
-	var (
-		status     syscall.WaitStatus
-		over       bool   // the command has exited
-		why        string // why the command is being terminated, or ""
-		term, kill <-chan time.Time
-	)
+
+	exited := false
+	var term, kill <-chan time.Time // when to send SIGTERM and SIGKILL
 	end := func(reason string) {
 		if why != "" {
 			return
 		}
-		why, kill = reason, time.After(j.killAfter)
+		why = reason
+		kill = time.After(j.killAfter)
 		c.signal(syscall.SIGTERM, 0)
 		c.signal(syscall.SIGCONT, 0) // the command may be stopped
 	}
+
 	lost := l.Context().Done()
 	for running := true; running; {
 		select {
@@ -172,28 +199,17 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 				kill = time.After(0)
 			}
 		case <-kill:
-			running = c.signal(syscall.SIGKILL, 0) || !over
+			running = c.signal(syscall.SIGKILL, 0) || !exited
 			kill = time.After(killPause)
 		case s, more := <-ended:
 			if more {
-				status, over = s, true
+				status = s
+				exited = true
 			}
 			running = more && why != ""
 		}
 	}
-	if why != "" {
-		c.signal(syscall.SIGKILL, 0)               // kill the descendants that wait(2) does not see
-		return exitCode{code: exitLost, text: why} // closing the session releases the lock
-	}
-	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
-		err = j.extendHold(p, l, left)
-	} else {
-		err = unlock(l)
-	}
-	if err != nil {
-		return exitCode{code: exitLost, text: fmt.Sprintf("the lock was lost while the command ran: %v", err)}
-	}
-	return exitError(status)
+	return status, why
 }
 
 // forciblyReleased reports whether the lock was force-released or its session closed, as opposed to having
@@ -231,13 +247,14 @@ func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) err
 		tx := j.client.Redis().TxPipeline()
 		released := tx.Do(ctx, "LOCK.RELEASE", j.name, l.Token())
 		tx.Do(ctx, "SET", j.name, owner, "PX", ms, "NX")
-		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", fmt.Sprintf("the command has exited: --hold-at-least %v", j.holdAtLeast))
+		meta := fmt.Sprintf("the command has exited: --hold-at-least %v", j.holdAtLeast)
+		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", meta)
 		_, err := tx.Exec(ctx)
 		err = client.Classify(err)
 		switch {
 		case tries == 1 && errors.Is(released.Err(), redis.Nil):
 			return fmt.Errorf("%w: %s", client.ErrLost, j.name)
-		case !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome), ctx.Err() != nil:
+		case !isUnavailable(err), ctx.Err() != nil:
 			return nil
 		}
 		time.Sleep(killPause)

@@ -49,11 +49,15 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 		in, _ := strconv.Atoi(string(fields[2]))
 		children[parent] = append(children[parent], process{pid: pid, group: in, zombie: fields[0][0] == 'Z'})
 	}
+
 	for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
 		p := next[0]
 		next = append(next, children[p.pid]...)
 		if group == 0 || group == p.group {
-			sent = syscall.Kill(p.pid, s) == nil && !p.zombie || sent
+			err := syscall.Kill(p.pid, s)
+			if err == nil && !p.zombie {
+				sent = true
+			}
 		}
 	}
 	return sent

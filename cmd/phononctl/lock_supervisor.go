@@ -33,7 +33,10 @@ const supervisorName = "lock-keeper"
 // forwarded returns the signals to forward to the command. It omits those that were ignored at startup, for
 // example under nohup.
 func forwarded() (list []os.Signal) {
-	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2} {
+	all := []os.Signal{
+		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+	}
+	for _, s := range all {
 		if !signal.Ignored(s) {
 			list = append(list, s)
 		}
@@ -66,9 +69,11 @@ func runSupervisor() error {
 	if err != nil {
 		return exitCode{code: exitInternal, text: err.Error()}
 	}
+
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwarded()...)
 	adoptOrphans()
+
 	// Keep the pipe's descriptor number: ExtraFiles would use 3, which the command may need to inherit.
 	fd := int(r.Fd())
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
@@ -84,6 +89,7 @@ func runSupervisor() error {
 		return exitCode{code: exitInternal, text: err.Error()}
 	}
 	r.Close()
+
 	var interrupted atomic.Bool
 	go func() {
 		for s := range signals {
@@ -92,6 +98,7 @@ func runSupervisor() error {
 		}
 	}()
 	supervisor.Wait()
+
 	status := supervisor.ProcessState.Sys().(syscall.WaitStatus)
 	if interrupted.Load() && status.ExitStatus() == 128+int(syscall.SIGINT) {
 		signal.Reset(syscall.SIGINT) // die by the signal itself, or a calling shell loop would continue
@@ -101,6 +108,7 @@ func runSupervisor() error {
 	if !status.Signaled() {
 		return exitError(status)
 	}
+
 	for killOrphans() {
 		time.Sleep(killPause)
 	}
@@ -115,7 +123,8 @@ func receive(pipe *os.File) <-chan os.Signal {
 	signals := make(chan os.Signal)
 	go func() {
 		defer close(signals)
-		for b := make([]byte, 1); ; {
+		b := make([]byte, 1)
+		for {
 			if _, err := pipe.Read(b); err != nil {
 				return
 			}
@@ -128,10 +137,13 @@ func receive(pipe *os.File) <-chan os.Signal {
 // supervise is the supervisor's main function: it waits for the lock and runs the command. A signal aborts the
 // wait.
 func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error {
-	signal.Notify(make(chan os.Signal, 1), forwarded()...) // ignore direct delivery: signals arrive through the pipe, and a terminal would duplicate them
+	// Ignore direct delivery: signals arrive through the pipe, and a terminal would duplicate them.
+	signal.Notify(make(chan os.Signal, 1), forwarded()...)
 	rename(supervisorName)
-	debug.SetTraceback("crash")          // a panic then kills the supervisor with a signal, which makes the parent terminate the command
+	// A panic then kills the supervisor with a signal, which makes the parent terminate the command.
+	debug.SetTraceback("crash")
 	defer signal.Ignore(syscall.SIGTTOU) // so that the supervisor can print an error from the background
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -149,12 +161,15 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 		}
 		answered <- answer{p: p, l: l, err: err}
 	}()
-	for by := os.Signal(nil); ; {
+
+	var abortedBy os.Signal
+	for {
 		select {
 		case s, more := <-signals:
-			by = s
+			abortedBy = s
 			if !more { // the parent has exited
-				by, signals = syscall.SIGKILL, nil
+				abortedBy = syscall.SIGKILL
+				signals = nil
 			}
 			cancel()
 		case got := <-answered:
@@ -162,8 +177,8 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 				defer got.p.Close(context.Background()) // closing the session releases the lock
 			}
 			switch {
-			case by != nil:
-				return exitCode{code: 128 + int(by.(syscall.Signal))}
+			case abortedBy != nil:
+				return exitCode{code: 128 + int(abortedBy.(syscall.Signal))}
 			case got.err != nil:
 				return got.err
 			}
@@ -193,6 +208,7 @@ func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	host, _ := os.Hostname()
 	p, err := j.client.OpenProcess(ctx, client.ProcessOptions{
 		TTL:  j.ttl,
@@ -223,6 +239,7 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 		defer cancel()
 		ctx = limited
 	}
+
 	l, err := j.acquire(ctx, p)
 	switch {
 	case errors.Is(err, client.ErrNotAcquired):
@@ -241,9 +258,10 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 // requestError converts the error of a failed request. After a timeout, it names the regions that have no
 // leader.
 func (j *lockJob) requestError(err error, within time.Duration) error {
-	if !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, context.DeadlineExceeded) {
+	if !isUnavailable(err) && !errors.Is(err, context.DeadlineExceeded) {
 		return exitCode{code: exitInternal, text: explain(err)}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	regions, failed := j.client.Admin().Regions(ctx)

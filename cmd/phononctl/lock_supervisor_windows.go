@@ -3,5 +3,5 @@ package main
 import "context"
 
 func runLocked(context.Context, *lockJob) error {
-	return exitCode{exitInternal, "lock runs commands on Unix only"}
+	return exitCode{code: exitInternal, text: "lock runs commands on Unix only"}
 }

@@ -18,12 +18,15 @@ import (
 func (a *app) locks() *cobra.Command {
 	var filter client.LockFilter
 	c := &cobra.Command{Use: "locks", Args: argCount(0, 0)}
-	c.Flags().StringVar(&filter.Match, "match", "", "only keys that match a `PATTERN` (default: keys of LOCK commands, and *.lock)")
+	c.Flags().StringVar(&filter.Match, "match", "",
+		"only keys that match a `PATTERN` (default: keys of LOCK commands, and *.lock)")
 	timeVar(c.Flags(), &filter.Older, "older", 0, "only locks that have been held for this long")
 	c.Flags().BoolVar(&filter.NoTTL, "no-ttl", false, "only locks that never expire")
-	c.Flags().StringVar(&filter.Client, "client", "", "only locks held or awaited by a client whose owner, address, name or session contains `TEXT`")
+	c.Flags().StringVar(&filter.Client, "client", "",
+		"only locks held or awaited by a client whose owner, address, name or session contains `TEXT`")
 	c.Flags().StringVar(&filter.Holder, "holder", "", "like --client, but for exactly this `NAME`")
 	a.db.flag(c.Flags(), listsDatabase)
+
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		if filter.Older < 0 {
 			return exitCode{code: exitUsage, text: fmt.Sprintf("--older %v: must not be negative", filter.Older)}
@@ -34,6 +37,7 @@ func (a *app) locks() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		slices.SortFunc(locks, func(x, y client.LockInfo) int {
 			return cmp.Or(cmp.Compare(heldFor(y), heldFor(x)), cmp.Compare(x.Key, y.Key), cmp.Compare(x.DB, y.DB))
 		})
@@ -96,7 +100,17 @@ func heldFor(l client.LockInfo) int64 {
 // holders returns one table row per holder of a lock. waiting is the cell with the number of waiters.
 func holders(l client.LockInfo, waiting string) (rows [][]string) {
 	for _, h := range l.Holders {
-		rows = append(rows, []string{l.Key, mode(l, h), h.Owner, strconv.FormatUint(h.Token, 10), ago(h.HeldMs), until(h.ExpiresMs, h.Session), h.Session, h.Client, waiting})
+		rows = append(rows, []string{
+			l.Key,
+			mode(l, h),
+			h.Owner,
+			strconv.FormatUint(h.Token, 10),
+			ago(h.HeldMs),
+			until(h.ExpiresMs, h.Session),
+			h.Session,
+			h.Client,
+			waiting,
+		})
 	}
 	if rows == nil { // the lock has no holder, but its lock delay has not expired
 		rows = append(rows, []string{l.Key, l.Mode, "", "", "", until(l.FreeMs, ""), "", "", waiting})
@@ -165,7 +179,17 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 	}
 	return a.out.view(l, lockInfoTable, func() (rows [][]string) {
 		for _, h := range l.Holders {
-			rows = append(rows, []string{mode(l, h), h.Owner, strconv.FormatUint(h.Token, 10), ago(h.HeldMs), until(h.ExpiresMs, h.Session), strconv.FormatInt(h.Renewals, 10), h.Session, h.Client, h.Meta})
+			rows = append(rows, []string{
+				mode(l, h),
+				h.Owner,
+				strconv.FormatUint(h.Token, 10),
+				ago(h.HeldMs),
+				until(h.ExpiresMs, h.Session),
+				strconv.FormatInt(h.Renewals, 10),
+				h.Session,
+				h.Client,
+				h.Meta,
+			})
 		}
 		if rows == nil { // the lock has no holder, but its lock delay has not expired
 			rows = append(rows, []string{l.Mode, "", "", "", until(l.FreeMs, ""), "", "", "", ""})
@@ -201,12 +225,20 @@ func lockAudit(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) }) // the entries are sorted only within each group
+	// The entries are sorted only within each group.
+	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) })
 	list = slices.DeleteFunc(list, func(e client.Audit) bool { return a.db.given && e.DB != a.db.number })
 	var rows [][]string
 	for _, e := range list {
 		rows = append(rows, []string{
-			time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339), e.Key, e.Owner, strconv.FormatUint(e.Token, 10), e.Holder, e.Reason, e.Client, strconv.Itoa(e.DB),
+			time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339),
+			e.Key,
+			e.Owner,
+			strconv.FormatUint(e.Token, 10),
+			e.Holder,
+			e.Reason,
+			e.Client,
+			strconv.Itoa(e.DB),
 		})
 	}
 	return a.out.viewByDatabase(list, auditTable, rows)
@@ -226,6 +258,7 @@ func (a *app) sessions() *cobra.Command {
 			return err
 		}),
 	})
+
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		list, err := a.client.Admin().Sessions(ctx)
 		if err != nil {
@@ -236,7 +269,15 @@ func (a *app) sessions() *cobra.Command {
 		})
 		return a.out.view(list, sessionsTable, func() (rows [][]string) {
 			for _, s := range list {
-				rows = append(rows, []string{s.ID, s.Name, ago(s.TTLMs), ago(s.OpenMs), strconv.FormatInt(s.Losses, 10), s.Client, s.Meta})
+				rows = append(rows, []string{
+					s.ID,
+					s.Name,
+					ago(s.TTLMs),
+					ago(s.OpenMs),
+					strconv.FormatInt(s.Losses, 10),
+					s.Client,
+					s.Meta,
+				})
 			}
 			return rows
 		})

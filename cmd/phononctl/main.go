@@ -90,13 +90,18 @@ func (a *app) commands() *cobra.Command {
 	root.SetErr(a.stderr)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { help(a.stdout, c) })
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
+
 	a.connection.flags(root.PersistentFlags())
-	root.PersistentFlags().StringVarP(&a.format, "output", "o", "table", "`FORMAT` of the output: table, wide for tables that are not fitted to the terminal, or json")
+	root.PersistentFlags().StringVarP(&a.format, "output", "o", "table",
+		"`FORMAT` of the output: table, wide for tables that are not fitted to the terminal, or json")
 	root.PersistentFlags().BoolP("help", "h", false, "describe the command; -h HOST names a node instead")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
+
 	root.AddCommand(
 		a.members(), a.regions(), a.groups(), a.status(), a.digest(), a.transferLeader(),
-		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.records(), a.tokens(), a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(), a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
+		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.records(), a.tokens(),
+		a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(),
+		a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
 	)
 	a.registerCompletions(root)
 	addHelpers(root)
@@ -143,6 +148,7 @@ func (a *app) connect(c *cobra.Command) error {
 	if !slices.Contains(formats, a.format) {
 		return fmt.Errorf("-o %s: must be table, wide or json", a.format)
 	}
+
 	cfg.DB = a.db.number
 	a.out = newPrinter(a.stdout, a.format)
 	logging.Disable() // go-redis would log errors that report prints anyway
@@ -150,13 +156,15 @@ func (a *app) connect(c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	if os.Getenv(supervisorPipeEnv) == "" { // in the lock supervisor, the parent has already printed the warnings
 		for _, w := range a.connection.warnings {
 			a.notify("phononctl: warning: %s", w)
 		}
 		for _, name := range a.line.unusedFlags {
 			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
-				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // ignoring --dry-run, --cancel or --force could do what the user did not intend
+				// Ignoring --dry-run, --cancel or --force could do what the user did not intend.
+				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name)
 			}
 			a.notify("phononctl: %s ignores --%s", pathOf(c), name)
 		}
@@ -181,6 +189,7 @@ func (a *app) report(err error) int {
 		}
 		return code.code
 	}
+
 	a.notify("phononctl: %s: %v", name, err)
 	hint := advice(err)
 	switch annotations := a.line.command.Annotations; {
@@ -204,7 +213,8 @@ const checkAnnotation = "check"
 
 var mutating = map[string]string{mutatesAnnotation: "yes"}
 
-const dialAdvice = "Is phonond running there? Try other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if and only if the port uses TLS."
+const dialAdvice = "Is phonond running there? Try other nodes with --addr HOST:PORT,HOST:PORT. " +
+	"Use --cacert FILE or --tls if and only if the port uses TLS."
 
 // advice returns a hint on how to fix err, or "".
 func advice(err error) string {
@@ -219,7 +229,8 @@ func advice(err error) string {
 	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
 		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
 	case errors.As(err, &dial) && defaultsUnreadable():
-		return dialAdvice + "\nOn a node set up by \"phonond init\", phononctl needs no flags when run as root or in the group phonond."
+		return dialAdvice +
+			"\nOn a node set up by \"phonond init\", phononctl needs no flags when run as root or in the group phonond."
 	case errors.As(err, &dial):
 		return dialAdvice
 	case errors.Is(err, errRedisPassword):
@@ -240,6 +251,11 @@ func advice(err error) string {
 		return "Nothing was done: try again."
 	}
 	return ""
+}
+
+// isUnavailable reports whether err means that the cluster gave no definite reply.
+func isUnavailable(err error) bool {
+	return errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
 }
 
 func checkAdvice(command string) string {
@@ -264,7 +280,7 @@ func (a *app) version() *cobra.Command {
 				Version string `json:"version"`
 				Commit  string `json:"commit"`
 				Go      string `json:"go"`
-			}{release.Version(version), release.Hash(), runtime.Version()}
+			}{Version: release.Version(version), Commit: release.Hash(), Go: runtime.Version()}
 			return a.out.view(v, nil, func() [][]string {
 				return [][]string{{"version", v.Version}, {"commit", v.Commit}, {"go", v.Go}}
 			})

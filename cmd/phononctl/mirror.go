@@ -29,7 +29,8 @@ func (a *app) mirror() *cobra.Command {
 	yes := resync.Flags().Bool("yes", false, "skip the confirmation prompt")
 	resync.RunE = a.untimed(func(ctx context.Context, words []string) error {
 		if !*yes {
-			if err := a.caution("A resync deletes or replaces the mirrored keys in the Redis that differ from the cluster's.", "Type yes to resync: "); err != nil {
+			caveat := "A resync deletes or replaces the mirrored keys in the Redis that differ from the cluster's."
+			if err := a.caution(caveat, "Type yes to resync: "); err != nil {
 				return err
 			}
 		}
@@ -55,8 +56,17 @@ func mirrorStatus(ctx context.Context, a *app, region string) error {
 				continue
 			}
 			rows = append(rows, []string{
-				s.Region, s.Group, mark(s.Node, s.Role == "writer"), s.State, s.Target, ago(s.LagMs), strconv.FormatUint(s.LagEntries, 10),
-				strconv.Itoa(s.Waiting), strconv.FormatUint(s.Copied, 10), strconv.FormatUint(s.Deleted, 10), lastError(s),
+				s.Region,
+				s.Group,
+				mark(s.Node, s.Role == "writer"),
+				s.State,
+				s.Target,
+				ago(s.LagMs),
+				strconv.FormatUint(s.LagEntries, 10),
+				strconv.Itoa(s.Waiting),
+				strconv.FormatUint(s.Copied, 10),
+				strconv.FormatUint(s.Deleted, 10),
+				lastError(s),
 			})
 		}
 		return rows
@@ -75,7 +85,8 @@ func mirrorResync(ctx context.Context, a *app, region string) error {
 	if err := a.client.Admin().ResyncMirror(ctx, region); err != nil {
 		return err
 	}
-	return a.out.message(map[string]string{"region": region, "result": "started"}, "Resync started. \"phononctl mirror status\" shows the state resync until it is done.")
+	return a.out.message(map[string]string{"region": region, "result": "started"},
+		"Resync started. \"phononctl mirror status\" shows the state resync until it is done.")
 }
 
 // Timing of mirror verify.
@@ -93,11 +104,11 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	if err := waitForMirror(ctx, a, region); err != nil {
 		return err
 	}
-	if err := a.withTimeout(ctx, func(ctx context.Context) error {
-		return a.client.Admin().VerifyMirror(ctx, region)
-	}); err != nil {
+	err := a.withTimeout(ctx, func(ctx context.Context) error { return a.client.Admin().VerifyMirror(ctx, region) })
+	if err != nil {
 		return err
 	}
+
 	defer a.progress("")
 	for {
 		var list []client.MirrorComparison
@@ -108,11 +119,13 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 		if err != nil {
 			return err
 		}
+
 		running := false
 		var compared, keys uint64
 		for _, c := range list {
 			running = running || c.Running
-			compared, keys = compared+c.Compared, keys+c.Keys
+			compared += c.Compared
+			keys += c.Keys
 		}
 		if !running {
 			a.progress("")
@@ -127,7 +140,9 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 // returns an error with the reasons.
 func waitForMirror(ctx context.Context, a *app, region string) error {
 	defer a.progress("")
-	for began, limit := time.Now(), a.timeout; ; time.Sleep(verifyPollInterval) {
+	began := time.Now()
+	limit := a.timeout
+	for {
 		var late []string
 		err := a.withTimeout(ctx, func(ctx context.Context) error {
 			list, err := a.client.Admin().Mirror(ctx, region)
@@ -143,9 +158,11 @@ func waitForMirror(ctx context.Context, a *app, region string) error {
 		case late == nil:
 			return nil
 		case time.Since(began) > limit:
-			return fmt.Errorf("%w and has not caught up in %v (--timeout)\n%s", errBehind, a.timeout, strings.Join(late, "\n"))
+			return fmt.Errorf("%w and has not caught up in %v (--timeout)\n%s",
+				errBehind, a.timeout, strings.Join(late, "\n"))
 		}
 		a.progress("waiting for " + late[0])
+		time.Sleep(verifyPollInterval)
 	}
 }
 
@@ -154,14 +171,20 @@ func behind(list []client.MirrorStatus) (late []string) {
 	type place struct{ region, group string }
 	written := map[place]bool{}
 	for _, s := range list {
-		written[place{region: s.Region, group: s.Group}] = written[place{region: s.Region, group: s.Group}] || s.Role == "writer"
+		if s.Role == "writer" {
+			written[place{region: s.Region, group: s.Group}] = true
+		}
 	}
+
 	for _, s := range list {
 		at := place{region: s.Region, group: s.Group}
+		copying := s.State == "ok" || s.State == "incomplete"
+		caughtUp := copying && s.LagMs <= maxMirrorLag.Milliseconds()
 		switch {
 		case s.Group == "":
-		case s.Role == "writer" && (s.State != "ok" && s.State != "incomplete" || s.LagMs > maxMirrorLag.Milliseconds()):
-			late = append(late, fmt.Sprintf("%s: %d keys of group %s are queued, lag %s; state %s", s.Region, s.Waiting, s.Group, ago(s.LagMs), s.State)+reason(s))
+		case s.Role == "writer" && !caughtUp:
+			late = append(late, fmt.Sprintf("%s: %d keys of group %s are queued, lag %s; state %s",
+				s.Region, s.Waiting, s.Group, ago(s.LagMs), s.State)+reason(s))
 		case !written[at]:
 			written[at] = true // report each group once
 			late = append(late, fmt.Sprintf("%s: no node mirrors group %s", s.Region, s.Group)+reason(s))
@@ -192,6 +215,7 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 	if err != nil || a.out.json {
 		return err
 	}
+
 	var examples [][]string
 	for _, c := range list {
 		for _, e := range c.Examples {
@@ -219,7 +243,9 @@ func warnUncovered(a *app, list []client.MirrorComparison) error {
 	if total == 0 {
 		return nil
 	}
-	a.notify("phononctl: warning: payloads that the mirror's settings do not cover: %d. If that is intended, add them to exclude.", total)
+	a.notify(
+		"phononctl: warning: payloads that the mirror's settings do not cover: %d. If that is intended, add them to exclude.",
+		total)
 	return newPrinter(a.stderr, a.format).table(uncoveredTable, examples)
 }
 
@@ -233,7 +259,8 @@ func comparisonError(list []client.MirrorComparison) error {
 	for _, c := range list {
 		differ += c.Missing + c.Extra + c.Different + c.TTL
 		if c.Error != "" {
-			found = append(found, fmt.Errorf("%s, group %s: comparison incomplete: %s", c.Region, c.Group, sanitize(c.Error)))
+			found = append(found, fmt.Errorf("%s, group %s: comparison incomplete: %s",
+				c.Region, c.Group, sanitize(c.Error)))
 		}
 	}
 	if differ > 0 {

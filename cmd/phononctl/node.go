@@ -26,13 +26,16 @@ func (a *app) node() *cobra.Command {
 			case cancel && (m.dry || m.force):
 				return usageError{errors.New("--cancel cannot be combined with --dry-run or --force")}
 			case cancel:
-				verb, did = "STAY", "Node "+args[0]+" stays."
+				verb = "STAY"
+				did = "Node " + args[0] + " stays."
 			case verb == "LEAVE":
-				did = "Node " + args[0] + " is leaving. Shut it down once \"phononctl members\" stops listing it; \"phononctl status\" shows the progress."
+				did = "Node " + args[0] + " is leaving. Shut it down once \"phononctl members\" stops listing it; " +
+					"\"phononctl status\" shows the progress."
 			}
 			return m.do(ctx, changeResult{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
 		}
 	}
+
 	leave := sub("leave NODE", 1, change("LEAVE"))
 	leave.Flags().BoolVar(&cancel, "cancel", false, "cancel the removal")
 	m.addFlags(leave)
@@ -69,20 +72,24 @@ func (a *app) transferLeader() *cobra.Command {
 		if err := a.client.Admin().TransferLeader(ctx, result.Group, result.Node); err != nil {
 			return err
 		}
+
 		g := a.group(ctx, result.Group)
 		result.Leader = cmp.Or(result.Leader, g.Leader)
 		result.Pinned = g.Pinned != "" && g.Pinned == result.Leader
-		lines := []string{"Node " + cmp.Or(result.Leader, "(see \"phononctl groups\")") + " leads group " + result.Group + "."}
+		leader := cmp.Or(result.Leader, "(see \"phononctl groups\")")
+		lines := []string{"Node " + leader + " leads group " + result.Group + "."}
 		switch {
 		case result.Pinned:
 			lines = append(lines, "It is pinned until you run \"phononctl transfer-leader "+result.Group+"\".")
 		case g.Pinned != "":
-			lines = append(lines, "Leadership will return to node "+g.Pinned+", which is still pinned. Repeat the command once group system has a quorum.")
+			lines = append(lines, "Leadership will return to node "+g.Pinned+", which is still pinned. "+
+				"Repeat the command once group system has a quorum.")
 		case g.Leader == "" || g.Leader != result.Leader || g.LeaderRegion == g.HomeRegion:
 		case result.Node == "":
 			lines = append(lines, "Leadership will return to region "+g.HomeRegion+". To prevent that, name the node.")
 		default:
-			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". A pin needs a finished upgrade, and a quorum in group system.")
+			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". "+
+				"A pin needs a finished upgrade, and a quorum in group system.")
 		}
 		return a.out.message(result, lines...)
 	})

@@ -29,7 +29,8 @@ type restartResult struct {
 }
 
 func (a *app) mayRestart() *cobra.Command {
-	wait, maxDown := false, 1
+	wait := false
+	maxDown := 1
 	c := &cobra.Command{Use: "may-restart NODE", Args: argCount(1, 1)}
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the restart is safe, for at most --timeout if that is given")
 	c.Flags().IntVar(&maxDown, "max-down", maxDown, "allow this `number` of nodes to be down at once, including NODE")
@@ -47,6 +48,7 @@ func (a *app) mayRestart() *cobra.Command {
 			if err != nil {
 				return exitCode{code: exitUnknown, text: err.Error()}
 			}
+
 			text := "yes: node " + answer.Node + " may be restarted"
 			if !answer.May {
 				text = "no: " + strings.Join(answer.Why, "; ")
@@ -66,7 +68,8 @@ var (
 	errNoNode = errors.New("unknown node")
 	// errOldRelease is returned if the queried node is too old to report group health. During an upgrade, other
 	// nodes may report it.
-	errOldRelease = errors.New("it runs an older release that does not report group health; use --addr to query an upgraded node")
+	errOldRelease = errors.New(
+		"it runs an older release that does not report group health; use --addr to query an upgraded node")
 	// errMinority is returned if the queried node may be on the minority side of a partition, so that the nodes
 	// it cannot reach may form a quorum.
 	errMinority = errors.New("it reaches neither that node nor a quorum of its group; use --addr to query another node")
@@ -80,7 +83,8 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 		var next restartResult
 		asked := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			for range strings.Split(a.addr, ",") {
-				if next, err = mayRestart(ctx, a.client.Admin(), node, maxDown); !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
+				next, err = mayRestart(ctx, a.client.Admin(), node, maxDown)
+				if !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
 					return err
 				}
 				if err := a.rotateAddrs(); err != nil {
@@ -89,14 +93,18 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 			}
 			return err
 		})
+
 		// After the deadline, keep the previous result. The connection may time out before the context does.
 		end, ends := ctx.Deadline()
-		if first || ctx.Err() == nil && (!ends || time.Now().Before(end)) {
+		inTime := ctx.Err() == nil && (!ends || time.Now().Before(end))
+		if first || inTime {
 			answer, err = next, asked
 		}
-		if !wait || err == nil && answer.May || errors.Is(err, errNoNode) {
+		safe := err == nil && answer.May
+		if !wait || safe || errors.Is(err, errNoNode) {
 			return answer, err
 		}
+
 		why := strings.Join(answer.Why, "; ")
 		if err != nil {
 			why = err.Error()
@@ -136,6 +144,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	if names := mapSlice(members, func(m client.Member) string { return m.ID }); !slices.Contains(names, node) {
 		return answer, fmt.Errorf("%w %q: the nodes are %s", errNoNode, node, strings.Join(names, ", "))
 	}
+
 	status, err := admin.Status(ctx)
 	switch {
 	case err != nil:
@@ -143,10 +152,10 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	case len(status.Health) == 0:
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errOldRelease)
 	}
+
 	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
-	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool {
-		return mayBeMajority(g, node)
-	}) {
+	mayServeElsewhere := func(g client.GroupHealth) bool { return mayBeMajority(g, node) }
+	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, mayServeElsewhere) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}
 	if len(answer.Why) == 0 {
@@ -156,11 +165,13 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 		}
 		answer.Why = append(answer.Why, withUnreachable(status, groups, node).RestartObstacles(node, maxDown)...)
 	}
+
 	answer.May = len(answer.Why) == 0
 	if !answer.May && len(status.Needs(node)) == 0 { // only the limit is in the way
 		if down := downWith(status, node); down > maxDown {
-			answer.Why = append(answer.Why, fmt.Sprintf(`every group would keep a quorum, but might lose it with one more failure: `+
-				`to accept that, run "phononctl node may-restart %s --max-down %d"`, node, down))
+			answer.Why = append(answer.Why, fmt.Sprintf(
+				`every group would keep a quorum, but might lose it with one more failure: `+
+					`to accept that, run "phononctl node may-restart %s --max-down %d"`, node, down))
 		}
 	}
 	return answer, nil
@@ -180,7 +191,8 @@ func downWith(status client.Status, node string) int {
 func withUnreachable(status client.Status, groups []client.Group, node string) client.Status {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if r.State == "unreachable" && r.Node != node && !slices.ContainsFunc(status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == r.Node }) {
+			listed := slices.ContainsFunc(status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == r.Node })
+			if r.State == "unreachable" && r.Node != node && !listed {
 				status.UnreadyNodes = append(status.UnreadyNodes, client.UnreadyNode{Node: r.Node, Why: "is " + r.State})
 			}
 		}

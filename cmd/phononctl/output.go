@@ -104,6 +104,7 @@ func (p printer) table(t table, rows [][]string) error {
 			all = append(all, cells)
 		}
 	}
+
 	widths := widthsOf(all)
 	if p.columns > 0 && len(t) > 1 && tableWidth(widths) > p.columns {
 		all, widths = t.fit(all, widths, p.columns)

@@ -37,7 +37,8 @@ const (
 	gap = 2
 	// An elastic column needs minElasticWidth to tell names apart. It gets more than fairElasticWidth only if no
 	// other column can use the room.
-	minElasticWidth, fairElasticWidth = 12, 20
+	minElasticWidth  = 12
+	fairElasticWidth = 20
 )
 
 // readable returns the lines of a row on a terminal.
@@ -70,6 +71,7 @@ func (t table) fit(rows [][]string, full []int, available int) (fitted [][]strin
 			shortened = append(shortened, c.name)
 		}
 	}
+
 	for _, row := range rows {
 		if len(row) == 1 {
 			fitted = append(fitted, row)
@@ -88,6 +90,7 @@ func (t table) fit(rows [][]string, full []int, available int) (fitted [][]strin
 			fitted = append(fitted, cells)
 		}
 	}
+
 	note := ""
 	if dropped != nil {
 		note += "Not shown: " + strings.Join(dropped, ", ") + ". "
@@ -111,6 +114,7 @@ func (t table) allot(rows [][]string, full []int, available int) []int {
 		}
 		return full[i]
 	}
+
 	order := make([]int, len(t))
 	for i, c := range t {
 		order[i] = i
@@ -134,6 +138,7 @@ func (t table) allot(rows [][]string, full []int, available int) []int {
 		}
 		widths[widest] = narrower
 	}
+
 	grow := func(i, most int) {
 		if t[i].elastic && widths[i] > 0 {
 			widths[i] = max(widths[i], min(full[i], most, widths[i]+room()))

@@ -37,6 +37,7 @@ func (a *app) place() *cobra.Command {
 		if limited {
 			m.prepare = func() error { return a.setRate(ctx, limit) }
 		}
+
 		switch {
 		case len(args) == 2 && p == (placeFlags{}):
 			did := fmt.Sprintf("Migrating keys that start with %q. \"phononctl place --list\" shows the progress.", args[0])
@@ -46,13 +47,16 @@ func (a *app) place() *cobra.Command {
 			case "home":
 				did = fmt.Sprintf("Keys that start with %q are read only from their home region.", args[0])
 			}
-			return m.do(ctx, changeResult{Prefix: args[0], Region: args[1]}, did, "PHONON.PLACE", "PREFIX", args[0], args[1])
+			result := changeResult{Prefix: args[0], Region: args[1]}
+			return m.do(ctx, result, did, "PHONON.PLACE", "PREFIX", args[0], args[1])
 		case len(args) > 0:
 		case p == (placeFlags{byDefault: p.byDefault}) && p.byDefault != "":
-			return m.do(ctx, changeResult{Region: p.byDefault}, "Migrating keys without a rule. \"phononctl place --list\" shows the progress.", "PHONON.PLACE", "DEFAULT", p.byDefault)
+			did := "Migrating keys without a rule. \"phononctl place --list\" shows the progress."
+			return m.do(ctx, changeResult{Region: p.byDefault}, did, "PHONON.PLACE", "DEFAULT", p.byDefault)
 		case p == placeFlags{cancel: true}:
 			m.announce = false
-			return m.do(ctx, changeResult{}, "The migration is cancelled, and its keys are moving back. \"phononctl place --list\" shows the progress.", "PHONON.PLACE", "CANCEL")
+			did := "The migration is cancelled, and its keys are moving back. \"phononctl place --list\" shows the progress."
+			return m.do(ctx, changeResult{}, did, "PHONON.PLACE", "CANCEL")
 		case m.dry:
 		case limited && p == placeFlags{}:
 			return a.limitMigrations(ctx, limit)
@@ -60,12 +64,16 @@ func (a *app) place() *cobra.Command {
 		case p == placeFlags{list: true}:
 			return a.listPlaces(ctx)
 		case p == placeFlags{pause: true}:
-			return a.setPaused(ctx, "PHONON.PLACE", "PAUSE", "Migration is paused until you run \"phononctl place --resume\". Until then, commands that combine moved and unmoved keys fail.")
+			return a.setPaused(ctx, "PHONON.PLACE", "PAUSE",
+				"Migration is paused until you run \"phononctl place --resume\". Until then, commands that combine moved and unmoved keys fail.")
 		case p == placeFlags{resume: true}:
-			return a.setPaused(ctx, "PHONON.PLACE", "RESUME", "Migration is resumed; \"phononctl place --list\" shows the progress.")
+			return a.setPaused(ctx, "PHONON.PLACE", "RESUME",
+				"Migration is resumed; \"phononctl place --list\" shows the progress.")
 		}
-		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --rate, --list, --pause, --resume and --cancel")}
+		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, " +
+			"or one of --default, --rate, --list, --pause, --resume and --cancel")}
 	})
+
 	fs := c.Flags()
 	fs.StringVar(&p.byDefault, "default", "", "placement of keys without a rule: `primary|spread`")
 	fs.StringVar(&rate, "rate", "", "limit this and later migrations to a `size` per second, such as 10mb, or unlimited")
@@ -124,7 +132,8 @@ func moveProgress(p client.Places) string {
 		text += " back"
 	}
 	if p.SecondsLeft > 0 {
-		text += fmt.Sprintf("; %s left at %s/s, about %v", size(p.BytesLeft), size(p.BytesPerSecond), time.Duration(p.SecondsLeft)*time.Second)
+		text += fmt.Sprintf("; %s left at %s/s, about %v",
+			size(p.BytesLeft), size(p.BytesPerSecond), time.Duration(p.SecondsLeft)*time.Second)
 	}
 	if p.Cancelled {
 		text = "the migration is cancelled; " + text

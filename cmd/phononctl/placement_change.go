@@ -49,6 +49,7 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 			return err
 		}
 	}
+
 	announced := m.announce && !m.dry && !m.a.out.json
 	if announced {
 		changes, err := m.changes(ctx, append(slices.Clone(command), "DRYRUN")...)
@@ -59,6 +60,7 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 			return err
 		}
 	}
+
 	changes, err := m.changes(ctx, command...)
 	if err != nil {
 		return err
@@ -90,7 +92,8 @@ func (m *placementChange) changes(ctx context.Context, command ...any) ([]string
 func (a *app) region() *cobra.Command {
 	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", RunE: usageOf}
 	for _, s := range []struct{ name, did string }{
-		{"add", "Region %s exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
+		{"add", "Region %s exists, and nodes can join it. " +
+			"If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
 		{"remove", "Region %s is removed. Its nodes exit once they have left; \"phononctl status\" shows the progress."},
 		{"primary", "Region %s is the primary region."},
 		{"witness", "Region %s is a witness region."},
@@ -101,7 +104,8 @@ func (a *app) region() *cobra.Command {
 			Args:        argCount(1, 1),
 			Annotations: mutating,
 			RunE: a.timed(func(ctx context.Context, args []string) error {
-				return m.do(ctx, changeResult{Region: args[0]}, strings.ReplaceAll(s.did, "%s", args[0]), "PHONON.REGION", strings.ToUpper(s.name), args[0])
+				did := strings.ReplaceAll(s.did, "%s", args[0])
+				return m.do(ctx, changeResult{Region: args[0]}, did, "PHONON.REGION", strings.ToUpper(s.name), args[0])
 			}),
 		}
 		m.addFlags(sub)
@@ -115,7 +119,9 @@ func (a *app) survive() *cobra.Command {
 	c := &cobra.Command{Use: "survive node|region", Args: argCount(1, 1), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		goal := strings.ToLower(args[0])
-		return m.do(ctx, changeResult{Goal: goal}, "When its replicas have moved, the cluster survives the loss of any "+goal+". \"phononctl status\" shows the progress.", "PHONON.REGION", "SURVIVE", goal)
+		did := "When its replicas have moved, the cluster survives the loss of any " + goal + ". " +
+			"\"phononctl status\" shows the progress."
+		return m.do(ctx, changeResult{Goal: goal}, did, "PHONON.REGION", "SURVIVE", goal)
 	})
 	m.addFlags(c)
 	return c

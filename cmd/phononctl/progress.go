@@ -99,9 +99,11 @@ func (p *progress) draw(n transfer.Progress, rate float64) {
 		p.println(n.Phase + " " + strings.TrimLeft(line, " "))
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	phase, bar := fmt.Sprintf("%-9s ", n.Phase), ""
+	phase := fmt.Sprintf("%-9s ", n.Phase)
+	bar := ""
 	if n.Total > 0 {
 		width := min(max(columns-len(phase+"[] "+line), 0), 24)
 		full := int(part * float64(width))

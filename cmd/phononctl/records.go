@@ -19,12 +19,19 @@ import (
 
 const recordsName = "records"
 
-var recordStates = []string{client.RecordOpen, client.RecordQueued, client.RecordReady, client.RecordExecuting, client.RecordBackoff, client.RecordDead}
+var recordStates = []string{
+	client.RecordOpen,
+	client.RecordQueued,
+	client.RecordReady,
+	client.RecordExecuting,
+	client.RecordBackoff,
+	client.RecordDead,
+}
 
 func (a *app) records() *cobra.Command {
 	c := a.listRecords(&cobra.Command{Use: recordsName, Args: argCount(0, 0)})
-	c.AddCommand(a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)}), a.showRecord(), a.retryRecords(), a.dropRecords(),
-		a.showAggregator(), a.forgetSource())
+	list := a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)})
+	c.AddCommand(list, a.showRecord(), a.retryRecords(), a.dropRecords(), a.showAggregator(), a.forgetSource())
 	return c
 }
 
@@ -54,6 +61,7 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 	filterFlags(c, &filter, "")
 	limit := c.Flags().Int("limit", client.DefaultRecordCount, "list at most `NUMBER` records; 0 lists all")
 	a.db.flag(c.Flags(), listsDatabase)
+
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		switch err := checkFilter(c); {
 		case err != nil:
@@ -67,6 +75,7 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 		case len(args) > 0 && (*failing || filter != client.RecordFilter{}):
 			return usageError{errors.New("use either RESOURCE, or --state, --failing, --type and --prefix")}
 		}
+
 		most := min(cmp.Or(*limit, client.AllRecords), client.AllRecords-1)
 		filter.Count = most + 1 // one more shows whether the list is cut
 		if _, err := a.client.Admin().Stats(ctx); redis.HasErrorPrefix(err, "NOPERM") {
@@ -84,6 +93,7 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		if len(args) == 0 { // one resource's records stay in the order of execution
 			slices.SortFunc(list, client.CompareRecords)
 		}
@@ -112,7 +122,14 @@ func (a *app) printRecords(list []client.RecordInfo) error {
 			r.Error = fmt.Sprintf("%.60s: %s", r.Key, r.Error)
 		}
 		rows = append(rows, []string{
-			r.Resource, strconv.FormatUint(r.Generation, 10), r.State, r.Type, ago(r.AgeMs), strconv.FormatInt(r.Attempts, 10), r.Error, strconv.Itoa(r.DB),
+			r.Resource,
+			strconv.FormatUint(r.Generation, 10),
+			r.State,
+			r.Type,
+			ago(r.AgeMs),
+			strconv.FormatInt(r.Attempts, 10),
+			r.Error,
+			strconv.Itoa(r.DB),
 		})
 	}
 	return a.out.viewByDatabase(list, recordsTable, rows)
@@ -121,7 +138,8 @@ func (a *app) printRecords(list []client.RecordInfo) error {
 func parseGeneration(resource, word string) (uint64, error) {
 	generation, err := strconv.ParseUint(word, 10, 63)
 	if err != nil || generation == 0 {
-		return 0, usageError{fmt.Errorf("invalid generation %q: \"phononctl records list %s\" shows the generations", word, resourceArgument(resource))}
+		return 0, usageError{fmt.Errorf("invalid generation %q: \"phononctl records list %s\" shows the generations",
+			word, resourceArgument(resource))}
 	}
 	return generation, nil
 }
@@ -141,11 +159,13 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 	generation := uint64(0)
 	missing := "no records"
 	if len(args) > 1 {
-		if generation, err = parseGeneration(resource, args[1]); err != nil {
+		generation, err = parseGeneration(resource, args[1])
+		if err != nil {
 			return r, err
 		}
 		missing = "no record with generation " + args[1]
 	}
+
 	r, found, err := find(ctx, a, resource, func(db client.Admin) (r client.RecordInfo, found bool, err error) {
 		wanted := generation
 		if wanted == 0 {
@@ -155,7 +175,8 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 			}
 			wanted = first[0].Generation
 		}
-		if r, err = db.Record(ctx, resource, wanted); errors.Is(err, redis.Nil) {
+		r, err = db.Record(ctx, resource, wanted)
+		if errors.Is(err, redis.Nil) {
 			return r, false, nil
 		}
 		return r, err == nil, err

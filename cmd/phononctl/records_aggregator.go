@@ -40,9 +40,8 @@ func (a *app) showAggregator() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := a.out.view(info, nil, func() [][]string {
-			return aggregatorFields(info)
-		}); err != nil || info.Confirmed {
+		err = a.out.view(info, nil, func() [][]string { return aggregatorFields(info) })
+		if err != nil || info.Confirmed {
 			return err
 		}
 		a.notify("phononctl: the sources wait until a worker that stores this aggregator has compared their positions with the database's")
@@ -88,19 +87,23 @@ func (a *app) forgetSource() *cobra.Command {
 		case err != nil:
 			return err
 		case !known:
-			return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources", cli.Escape(info.Name), source, resourceArgument(info.Name))
+			return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
+				cli.Escape(info.Name), source, resourceArgument(info.Name))
 		case !*yes:
-			a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.", info.DB, source, cli.Escape(position))
+			a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.",
+				info.DB, source, cli.Escape(position))
 			if err := a.confirm("Type yes to forget it: "); err != nil {
 				return err
 			}
 		}
+
 		return a.withTimeout(ctx, func(ctx context.Context) error {
 			if _, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, args[1]); err != nil {
 				return err
 			}
 			result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": args[1], "position": position}
-			return a.out.message(result, fmt.Sprintf("Forgot %s in database %d, which was at %s.", source, info.DB, cli.Escape(position)))
+			text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", source, info.DB, cli.Escape(position))
+			return a.out.message(result, text)
 		})
 	})
 	return c

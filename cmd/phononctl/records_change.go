@@ -29,15 +29,18 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 	filterFlags(c, &filter, "with --all: ")
 	dry := c.Flags().Bool("dry-run", false, "only list the records")
 	a.db.flag(c.Flags(), "only this database `NUMBER` (default: the one that has the record; with --all, all)")
+
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
+		namesOne := len(args) >= 2 && filter.Type == "" && filter.Prefix == ""
 		switch err := checkFilter(c); {
 		case err != nil:
 			return err
 		case len(a.line.unusedFlags) > 0: // it may be meant as a filter
 			return usageError{fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), a.line.unusedFlags[0])}
-		case *all && len(args) > 0, !*all && (len(args) < 2 || filter.Type != "" || filter.Prefix != ""):
+		case *all && len(args) > 0, !*all && !namesOne:
 			return usageError{errors.New("name either RESOURCE and GENERATION, or --all with optional --type and --prefix")}
 		}
+
 		// The dead letters are listed only once, so the command ends even if they die again.
 		list := make([]client.RecordInfo, 1)
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
@@ -64,8 +67,8 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 }
 
 // retryCaveat is the risk of retrying a dead letter, which gets a generation that no guard has seen.
-const retryCaveat = "A retried dead letter is stored after newer records, and twice if one of its failed attempts has committed, " +
-	"as after a timeout or a crash. Check your database first."
+const retryCaveat = "A retried dead letter is stored after newer records, " +
+	"and twice if one of its failed attempts has committed, as after a timeout or a crash. Check your database first."
 
 func (a *app) retryRecords() *cobra.Command {
 	var yes bool
@@ -105,9 +108,12 @@ func (a *app) dropRecords() *cobra.Command {
 	c := a.changeRecords("drop", recordChange{
 		one: func(ctx context.Context, r client.RecordInfo) error {
 			if r.State == client.RecordExecuting {
-				return fmt.Errorf("a worker is executing %s: wait for the attempt to end, or close the worker's session", describeRecord(r))
+				return fmt.Errorf(
+					"a worker is executing %s: wait for the attempt to end, or close the worker's session",
+					describeRecord(r))
 			}
-			what := fmt.Sprintf("Dropping %s (%s, %s) loses all updates that were merged into it.", describeRecord(r), r.State, plural(r.Bytes, "byte"))
+			what := fmt.Sprintf("Dropping %s (%s, %s) loses all updates that were merged into it.",
+				describeRecord(r), r.State, plural(r.Bytes, "byte"))
 			if err := confirm(what); err != nil {
 				return err
 			}
@@ -115,7 +121,8 @@ func (a *app) dropRecords() *cobra.Command {
 		},
 		all: func(ctx context.Context, dead []client.RecordInfo) error {
 			if len(dead) > 0 {
-				if err := confirm("Dropping " + plural(len(dead), "dead letter") + " loses all their updates. --dry-run lists them."); err != nil {
+				what := "Dropping " + plural(len(dead), "dead letter") + " loses all their updates. --dry-run lists them."
+				if err := confirm(what); err != nil {
 					return err
 				}
 			}
@@ -153,17 +160,20 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 	case err != nil:
 		return err
 	}
+
 	result := "retried"
 	text := "Ended the backoff of " + describeRecord(r) + "."
 	switch {
 	case r.Type == client.RecordTypeAggregator && r.State == client.RecordDead:
-		text = fmt.Sprintf("Added the row %s to generation %d of %s.", cli.Escape(r.Key), generation, cli.Escape(r.Resource))
+		text = fmt.Sprintf("Added the row %s to generation %d of %s.",
+			cli.Escape(r.Key), generation, cli.Escape(r.Resource))
 	case generation != r.Generation:
 		text = fmt.Sprintf("Queued %s again, as generation %d.", describeRecord(r), generation)
 	case r.State == client.RecordOpen:
 		text = "Ended " + describeRecord(r) + ", so that a worker stores it."
 	case r.State != client.RecordBackoff:
-		result, text = "unchanged", fmt.Sprintf("Nothing to do: %s is already %s.", describeRecord(r), r.State)
+		result = "unchanged"
+		text = fmt.Sprintf("Nothing to do: %s is already %s.", describeRecord(r), r.State)
 	}
 	return a.out.message(changedRecord{Resource: r.Resource, DB: r.DB, Generation: generation, Result: result}, text)
 }
@@ -171,13 +181,15 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 func (a *app) dropRecord(ctx context.Context, r client.RecordInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	switch dropped, err := a.client.Admin().In(r.DB).DropRecord(ctx, r.Resource, r.Generation); {
+	dropped, err := a.client.Admin().In(r.DB).DropRecord(ctx, r.Resource, r.Generation)
+	switch {
 	case err != nil:
 		return err
 	case !dropped:
 		return errGone(r)
 	}
-	return a.out.message(changedRecord{Resource: r.Resource, DB: r.DB, Generation: r.Generation, Result: "dropped"}, "Dropped "+describeRecord(r)+".")
+	result := changedRecord{Resource: r.Resource, DB: r.DB, Generation: r.Generation, Result: "dropped"}
+	return a.out.message(result, "Dropped "+describeRecord(r)+".")
 }
 
 // changeBatch is how many records share a pipeline, and one --timeout.
@@ -185,19 +197,26 @@ const changeBatch = 500
 
 // changeDeadLetters applies change to each dead letter once, and prints how many it has changed. A record that the
 // cluster rejects does not stop the others. done is the past participle of the change.
-func (a *app) changeDeadLetters(ctx context.Context, dead []client.RecordInfo, done string, change func(client.Admin, context.Context, []client.RecordInfo) []error) error {
+func (a *app) changeDeadLetters(
+	ctx context.Context, dead []client.RecordInfo, done string,
+	change func(client.Admin, context.Context, []client.RecordInfo) []error,
+) error {
 	// Retries keep the order of a resource's generations.
 	slices.SortFunc(dead, func(x, y client.RecordInfo) int {
 		return cmp.Or(cmp.Compare(x.DB, y.DB), cmp.Compare(x.Generation, y.Generation))
 	})
+
 	var changed, gone int
 	var failure error
-	for rest, stop := dead, false; len(rest) > 0 && !stop; {
+	rest := dead
+	stop := false
+	for len(rest) > 0 && !stop {
 		batch := rest[:min(len(rest), changeBatch)]
 		if other := slices.IndexFunc(batch, func(r client.RecordInfo) bool { return r.DB != batch[0].DB }); other > 0 {
 			batch = batch[:other]
 		}
 		rest = rest[len(batch):]
+
 		ctx, cancel := context.WithTimeout(ctx, a.timeout)
 		errs := change(a.client.Admin().In(batch[0].DB), ctx, batch)
 		cancel()
@@ -209,13 +228,14 @@ func (a *app) changeDeadLetters(ctx context.Context, dead []client.RecordInfo, d
 				gone++
 			case !stop:
 				// If the cluster is unavailable, each further batch would only wait for its timeout.
-				stop = errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
+				stop = isUnavailable(err)
 				if stop || failure == nil {
 					failure = fmt.Errorf("%s: %w", describeRecord(batch[i]), err)
 				}
 			}
 		}
 	}
+
 	failed := len(dead) - changed - gone
 	text := fmt.Sprintf("%d of %s %s.", changed, plural(len(dead), "dead letter"), done)
 	switch {
@@ -224,9 +244,11 @@ func (a *app) changeDeadLetters(ctx context.Context, dead []client.RecordInfo, d
 	case gone > 0:
 		text += fmt.Sprintf(" Another client has retried or dropped %d.", gone)
 	}
-	if err := a.out.message(map[string]int{done: changed, "gone": gone, "failed": failed}, text); err != nil || failed == 0 {
+	counts := map[string]int{done: changed, "gone": gone, "failed": failed}
+	if err := a.out.message(counts, text); err != nil || failed == 0 {
 		return err
 	}
 	// The cause is not wrapped: the advice for a single command, such as "nothing was done", would be wrong.
-	return fmt.Errorf("%s may be left; it is safe to run the command again. The cause for %v", plural(failed, "dead letter"), failure)
+	return fmt.Errorf("%s may be left; it is safe to run the command again. The cause for %v",
+		plural(failed, "dead letter"), failure)
 }

@@ -20,6 +20,7 @@ func (a *app) recoverGroup() *cobra.Command {
 	c := &cobra.Command{Use: "recover GROUP", Args: argCount(1, 1), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "only show the group's surviving replicas")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		var left client.Remains
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
@@ -37,6 +38,7 @@ func (a *app) recoverGroup() *cobra.Command {
 		if left.First != "" {
 			return fmt.Errorf("nothing was changed: recover the group %s first", left.First)
 		}
+
 		if !yes {
 			if a.out.json { // the prompt needs context, but stdout is reserved for JSON
 				a.notify("%s", strings.Join(describeRecovery(left), "\n"))
@@ -45,9 +47,11 @@ func (a *app) recoverGroup() *cobra.Command {
 				return err
 			}
 		}
-		if err := a.withTimeout(ctx, func(ctx context.Context) error {
+
+		err = a.withTimeout(ctx, func(ctx context.Context) error {
 			return a.client.Admin().Recover(ctx, left.Group, left.From)
-		}); err != nil {
+		})
+		if err != nil {
 			return err
 		}
 		if err := a.awaitLeader(ctx, left.Group); err != nil {
@@ -80,22 +84,30 @@ func describeRecovery(left client.Remains) (texts []string) {
 		if r.Wall > 0 {
 			made = "last written at " + formatTime(r.Wall)
 		}
-		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.", r.Node, r.Replica, r.Index, r.Term, made))
+		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.",
+			r.Node, r.Replica, r.Index, r.Term, made))
 	}
 	if len(left.Silent) > 0 {
-		texts = append(texts, "These nodes are unreachable: "+strings.Join(left.Silent, ", ")+". If you can restart them or repair their network, do that instead.",
-			"If they may be running behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the partition heals, and then all their writes since the partition began are lost.")
+		texts = append(texts,
+			"These nodes are unreachable: "+strings.Join(left.Silent, ", ")+". "+
+				"If you can restart them or repair their network, do that instead.",
+			"If they may be running behind a partition, stop them first. Otherwise they keep serving clients: both "+
+				"sides can grant the same lock until the partition heals, and then all their writes since the "+
+				"partition began are lost.")
 	}
+
 	since := ""
 	if left.Wall > 0 {
 		since = " after " + formatTime(left.Wall)
 	}
-	texts = append(texts, fmt.Sprintf("The group would be recovered from replica %s. Writes acknowledged%s may be lost.", left.From, since))
+	texts = append(texts, fmt.Sprintf(
+		"The group would be recovered from replica %s. Writes acknowledged%s may be lost.", left.From, since))
 	if left.Group != "system" {
 		texts = append(texts, "Clients lose the locks that they hold in this group, and are notified.")
 	}
 	if left.Shortage != "" {
-		texts = append(texts, "Some nodes cannot hold a replica of the group ("+left.Shortage+"). Free up capacity first, or the group may reject writes.")
+		texts = append(texts, "Some nodes cannot hold a replica of the group ("+left.Shortage+"). "+
+			"Free up capacity first, or the group may reject writes.")
 	}
 	if left.First != "" {
 		texts = append(texts, "Recover the group "+left.First+" first: phononctl recover "+left.First)

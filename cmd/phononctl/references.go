@@ -104,6 +104,7 @@ func (a *app) listResources(ctx context.Context, limit int) error {
 	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(list, func(x, y client.Resource) int {
 		return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource), cmp.Compare(x.DB, y.DB))
 	})
@@ -127,12 +128,20 @@ func (a *app) showReferences(ctx context.Context, resource string) error {
 	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(r.Processes, func(x, y client.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(y.HeldMs, x.HeldMs), cmp.Compare(x.Process, y.Process))
 	})
 	return a.out.view(r, referencesTable, func() (rows [][]string) {
 		for _, p := range r.Processes {
-			rows = append(rows, []string{"reference", p.Process, strconv.FormatUint(r.Generation, 10), ago(p.HeldMs), p.Session, p.Client})
+			rows = append(rows, []string{
+				"reference",
+				p.Process,
+				strconv.FormatUint(r.Generation, 10),
+				ago(p.HeldMs),
+				p.Session,
+				p.Client,
+			})
 		}
 		for _, c := range r.Completions {
 			state := "unclaimed completion"

@@ -31,40 +31,43 @@ func (a *app) status() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = a.out.view(s, nil, func() [][]string {
-				rows := [][]string{
-					{"node", s.Node + " in " + s.Region},
-					{"version", s.Version},
-					{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
-					{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
-					{"size", plural(s.Nodes, "node") + ", " + regionCount(s) + ", " + plural(s.Groups, "group")},
-					{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
-				}
-				if s.WitnessRegions != "" {
-					rows = append(rows, []string{"witness regions", s.WitnessRegions})
-				}
-				if s.DefaultPlacement != "" {
-					rows = append(rows, []string{"placement", s.DefaultPlacement})
-				}
-				rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
-				if s.LastBackup != 0 {
-					rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
-				}
-				if s.BackTo != "" {
-					rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
-				}
-				rows = append(rows, []string{"healthy", healthText(s)})
-				for _, g := range s.Health {
-					rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
-				}
-				return append(rows, a.warningRows(s.Warnings, widthsOf(rows)[0]+gap)...)
-			})
+			err = a.out.view(s, nil, func() [][]string { return a.statusRows(s) })
 			if err == nil && !s.Healthy {
 				err = errUnhealthy
 			}
 			return err
 		}),
 	}
+}
+
+// statusRows returns the rows of status: a name and its value.
+func (a *app) statusRows(s client.Status) [][]string {
+	rows := [][]string{
+		{"node", s.Node + " in " + s.Region},
+		{"version", s.Version},
+		{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
+		{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
+		{"size", plural(s.Nodes, "node") + ", " + regionCount(s) + ", " + plural(s.Groups, "group")},
+		{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
+	}
+	if s.WitnessRegions != "" {
+		rows = append(rows, []string{"witness regions", s.WitnessRegions})
+	}
+	if s.DefaultPlacement != "" {
+		rows = append(rows, []string{"placement", s.DefaultPlacement})
+	}
+	rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
+	if s.LastBackup != 0 {
+		rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
+	}
+	if s.BackTo != "" {
+		rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
+	}
+	rows = append(rows, []string{"healthy", healthText(s)})
+	for _, g := range s.Health {
+		rows = append(rows, []string{"group " + g.Group, noted(groupHealth(g), "pinned to "+g.Pinned, g.Pinned != "")})
+	}
+	return append(rows, a.warningRows(s.Warnings, widthsOf(rows)[0]+gap)...)
 }
 
 // regionCount counts all regions, witnesses too.
@@ -81,7 +84,8 @@ func healthText(s client.Status) string {
 	if !s.Healthy {
 		return "false (not all groups accept writes)"
 	}
-	return noted("true", "all groups accept writes, but see "+plural(len(s.Warnings), "warning")+" below", len(s.Warnings) > 0)
+	note := "all groups accept writes, but see " + plural(len(s.Warnings), "warning") + " below"
+	return noted("true", note, len(s.Warnings) > 0)
 }
 
 // warningColumns is the width of warnings where there is no terminal to fit them into.
@@ -90,12 +94,14 @@ const warningColumns = 100
 // warningRows returns the rows of status for its warnings, whose text starts at column indent.
 func (a *app) warningRows(warnings []string, indent int) (rows [][]string) {
 	for _, text := range warnings {
-		name, lines := "warning", []string{text}
+		name := "warning"
+		lines := []string{text}
 		if a.out.columns == 0 && a.format != "wide" {
 			lines = cli.Wrap(text, warningColumns-indent)
 		}
 		for _, line := range lines {
-			rows, name = append(rows, []string{name, line}), " " // an empty cell would be printed as a dash
+			rows = append(rows, []string{name, line})
+			name = " " // an empty cell would be printed as a dash
 		}
 	}
 	return rows
@@ -159,7 +165,15 @@ func (a *app) members() *cobra.Command {
 					if m.Status != "alive" {
 						state = stateOf(m.ID)
 					}
-					rows = append(rows, []string{mark(m.ID, m.Self), m.Region, noted(state, "demoted", m.Demoted), m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+					rows = append(rows, []string{
+						mark(m.ID, m.Self),
+						m.Region,
+						noted(state, "demoted", m.Demoted),
+						m.ClusterAddr,
+						m.RespAddr,
+						m.GossipAddr,
+						m.Version,
+					})
 				}
 				return rows
 			})
@@ -217,7 +231,8 @@ func (a *app) groups() *cobra.Command {
 							r.State = stateOf(r.Node)
 						}
 						r.State = noted(r.State, "pinned", r.Node == g.Pinned)
-						rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
+						cells := replicaCells(r, r.Node == g.Leader)
+						rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, cells...))
 					}
 				}
 				return rows
@@ -246,27 +261,45 @@ func (a *app) regions() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.out.view(regions, regionsTable, func() (rows [][]string) {
-				for _, r := range regions {
-					epoch := strconv.FormatUint(r.Epoch, 10)
-					home := r.Home
-					if r.Witness {
-						epoch, home = "", "(witness)"
-					}
-					rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, localReads(r), r.RoundTrips})
-				}
-				for _, r := range regions {
-					for _, prefix := range strings.Fields(r.Wanted) {
-						rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
-					}
-					for _, prefix := range strings.Fields(r.WantedEverywhere) {
-						rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are read remotely far more often than written; consider: phononctl place %s everywhere", prefix, shellQuote(prefix))})
-					}
-				}
-				return rows
-			})
+			return a.out.view(regions, regionsTable, func() [][]string { return regionRows(regions) })
 		}),
 	}
+}
+
+// regionRows returns a row for each region, followed by advice on the placement of keys.
+func regionRows(regions []client.Region) (rows [][]string) {
+	for _, r := range regions {
+		epoch := strconv.FormatUint(r.Epoch, 10)
+		home := r.Home
+		if r.Witness {
+			epoch, home = "", "(witness)"
+		}
+		rows = append(rows, []string{
+			r.Name,
+			r.Goal,
+			epoch,
+			r.Slots,
+			r.Leader,
+			strconv.Itoa(r.Nodes),
+			home,
+			r.FromAfar,
+			localReads(r),
+			r.RoundTrips,
+		})
+	}
+	for _, r := range regions {
+		for _, prefix := range strings.Fields(r.Wanted) {
+			hint := fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s",
+				prefix, r.Name, shellQuote(prefix), r.Name)
+			rows = append(rows, []string{hint})
+		}
+		for _, prefix := range strings.Fields(r.WantedEverywhere) {
+			hint := fmt.Sprintf("Keys that start with %q are read remotely far more often than written; "+
+				"consider: phononctl place %s everywhere", prefix, shellQuote(prefix))
+			rows = append(rows, []string{hint})
+		}
+	}
+	return rows
 }
 
 // localReads formats a region's counts of linearizable and READONLY local reads, and the latter's staleness.
@@ -291,9 +324,11 @@ func shellQuote(word string) string {
 
 // isShellSafe reports whether word contains no shell metacharacters.
 func isShellSafe(word string) bool {
-	return strings.IndexFunc(word, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("_-.:/@%+=,", r))
-	}) < 0
+	return !strings.ContainsFunc(word, func(r rune) bool {
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		digit := '0' <= r && r <= '9'
+		return !letter && !digit && !strings.ContainsRune("_-.:/@%+=,", r)
+	})
 }
 
 // errDiverged is returned when replicas have different digests at the same log index.
@@ -338,7 +373,8 @@ func compare(digests []client.Digest) error {
 		case !seen:
 			first[at] = d
 		case f.Digest != d.Digest:
-			found = append(found, fmt.Errorf("%w: group %s at index %d: %s has %s, %s has %s; stop the node in the minority, and give it an empty disk and a new id",
+			found = append(found, fmt.Errorf(
+				"%w: group %s at index %d: %s has %s, %s has %s; stop the node in the minority, and give it an empty disk and a new id",
 				errDiverged, d.Group, d.Index, f.Node, f.Digest, d.Node, d.Digest))
 		}
 	}

@@ -40,8 +40,8 @@ var flagSuggestions = map[string]string{
 const urlSuggestion = "--addr HOST:PORT, with --user, --password and --tls for the other parts of a URL"
 
 // commonRedisCommands are recognized in lower case too.
-var commonRedisCommands = strings.Fields("get set del exists keys scan ttl expire type incr hget hset hgetall lrange smembers " +
-	"publish subscribe eval dbsize flushall flushdb select config client monitor")
+var commonRedisCommands = strings.Fields("get set del exists keys scan ttl expire type incr hget hset hgetall " +
+	"lrange smembers publish subscribe eval dbsize flushall flushdb select config client monitor")
 
 func unknownCommandError(root *cobra.Command, name string) error {
 	root.SuggestionsMinimumDistance = 2
@@ -51,7 +51,8 @@ func unknownCommandError(root *cobra.Command, name string) error {
 	if _, ours := topics[lower]; ours {
 		known = lower
 	}
-	likeRedis := name == strings.ToUpper(name) && name != lower || slices.Contains(commonRedisCommands, lower)
+	upperCase := name == strings.ToUpper(name) && name != lower
+	likeRedis := upperCase || slices.Contains(commonRedisCommands, lower)
 	if likeRedis && known == "" {
 		return fmt.Errorf("%s; send Redis commands to any node with redis-cli", text)
 	}

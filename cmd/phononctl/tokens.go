@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
-
-	"phonond/client"
 )
 
 // inexactTokens is the first token that a float64 confuses with the next. One digit too many exceeds it.
@@ -17,8 +14,10 @@ const inexactTokens = 1 << 53
 func (a *app) tokens() *cobra.Command {
 	c := &cobra.Command{Use: "tokens", Args: argCount(0, 0)}
 	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: "tokens"}
-	above := c.Flags().String("above", "", "first make all later tokens and generations larger than `NUMBER`; this cannot be undone")
+	above := c.Flags().String("above", "",
+		"first make all later tokens and generations larger than `NUMBER`; this cannot be undone")
 	force := c.Flags().Bool("force", false, "with --above: accept a number of 2^53 or more")
+
 	c.RunE = a.timed(func(ctx context.Context, _ []string) (err error) {
 		var v struct {
 			Highest uint64 `json:"highest"`
@@ -29,13 +28,15 @@ func (a *app) tokens() *cobra.Command {
 				return usageError{fmt.Errorf("--above %q: want a token or generation, in decimal digits", *above)}
 			}
 			if floor >= inexactTokens && !*force {
-				return usageError{fmt.Errorf("--above %d: clients that hold tokens as floating-point numbers cannot tell tokens above 2^53 apart. "+
-					"Check the number; if it is right, add --force", floor)}
+				return usageError{fmt.Errorf(
+					"--above %d: clients that hold tokens as floating-point numbers cannot tell tokens above 2^53 apart. "+
+						"Check the number; if it is right, add --force", floor)}
 			}
 			v.Highest, err = a.client.Admin().RaiseTokens(ctx, floor)
-			if errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
+			if isUnavailable(err) {
 				// The cause is not wrapped: its advice would be wrong, since the highest token shows only one group.
-				return fmt.Errorf("some groups may have kept their lower tokens; repeat the command until it succeeds: %v", err)
+				return fmt.Errorf(
+					"some groups may have kept their lower tokens; repeat the command until it succeeds: %v", err)
 			}
 		} else {
 			v.Highest, err = a.client.Admin().HighestToken(ctx)

@@ -45,11 +45,13 @@ func progressOf(u client.Upgrade) (texts []string) {
 	}
 	switch {
 	case u.Held && len(u.Behind) > 0:
-		return append(texts, "The upgrade is on hold. When all nodes are upgraded, finalize it with \"phononctl upgrade finish\".")
+		return append(texts,
+			"The upgrade is on hold. When all nodes are upgraded, finalize it with \"phononctl upgrade finish\".")
 	case u.Held:
 		return append(texts, "The upgrade is on hold. Finalize it with \"phononctl upgrade finish\".")
 	case len(u.Behind) > 0:
 		return append(texts, "When all nodes are upgraded, the upgrade is finalized automatically. \"phononctl upgrade hold\" keeps rollback possible.")
 	}
-	return append(texts, "The upgrade is about to be finalized automatically. \"phononctl upgrade hold\" keeps rollback possible.")
+	return append(texts,
+		"The upgrade is about to be finalized automatically. \"phononctl upgrade hold\" keeps rollback possible.")
 }

@@ -24,8 +24,9 @@ import (
 )
 
 var devHelp = cli.Page{
-	Usage:    []string{"phonond dev [flags]"},
-	About:    "Run a whole cluster in this process, on loopback, until ctrl-C. It keeps running if standard input is closed.",
+	Usage: []string{"phonond dev [flags]"},
+	About: "Run a whole cluster in this process, on loopback, until ctrl-C. It keeps running if standard input " +
+		"is closed.",
 	Sections: []cli.Section{{Title: "Type while it runs", Items: devCommands}},
 	Examples: []cli.Example{
 		{Comment: "Run four nodes in two regions", Command: "phonond dev"},
@@ -89,16 +90,25 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	}
 	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
-	fs.IntVar(&d.port, "port", 6379, "client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 for HTTP and 20000 for Sentinel")
+	fs.IntVar(&d.port, "port", 6379,
+		"client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 "+
+			"for HTTP and 20000 for Sentinel")
 	fs.StringVar(&d.dir, "dir", "", "`DIRECTORY` for the data; by default, data is kept in memory and lost on exit")
 	fs.StringVar(&d.goal, "goal", config.GoalNode, "failure to survive: any one `node|region`")
-	fs.StringVar(&d.keys, "default-placement", "", "`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over all (default: as stored in --dir, or primary)")
+	fs.StringVar(&d.keys, "default-placement", "",
+		"`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over "+
+			"all (default: as stored in --dir, or primary)")
 	fs.Var(&d.rules, "placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread")
 	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")
-	fs.BoolVar(&d.closing, "close-on-outage", true, "disconnect a Redis client whose command finds no quorum, as a cluster made by init does; =false replies with an error")
+	fs.BoolVar(&d.closing, "close-on-outage", true,
+		"disconnect a Redis client whose command finds no quorum, as a cluster made by init does; =false replies "+
+			"with an error")
 	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn, and include Raft's messages")
 	fs.Func("latency", "simulated round trip between two regions, as `A:B=TIME`; may be repeated", d.setLatency)
-	fs.Func("mirror", "`HOST:PORT` of a Redis that the first region copies records to, or REGION=HOST:PORT; may be repeated", d.setMirror)
+	fs.Func("mirror",
+		"`HOST:PORT` of a Redis that the first region copies records to, or REGION=HOST:PORT; may be repeated",
+		d.setMirror)
+
 	rest, code, exit := cli.Parse(fs, devHelp, args, stdout, stderr)
 	if exit {
 		return code
@@ -109,6 +119,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	if err := d.setTopology(*topology); err != nil {
 		return cli.UsageError(stderr, fs.Name(), err)
 	}
+
 	if err := d.run(ctx, stdin); err != nil {
 		fmt.Fprintln(stderr, "phonond dev:", err)
 		return 1
@@ -134,11 +145,13 @@ func (d *devCluster) setTopology(s string) error {
 	if total > maxDevNodes {
 		return fmt.Errorf("--topology: %d nodes, at most %d are supported", total, maxDevNodes)
 	}
+
 	for pair := range d.latency {
 		if d.region(pair[0]) < 0 || d.region(pair[1]) < 0 {
 			return fmt.Errorf("--latency %s:%s: unknown region", pair[0], pair[1])
 		}
 	}
+
 	if addr, ok := d.mirrors[""]; ok {
 		first := d.topology[0].name
 		if d.mirrors[first] != "" {
@@ -164,10 +177,13 @@ func (d *devCluster) setLatency(s string) error {
 	pair, value, ok := strings.Cut(s, "=")
 	a, b, ok2 := strings.Cut(pair, ":")
 	rtt, err := input.Duration(value)
-	if !ok || !ok2 || a == b || err != nil || rtt < 0 || rtt > 2*time.Second {
+	twoRegions := ok && ok2 && a != b
+	validTime := err == nil && rtt >= 0 && rtt <= 2*time.Second
+	if !twoRegions || !validTime {
 		return errors.New("want REGION:REGION=70ms, with two different regions and at most 2s")
 	}
-	d.latency[[2]string{a, b}], d.latency[[2]string{b, a}] = rtt, rtt
+	d.latency[[2]string{a, b}] = rtt
+	d.latency[[2]string{b, a}] = rtt
 	return nil
 }
 
@@ -194,11 +210,13 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 	dir := d.dir
 	if dir == "" {
 		var err error
-		if dir, err = os.MkdirTemp("", "phonond-dev-"); err != nil {
+		dir, err = os.MkdirTemp("", "phonond-dev-")
+		if err != nil {
 			return err
 		}
 		defer os.RemoveAll(dir)
 	}
+
 	defer func() {
 		var wg sync.WaitGroup
 		for _, n := range d.nodes {
@@ -218,8 +236,14 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		}
 		d.nodes = append(d.nodes, n)
 	}
+
 	d.printAddresses()
 	fmt.Fprintln(d.stdout, devBanner)
+	return d.serve(ctx, stdin)
+}
+
+// serve handles the nodes' events and, once the cluster is ready, the commands from stdin.
+func (d *devCluster) serve(ctx context.Context, stdin io.Reader) error {
 	var commands <-chan string // nil until the cluster is ready
 	for {
 		select {
@@ -244,6 +268,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 				return e.err
 			}
 		}
+
 		if d.count(nodeRemoved) == len(d.nodes) {
 			return errors.New("all nodes have left the cluster")
 		}
@@ -301,7 +326,8 @@ type quietLog struct {
 }
 
 func (w quietLog) Write(line []byte) (int, error) {
-	if w.running.Err() != nil || bytes.Contains(line, []byte(" from=raft")) || bytes.Contains(line, []byte("maxclients has been reduced")) {
+	noise := bytes.Contains(line, []byte(" from=raft")) || bytes.Contains(line, []byte("maxclients has been reduced"))
+	if w.running.Err() != nil || noise {
 		return len(line), nil
 	}
 	return w.Writer.Write(line)
@@ -319,11 +345,15 @@ func (d *devCluster) configs(dir string) []*config.Config {
 			c.Node = fmt.Sprintf("%s-%d", r.name, i+1)
 			c.Region = r.name
 			c.DataDir = filepath.Join(dir, c.Node)
-			c.SurvivalGoal, c.DefaultPlacement, c.PlacementRules = d.goal, config.Placement(strings.ToLower(d.keys)), d.rules
-			c.Cluster.Name, c.Reads = "dev", strings.ToLower(d.reads)
+			c.SurvivalGoal = d.goal
+			c.DefaultPlacement = config.Placement(strings.ToLower(d.keys))
+			c.PlacementRules = d.rules
+			c.Cluster.Name = "dev"
+			c.Reads = strings.ToLower(d.reads)
 			for _, rtt := range d.latency {
 				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionRoundTrips*rtt)
 			}
+
 			c.RESP.Listen = loopback(d.port + at)
 			c.RESP.CloseOnOutage = d.closing
 			c.Cluster.Listen = loopback(d.port + at + clusterPorts)
@@ -340,6 +370,7 @@ func (d *devCluster) configs(dir string) []*config.Config {
 		}
 		regions = append(regions, region)
 	}
+
 	mirrors := config.Mirrors{}
 	for region, addr := range d.mirrors {
 		mirrors[region] = config.MirrorTo(addr)

@@ -115,7 +115,8 @@ func readLines(ctx context.Context, r io.Reader) <-chan string {
 	signal.Ignore(syscall.SIGTTIN)
 	lines := make(chan string)
 	go func() {
-		for in := bufio.NewReaderSize(r, maxDevLine); ctx.Err() == nil; {
+		in := bufio.NewReaderSize(r, maxDevLine)
+		for ctx.Err() == nil {
 			start, more, err := in.ReadLine()
 			line := string(start)
 			for more && err == nil {

@@ -50,6 +50,7 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 	if err := n.conf.Validate(); err != nil {
 		return err
 	}
+
 	running, cancel := context.WithCancel(ctx)
 	log := d.stderr
 	if !d.verbose {
@@ -66,13 +67,15 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 		Version:  release.Version(version),
 		Log:      logger(n.conf.Log, log),
 		LogLevel: &logLevel,
-		Fatal:    func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
+		// Report in a goroutine: the node must not block while a stdin command is being executed.
+		Fatal: func(err error) { go report(err) },
 	}
 	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf))
 	if err != nil {
 		cancel()
 		return err
 	}
+
 	n.node = node
 	n.state = nodeStarting
 	n.cancel = cancel

@@ -64,34 +64,51 @@ type command struct {
 
 // commands returns the commands in the order of the help page.
 func commands(ctx context.Context, environ []string, stdout, stderr io.Writer) []commandGroup {
+	running := []command{
+		{
+			name:    "dev",
+			summary: "Run a whole cluster on this machine, to try it out",
+			run:     func(args []string) int { return runDev(ctx, args, os.Stdin, stdout, stderr) },
+		},
+		{
+			name:    "server",
+			summary: "Run one node of a cluster",
+			run:     func(args []string) int { return runServer(ctx, args, environ, stdout, stderr) },
+		},
+	}
+	setup := []command{
+		{
+			name:    "init",
+			summary: "Generate configuration and certificates for all nodes and clients",
+			run:     func(args []string) int { return provision.Init(args, stdout, stderr, cluster.CheckNew) },
+		},
+		{
+			name:    "install",
+			summary: "Install a node's files on this machine, and start the node",
+			run:     func(args []string) int { return provision.Install(args, stdout, stderr, cluster.CheckData) },
+		},
+		{
+			name:    "config",
+			summary: "Check a node's configuration",
+			run:     func(args []string) int { return config.Command(args, environ, stdout, stderr, cluster.CheckData) },
+		},
+		{
+			name:    "cert",
+			summary: "Generate only the certificates, keys and password",
+			run:     func(args []string) int { return provision.Cert(args, stdout, stderr) },
+		},
+	}
+	other := []command{
+		{
+			name:    "version",
+			summary: "Show the version of phonond",
+			run:     func(args []string) int { return runVersion(args, stdout, stderr) },
+		},
+	}
 	return []commandGroup{
-		{"Run commands", []command{
-			{"dev", "Run a whole cluster on this machine, to try it out", func(args []string) int {
-				return runDev(ctx, args, os.Stdin, stdout, stderr)
-			}},
-			{"server", "Run one node of a cluster", func(args []string) int {
-				return runServer(ctx, args, environ, stdout, stderr)
-			}},
-		}},
-		{"Setup commands", []command{
-			{"init", "Generate configuration and certificates for all nodes and clients", func(args []string) int {
-				return provision.Init(args, stdout, stderr, cluster.CheckNew)
-			}},
-			{"install", "Install a node's files on this machine, and start the node", func(args []string) int {
-				return provision.Install(args, stdout, stderr, cluster.CheckData)
-			}},
-			{"config", "Check a node's configuration", func(args []string) int {
-				return config.Command(args, environ, stdout, stderr, cluster.CheckData)
-			}},
-			{"cert", "Generate only the certificates, keys and password", func(args []string) int {
-				return provision.Cert(args, stdout, stderr)
-			}},
-		}},
-		{"Other commands", []command{
-			{"version", "Show the version of phonond", func(args []string) int {
-				return runVersion(args, stdout, stderr)
-			}},
-		}},
+		{title: "Run commands", commands: running},
+		{title: "Setup commands", commands: setup},
+		{title: "Other commands", commands: other},
 	}
 }
 
@@ -122,7 +139,8 @@ var versionHelp = cli.Page{
 }
 
 func runVersion(args []string, stdout, stderr io.Writer) int {
-	if _, code, exit := cli.Parse(flag.NewFlagSet("phonond version", flag.ContinueOnError), versionHelp, args, stdout, stderr); exit {
+	flags := flag.NewFlagSet("phonond version", flag.ContinueOnError)
+	if _, code, exit := cli.Parse(flags, versionHelp, args, stdout, stderr); exit {
 		return code
 	}
 	fmt.Fprintln(stdout, "phonond", release.Version(version))

@@ -26,19 +26,23 @@ func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Siz
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	failure := ""
-	for last := used; ; {
+	last := used
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-sighup:
 		case <-tick.C:
 			now := fingerprint(conf)
-			stable := now == last // wait until the files stop changing: during a replacement, a certificate may not match its key
+			// Wait until the files stop changing: during a replacement, a certificate may not match its key.
+			stable := now == last
 			last = now
-			if now == used && failure == "" || !stable {
+			upToDate := now == used && failure == ""
+			if upToDate || !stable {
 				continue
 			}
 		}
+
 		next, err := r.load()
 		if err == nil {
 			setLevel(next.Log)
@@ -51,7 +55,9 @@ func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Siz
 			failure = err.Error()
 			continue
 		}
-		conf, used, failure = next, fingerprint(next), ""
+		conf = next
+		used = fingerprint(next)
+		failure = ""
 		r.log.Info("reloaded certificates and secrets")
 	}
 }

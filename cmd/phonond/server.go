@@ -37,7 +37,8 @@ const killTimeout = stopTimeout + 500*time.Millisecond
 var serverHelp = cli.Page{
 	Usage: []string{"phonond server --config FILE [flags]"},
 	About: "Run one node of a cluster, until SIGTERM or ctrl-C.\n" +
-		"Each setting of the file is also a flag and an environment variable: log.level is --log-level and PHONOND_LOG_LEVEL. Flags override variables, which override the file.",
+		"Each setting of the file is also a flag and an environment variable: log.level is --log-level and " +
+		"PHONOND_LOG_LEVEL. Flags override variables, which override the file.",
 	Examples: []cli.Example{
 		{Comment: "Run a node", Command: "phonond server --config /etc/phonond/phonond.yaml"},
 		{Comment: "Override a setting of the file", Command: "phonond server --config phonond.yaml --log-level debug"},
@@ -49,6 +50,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	sighup := make(chan os.Signal, 1)
 	signal.Notify(sighup, syscall.SIGHUP) // first, or a reload during the start would kill the node
 	defer signal.Stop(sighup)
+
 	args, profileFile := cutHiddenFlag(args, "cpuprofile")
 	args, wallFile := cutHiddenFlag(args, "wall-file")
 	conf, err := config.Load(args, environ)
@@ -63,6 +65,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		fmt.Fprintf(stderr, "phonond: invalid configuration:\n%v\n", err)
 		return exitCode(err)
 	}
+
 	secrets := fingerprint(conf)
 	log := logger(conf.Log, stderr)
 	limitHeap(log)
@@ -76,6 +79,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	for _, w := range conf.Warnings() {
 		log.Warn(w)
 	}
+
 	stopProfile, err := profile(profileFile)
 	if err != nil {
 		log.Error("cannot write the CPU profile", "error", err)
@@ -86,6 +90,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 			log.Error("the CPU profile is incomplete", "error", err)
 		}
 	}()
+
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	nc := cluster.Config{
@@ -109,23 +114,13 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		})
 		return err
 	}
-	nc.ClusterTLS, err = conf.ClusterTLS()
-	if err == nil {
-		nc.ClientTLS, err = conf.RESPTLS()
-	}
-	if err == nil {
-		nc.GossipKeys, err = conf.GossipKeys()
-	}
-	var node *cluster.Node
-	if err == nil {
-		log.Info("starting", "version", nc.Version)
-		node, err = cluster.Start(nc)
-	}
+	node, err := startNode(nc, conf)
 	if err != nil {
 		log.Error("failed to start node", "error", err)
 		return exitCode(err)
 	}
 	started.Store(node)
+
 	supervisor := newSupervisor(log)
 	// Send READY before the node is ready: "systemctl start" waits for it, and the first nodes of a new cluster wait
 	// for the others.
@@ -145,6 +140,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}()
 	go scavenge(ctx, log, node.Clients)
 	go reloader{log: log, load: nc.LoadConfig, apply: node.Renew}.run(ctx, conf, secrets, sighup)
+
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()
@@ -162,6 +158,25 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		return exitCode(err)
 	}
 	return 0
+}
+
+// startNode loads the certificates and gossip keys of conf, and starts a node with them.
+func startNode(nc cluster.Config, conf *config.Config) (_ *cluster.Node, err error) {
+	nc.ClusterTLS, err = conf.ClusterTLS()
+	if err != nil {
+		return nil, err
+	}
+	nc.ClientTLS, err = conf.RESPTLS()
+	if err != nil {
+		return nil, err
+	}
+	nc.GossipKeys, err = conf.GossipKeys()
+	if err != nil {
+		return nil, err
+	}
+
+	nc.Log.Info("starting", "version", nc.Version)
+	return cluster.Start(nc)
 }
 
 // notReadyLogInterval is how often a node logs why it is not ready yet.

@@ -96,24 +96,29 @@ func find(info *debug.BuildInfo, archive string) (c Commit, number string) {
 			c.Changed = s.Value == "true"
 		}
 	}
+
 	// If another module depends on phonond as a tool, the VCS settings describe that module's commit.
 	for _, d := range info.Deps {
 		if d.Path == path.Dir(path.Dir(info.Path)) {
-			module, c = d, Commit{}
+			module = d
+			c = Commit{}
 			if d.Replace != nil {
 				module = d.Replace
 			}
 		}
 	}
+
 	if m := pseudo.FindStringSubmatch(module.Version); m != nil && c.Hash == "" {
 		c.Hash = m[2]
 		c.Time, _ = time.Parse("20060102150405", m[1])
 	} else if tag, ok := strings.CutPrefix(module.Version, "v"); ok && m == nil && !c.Changed {
 		return c, tag
 	}
+
 	if words := strings.Fields(archive); c.Hash == "" && len(words) > 1 && words[0] != "$Format:%H" {
 		seconds, _ := strconv.ParseInt(words[1], 10, 64)
-		c.Hash, c.Time = words[0], time.Unix(seconds, 0)
+		c.Hash = words[0]
+		c.Time = time.Unix(seconds, 0)
 		if len(words) > 2 && words[2] == "v"+Last {
 			return c, Last
 		}

@@ -40,14 +40,17 @@ func Read(path string) (Settings, error) {
 	if err != nil {
 		return s, err
 	}
+
 	seen := map[string]bool{}
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(input.Text(data))), "\n") {
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(input.Text(data)))
+	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, value, _ := strings.Cut(line, "=")
-		if name, err = s.Set(name, value); err == nil && seen[name] {
+		name, err = s.Set(name, value)
+		if err == nil && seen[name] {
 			err = fmt.Errorf("%s is set twice", name)
 		}
 		seen[name] = true
@@ -61,17 +64,20 @@ func Read(path string) (Settings, error) {
 // Set changes a setting, and returns its canonical name, or "" if there is no such setting. An error never quotes
 // the input, which may contain credentials.
 func (s *Settings) Set(name, text string) (canonical string, err error) {
-	name, text = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "-", "_"), strings.TrimSpace(text)
+	name = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "-", "_")
+	text = strings.TrimSpace(text)
 	value := text
 	if name != "upload" { // only the shell can tell where a command's comment begins
 		value = comment.ReplaceAllString(value, "")
 	}
 	value = quoted.ReplaceAllString(value, "$1$2")
+
 	switch name {
 	case "enabled":
 		s.Enabled, err = parseBool(value)
 	case "upload":
-		s.Upload, err = value, checkUpload(value)
+		s.Upload = value
+		err = checkUpload(value)
 	case "keep":
 		s.Keep, err = parseCount(value)
 	case "attempts":
@@ -85,6 +91,7 @@ func (s *Settings) Set(name, text string) (canonical string, err error) {
 	default:
 		return "", errors.New("unknown backup setting: want enabled, upload, keep, attempts, timeout, min_interval or partial")
 	}
+
 	if strings.ContainsAny(text, "\r\n\x00") {
 		err = errors.New("must be a single line")
 	}

@@ -19,6 +19,7 @@ func (s Settings) UploadScript() (script string, hidden error) {
 	if err != nil { // the error would quote the command, which may contain credentials
 		return s.Upload, errors.New("upload is not a valid shell command")
 	}
+
 	u := newUpload(file)
 	var ends []uint
 	checked := map[*syntax.Stmt]bool{} // the statements whose status another one tests
@@ -31,6 +32,7 @@ func (s Settings) UploadScript() (script string, hidden error) {
 			ends = append(ends, stmt.Cmd.End().Offset())
 		}
 	}
+
 	script = s.Upload
 	slices.Sort(ends)
 	for _, end := range slices.Backward(ends) {
@@ -48,7 +50,11 @@ type upload struct {
 func newUpload(file *syntax.File) upload {
 	u := upload{file: file, names: []string{"1", "@"}}
 	for _, n := range nodes(file) {
-		if a, ok := n.(*syntax.Assign); ok && a.Name != nil && a.Value != nil && u.isFile(a.Value) && !anyCall(a.Value, isAny) {
+		a, ok := n.(*syntax.Assign)
+		if !ok || a.Name == nil || a.Value == nil {
+			continue
+		}
+		if u.isFile(a.Value) && !anyCall(a.Value, isAny) {
 			u.names = append(u.names, a.Name.Value)
 		}
 	}
@@ -64,7 +70,8 @@ func (u upload) needsExit(s *syntax.Stmt) bool {
 	leaves := anyCall(s.Cmd.(*syntax.BinaryCmd).Y, func(c *syntax.CallExpr) bool {
 		return slices.Contains([]string{"exit", "return", "break"}, name(c))
 	})
-	return !leaves || !u.later(s, fails) && !u.later(s, u.copies)
+	retriesOrFails := u.later(s, fails) || u.later(s, u.copies)
+	return !leaves || !retriesOrFails
 }
 
 // later reports whether a statement after n matches.
@@ -76,8 +83,10 @@ func (u upload) later(n syntax.Node, match func(syntax.Node) bool) bool {
 }
 
 var (
-	errBackground = errors.New(`upload must not run a command in the background, where its failure goes unnoticed: replace "&" by ";"`)
-	errIgnored    = errors.New(`upload must not ignore the failure of a command that names "$1": end that branch with "exit 1"`)
+	errBackground = errors.New(
+		`upload must not run a command in the background, where its failure goes unnoticed: replace "&" by ";"`)
+	errIgnored = errors.New(
+		`upload must not ignore the failure of a command that names "$1": end that branch with "exit 1"`)
 )
 
 // hidesFailure returns an error if a node discards the status of a command that may be the copy.
@@ -96,17 +105,19 @@ func (u upload) hidesFailure(n syntax.Node) error {
 	case *syntax.BinaryCmd:
 		call, ok := n.Y.Cmd.(*syntax.CallExpr)
 		defersExit := ok && len(call.Args) == 0 && u.later(n, fails) // as in "put || status=$?; exit $status"
-		if n.Op == syntax.OrStmt && u.copies(n.X) && !u.copies(n.Y) && !fails(n.Y) && !defersExit {
+		handled := u.copies(n.Y) || fails(n.Y) || defersExit
+		if n.Op == syntax.OrStmt && u.copies(n.X) && !handled {
 			return errIgnored
 		}
 	case *syntax.IfClause:
-		if slices.ContainsFunc(n.Cond, func(s *syntax.Stmt) bool { return u.copies(s) }) && !fails(n) && (n.Else == nil || !u.copies(n.Else)) {
+		testsCopy := slices.ContainsFunc(n.Cond, func(s *syntax.Stmt) bool { return u.copies(s) })
+		retries := n.Else != nil && u.copies(n.Else)
+		if testsCopy && !fails(n) && !retries {
 			return errIgnored
 		}
 	case *syntax.CallExpr:
-		if name(n) == "set" && slices.ContainsFunc(n.Args, func(w *syntax.Word) bool {
-			return w.Lit() == "+e" || w.Lit() == "+o"
-		}) {
+		turnsOff := func(w *syntax.Word) bool { return w.Lit() == "+e" || w.Lit() == "+o" }
+		if name(n) == "set" && slices.ContainsFunc(n.Args, turnsOff) {
 			return errors.New(`upload must not turn off "-e" or "pipefail"`)
 		}
 	}
@@ -155,7 +166,10 @@ func (u upload) copies(n syntax.Node) bool {
 			return false
 		}
 		call, ok := stmt.Cmd.(*syntax.CallExpr)
-		if !ok || len(call.Args) == 0 || isTest(call) || slices.Contains([]string{"rm", "echo", "printf", "logger"}, name(call)) {
+		if !ok || len(call.Args) == 0 {
+			return false
+		}
+		if isTest(call) || slices.Contains([]string{"rm", "echo", "printf", "logger"}, name(call)) {
 			return false
 		}
 		reads := func(r *syntax.Redirect) bool { return u.isFile(r.Word) }
@@ -183,7 +197,13 @@ func isAny(*syntax.CallExpr) bool { return true }
 // fails reports whether a command below n ends the script with an error.
 func fails(n syntax.Node) bool {
 	return anyCall(n, func(c *syntax.CallExpr) bool {
-		return name(c) == "false" || (name(c) == "exit" || name(c) == "return") && (len(c.Args) == 1 || c.Args[1].Lit() != "0")
+		switch name(c) {
+		case "false":
+			return true
+		case "exit", "return":
+			return len(c.Args) == 1 || c.Args[1].Lit() != "0"
+		}
+		return false
 	})
 }
 

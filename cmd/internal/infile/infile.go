@@ -78,14 +78,16 @@ func (f *File) openPath(ctx context.Context) (err error) {
 	case !f.info.Mode().IsRegular():
 		return fmt.Errorf("%s is not a regular file or a pipe", f.name)
 	}
+
 	f.file, err = os.Open(f.name)
 	if err != nil {
 		return err
 	}
-	f.info, err = f.file.Stat()
-	if err != nil { // the file may have been replaced since os.Stat
+	f.info, err = f.file.Stat() // the file may have been replaced since os.Stat
+	if err != nil {
 		return err
 	}
+
 	start := make([]byte, len(gzipMagic))
 	if n, _ := f.file.ReadAt(start, 0); string(start[:n]) == gzipMagic { // the next read reports an error
 		f.stream(ctx, func() (io.ReadCloser, error) { return io.NopCloser(f.file), nil })
@@ -122,8 +124,10 @@ func decompress(w io.Writer, in *bufio.Reader) error {
 		_, err = io.Copy(w, in)
 		return err
 	}
+
 	err = gunzip(w, in)
-	switch _, corrupt := errors.AsType[flate.CorruptInputError](err); {
+	_, corrupt := errors.AsType[flate.CorruptInputError](err)
+	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the gzip data is cut short")
 	case corrupt || errors.Is(err, gzip.ErrChecksum) || errors.Is(err, gzip.ErrHeader):
@@ -136,7 +140,8 @@ func decompress(w io.Writer, in *bufio.Reader) error {
 func gunzip(w io.Writer, in *bufio.Reader) error {
 	var z gzip.Reader
 	for {
-		switch b, err := in.ReadByte(); {
+		b, err := in.ReadByte()
+		switch {
 		case err == io.EOF:
 			return nil
 		case err != nil:

@@ -84,7 +84,7 @@ func (s *spool) extend() error {
 	if err := s.store(data); err != nil {
 		return fmt.Errorf("cannot keep a temporary copy of the input (set TMPDIR to a directory with room for it): %w", err)
 	}
-	s.cache[number%cachedBlocks] = (block{number: number, data: data})
+	s.cache[number%cachedBlocks] = block{number: number, data: data}
 	if len(data) < blockSize {
 		return io.EOF
 	}
@@ -103,6 +103,7 @@ func (s *spool) store(data []byte) (err error) {
 		}
 		s.packer, _ = flate.NewWriter(nil, flate.BestSpeed) // the level is valid
 	}
+
 	var packed bytes.Buffer // writes to it cannot fail
 	s.packer.Reset(&packed)
 	s.packer.Write(data)

@@ -32,6 +32,7 @@ func (j *Job) write(ctx context.Context, partial bool) (r Result, err error) {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
+
 	b := &backup.Job{Client: j.Client, Partial: partial}
 	r.Summary, err = b.Create(ctx, reservingWriter{file: f, space: diskSpace})
 	if err != nil {
@@ -43,15 +44,18 @@ func (j *Job) write(ctx context.Context, partial bool) (r Result, err error) {
 	if _, err := b.Verify(ctx, io.NewSectionReader(f, 0, r.Bytes)); err != nil {
 		return r, fmt.Errorf("read the backup back: %w", err)
 	}
+
 	s := seriesOf(r.Summary)
 	name := s.prefix + time.UnixMilli(r.TimeMs).UTC().Format(timeLayout) + s.suffix
 	path, err := filepath.Abs(filepath.Join(j.Dir, name))
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return r, err
 	}
 	if err := errors.Join(os.Rename(f.Name(), path), atomicfile.SyncDir(j.Dir)); err != nil {
 		return r, err
 	}
+
 	r.File = path
 	j.Logf("wrote %s", path)
 	j.prune(s, name)
@@ -125,8 +129,11 @@ type reservingWriter struct {
 
 func (w reservingWriter) Write(b []byte) (int, error) {
 	free, total := w.space(w.file)
-	if reserve := min(total/6, maxReserve); total > 0 && free < reserve+uint64(len(b)) {
-		return 0, fmt.Errorf("the backup would leave less than %d MiB free in %s: delete old backups and lower the setting keep, or add space", reserve>>20, filepath.Dir(w.file.Name()))
+	reserve := min(total/6, maxReserve)
+	if total > 0 && free < reserve+uint64(len(b)) {
+		return 0, fmt.Errorf(
+			"the backup would leave less than %d MiB free in %s: delete old backups and lower the setting keep, or add space",
+			reserve>>20, filepath.Dir(w.file.Name()))
 	}
 	return w.file.Write(b)
 }

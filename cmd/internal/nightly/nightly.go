@@ -28,7 +28,8 @@ const (
 	// group without a quorum.
 	pollInterval = 2 * time.Second
 	// The pause between attempts doubles from firstBackoff to maxBackoff.
-	firstBackoff, maxBackoff = 30 * time.Second, 15 * time.Minute
+	firstBackoff = 30 * time.Second
+	maxBackoff   = 15 * time.Minute
 )
 
 // Job is one machine's run of the nightly backup.
@@ -59,8 +60,10 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 		RecordFailure(ctx, j.Client, err)
 		return Result{}, err
 	}
+
 	j.began = time.Now()
-	for n, backoff := 1, firstBackoff; ; n, backoff = n+1, min(2*backoff, maxBackoff) {
+	backoff := firstBackoff
+	for n := 1; ; n++ {
 		last := n >= j.Attempts
 		r, err := j.attempt(ctx, last && j.Partial)
 		if err != nil {
@@ -73,6 +76,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 		if !poll.Sleep(ctx, backoff) {
 			return r, err
 		}
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
@@ -86,6 +90,7 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	if j.doneElsewhere(ctx) {
 		return r, nil
 	}
+
 	work, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
 	if _, gone := os.Stat(j.written.File); gone != nil { // not written yet, or consumed by a command such as gzip
@@ -100,8 +105,10 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	case err != nil:
 		return r, err
 	case len(j.written.Missing) > 0:
-		return r, fmt.Errorf("only a partial backup was possible: \"phononctl backup verify %s\" shows what it lacks", j.written.File)
+		return r, fmt.Errorf("only a partial backup was possible: \"phononctl backup verify %s\" shows what it lacks",
+			j.written.File)
 	}
+
 	if err := j.record(ctx); err != nil {
 		j.Logf("the backup is complete, but recording it in the cluster failed: %v", err)
 	}
@@ -120,6 +127,7 @@ func (j *Job) lock(ctx context.Context) (*client.Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for tries := 0; ; tries++ {
 		if _, err = p.TryLock(ctx, lockKey, client.LockOptions{}); err == nil {
 			return p, nil
@@ -183,6 +191,7 @@ func (j *Job) upload(ctx context.Context, file string) error {
 		j.Logf("warning: the backup stays on this machine, because upload is not set")
 		return nil
 	}
+
 	// Without these options, "a; b" and "a | b" would succeed although a has failed. Not every sh has pipefail.
 	shell := []string{"bash", "-e", "-o", "pipefail"}
 	if _, err := exec.LookPath(shell[0]); err != nil {
@@ -191,6 +200,7 @@ func (j *Job) upload(ctx context.Context, file string) error {
 			shell = shell[:2]
 		}
 	}
+
 	script, hidden := j.UploadScript()
 	cmd := exec.CommandContext(ctx, shell[0], append(shell[1:], "-c", script, "upload", file)...)
 	cmd.Stdout = j.Output
@@ -200,6 +210,7 @@ func (j *Job) upload(ctx context.Context, file string) error {
 	})
 	cmd.WaitDelay = time.Second // a daemon that the command has started may keep its output open
 	killGroupOnCancel(cmd)
+
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("upload %s: %w (the job's log has the command's output)", file, err)
 	}

@@ -1,4 +1,4 @@
-// Package poll has the pause of the commands' retry and polling loops.
+// Package poll has the pause of the retry and polling loops of phonond and phononctl.
 package poll
 
 import (

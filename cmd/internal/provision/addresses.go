@@ -70,7 +70,8 @@ func (p *plan) setAddresses(flag string, values []string, field func(*node) *str
 			return fmt.Errorf("%s: there is no node %s", flag, id)
 		}
 		if addr != "" {
-			switch parsed, err := nodeAt(p.Nodes[at].Region, addr); {
+			parsed, err := nodeAt(p.Nodes[at].Region, addr)
+			switch {
 			case err != nil:
 				return fmt.Errorf("%s: %w", flag, err)
 			case hostOf(addr) == addr:
@@ -90,18 +91,24 @@ func (p *plan) sharedAddresses() (problems []string) {
 		return nil
 	}
 	if addr := p.Settings[sentinelAdvertise]; addr != "" {
-		problems = append(problems, fmt.Sprintf("%s is %s on all nodes: remove it, and use --client-address or --sentinel-address for each node", sentinelAdvertise, addr))
+		problems = append(problems, fmt.Sprintf(
+			"%s is %s on all nodes: remove it, and use --client-address or --sentinel-address for each node",
+			sentinelAdvertise, addr))
 	}
 	for _, key := range []string{sentinelListen, "resp.replica_listen", "http.listen"} {
 		host := canonicalHost(hostOf(p.Settings[key]))
-		if net.ParseIP(host).IsGlobalUnicast() || slices.ContainsFunc(p.Nodes, func(n node) bool { return n.Hosts[0] == host }) {
-			problems = append(problems, fmt.Sprintf("%s applies to all nodes, but only one has the address %s: listen on 0.0.0.0", key, host))
+		ofOneNode := slices.ContainsFunc(p.Nodes, func(n node) bool { return n.Hosts[0] == host })
+		if net.ParseIP(host).IsGlobalUnicast() || ofOneNode {
+			problems = append(problems, fmt.Sprintf(
+				"%s applies to all nodes, but only one has the address %s: listen on 0.0.0.0", key, host))
 		}
 	}
+
 	owners := map[string]string{}
 	announce := func(id, addr, flag string) {
 		if other := owners[addr]; other != "" && other != id {
-			problems = append(problems, fmt.Sprintf("nodes %s and %s both announce %s: give each its own with %s", other, id, addr, flag))
+			problems = append(problems, fmt.Sprintf("nodes %s and %s both announce %s: give each its own with %s",
+				other, id, addr, flag))
 		}
 		owners[addr] = id
 	}

@@ -21,9 +21,13 @@ import (
 
 var certHelp = cli.Page{
 	Usage: []string{"phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ..."},
-	About: "Generate the CAs, certificates, gossip key and password of a cluster. \"phonond init\" does the same, and also writes the configuration files.\n" +
-		"HOST is a name or address that clients use to reach the node, and defaults to the node's name. Each node gets a directory: copy its files to /etc/phonond on that node.\n" +
-		"Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for the listed nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its cluster name and hosts.",
+	About: "Generate the CAs, certificates, gossip key and password of a cluster. \"phonond init\" does the same, " +
+		"and also writes the configuration files.\n" +
+		"HOST is a name or address that clients use to reach the node, and defaults to the node's name. Each node " +
+		"gets a directory: copy its files to /etc/phonond on that node.\n" +
+		"Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for " +
+		"the listed nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its " +
+		"cluster name and hosts.",
 	Examples: []cli.Example{
 		{
 			Comment: "Issue certificates for three nodes",
@@ -57,7 +61,11 @@ const installDir = "/etc/phonond"
 
 // sharedFiles are generated once per cluster. Each key precedes its certificate, whose presence marks the pair
 // as complete.
-var sharedFiles = []string{"cluster-ca.key", "cluster-ca.crt", "clients-ca.key", "clients-ca.crt", "gossip.keys", "password"}
+var sharedFiles = []string{
+	"cluster-ca.key", "cluster-ca.crt",
+	"clients-ca.key", "clients-ca.crt",
+	"gossip.keys", "password",
+}
 
 // certGenerator generates the certificates and secrets of a cluster.
 type certGenerator struct {
@@ -90,12 +98,14 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 	var m certGenerator
 	flags := flag.NewFlagSet("phonond cert", flag.ContinueOnError)
 	flags.StringVar(&m.dir, "dir", "phonond-certs", "`DIRECTORY` for the files")
-	flags.StringVar(&m.cluster, "cluster", "", "cluster `NAME`, as in cluster.name (default: taken from existing certificates, or phonond)")
+	flags.StringVar(&m.cluster, "cluster", "",
+		"cluster `NAME`, as in cluster.name (default: taken from existing certificates, or phonond)")
 	flags.IntVar(&m.days, "days", defaultDays, "certificate validity, as a `NUMBER` of days")
 	flags.BoolVar(&m.force, "force", false, forceUsage)
 	flags.BoolVar(&m.renewCA, "renew-ca", false, renewCAUsage)
 	replaceFlag(flags, &m.replace)
 	clients := flags.String("clients", defaultClient, "`NAMES` of clients that get a certificate, such as billing,reports")
+
 	return execute(flags, certHelp, args, stdout, stderr, func(args []string) error {
 		m.clients = splitList(*clients)
 		nodes, err := parseCertNodes(args)
@@ -109,6 +119,7 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		if err != nil {
 			return err
 		}
+
 		warn(stderr, m.warnings)
 		for _, n := range nodes {
 			fmt.Fprintf(stdout, "%s: copy its files to %s of node %s\n", m.nodeDir(n.ID), installDir, n.ID)
@@ -116,7 +127,8 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		for _, name := range m.clients {
 			fmt.Fprintf(stdout, "%s: for a client\n", m.clientDir(name))
 		}
-		fmt.Fprintf(stdout, "The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)
+		fmt.Fprintf(stdout, "The certificates expire on %s. Keep %s safe: it contains the CA keys.\n",
+			end.Format(time.DateOnly), m.dir)
 		return nil
 	})
 }
@@ -150,10 +162,10 @@ func (m *certGenerator) checkOptions() error {
 			return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-'", name)
 		}
 	}
-	if slices.ContainsFunc(strings.Split(m.cluster, "."), func(label string) bool {
-		return label == "" || len(label) > maxLabel
-	}) {
-		return fmt.Errorf("invalid cluster name %q for a certificate: it must not start or end with a dot or contain \"..\", and each label may have at most %d characters", m.cluster, maxLabel)
+	invalidLabel := func(label string) bool { return label == "" || len(label) > maxLabel }
+	if slices.ContainsFunc(strings.Split(m.cluster, "."), invalidLabel) {
+		return fmt.Errorf("invalid cluster name %q for a certificate: it must not start or end with a dot or contain \"..\", and each label may have at most %d characters",
+			m.cluster, maxLabel)
 	}
 	return nil
 }
@@ -170,6 +182,7 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return end, err
 	}
+
 	valid := pki.For(time.Duration(m.days) * day)
 	m.nodes, err = m.signer("cluster-ca", "phonond cluster "+m.cluster, valid)
 	if err != nil {
@@ -179,6 +192,7 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err != nil {
 		return end, err
 	}
+
 	for name, secret := range map[string]func() string{"gossip.keys": gossipKey, "password": rand.Text} {
 		if err := writeSecretOnce(filepath.Join(m.dir, name), secret); err != nil {
 			return end, err
@@ -187,6 +201,7 @@ func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err := m.distribute(nodes); err != nil {
 		return end, err
 	}
+
 	for _, n := range nodes {
 		dir := m.nodeDir(n.ID)
 		if err := m.nodes.Node(filepath.Join(dir, "node"), m.identity(n), valid); err != nil {
@@ -215,7 +230,9 @@ func (m *certGenerator) signer(file, name string, wanted pki.Validity) (*pki.Aut
 	}
 	a, _, err := pki.Open(path, name, valid)
 	if err == nil && wanted.To.Sub(a.End()) > day {
-		m.warnings = append(m.warnings, fmt.Sprintf("%s.crt expires on %s, and its certificates with it: renew it with --renew-ca", path, a.End().Format(time.DateOnly)))
+		m.warnings = append(m.warnings, fmt.Sprintf(
+			"%s.crt expires on %s, and its certificates with it: renew it with --renew-ca",
+			path, a.End().Format(time.DateOnly)))
 	}
 	return a, err
 }

@@ -16,7 +16,9 @@ import (
 type usageError struct{ error }
 
 // execute parses the command line, calls do with the positional arguments, and returns the exit code.
-func execute(flags *flag.FlagSet, help cli.Page, args []string, stdout, stderr io.Writer, do func(args []string) error) int {
+func execute(
+	flags *flag.FlagSet, help cli.Page, args []string, stdout, stderr io.Writer, do func(args []string) error,
+) int {
 	rest, code, exit := cli.Parse(flags, help, args, stdout, stderr)
 	if exit {
 		return code
@@ -37,7 +39,8 @@ func splitList(s string) []string {
 }
 
 func replaceFlag(flags *flag.FlagSet, names *[]string) {
-	flags.Func("replace", "`NAMES` of secret files to overwrite even with a version that may be older, such as password,gossip.keys", func(s string) error {
+	usage := "`NAMES` of secret files to overwrite even with a version that may be older, such as password,gossip.keys"
+	flags.Func("replace", usage, func(s string) error {
 		*names = append(*names, splitList(s)...)
 		return nil
 	})

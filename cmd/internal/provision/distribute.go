@@ -41,6 +41,7 @@ func (m *certGenerator) loadHistory() error {
 	if err != nil {
 		return err
 	}
+
 	for name, source := range sources {
 		was := m.history.latest(name)
 		if was == "" {
@@ -49,8 +50,12 @@ func (m *certGenerator) loadHistory() error {
 		if err := errors.Join(err, m.history.observe(name, source)); err != nil {
 			return err
 		}
-		if is := m.history.latest(name); was != "" && is != was && m.history.count(name, is) > 1 && !slices.Contains(m.replace, name) {
-			return fmt.Errorf("%s is back at an earlier version: restore the current one, or undo its rotation with --replace %s", source, name)
+		is := m.history.latest(name)
+		reverted := was != "" && is != was && m.history.count(name, is) > 1
+		if reverted && !slices.Contains(m.replace, name) {
+			return fmt.Errorf(
+				"%s is back at an earlier version: restore the current one, or undo its rotation with --replace %s",
+				source, name)
 		}
 	}
 	return m.history.checkReplace(m.replace)
@@ -69,7 +74,8 @@ func (m *certGenerator) inferHistory(name, source string) error {
 			if cert == nil || err != nil {
 				continue
 			}
-			if original == nil || copied.ModTime().Before(original.ModTime()) && copied.ModTime().Sub(pki.Issued(cert)).Abs() < time.Minute {
+			fromSameRun := copied.ModTime().Sub(pki.Issued(cert)).Abs() < time.Minute
+			if original == nil || fromSameRun && copied.ModTime().Before(original.ModTime()) {
 				if err := m.history.observe(name, filepath.Join(dir, name)); err != nil {
 					return err
 				}
@@ -88,21 +94,25 @@ func (m *certGenerator) distribute(nodes []node) error {
 			m.warnings = append(m.warnings, fmt.Sprintf("ignored %s, because init writes its own %s", path, name))
 		}
 	}
+
 	for name, source := range sources { // this run may have created or renewed some
 		err = errors.Join(err, m.history.observe(name, source))
 	}
 	if err := errors.Join(err, m.history.write(m.dir)); err != nil {
 		return err
 	}
+
 	for _, n := range nodes {
 		if err := m.updateNodeDir(m.nodeDir(n.ID), sources); err != nil {
 			return err
 		}
 	}
+
 	// Clients get no history, since it has the digests of other secrets. Their password may be that of their own user.
 	for _, client := range m.clients {
 		for _, name := range clientSecrets {
-			if err := m.updateCopy(history{}, m.clientDir(client), name, sources[name]); err != nil && !errors.Is(err, errBothChanged) {
+			err := m.updateCopy(history{}, m.clientDir(client), name, sources[name])
+			if err != nil && !errors.Is(err, errBothChanged) {
 				return err
 			}
 		}
@@ -120,6 +130,7 @@ func (m *certGenerator) updateNodeDir(dir string, sources map[string]string) err
 			return err
 		}
 	}
+
 	names, err := secretsIn(dir)
 	for _, name := range names {
 		if m.history[name] == nil { // the operator gave it to this node alone
@@ -138,7 +149,8 @@ func (m *certGenerator) updateCopy(h history, dir, name, source string) error {
 	if ok {
 		return copyFile(path, source)
 	}
-	text := fmt.Sprintf("%s, which differs from %s: if it is current, copy it there; if not, add --replace %s", path, source, name)
+	text := fmt.Sprintf("%s, which differs from %s: if it is current, copy it there; if not, add --replace %s",
+		path, source, name)
 	m.warnings = append(m.warnings, "kept "+text)
 	if errors.Is(err, errBothChanged) {
 		return fmt.Errorf("%w. Check %s", err, text)

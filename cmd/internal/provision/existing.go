@@ -25,6 +25,7 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	var clusters []string
 	for _, id := range issued {
 		clusters = append(clusters, id.ClusterName)
@@ -38,25 +39,34 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	case len(clusters) == 1:
 		m.cluster = clusters[0]
 	default:
-		return fmt.Errorf("%s has certificates of the clusters %s: name one with --cluster", m.dir, strings.Join(clusters, " and "))
+		return fmt.Errorf("%s has certificates of the clusters %s: name one with --cluster",
+			m.dir, strings.Join(clusters, " and "))
 	}
 	if err := m.checkOptions(); err != nil {
 		return usageError{err}
 	}
+
 	if len(issued) > 0 && !m.force {
 		if !slices.Contains(clusters, m.cluster) {
-			return fmt.Errorf("%s has certificates of the cluster %s, not %s: choose another --dir, or replace them with --force", m.dir, clusters[0], m.cluster)
+			return fmt.Errorf(
+				"%s has certificates of the cluster %s, not %s: choose another --dir, or replace them with --force",
+				m.dir, clusters[0], m.cluster)
 		}
 		for _, name := range sharedFiles {
 			if path := filepath.Join(m.dir, name); !exists(path) {
-				return fmt.Errorf("%s is missing, and the nodes would reject a new one: restore it, or regenerate it with --force", path)
+				return fmt.Errorf(
+					"%s is missing, and the nodes would reject a new one: restore it, or regenerate it with --force",
+					path)
 			}
 		}
 	}
+
 	for i := range nodes {
 		n := &nodes[i]
 		if old, ok := issued[n.ID]; ok && old != m.identity(*n) && !m.force {
-			return fmt.Errorf("node %s has a certificate for %s, not %s: correct the command, or replace it with --force", n.ID, old.URI(), m.identity(*n).URI())
+			return fmt.Errorf(
+				"node %s has a certificate for %s, not %s: correct the command, or replace it with --force",
+				n.ID, old.URI(), m.identity(*n).URI())
 		}
 		if err := m.keepHosts(n, notes); err != nil {
 			return err
@@ -106,7 +116,9 @@ func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 			return slices.ContainsFunc(named, func(h string) bool { return canonicalHost(h) == canonicalHost(old) })
 		})
 		if len(kept) > 0 && len(n.Hosts) > 0 {
-			fmt.Fprintf(notes, "The certificate of node %s keeps the hosts %s; --force drops those that are not listed.\n", n.ID, strings.Join(kept, ", "))
+			fmt.Fprintf(notes,
+				"The certificate of node %s keeps the hosts %s; --force drops those that are not listed.\n",
+				n.ID, strings.Join(kept, ", "))
 		}
 		n.Hosts = slices.Concat(n.Hosts, kept)
 	}

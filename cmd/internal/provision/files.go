@@ -40,7 +40,8 @@ func copyFile(to, from string) error {
 
 // filesIn returns the relative paths of the files below root, following symbolic links. For a file, that is ".".
 func filesIn(root string) (names []string, err error) {
-	switch info, err := os.Stat(root); {
+	info, err := os.Stat(root)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err != nil:
@@ -90,7 +91,8 @@ func stage(parent string) (s *staging, err error) {
 	if err = syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock %s (is another phonond writing to it?): %w", parent, err), s.lock.Close())
 	}
-	if err = s.clean(); err == nil {
+	err = s.clean()
+	if err == nil {
 		err = os.Mkdir(s.dir, 0o700)
 	}
 	if err != nil {
@@ -105,7 +107,9 @@ func (s *staging) clean() error {
 	entries, err := os.ReadDir(s.parent)
 	for _, e := range entries {
 		name, aside := strings.CutPrefix(e.Name(), replacedPrefix)
-		switch old, path := filepath.Join(s.parent, e.Name()), filepath.Join(s.parent, name); {
+		old := filepath.Join(s.parent, e.Name())
+		path := filepath.Join(s.parent, name)
+		switch {
 		case !aside:
 		case exists(path):
 			err = errors.Join(err, os.RemoveAll(old))
@@ -134,6 +138,7 @@ func (s *staging) commit(names ...string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		path := filepath.Join(s.parent, name)
 		if info, err := os.Lstat(path); err == nil && info.IsDir() {

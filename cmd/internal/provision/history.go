@@ -61,7 +61,8 @@ func digestOf(path string) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	sum := sha256.Sum256(bytes.TrimRight(bytes.ReplaceAll(input.Text(data), []byte("\r\n"), []byte("\n")), "\n"))
+	text := bytes.ReplaceAll(input.Text(data), []byte("\r\n"), []byte("\n"))
+	sum := sha256.Sum256(bytes.TrimRight(text, "\n"))
 	return hex.EncodeToString(sum[:]), err
 }
 
@@ -114,7 +115,8 @@ func (h history) accept(offered history, name, path string, forced bool) (bool, 
 		return false, err
 	}
 	next := offered.latest(name)
-	switch unseen := offered.count(name, next) > h.count(name, next); {
+	unseen := offered.count(name, next) > h.count(name, next)
+	switch {
 	case forced || present == "" || unseen && slices.Contains(offered[name], present):
 		h[name] = offered[name]
 		return true, nil

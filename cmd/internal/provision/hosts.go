@@ -31,6 +31,7 @@ func parseNodes(arg string) ([]node, error) {
 		}
 		return parseDict(arg+":", string(input.Text(data)))
 	}
+
 	var nodes []node
 	for part := range strings.SplitSeq(strings.TrimRight(arg, "; "), ";") {
 		name, list, _ := strings.Cut(part, "=")
@@ -67,6 +68,7 @@ func nodeAt(region, address string) (node, error) {
 	if strings.ContainsAny(address, "/@") { // do not echo it: a URL may contain a password
 		return n, fmt.Errorf("region %s has a URL: want HOST or HOST:PORT", region)
 	}
+
 	address = strings.TrimSpace(address)
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -79,8 +81,10 @@ func nodeAt(region, address string) (node, error) {
 	if n.Port == clientPort {
 		n.Port = 0
 	}
+
 	host = canonicalHost(host)
-	if net.ParseIP(host) == nil && (!hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "") {
+	validName := hostName.MatchString(host) && strings.Trim(host, "0123456789.") != ""
+	if net.ParseIP(host) == nil && !validName {
 		return n, fmt.Errorf("%q is not a valid host name or IP address", address)
 	}
 	n.Hosts = []string{host}
@@ -109,13 +113,15 @@ func parseDict(where, text string) ([]node, error) {
 			}
 		}
 	}
+
 	p.next = slices.Index(p.tokens, "{") + 1
 	if p.next == 0 {
 		return nil, fmt.Errorf(`%s1: expected a dict such as {"us-east-1": ["host1", "host2"]}`, where)
 	}
 	nodes, err := p.regions()
 	if more := slices.Index(p.tokens[p.next:], "{"); err == nil && more >= 0 {
-		p.next, err = p.next+more, errors.New("a second dict: the input must contain only the dict of regions and hosts")
+		p.next += more
+		err = errors.New("a second dict: the input must contain only the dict of regions and hosts")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s%d: %w", where, p.lines[min(p.next, len(p.lines)-1)], err)

@@ -19,9 +19,15 @@ import (
 
 var initHelp = cli.Page{
 	Usage: []string{"phonond init [flags] [REGION=HOST,HOST ...]"},
-	About: "Write a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a node's directory to its machine, and run \"phonond install\" there.\n" +
-		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": [\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.\n" +
-		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates, and keeps the CAs, the gossip key and the password. To rotate one of those, edit its file at the top of the directory first.",
+	About: "Write a directory for each node of a cluster, with its configuration, certificates and secrets, and one " +
+		"for clients. Copy a node's directory to its machine, and run \"phonond install\" there.\n" +
+		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": " +
+		"[\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is " +
+		"the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that " +
+		"clients use to reach the node.\n" +
+		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the " +
+		"certificates, and keeps the CAs, the gossip key and the password. To rotate one of those, edit its " +
+		"file at the top of the directory first.",
 	Examples: []cli.Example{
 		{
 			Comment: "Set up three nodes in two regions",
@@ -60,6 +66,7 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 	flags.BoolVar(&o.force, "force", false, forceUsage+"; also overwrite edited configuration files")
 	flags.BoolVar(&o.renewCA, "renew-ca", false, renewCAUsage)
 	replaceFlag(flags, &o.replace)
+
 	repeated := func(to *[]string, name, usage string) {
 		flags.Func(name, usage, func(s string) error {
 			*to = append(*to, s)
@@ -67,11 +74,15 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 		})
 	}
 	repeated(&o.nodes, "regions", "`NODES` as REGION=HOST,HOST;REGION=HOST, or in any other form allowed for arguments")
-	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
-	repeated(&o.clientAddrs, "client-address", "`NODE=HOST[:PORT]` at which clients reach a node, as behind NAT; may be repeated. An empty address removes it")
-	repeated(&o.sentinelAddrs, "sentinel-address", "`NODE=HOST[:PORT]` at which clients reach a node's Sentinel port (default: the host of its client address)")
+	repeated(&o.set, "set",
+		"`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
+	repeated(&o.clientAddrs, "client-address",
+		"`NODE=HOST[:PORT]` at which clients reach a node, as behind NAT; may be repeated. An empty address removes it")
+	repeated(&o.sentinelAddrs, "sentinel-address",
+		"`NODE=HOST[:PORT]` at which clients reach a node's Sentinel port (default: the host of its client address)")
 	repeated(&o.remove, "remove", "forget a `NODE` that has left the cluster, and delete its directory")
 	repeated(&o.clients, "clients", "`NAMES` of additional clients that get a directory, such as billing,reports")
+
 	return execute(flags, initHelp, args, stdout, stderr, func(args []string) error {
 		o.nodes = append(o.nodes, args...)
 		var report strings.Builder // printed only if the run succeeds
@@ -97,6 +108,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
+
 	p, err := readPlan(filepath.Join(o.dir, planFile))
 	if err != nil {
 		return err
@@ -106,6 +118,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err := o.apply(p, report); err != nil {
 		return usageError{err}
 	}
+
 	m := certGenerator{
 		dir:     o.dir,
 		cluster: p.Cluster,
@@ -121,13 +134,8 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 		return err
 	}
 	p.Cluster = m.cluster
-	for _, n := range p.Nodes {
-		for _, name := range generatedConfigs {
-			path := filepath.Join(m.nodeDir(n.ID), name)
-			if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
-				return fmt.Errorf("%s has been edited by hand: pass the changes as --set SETTING=VALUE, and overwrite the file with --force", path)
-			}
-		}
+	if err := o.checkEdits(p, &m); err != nil {
+		return err
 	}
 
 	outputs := slices.Concat(sharedFiles, []string{historyFile, planFile, "nodes", "clients"})
@@ -142,6 +150,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 			return err
 		}
 	}
+
 	end, err := o.write(p, &m, certified)
 	if err != nil {
 		return errors.New(strings.ReplaceAll(err.Error(), s.dir, o.dir))
@@ -150,6 +159,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+
 	// Commit the plan file before the node directories, so that any later run completes an interrupted one.
 	if err := s.commit(outputs...); err != nil {
 		return err
@@ -163,10 +173,25 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	return nil
 }
 
+// checkEdits returns an error if the run would overwrite manual edits without --force.
+func (o *initOptions) checkEdits(p *plan, m *certGenerator) error {
+	for _, n := range p.Nodes {
+		for _, name := range generatedConfigs {
+			path := filepath.Join(m.nodeDir(n.ID), name)
+			if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
+				return fmt.Errorf("%s has been edited by hand: pass the changes as --set SETTING=VALUE, and overwrite the file with --force",
+					path)
+			}
+		}
+	}
+	return nil
+}
+
 // apply applies the command line to a plan.
 func (o *initOptions) apply(p *plan, notes io.Writer) error {
 	tolerated := p.sharedAddresses() // release 0.3.0 accepted them, and they must not block a renewal
-	p.Cluster, p.Days = cmp.Or(o.cluster, p.Cluster), cmp.Or(o.days, p.Days)
+	p.Cluster = cmp.Or(o.cluster, p.Cluster)
+	p.Days = cmp.Or(o.days, p.Days)
 	for _, name := range splitList(strings.Join(o.clients, ",")) {
 		if !slices.Contains(p.Clients, name) {
 			p.Clients = append(p.Clients, name)
@@ -177,6 +202,7 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 			return err
 		}
 	}
+
 	var nodes []node
 	for _, arg := range o.nodes {
 		more, err := parseNodes(arg)
@@ -193,6 +219,7 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 			return err
 		}
 	}
+
 	err := errors.Join(p.check(),
 		p.setAddresses("--client-address", o.clientAddrs, func(n *node) *string { return &n.ClientAddress }),
 		p.setAddresses("--sentinel-address", o.sentinelAddrs, func(n *node) *string { return &n.SentinelAddress }))
@@ -214,13 +241,16 @@ func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end ti
 			return end, fmt.Errorf("%s would be overwritten: remove it, and pass its settings with --set", path)
 		}
 	}
-	if end, err = m.generate(certified); err != nil {
+	end, err = m.generate(certified)
+	if err != nil {
 		return end, err
 	}
+
 	files := map[string][]byte{filepath.Join(m.dir, planFile): p.encode()}
 	for _, n := range p.Nodes {
 		dir := m.nodeDir(n.ID)
-		files[filepath.Join(dir, configFile)], files[filepath.Join(dir, ctlFile)] = p.nodeConfig(n), p.ctlConfig(n)
+		files[filepath.Join(dir, configFile)] = p.nodeConfig(n)
+		files[filepath.Join(dir, ctlFile)] = p.ctlConfig(n)
 		err = errors.Join(err, p.writeBackupConfig(dir))
 		if p.needsClientCerts() {
 			err = errors.Join(err, m.servers.Client(filepath.Join(dir, "client"), n.ID, pki.For(time.Until(end))))
@@ -228,7 +258,8 @@ func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end ti
 	}
 	for _, name := range p.Clients {
 		dir := m.clientDir(name)
-		files[filepath.Join(dir, ctlFile)], files[filepath.Join(dir, hostsFile)] = p.ctlConfig(node{}), p.clientHosts()
+		files[filepath.Join(dir, ctlFile)] = p.ctlConfig(node{})
+		files[filepath.Join(dir, hostsFile)] = p.clientHosts()
 	}
 	for path, data := range files {
 		err = errors.Join(err, os.WriteFile(path, data, 0o600))
@@ -264,18 +295,23 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 	for _, name := range p.Clients {
 		fmt.Fprintf(w, "%s: for clients\n", m.clientDir(name))
 	}
-	if regions := p.regions(); len(known) == 0 && len(regions) > 1 { // print the order, because a tool may have sorted the regions in the input dict
-		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first non-witness region.\n", strings.Join(regions, ", "))
+
+	// Print the order, because a tool may have sorted the regions in the input dict.
+	if regions := p.regions(); len(known) == 0 && len(regions) > 1 {
+		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first non-witness region.\n",
+			strings.Join(regions, ", "))
 	}
 	for _, region := range p.regions() {
 		if len(known) > 0 && !slices.Contains(oldRegions, region) {
-			fmt.Fprintf(w, "Region %s is new. If the cluster is already running, first run: phononctl region add %s\n", region, region)
+			fmt.Fprintf(w, "Region %s is new. If the cluster is already running, first run: phononctl region add %s\n",
+				region, region)
 		}
 	}
 	if addrs := p.sentinels(); addrs != nil {
 		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
 		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))
 	}
+
 	adviseUpload(w, m.nodeDir(p.Nodes[0].ID))
 	fmt.Fprintf(w, "Copy each node's directory to its machine, and run \"phonond install DIRECTORY\" there.\n"+
 		"The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)

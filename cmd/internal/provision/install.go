@@ -23,7 +23,9 @@ import (
 var installHelp = cli.Page{
 	Usage: []string{"phonond install [flags] DIRECTORY"},
 	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
-		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit and the backup timer. A running node reloads its certificates and secrets. An installed secret is replaced only by a later version of it.",
+		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the " +
+		"systemd unit and the backup timer. A running node reloads its certificates and secrets. An installed " +
+		"secret is replaced only by a later version of it.",
 	Examples: []cli.Example{
 		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
 	},
@@ -45,9 +47,11 @@ type installer struct {
 func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
 	in := installer{to: installDir, existing: existing}
 	flags := flag.NewFlagSet("phonond install", flag.ContinueOnError)
-	flags.BoolVar(&in.force, "force", false, "overwrite files from another node or CA, newer certificates, and an edited configuration")
+	flags.BoolVar(&in.force, "force", false,
+		"overwrite files from another node or CA, newer certificates, and an edited configuration")
 	replaceFlag(flags, &in.replace)
 	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
+
 	return execute(flags, installHelp, args, stdout, stderr, func(args []string) error {
 		if len(args) != 1 {
 			return usageError{errors.New("want exactly one node directory")}
@@ -63,6 +67,7 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 		if err != nil {
 			return err
 		}
+
 		if err := in.copy(args[0], stdout, stderr); err != nil || *noStart {
 			return err
 		}
@@ -97,6 +102,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
+
 	old, err := os.ReadFile(filepath.Join(in.to, configFile))
 	changed := err == nil && !bytes.Equal(old, text)
 	if !in.force {
@@ -107,6 +113,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 			return err
 		}
 	}
+
 	names, err := filesIn(from)
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, ".") })
 	for _, name := range names {
@@ -120,11 +127,14 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		return err
 	}
 	warn(stderr, warnings) // a kept file may be why the check fails
+
 	warnings, err = checkNodeDir(s.dir, in.existing)
 	if err != nil {
 		return fmt.Errorf("nothing was changed, because the node would not start:\n%w", err)
 	}
-	if err := errors.Join(filepath.WalkDir(s.dir, in.grantGroupRead), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
+
+	err = errors.Join(filepath.WalkDir(s.dir, in.grantGroupRead), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750))
+	if err != nil {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
@@ -138,6 +148,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	if err := s.commit(append(in.withNewDirs(names), historyFile)...); err != nil {
 		return err
 	}
+
 	warn(stderr, warnings)
 	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
 	if changed {
@@ -151,8 +162,11 @@ func (in installer) checkEdits(from string) error {
 	for _, name := range generatedConfigs {
 		path := filepath.Join(in.to, name)
 		old, oldErr := os.ReadFile(path)
-		if next, err := os.ReadFile(filepath.Join(from, name)); err == nil && oldErr == nil && !bytes.Equal(old, next) && edited(old) {
-			return fmt.Errorf("%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force", path)
+		next, err := os.ReadFile(filepath.Join(from, name))
+		if err == nil && oldErr == nil && !bytes.Equal(old, next) && edited(old) {
+			return fmt.Errorf(
+				"%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force",
+				path)
 		}
 	}
 	return nil

@@ -19,9 +19,11 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 	if err := errors.Join(err, errOffered, errInstalled, errCA); err != nil {
 		return nil, err
 	}
+
 	// The secrets of another cluster are neither older nor newer, and must not be mixed with these. A CA that
 	// this node once had marks an outdated directory instead.
-	otherCluster := in.force && foreign(staged, "node", in.to) && foreign(in.to, "node", staged) && installed.count("cluster-ca.crt", clusterCA) == 0
+	unknownCA := installed.count("cluster-ca.crt", clusterCA) == 0
+	otherCluster := in.force && foreign(staged, "node", in.to) && foreign(in.to, "node", staged) && unknownCA
 	var kept []string
 	for _, name := range names {
 		forced := otherCluster || slices.Contains(in.replace, name)
@@ -33,9 +35,12 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		path := filepath.Join(in.to, name)
-		text := fmt.Sprintf("%s, which differs from init's: if it is current, copy it to init's directory and rerun init; if not, add --replace %s", path, name)
-		switch ok, err := installed.accept(offered, name, path, forced); {
+		text := fmt.Sprintf("%s, which differs from init's: if it is current, copy it to init's directory and rerun init; if not, add --replace %s",
+			path, name)
+		ok, err := installed.accept(offered, name, path, forced)
+		switch {
 		case errors.Is(err, errBothChanged):
 			return nil, fmt.Errorf("nothing was changed, because %w. Check %s", err, text)
 		case err != nil:
@@ -45,15 +50,19 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 			warnings = append(warnings, "kept "+text)
 		}
 	}
+
 	for pair, ca := range keyPairs {
 		issued := exists(filepath.Join(staged, pair+".crt")) && !slices.Contains(names, pair+".crt")
 		// A certificate is not the operator's own if init has merely retired its CA.
 		own := slices.Contains(kept, ca) || foreign(in.to, pair, in.to)
 		if issued && own && !in.force && foreign(in.to, pair, staged) && !in.renewsOwn(staged, pair) {
 			kept = append(kept, pair+".crt", pair+".key")
-			warnings = append(warnings, fmt.Sprintf("kept %s.crt, which is from another CA: renew it there, or replace it with --force", filepath.Join(in.to, pair)))
+			warnings = append(warnings, fmt.Sprintf(
+				"kept %s.crt, which is from another CA: renew it there, or replace it with --force",
+				filepath.Join(in.to, pair)))
 		}
 	}
+
 	for _, name := range kept {
 		err = errors.Join(err, copyFile(filepath.Join(staged, name), filepath.Join(in.to, name)))
 	}

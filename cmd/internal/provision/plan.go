@@ -51,6 +51,7 @@ func readPlan(path string) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := new(plan)
 	dec := json.NewDecoder(bytes.NewReader(input.Text(data)))
 	dec.DisallowUnknownFields()
@@ -83,22 +84,28 @@ func (p *plan) check() error {
 	ids, hosts := map[string]bool{}, map[string]bool{}
 	for _, n := range p.Nodes {
 		if !pki.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
-			return fmt.Errorf("node %q needs a host and a unique id of at most %d characters: specify it as REGION/NODE=HOST", n.ID, config.MaxName)
+			return fmt.Errorf(
+				"node %q needs a host and a unique id of at most %d characters: specify it as REGION/NODE=HOST",
+				n.ID, config.MaxName)
 		}
 		host := n.Hosts[0]
 		if hosts[host] {
 			return errDuplicateHost(host)
 		}
 		if len(p.Nodes) > 1 && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
-			return fmt.Errorf(`other nodes cannot reach %s: use an address that they can dial. To run a cluster on one machine, use "phonond dev"`, host)
+			return fmt.Errorf(`other nodes cannot reach %s: use an address that they can dial. To run a cluster on one machine, use "phonond dev"`,
+				host)
 		}
-		ids[n.ID], hosts[host] = true, true
+		ids[n.ID] = true
+		hosts[host] = true
 	}
 	return nil
 }
 
 func errDuplicateHost(host string) error {
-	return fmt.Errorf(`%s is listed twice, but each machine runs only one node. To run a cluster on one machine, use "phonond dev"`, host)
+	return fmt.Errorf(
+		`%s is listed twice, but each machine runs only one node. To run a cluster on one machine, use "phonond dev"`,
+		host)
 }
 
 // add adds new nodes to the plan and updates the addresses of existing ones.
@@ -112,15 +119,18 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 		if n.ID != "" && slices.ContainsFunc(nodes[:i], func(o node) bool { return o.ID == n.ID }) {
 			return fmt.Errorf("node %s is named twice", n.ID)
 		}
+
 		at := slices.IndexFunc(p.Nodes, func(o node) bool { return o.ID == n.ID || n.ID == "" && o.Hosts[0] == host })
 		if at < 0 {
 			n.ID = cmp.Or(n.ID, defaultID(host, all))
 			p.Nodes = append(p.Nodes, n)
 			continue
 		}
+
 		old := &p.Nodes[at]
 		if old.Region != n.Region {
-			return fmt.Errorf("node %s is in region %s, not %s: a node cannot change its region", old.ID, old.Region, n.Region)
+			return fmt.Errorf("node %s is in region %s, not %s: a node cannot change its region",
+				old.ID, old.Region, n.Region)
 		}
 		before := old.internalAddr()
 		if n.ID != "" {
@@ -128,14 +138,19 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 		}
 		old.Port = cmp.Or(n.Port, old.Port)
 		if old.internalAddr() != before {
-			fmt.Fprintf(notes, "Node %s moves from %s to %s. Only it needs its new files: the other nodes learn the address.\n", old.ID, before, old.internalAddr())
+			fmt.Fprintf(notes,
+				"Node %s moves from %s to %s. Only it needs its new files: the other nodes learn the address.\n",
+				old.ID, before, old.internalAddr())
 		}
 	}
+
 	order := p.regions()
-	if !slices.IsSortedFunc((&plan{Nodes: nodes}).regions(), func(a, b string) int {
-		return slices.Index(order, a) - slices.Index(order, b)
-	}) {
-		fmt.Fprintf(notes, "The regions keep their order: %s. \"phononctl region primary\" chooses another primary region.\n", strings.Join(order, ", "))
+	given := (&plan{Nodes: nodes}).regions()
+	byOrder := func(a, b string) int { return slices.Index(order, a) - slices.Index(order, b) }
+	if !slices.IsSortedFunc(given, byOrder) {
+		fmt.Fprintf(notes,
+			"The regions keep their order: %s. \"phononctl region primary\" chooses another primary region.\n",
+			strings.Join(order, ", "))
 	}
 	return nil
 }
@@ -146,9 +161,10 @@ func defaultID(host string, all []node) string {
 		return strings.NewReplacer(".", "-", ":", "-").Replace(host)
 	}
 	label, _, _ := strings.Cut(host, ".")
-	if slices.ContainsFunc(all, func(o node) bool {
+	ambiguous := slices.ContainsFunc(all, func(o node) bool {
 		return o.Hosts[0] != host && (o.ID == label || strings.HasPrefix(o.Hosts[0]+".", label+"."))
-	}) {
+	})
+	if ambiguous {
 		return host
 	}
 	return label
@@ -171,7 +187,10 @@ func (p *plan) remove(id string) error {
 
 // reservedSettings cannot be given with --set: init derives them from its other arguments, or they are secrets,
 // which do not belong on a command line.
-var reservedSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
+var reservedSettings = []string{
+	"node", "region", "regions", "cluster.", "gossip.",
+	"resp.listen", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key",
+}
 
 // set applies SETTING=VALUE. An empty value removes the setting.
 func (p *plan) set(assignment string) error {
@@ -182,6 +201,7 @@ func (p *plan) set(assignment string) error {
 	if name, ok := strings.CutPrefix(name, backupPrefix); ok {
 		return p.setBackup(name, value)
 	}
+
 	all := config.Settings()
 	at := slices.IndexFunc(all, func(s config.Setting) bool { return s.Key == name || s.Flag() == name })
 	if at < 0 {
@@ -191,9 +211,10 @@ func (p *plan) set(assignment string) error {
 	if key == "resp.advertise" {
 		return errors.New("--set: resp.advertise differs between nodes: use --client-address")
 	}
-	if slices.ContainsFunc(reservedSettings, func(own string) bool {
+	reserved := slices.ContainsFunc(reservedSettings, func(own string) bool {
 		return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own)
-	}) {
+	})
+	if reserved {
 		return fmt.Errorf("--set: %s is managed by init and cannot be set", key)
 	}
 	p.store(key, value)

@@ -47,6 +47,7 @@ func (p *plan) nodeConfig(n node) []byte {
 			settings[key] = addr
 		}
 	}
+
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "node: %q\nregion: %q\nregions:\n", n.ID, n.Region)
 	for _, region := range p.regions() {
@@ -125,11 +126,14 @@ func checkNodeDir(dir string, existing config.DataCheck) (warnings []string, err
 	if err != nil {
 		return nil, err
 	}
+
 	moved := path + ".check"
 	quoted := strconv.Quote(dir + "/") // paths in the file are quoted too
-	if err := os.WriteFile(moved, bytes.ReplaceAll(text, []byte(installDir+"/"), []byte(quoted[1:len(quoted)-1])), 0o600); err != nil {
+	relocated := bytes.ReplaceAll(text, []byte(installDir+"/"), []byte(quoted[1:len(quoted)-1]))
+	if err := os.WriteFile(moved, relocated, 0o600); err != nil {
 		return nil, err
 	}
+
 	warnings, err = config.Check([]string{"--config", moved}, nil, existing)
 	err = errors.Join(err, checkBackupConfig(dir))
 	names := strings.NewReplacer(moved, configFile, dir, installDir)

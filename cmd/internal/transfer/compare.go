@@ -38,6 +38,7 @@ func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
 	t.Skipped = slices.DeleteFunc(known.Skipped, func(k Keys) bool { // a new reason means keys that were written since
 		return slices.ContainsFunc(c.state.Tally.Skipped, func(old Keys) bool { return old.Reason == k.Reason })
 	})
+
 	err = c.eachBatch(ctx, p, items, func(batch []item) error {
 		found, err := c.compare(ctx, p.from.DB, batch)
 		if err != nil {
@@ -106,7 +107,9 @@ func compareValues(ours, theirs value) verdict {
 	a := remaining(ours.ttl, ours.at)
 	b := remaining(theirs.ttl, theirs.at)
 	switch {
-	case ours.kind == "" || a <= 0 || theirs.kind == noSuchKey: // noSuchKey means that the key is too long for the target, which the copy has reported
+	case ours.kind == "" || a <= 0:
+		return gone
+	case theirs.kind == noSuchKey: // the key is too long for the target, which the copy has reported
 		return gone
 	case theirs.kind == "" && a < tolerance:
 		return gone // the key expired in the target a moment earlier than in the source
@@ -179,6 +182,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	if err != nil {
 		return same, err
 	}
+
 	var lengths [2]int64
 	var values [2]value
 	for i, side := range []source{c.from, c.to} {
@@ -211,7 +215,9 @@ func (m *endpoint) same(ctx context.Context, db int, it item, at int64, elems []
 	case "list":
 		return cl.LRange(ctx, it.key, at, at+int64(len(elems))-1).Result()
 	}
-	p, step := cl.Pipeline(), 2
+
+	p := cl.Pipeline()
+	step := 2 // elements per member
 	var asked []redis.Cmder
 	for i := 0; i < len(elems); i += step {
 		switch it.kind {
@@ -227,6 +233,7 @@ func (m *endpoint) same(ctx context.Context, db int, it item, at int64, elems []
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	found := make([]string, 0, len(elems))
 	for i, cmd := range asked {
 		if err := cmd.Err(); errors.Is(err, redis.Nil) {

@@ -65,8 +65,8 @@ type Options struct {
 	// State is the path of the checkpoint file. If it is empty, an interrupted copy restarts from the
 	// beginning.
 	State string
-	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate of what the
-	// copy adds. An error ends the copy.
+	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate
+	// of what the copy adds. An error ends the copy.
 	Prepare func(context.Context, []Growth) error
 	// CheckCapacity, if not nil, is called with growing estimates while a streamed File is checked. An error ends the copy.
 	CheckCapacity func(context.Context, []Growth) error
@@ -128,8 +128,8 @@ func New(o Options) *Copier {
 	return &Copier{o: o, held: map[int][]string{}, parts: make([]atomic.Int64, o.Workers)}
 }
 
-// Run copies the functions and the keys, and then compares the keys. If it returns an error, the report covers the work until then. To
-// continue an interrupted copy, run a new Copier with the same options, which include the state file.
+// Run copies the functions and the keys, and then compares the keys. If it returns an error, the report covers the work
+// until then. To continue an interrupted copy, run a new Copier with the same options, which include the state file.
 func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	c.began = time.Now()
 	c.to, err = connect(ctx, c.o.To)
@@ -141,6 +141,7 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 			err = c.run(ctx)
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := Tally{Skipped: []Keys{}, Incomplete: []Keys{}, Differ: []Keys{}} // JSON shows [] rather than null
@@ -151,8 +152,10 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 			t.Skipped[i].Reason = reportHeld
 		}
 	}
+
 	filtered := c.o.Match != "" || c.o.Databases != nil
-	if none := t.Keys == t.Excluded && len(t.Skipped) == 0; err == nil && filtered && none && len(c.from.keyCounts()) > 0 {
+	none := t.Keys == t.Excluded && len(t.Skipped) == 0
+	if err == nil && filtered && none && len(c.from.keyCounts()) > 0 {
 		c.o.Log("warning: the filters select no key of the source")
 	}
 	return Report{
@@ -204,6 +207,7 @@ func (c *Copier) run(ctx context.Context) error {
 	if err := c.raiseTokens(ctx); err != nil {
 		return err
 	}
+
 	err := c.retry(ctx, func() (err error) {
 		c.libraries, err = c.copyFunctions(ctx)
 		return err
@@ -211,6 +215,7 @@ func (c *Copier) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if c.state.Phase == copying {
 		if err := c.walk(ctx, c.copyPage); err != nil {
 			return err
@@ -219,7 +224,9 @@ func (c *Copier) run(ctx context.Context) error {
 			return c.removeState()
 		}
 		c.mu.Lock()
-		c.state.Phase, c.state.Tally, c.state.Done = comparing, c.all.clone(), nil
+		c.state.Phase = comparing
+		c.state.Tally = c.all.clone()
+		c.state.Done = nil
 		c.mu.Unlock()
 	}
 	if err := c.walk(ctx, c.comparePage); err != nil {
@@ -230,7 +237,8 @@ func (c *Copier) run(ctx context.Context) error {
 
 // survey finds the selected databases that exist in the target, and the session-held locks in them.
 func (c *Copier) survey(ctx context.Context) error {
-	counts, total := c.from.keyCounts(), int64(0)
+	var total int64
+	counts := c.from.keyCounts()
 	if len(counts) == 0 {
 		c.o.Log("The source has no keys.")
 	}
@@ -239,6 +247,7 @@ func (c *Copier) survey(ctx context.Context) error {
 			c.o.Log(fmt.Sprintf("The source has no keys in database %d.", db))
 		}
 	}
+
 	for _, db := range slices.Sorted(maps.Keys(counts)) {
 		if !c.wantedDB(db) {
 			continue
@@ -257,6 +266,7 @@ func (c *Copier) survey(ctx context.Context) error {
 		c.dbs = append(c.dbs, db)
 		total += counts[db]
 	}
+
 	c.mu.Lock()
 	c.total = total
 	c.mu.Unlock()

@@ -48,6 +48,7 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 			return nil, err
 		}
 	}
+
 	for _, it := range p.keys {
 		if k := it.key; !c.wanted(k) {
 			t.Excluded++
@@ -57,6 +58,7 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 			keys = append(keys, it)
 		}
 	}
+
 	all, err := c.from.inspect(ctx, p.from.DB, keys)
 	items := all[:0]
 	for _, it := range all {
@@ -67,7 +69,8 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 		case !known:
 			t.skip("the target has no values of type "+it.kind, p.from.DB, it.key)
 		case it.kind == "string" && c.stringIsLong(ctx, p.from.DB, it):
-			t.skip(fmt.Sprintf("the string is longer than the %d bytes that the target takes", c.to.maxString()), p.from.DB, it.key)
+			reason := fmt.Sprintf("the string is longer than the %d bytes that the target takes", c.to.maxString())
+			t.skip(reason, p.from.DB, it.key)
 		case it.kind == "stream" && it.entry != nil && it.entry.DumpLen() > c.to.maxArg:
 			t.skip(c.reasonValueLong(), p.from.DB, it.key)
 		default:
@@ -96,7 +99,8 @@ func batches(items []item) (list [][]item) {
 	size := int64(0)
 	for i, it := range items {
 		if i == 0 || it.large || items[i-1].large || size+it.size > batchBytes {
-			list, size = append(list, items[i:i]), 0
+			list = append(list, items[i:i])
+			size = 0
 		}
 		last := len(list) - 1
 		list[last] = list[last][:len(list[last])+1]
@@ -116,10 +120,11 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		return err
 	}
 	at := time.Now()
+
 	p := c.to.db(c.target(db)).Pipeline()
 	sent := make([]*redis.StatusCmd, len(items))
 	sizes := make([]int, len(items))
-	oversized := []item(nil)
+	var oversized []item
 	for i, v := range values {
 		left := remaining(v.ttl, v.at)
 		if v.kind == "" || left <= 0 { // do not send 0: for RESTORE it means "never expires"
@@ -136,6 +141,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			}
 			continue
 		}
+
 		args := []any{"restore", items[i].key, 0, data}
 		if v.ttl >= 0 {
 			args[2] = left
@@ -153,8 +159,10 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	if err := send(ctx, p); err != nil {
 		return err
 	}
+
 	var busy []item
-	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency // without ABSTTL, the TTLs started only when the target received the values
+	// Without ABSTTL, the TTLs started only when the target received the values.
+	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency
 	p = c.to.db(c.target(db)).Pipeline()
 	for i, cmd := range sent {
 		if cmd == nil {
@@ -172,7 +180,8 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		case keyIsLong(err):
 			t.skip(reasonKeyLong, db, items[i].key)
 		case values[i].kind == "stream" && externalredis.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
-			t.skip("the target cannot read this stream: it is invalid, or the target has an older version", db, items[i].key)
+			t.skip("the target cannot read this stream: it is invalid, or the target has an older version",
+				db, items[i].key)
 		default:
 			return err
 		}
@@ -180,6 +189,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	if err := send(ctx, p); err != nil {
 		return err
 	}
+
 	for _, it := range oversized {
 		it.large = true
 		if err := c.copyLarge(ctx, db, it, t); err != nil {
@@ -231,6 +241,7 @@ func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) err
 	if err := send(ctx, p); err != nil {
 		return err
 	}
+
 	var busy []item
 	for i, it := range items {
 		n, err := there[i].Result()

@@ -57,12 +57,13 @@ type endpoint struct {
 func connect(ctx context.Context, s Server) (*endpoint, error) {
 	m := &endpoint{Server: s, clients: map[int]*redis.Client{}}
 	err := m.readInfo(ctx)
-	if late := net.Error(nil); errors.As(err, &late) && late.Timeout() {
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
 		return m, fmt.Errorf("%s %w", s.Name, ErrTimeout)
 	}
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", s.Name, err)
 	}
+
 	info := m.info
 	m.id = cmp.Or(s.ID, info["run_id"])
 	_, m.phonond = info["phonond_version"]
@@ -71,6 +72,7 @@ func connect(ctx context.Context, s Server) (*endpoint, error) {
 		n, _ := strconv.Atoi(part)
 		m.version = m.version*100 + n
 	}
+
 	first := m.db(0)
 	err = first.MemoryUsage(ctx, "phononctl").Err()
 	m.sizes = err == nil || errors.Is(err, redis.Nil)

@@ -70,7 +70,8 @@ func (f *fileSource) result(err error) error {
 const filePageBytes = 1 << 20
 
 func (f *fileSource) page(_ context.Context, at scanPosition) (items []item, cursor uint64, err error) {
-	db, size := f.Databases[at.DB], int64(0)
+	db := f.Databases[at.DB]
+	var size int64
 	err = f.Scan(at.DB, max(int64(at.Cursor), db.Start), f.asOf, func(e *rdbfile.Entry) bool {
 		items = append(items, item{key: e.Key, entry: e})
 		size += e.Size
@@ -150,10 +151,11 @@ func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 	return err
 }
 
-func (f *fileSource) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
+func (f *fileSource) readChunks(ctx context.Context, db int, it item, most int64, take chunkFunc) error {
 	if v, err := f.readTTL(ctx, db, it); err != nil || v.kind == "" {
 		return err
 	}
+
 	var chunk []string
 	at, size := int64(0), 0
 	flush := func() error {
@@ -166,12 +168,15 @@ func (f *fileSource) readChunks(ctx context.Context, db int, it item, most int64
 		size = 0
 		return err
 	}
+
 	err := f.Walk(it.entry, func(s string) error {
 		if it.kind == "string" {
 			return splitString(s, min(chunkBytes, most), take)
 		}
-		chunk, size = append(chunk, s), size+len(s)
-		if len(chunk)%2 == 0 && (len(chunk) >= chunkElements || size >= chunkBytes) { // never split a pair
+		chunk = append(chunk, s)
+		size += len(s)
+		full := len(chunk) >= chunkElements || size >= chunkBytes
+		if len(chunk)%2 == 0 && full { // never split a pair
 			return flush()
 		}
 		return nil
@@ -183,7 +188,7 @@ func (f *fileSource) readChunks(ctx context.Context, db int, it item, most int64
 }
 
 // splitString passes s to take in chunks of n bytes.
-func splitString(s string, n int64, take func(at int64, elems []string) error) error {
+func splitString(s string, n int64, take chunkFunc) error {
 	for at, end := int64(0), int64(len(s)); at < end; at += n {
 		if err := take(at, []string{s[at:min(at+n, end)]}); err != nil {
 			return err

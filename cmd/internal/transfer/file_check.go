@@ -36,6 +36,7 @@ func (c *Copier) openFile(ctx context.Context) (source, error) {
 	c.mu.Lock()
 	c.state.Phase = checking
 	c.mu.Unlock()
+
 	check := &fileCheck{Copier: c, now: now, nextCheck: firstEarlyCheck}
 	f, err := rdbfile.Open(ctx, c.o.File, c.o.File.Size(), rdbfile.Observer{
 		Entry: func(e *rdbfile.Entry) error {
@@ -46,15 +47,19 @@ func (c *Copier) openFile(ctx context.Context) (source, error) {
 	})
 	c.parts[0].Store(0)
 	if err == nil && check.invalid > 0 {
-		err = fmt.Errorf("the file has invalid values (%d); leave out their keys with --exclude to import the others:\n%w", check.invalid, errors.Join(check.defects...))
+		err = fmt.Errorf(
+			"the file has invalid values (%d); leave out their keys with --exclude to import the others:\n%w",
+			check.invalid, errors.Join(check.defects...))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("nothing was copied from %s: %w", c.o.File.Name(), err)
 	}
+
 	if f.Unverified {
 		c.o.Log("The file has no checksum, so damage inside a value cannot be detected.")
 	}
-	return &fileSource{File: f, file: c.o.File, target: c.to, asOf: now.UnixMilli(), sizes: check.sizes.keys}, c.findFileGaps(f)
+	from := &fileSource{File: f, file: c.o.File, target: c.to, asOf: now.UnixMilli(), sizes: check.sizes.keys}
+	return from, c.findFileGaps(f)
 }
 
 func (c *Copier) findFileGaps(f *rdbfile.File) error {
@@ -66,9 +71,12 @@ func (c *Copier) findFileGaps(f *rdbfile.File) error {
 	}
 	switch {
 	case f.AOFBase || namesAOFBase(c.o.File.Name()):
-		return c.refuseStale("the RDB data is the base of an append-only file, and lacks the writes since its last rewrite", rdbfile.AOFAdvice)
+		return c.refuseStale(
+			"the RDB data is the base of an append-only file, and lacks the writes since its last rewrite",
+			rdbfile.AOFAdvice)
 	case f.Trailing:
-		return c.refuseStale(fmt.Sprintf("other data follows the RDB data at offset %d", f.End), "check that it is a single RDB file")
+		why := fmt.Sprintf("other data follows the RDB data at offset %d", f.End)
+		return c.refuseStale(why, "check that it is a single RDB file")
 	}
 	return nil
 }
@@ -78,7 +86,8 @@ func (c *Copier) findFileGaps(f *rdbfile.File) error {
 func namesAOFBase(path string) bool {
 	path = strings.TrimSuffix(path, ".gz")
 	_, err := os.Stat(path + ".manifest")
-	return err == nil && strings.HasSuffix(path, ".aof") || aofBaseName.MatchString(path)
+	adopted := err == nil && strings.HasSuffix(path, ".aof")
+	return adopted || aofBaseName.MatchString(path)
 }
 
 var aofBaseName = regexp.MustCompile(`\.aof\.\d+\.base\.rdb$`)
@@ -117,9 +126,13 @@ func (c *fileCheck) capacity(ctx context.Context, e *rdbfile.Entry, size int64) 
 		unfinished = sampleOf(e, size/maxShrink)
 	}
 	total := c.sizes.total + unfinished.Bytes
-	if total < c.nextCheck || c.o.CheckCapacity == nil || !c.o.File.Streamed() || e != nil && !c.copies(e) {
+	if total < c.nextCheck || c.o.CheckCapacity == nil || !c.o.File.Streamed() {
 		return nil
 	}
+	if e != nil && !c.copies(e) {
+		return nil
+	}
+
 	c.nextCheck = 2 * total
 	growth, err := c.growth(ctx, append([]sampledKey{unfinished}, c.sizes.keys...))
 	if err != nil {

@@ -30,10 +30,11 @@ func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) 
 	case isPermanent(err) && strings.Contains(strings.ToLower(err.Error()), "unknown"): // FUNCTION was added in Redis 7.0
 		return nil, nil
 	case isPermanent(err):
-		return []Library{{"*", "the source rejected FUNCTION LIST: " + err.Error()}}, nil
+		return []Library{{Name: "*", Reason: "the source rejected FUNCTION LIST: " + err.Error()}}, nil
 	case err != nil || len(ours) == 0:
 		return nil, err
 	}
+
 	theirs, unlisted := c.to.libraries(ctx)
 	for _, l := range ours {
 		err, reason := unlisted, ""

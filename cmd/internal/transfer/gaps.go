@@ -23,7 +23,8 @@ func (c *Copier) addGap(format string, args ...any) {
 // would outlast a later import from a better source.
 func (c *Copier) refuseStale(why, advice string) error {
 	if !c.o.AllowStale {
-		return fmt.Errorf("nothing was copied from %s: %s: %s; --allow-partial imports it as it is", c.o.From.Name, why, advice)
+		return fmt.Errorf("nothing was copied from %s: %s: %s; --allow-partial imports it as it is",
+			c.o.From.Name, why, advice)
 	}
 	c.addGap("%s", why)
 	return nil
@@ -41,12 +42,15 @@ func (c *Copier) findServerGaps(ctx context.Context, m *endpoint) error {
 	case m.info["loading"] == "1":
 		return fmt.Errorf("nothing was copied: %s is still loading its data: try again when it has finished", m.Name)
 	case m.databases == nil:
-		return fmt.Errorf("nothing was copied: %s does not list its databases in INFO: if it is a proxy, name the Redis behind it", m.Name)
+		return fmt.Errorf(
+			"nothing was copied: %s does not list its databases in INFO: if it is a proxy, name the Redis behind it",
+			m.Name)
 	case m.unsynchronized():
 		if err := c.refuseStale(gapReplica, "wait until it is, or import from the master"); err != nil {
 			return err
 		}
 	}
+
 	indexes, err := m.db(0).FT_List(ctx).Result()
 	if err != nil && !externalredis.IsReply(err) {
 		return err
@@ -54,6 +58,7 @@ func (c *Copier) findServerGaps(ctx context.Context, m *endpoint) error {
 	if len(indexes) > 0 {
 		c.addGap("the search indexes %q are not copied", indexes)
 	}
+
 	if !m.cluster {
 		return nil
 	}
@@ -63,14 +68,19 @@ func (c *Copier) findServerGaps(ctx context.Context, m *endpoint) error {
 		others = []string{"CLUSTER NODES failed: " + err.Error()}
 	}
 	if len(others) > 0 {
-		c.addGap("the source is one shard of a Redis Cluster: also import from the other masters (%s)", strings.Join(others, ", "))
+		c.addGap("the source is one shard of a Redis Cluster: also import from the other masters (%s)",
+			strings.Join(others, ", "))
 	}
 	return nil
 }
 
 // otherMasters returns the addresses of the other nodes that have slots in a reply to CLUSTER NODES.
 func otherMasters(nodes string) (addrs []string) {
-	const address, flags, firstSlot = 1, 2, 8
+	const ( // the columns of a line
+		address   = 1
+		flags     = 2
+		firstSlot = 8
+	)
 	for line := range strings.Lines(nodes) {
 		if f := strings.Fields(line); len(f) > firstSlot && !strings.Contains(f[flags], "myself") {
 			addr, _, _ := strings.Cut(f[address], "@")

@@ -71,6 +71,7 @@ func (c *Copier) estimate(ctx context.Context) (keys []sampledKey, err error) {
 	if f, ok := c.from.(*fileSource); ok {
 		return f.sizes, nil
 	}
+
 	counts := c.from.keyCounts()
 	for _, db := range c.dbs {
 		sample, err := c.sample(ctx, db)
@@ -78,7 +79,8 @@ func (c *Copier) estimate(ctx context.Context) (keys []sampledKey, err error) {
 			return nil, err
 		}
 		scale := max(float64(counts[db])/float64(max(len(sample), 1)), 1)
-		items, err := c.from.inspect(ctx, db, slices.DeleteFunc(sample, func(it item) bool { return !c.wanted(it.key) }))
+		wanted := slices.DeleteFunc(sample, func(it item) bool { return !c.wanted(it.key) })
+		items, err := c.from.inspect(ctx, db, wanted)
 		if err != nil {
 			return nil, err
 		}
@@ -139,6 +141,7 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 	if noSuchDB(db.Ping(ctx).Err()) {
 		return nil, nil
 	}
+
 	p := db.Pipeline()
 	replies := make([]*redis.IntCmd, len(keys))
 	measure := c.o.Existing == Replace && c.to.sizes
@@ -152,8 +155,10 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	for i, k := range keys {
-		switch n, err := replies[i].Result(); {
+		n, err := replies[i].Result()
+		switch {
 		case keyIsLong(err):
 		case err != nil && !errors.Is(err, redis.Nil):
 			return nil, err

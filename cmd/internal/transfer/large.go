@@ -37,8 +37,10 @@ var (
 
 // copyLarge copies a value in chunks. The value appears under its key only once it is complete.
 func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error {
-	to, temp := c.to.db(c.target(db)), tempKey(it.key)
-	switch there, err := to.Exists(ctx, it.key).Result(); {
+	to := c.to.db(c.target(db))
+	temp := tempKey(it.key)
+	there, err := to.Exists(ctx, it.key).Result()
+	switch {
 	case keyIsLong(err):
 		t.skip(reasonKeyLong, db, it.key)
 		return nil
@@ -47,6 +49,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case there > 0 && c.o.Existing != Replace:
 		return c.resolveExisting(ctx, db, []item{it}, t)
 	}
+
 	size, err := c.build(ctx, db, it, temp)
 	if err == nil && size > 0 {
 		err = c.publish(ctx, db, it, temp)
@@ -54,6 +57,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	if err != nil {
 		to.Del(context.WithoutCancel(ctx), temp)
 	}
+
 	switch {
 	case err == nil && size == 0:
 		t.Gone++
@@ -65,7 +69,8 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case errors.Is(err, errBusy):
 		return c.resolveExisting(ctx, db, []item{it}, t)
 	case redis.HasErrorPrefix(err, "CROSSSLOT") || keyIsLong(err):
-		return c.copyWhole(ctx, db, []item{it}, t) // fall back to one RESTORE: a temporary key would be too long, or in another slot
+		// Fall back to one RESTORE: a temporary key would be too long, or in another slot.
+		return c.copyWhole(ctx, db, []item{it}, t)
 	default:
 		return err
 	}
@@ -100,7 +105,9 @@ func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size 
 			}
 			args = append(args, e)
 		}
-		p := c.to.db(c.target(db)).TxPipeline() // one transaction, so that the key has an expiry time even if this process is killed
+
+		// One transaction, so that the key has an expiry time even if this process is killed.
+		p := c.to.db(c.target(db)).TxPipeline()
 		there := p.Exists(ctx, temp)
 		p.Do(ctx, args...)
 		p.PExpire(ctx, temp, tempKeyTTL)
@@ -140,6 +147,7 @@ func (c *Copier) publish(ctx context.Context, db int, it item, temp string) erro
 	if err != nil {
 		return err
 	}
+
 	p := c.to.db(c.target(db)).TxPipeline()
 	switch {
 	case v.kind == "":
@@ -149,6 +157,7 @@ func (c *Copier) publish(ctx context.Context, db int, it item, temp string) erro
 	default:
 		p.Persist(ctx, temp)
 	}
+
 	var renamed *redis.BoolCmd
 	if c.o.Existing == Replace {
 		p.Rename(ctx, temp, it.key)

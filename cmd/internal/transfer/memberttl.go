@@ -20,8 +20,10 @@ type memberTTL struct {
 }
 
 var memberTTLs = []memberTTL{
-	{"hash", "hash fields", "HPTTL", 2, redis.Cmdable.HPTTL}, // Redis 7.4, Valkey 9
-	{"set", "set members", "SPTTL", 1, redis.Cmdable.SPTTL},  // Redis 8.12
+	// Redis 7.4, Valkey 9
+	{kind: "hash", members: "hash fields", command: "HPTTL", width: 2, query: redis.Cmdable.HPTTL},
+	// Redis 8.12
+	{kind: "set", members: "set members", command: "SPTTL", width: 1, query: redis.Cmdable.SPTTL},
 }
 
 // noteMemberTTLs counts the keys of a batch whose members lose their TTLs.
@@ -31,7 +33,9 @@ func (c *Copier) noteMemberTTLs(ctx context.Context, db int, batch []item, t *Ta
 		found, err := c.from.withMemberTTLs(ctx, db, how, items)
 		reason := how.members + " lose their TTLs"
 		if isPermanent(err) {
-			found, reason = items, fmt.Sprintf("%s lose any TTLs, which cannot be checked because the source rejected %s", how.members, how.command)
+			found = items
+			reason = fmt.Sprintf("%s lose any TTLs, which cannot be checked because the source rejected %s",
+				how.members, how.command)
 		} else if err != nil {
 			return err
 		}
@@ -49,7 +53,8 @@ func (m *endpoint) probeMemberTTLs(ctx context.Context) error {
 		if err != nil && !externalredis.IsReply(err) {
 			return err
 		}
-		if text := strings.ToLower(fmt.Sprint(err)); !strings.Contains(text, "unknown") && !strings.Contains(text, "support") {
+		text := strings.ToLower(fmt.Sprint(err))
+		if !strings.Contains(text, "unknown") && !strings.Contains(text, "support") {
 			m.expiring = append(m.expiring, how.kind)
 		}
 	}
@@ -65,7 +70,8 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 	}
 	if it := items[0]; it.large { // it is alone in its batch
 		err := m.readChunks(ctx, db, it, chunkBytes, func(_ int64, elems []string) (err error) {
-			if found, err = m.queryMemberTTLs(ctx, db, how, items, []value{{elems: elems}}); len(found) > 0 {
+			found, err = m.queryMemberTTLs(ctx, db, how, items, []value{{elems: elems}})
+			if len(found) > 0 {
 				return errFound
 			}
 			return err
@@ -75,6 +81,7 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 		}
 		return found, err
 	}
+
 	values, err := m.read(ctx, db, items, elementsOnly)
 	if err != nil {
 		return nil, err
@@ -83,7 +90,9 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 }
 
 // queryMemberTTLs returns the items in which one of the members in values has a TTL.
-func (m *endpoint) queryMemberTTLs(ctx context.Context, db int, how memberTTL, items []item, values []value) (found []item, err error) {
+func (m *endpoint) queryMemberTTLs(
+	ctx context.Context, db int, how memberTTL, items []item, values []value,
+) (found []item, err error) {
 	p := m.db(db).Pipeline()
 	replies := make([]*redis.IntSliceCmd, len(items))
 	for i, v := range values {
@@ -98,6 +107,7 @@ func (m *endpoint) queryMemberTTLs(ctx context.Context, db int, how memberTTL, i
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	for i, reply := range replies {
 		if reply == nil {
 			continue

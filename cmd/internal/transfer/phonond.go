@@ -21,7 +21,8 @@ import (
 // show reportHeld instead.
 const (
 	reasonHeld = "a session holds it, which ends in the source alone: whoever has it has to take it anew in the target"
-	reportHeld = "a session holds it, and sessions are not copied: the client has to acquire the lock, permit or reference again in the target"
+	reportHeld = "a session holds it, and sessions are not copied: the client has to acquire the lock, permit or " +
+		"reference again in the target"
 )
 
 // errReply is returned for a reply of an unexpected form.
@@ -66,7 +67,8 @@ func (m *endpoint) countKeys(ctx context.Context) error {
 // heldLocks returns the locks and semaphores of a database that sessions hold, sorted. They must not be copied: the
 // sessions do not exist in the target, so nothing would release the locks there.
 func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err error) {
-	for cursor := any("0"); ; {
+	cursor := any("0")
+	for {
 		page, err := m.db(db).Do(ctx, "lock.list", cursor, "count", pageKeys, "nottl").Slice()
 		if err != nil {
 			return nil, err
@@ -95,10 +97,12 @@ const resourcePrefix = "phonon_"
 var resourceSuffixes = []string{".nodelist", ".refcount", ".times_modified", ".completions"}
 
 func resourceOf(key string) (resource string, ok bool) {
-	if resource, ok = fsm.AggregatorOf(key); ok {
+	resource, ok = fsm.AggregatorOf(key)
+	if ok {
 		return resource, true
 	}
-	if resource, ok = strings.CutPrefix(key, resourcePrefix); !ok {
+	resource, ok = strings.CutPrefix(key, resourcePrefix)
+	if !ok {
 		return "", false
 	}
 	for _, s := range resourceSuffixes {
@@ -121,6 +125,7 @@ func (m *endpoint) referenced(ctx context.Context, db int, items []item) (map[st
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	held := map[string]bool{}
 	for _, it := range items {
 		r, ok := resourceOf(it.key)
@@ -150,12 +155,14 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the last fencing token of %s: %w", c.cluster.Name, err)
 	}
+
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
 	if externalredis.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
 		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w", c.to.Name, token, c.cluster.Name, err)
+		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w",
+			c.to.Name, token, c.cluster.Name, err)
 	}
 	return nil
 }
@@ -190,6 +197,7 @@ func (m *endpoint) probeToken(ctx context.Context, slots string) (int64, error) 
 	if _, err := fmt.Sscanf(slots, "%d-%d", &first, &last); err != nil {
 		return 0, fmt.Errorf("the reply to PHONON.REGIONS, with the slots %q, %w", slots, errReply)
 	}
+
 	c := m.db(0)
 	for n := 0; ; n++ {
 		key := fmt.Sprintf("{phononctl-%d}token", n)
@@ -200,6 +208,7 @@ func (m *endpoint) probeToken(ctx context.Context, slots string) (int64, error) 
 		if slot < first || slot > last {
 			continue
 		}
+
 		granted, err := c.Do(ctx, "lock.acquire", key, "phononctl", 1000).Slice()
 		if err != nil {
 			return 0, err

@@ -52,6 +52,7 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	for i, it := range items {
 		kind, err := types[i].Result()
 		if err != nil {
@@ -71,6 +72,7 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 	if m.sizes {
 		return items, nil
 	}
+
 	// Redis before 4.0 has no MEMORY USAGE: estimate the size from the length.
 	if err := send(ctx, p); err != nil {
 		return nil, err
@@ -113,6 +115,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
+
 	values := make([]value, len(items))
 	now := time.Now()
 	for i, it := range items {
@@ -127,11 +130,12 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 		if err == nil {
 			v.ttl, err = ttls[i].Result()
 		}
+		vanished := err == nil && (len(v.elems) == 0 || v.ttl == -2 || remaining(v.ttl, now) <= 0)
 		switch {
 		case keyIsLong(err):
 			values[i] = value{kind: noSuchKey, ttl: -1}
 			continue
-		case errors.Is(err, redis.Nil), err == nil && (len(v.elems) == 0 || v.ttl == -2 || remaining(v.ttl, now) <= 0):
+		case errors.Is(err, redis.Nil), vanished:
 			continue
 		case redis.HasErrorPrefix(err, "WRONGTYPE"):
 			return nil, errChanged
@@ -181,9 +185,11 @@ func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values
 	late := int64(0)
 	for i, v := range values {
 		if v.ttl >= 0 && v.kind != "" {
-			expiring, late = append(expiring, i), v.late
+			expiring = append(expiring, i)
+			late = v.late
 		}
 	}
+
 	for try := 0; try < clockTries && late > maxTTLLatency && len(expiring) > 0; try++ {
 		p := m.db(db).Pipeline()
 		ttls := make([]*redis.IntCmd, len(expiring))
@@ -199,13 +205,16 @@ func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values
 		if now.Sub(asked).Milliseconds() >= late {
 			continue
 		}
+
 		late = now.Sub(asked).Milliseconds()
 		for i, at := range expiring {
 			ttl, err := ttls[i].Result()
 			if err != nil {
 				return err
 			}
-			values[at].ttl, values[at].at, values[at].late = ttl, now, late
+			values[at].ttl = ttl
+			values[at].at = now
+			values[at].late = late
 			if ttl == -2 {
 				values[at] = value{} // the key has expired, or was deleted
 			}
@@ -221,23 +230,28 @@ const (
 	chunkElements = 2000
 )
 
-func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
-	c, how := m.db(db), externalredis.Types[it.kind]
+func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take chunkFunc) error {
+	c := m.db(db)
+	how := externalredis.Types[it.kind]
 	length, err := m.length(ctx, db, it)
 	if err != nil || length == 0 {
 		return err
 	}
+
 	count := min(chunkBytes, most)
 	if it.kind != "string" {
 		count = min(max(length*chunkBytes/max(it.size, 1), 1), chunkElements)
 	}
+
 	cursor := uint64(0)
-	for at := int64(0); ; {
+	at := int64(0)
+	for {
 		var elems []string
 		switch it.kind {
 		case "string":
-			text := ""
-			if text, err = c.GetRange(ctx, it.key, at, at+count-1).Result(); text != "" {
+			var text string
+			text, err = c.GetRange(ctx, it.key, at, at+count-1).Result()
+			if text != "" {
 				elems = []string{text}
 			}
 		case "list":
@@ -266,7 +280,12 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 				at += int64(len(elems))
 			}
 		}
-		if how.Scan != "" && cursor == 0 || how.Scan == "" && (len(elems) == 0 || at >= length) {
+
+		finished := len(elems) == 0 || at >= length
+		if how.Scan != "" {
+			finished = cursor == 0
+		}
+		if finished {
 			return ctx.Err()
 		}
 	}
@@ -274,8 +293,9 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 
 // value is the value of a key.
 type value struct {
-	kind  string    // the reply of TYPE, otherType or noSuchKey; empty: the key does not exist
-	elems []string  // for a hash: field, value, ...; for a sorted set: member, score, ...; for a stream: the texts of its entries
+	kind string // the reply of TYPE, otherType or noSuchKey; empty: the key does not exist
+	// For a hash: field, value, ...; for a sorted set: member, score, ...; for a stream: the texts of its entries.
+	elems []string
 	ttl   int64     // time to live in ms; -1 if the key does not expire
 	at    time.Time // when the reply with ttl arrived
 	late  int64     // how stale ttl may have been when it arrived, in ms
@@ -309,6 +329,7 @@ func (v value) dump(phonond bool) []byte {
 		w := rdb.Writer{B: rdb.RestorableStream([]byte(v.dumped))}
 		return w.Seal(rdb.OldVersion)
 	}
+
 	rdbType := rdbTypes[v.kind].redis
 	if phonond {
 		rdbType = rdbTypes[v.kind].phonond
@@ -317,6 +338,7 @@ func (v value) dump(phonond bool) []byte {
 	for _, e := range v.elems {
 		size += len(e) + 10
 	}
+
 	w := rdb.Writer{B: append(make([]byte, 0, size), rdbType)}
 	switch n := uint64(len(v.elems)); v.kind {
 	case "list", "set":
@@ -339,8 +361,8 @@ func (v value) dump(phonond bool) []byte {
 
 func appendScore(b []byte, text string, asBits bool) []byte {
 	f, _ := strconv.ParseFloat(text, 64)
-	f += 0
-	switch { // turns -0 into 0
+	f += 0 // turns -0 into 0
+	switch {
 	case asBits:
 		return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
 	case math.IsInf(f, 1):

@@ -55,13 +55,18 @@ func (t *Tally) skipAll(reason string, db int, keys int64) {
 	t.Skipped = count(t.Skipped, Keys{Reason: reason, Keys: keys, Examples: []string{name(db, "*")}})
 }
 
+// differences holds the reason in Tally.Differ for each verdict that is a difference.
+var differences = map[verdict]string{
+	missing:      "the target lacks the key",
+	different:    ReasonValuesDiffer,
+	differentTTL: "the times to live differ",
+}
+
 func (t *Tally) verdict(v verdict, db int, key string) {
 	if v != gone {
 		t.Compared++
 	}
-	if text := map[verdict]string{
-		missing: "the target lacks the key", different: ReasonValuesDiffer, differentTTL: "the times to live differ",
-	}[v]; text != "" {
+	if text := differences[v]; text != "" {
 		t.Differ = count(t.Differ, Keys{Reason: text, Keys: 1, Examples: []string{name(db, key)}})
 	}
 }

@@ -31,7 +31,7 @@ type source interface {
 	// readChunks reads a value in chunks and passes each to take, with its offset in elements (in bytes for a
 	// string). The argument most limits string chunks, in bytes. A member of a set, hash or sorted set may appear
 	// in two chunks.
-	readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error
+	readChunks(ctx context.Context, db int, it item, most int64, take chunkFunc) error
 	// length returns the number of elements of a value, or the length of a string.
 	length(ctx context.Context, db int, it item) (int64, error)
 	// readTTL returns a value without its elements.

@@ -86,12 +86,15 @@ func (c *Copier) open() error {
 	if err != nil {
 		return err
 	}
+
 	if f, ok := c.from.(*fileSource); ok {
 		s.AsOfMs = cmp.Or(s.AsOfMs, f.asOf)
 		f.asOf = s.AsOfMs
 	}
 	c.mu.Lock()
-	c.state, c.all, c.before = s, s.sum(), s.TookMs
+	c.state = s
+	c.all = s.sum()
+	c.before = s.TookMs
 	c.state.Run = rand.Text()
 	c.mu.Unlock()
 	return c.write() // fail now if the file cannot be written
@@ -110,12 +113,17 @@ func (c *Copier) loadState(fresh state) (state, error) {
 	if err == nil {
 		err = json.Unmarshal(data, &old)
 	}
+
 	why := ""
+	existed := func(k Keys) bool { return k.Reason == ErrExists.Error() }
 	switch {
 	case err != nil:
-		return fresh, fmt.Errorf("%s cannot be read as the state file of a copy: remove it, or name another file with --state: %w", c.o.State, err)
+		return fresh, fmt.Errorf(
+			"%s cannot be read as the state file of a copy: remove it, or name another file with --state: %w",
+			c.o.State, err)
 	case old.Version != stateVersion:
-		return fresh, fmt.Errorf("the state file %s was written by another release of phononctl: continue with that release, or remove the file to start from the beginning", c.o.State)
+		return fresh, fmt.Errorf("the state file %s was written by another release of phononctl: continue with that release, or remove the file to start from the beginning",
+			c.o.State)
 	case old.Job.FromID != fresh.Job.FromID && c.o.File != nil:
 		why = "the file has other contents"
 	case old.Job.FromID != fresh.Job.FromID:
@@ -124,9 +132,7 @@ func (c *Copier) loadState(fresh state) (state, error) {
 		why = "the target is another server, or was restarted since"
 	case !old.Job.sameCopy(fresh.Job):
 		why = "the interrupted copy selected other keys or databases"
-	case c.o.Existing == Replace && slices.ContainsFunc(old.sum().Skipped, func(k Keys) bool {
-		return k.Reason == ErrExists.Error()
-	}):
+	case c.o.Existing == Replace && slices.ContainsFunc(old.sum().Skipped, existed):
 		why = "the interrupted copy skipped keys that exist in the target, which --replace has to overwrite"
 	default:
 		if keys := old.sum().Keys; keys > 0 {

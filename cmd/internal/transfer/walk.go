@@ -25,6 +25,7 @@ type page struct {
 func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Tally, error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	pages := make(chan page)
 	var workers, checkpointer sync.WaitGroup
 	for i := range c.parts {
@@ -45,11 +46,13 @@ func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Ta
 			}
 		})
 	}
+
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // the last checkpoint must follow the last page
 	checkpointer.Go(func() { c.checkpointLoop(working, cancel) })
 	if err := c.scan(ctx, pages); err != nil {
 		cancel(err)
 	}
+
 	close(pages)
 	workers.Wait()
 	stop()
@@ -66,6 +69,7 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 		done[d.From] = d.To
 	}
 	c.mu.Unlock()
+
 	var at scanPosition // a completed range may extend over several databases
 	for _, db := range c.dbs {
 		if at.DB < db {

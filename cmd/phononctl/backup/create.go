@@ -131,6 +131,7 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		Version:   status.Version,
 		TimeMs:    began.UnixMilli(),
 	}
+
 	v, err := j.retry(ctx, j.backupCommand("BEGIN"))
 	switch {
 	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
@@ -171,14 +172,17 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	case len(s.Missing) > 0 && !j.Partial:
 		return fmt.Errorf("%w for %s", ErrUnavailable, s.Lacks())
 	}
+
 	s.OriginID, _ = reply["origin"].(string)
 	token, _ := reply["token"].(int64)
-	s.Token, s.Warnings = uint64(token), stringList(reply["warnings"])
+	s.Token = uint64(token)
+	s.Warnings = stringList(reply["warnings"])
 	m, err := j.readMetadata(ctx, reply)
 	if err != nil {
 		return err
 	}
 	s.setMetadata(m)
+
 	defer j.keepAlive(ctx, waiting...)()
 	return j.write(ctx, w, fileVersion, s, func(out *writer) error {
 		for ; len(waiting) > 0; waiting = waiting[1:] {
@@ -242,7 +246,8 @@ func (j *Job) copyGroup(ctx context.Context, out *writer, s *Summary, g groupRea
 	}
 	name := g.Group.Group
 	summary := GroupSummary{Group: g.Group}
-	for next := j.fetch(ctx, g.Reader, 1); ; {
+	next := j.fetch(ctx, g.Reader, 1)
+	for {
 		got := <-next
 		switch {
 		case got.err != nil:
@@ -253,7 +258,8 @@ func (j *Job) copyGroup(ctx context.Context, out *writer, s *Summary, g groupRea
 		}
 		next = j.fetch(ctx, g.Reader, got.number+1) // prefetch the next block
 
-		if err := got.block.Count(&summary.BackupCounts); err != nil { // fail the backup now, because a restore would reject this block
+		// Fail the backup now, because a restore would reject this block.
+		if err := got.block.Count(&summary.BackupCounts); err != nil {
 			return fmt.Errorf("region %s: %w", name, err)
 		}
 		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(summary.Keys), Total: g.Keys})
@@ -309,7 +315,8 @@ func (j *Job) fetch(ctx context.Context, reader string, number int) <-chan fetch
 				got.block = fsm.Block(text)
 				break
 			}
-			if !errors.Is(got.err, client.ErrUnknownOutcome) && !errors.Is(got.err, client.ErrNotApplied) || ctx.Err() != nil {
+			transient := errors.Is(got.err, client.ErrUnknownOutcome) || errors.Is(got.err, client.ErrNotApplied)
+			if !transient || ctx.Err() != nil {
 				break
 			}
 		}

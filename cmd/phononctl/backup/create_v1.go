@@ -7,7 +7,8 @@ import (
 	"io"
 )
 
-var errMoving = errors.New("keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
+var errMoving = errors.New(
+	"keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
 
 // createV1 backs up a cluster without PHONON.BACKUP BEGIN, in the format that its release reads. It opens one group after
 // the other, so it needs all of them, and no key may move meanwhile. why tells why BEGIN is unavailable.
@@ -18,7 +19,8 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 	case err != nil:
 		return err
 	case len(places.Unreachable) > 0:
-		return fmt.Errorf("group %s has no reachable leader, and all groups are needed because %s", places.Unreachable[0], why)
+		return fmt.Errorf("group %s has no reachable leader, and all groups are needed because %s",
+			places.Unreachable[0], why)
 	case !places.Still:
 		return errMoving
 	}
@@ -26,6 +28,7 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 	if err != nil {
 		return err
 	}
+
 	s.Warnings = []string{"the backup has no users, settings or placement rules, because " + why}
 	return j.write(ctx, w, 1, s, func(out *writer) error {
 		for _, name := range groups {
@@ -43,6 +46,7 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 				return err
 			}
 		}
+
 		after, err := admin.Places(ctx)
 		if err == nil && (!after.Still || after.Move != places.Move || after.Slots != places.Slots) {
 			return errMoving

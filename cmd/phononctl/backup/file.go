@@ -143,24 +143,36 @@ type reader struct {
 func newReader(in io.Reader) (r *reader, h Header, err error) {
 	r = &reader{r: bufio.NewReaderSize(in, 1<<20), sum: xxhash.New()}
 	start := make([]byte, len(magic)+1)
-	switch err := r.read(start); {
+	err = r.read(start)
+	switch {
 	case err != nil && !errors.Is(err, ErrFile):
 		return nil, h, err
 	case r.n == 0:
 		return nil, h, fmt.Errorf("%w: it is empty", ErrFile)
-	case bytes.HasPrefix(start, []byte{0x1f, 0x8b}), bytes.HasPrefix(start, []byte{0x28, 0xb5, 0x2f, 0xfd}), bytes.HasPrefix(start, []byte("\xfd7zX")), bytes.HasPrefix(start, []byte("BZh")):
+	case isCompressed(start):
 		return nil, h, errors.New("it is compressed: unpack it first, or into a pipe")
 	case bytes.HasPrefix(start, []byte("REDIS")), bytes.HasPrefix(start, []byte("VALKE")):
 		return nil, h, errors.New("it is an RDB file: use \"phononctl import --from FILE\"")
 	case err != nil || string(start[:len(magic)]) != magic:
 		return nil, h, fmt.Errorf("%w: unrecognized file header", ErrFile)
 	case start[len(magic)] < 1 || start[len(magic)] > fileVersion:
-		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports up to %d: use a newer release", ErrVersion, start[len(magic)], fileVersion)
+		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports up to %d: use a newer release",
+			ErrVersion, start[len(magic)], fileVersion)
 	}
-	if err = r.json(&h); start[len(magic)] == 1 && len(h.Warnings) == 0 {
+
+	err = r.json(&h)
+	if start[len(magic)] == 1 && len(h.Warnings) == 0 {
 		h.Warnings = []string{"the backup has no users, settings or placement rules, because an older phononctl wrote it"}
 	}
 	return r, h, err
+}
+
+// isCompressed reports whether a file starts with the magic number of gzip, zstd, xz or bzip2.
+func isCompressed(start []byte) bool {
+	return bytes.HasPrefix(start, []byte{0x1f, 0x8b}) ||
+		bytes.HasPrefix(start, []byte{0x28, 0xb5, 0x2f, 0xfd}) ||
+		bytes.HasPrefix(start, []byte("\xfd7zX")) ||
+		bytes.HasPrefix(start, []byte("BZh"))
 }
 
 func (r *reader) read(b []byte) error {
@@ -226,7 +238,8 @@ func (r *reader) each(to parts) error {
 			}
 		case partBlock, partFunctions:
 			var b []byte
-			if b, err = r.string(); err == nil && kind == partBlock {
+			b, err = r.string()
+			if err == nil && kind == partBlock {
 				err = to.block(b)
 			} else if err == nil {
 				err = to.functions(b)

@@ -68,7 +68,8 @@ func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
 
 // readMetadata completes the metadata in a reply to PHONON.BACKUP BEGIN.
 func (j *Job) readMetadata(ctx context.Context, reply map[string]any) (m metadata, err error) {
-	m.Users, m.Settings = stringMap(reply["users"]), stringMap(reply["settings"])
+	m.Users = stringMap(reply["users"])
+	m.Settings = stringMap(reply["settings"])
 	users, err := j.users(ctx)
 	if err != nil && !denied(err) { // the reply has a warning about the denial
 		return m, fmt.Errorf("users: %w", err)
@@ -87,12 +88,14 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 	case j.WithUsers || s.MetadataCounts == MetadataCounts{}:
 		return s.metadata, nil
 	}
-	switch status, err := j.Client.Admin().Status(ctx); {
+	status, err := j.Client.Admin().Status(ctx)
+	switch {
 	case err != nil && !denied(err):
 		return metadata{}, err
 	case status.ClusterID != s.ClusterID:
 		return s.metadata, nil
 	}
+
 	const reason = "the backup is of this cluster, which keeps its own unless you add --with-users"
 	for _, r := range s.metadata.Rules {
 		a.skipRule(r, reason)
@@ -159,6 +162,7 @@ func (j *Job) restoreRules(ctx context.Context, id string, rules []client.Place,
 	case len(reasons) != len(rules):
 		return false, errUnexpected
 	}
+
 	for i, reason := range reasons {
 		if reason != "" {
 			a.skipRule(rules[i], reason)
@@ -177,7 +181,8 @@ func (j *Job) restoreUsersAndSettings(ctx context.Context, m metadata, a *Applie
 		if name == "notify-keyspace-events" {
 			value = strings.ReplaceAll(value, "m", "") // release 0.4.0 stored this class, which had no effect
 		}
-		switch _, err := j.Client.Do(ctx, "CONFIG", "SET", name, value); {
+		_, err := j.Client.Do(ctx, "CONFIG", "SET", name, value)
+		switch {
 		case denied(err) || redis.HasErrorPrefix(err, "Unknown option"):
 			a.skip("setting", name, err.Error())
 		case err != nil:

@@ -72,9 +72,12 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 	if grant || !fsm.RestoreCovers(p.prefix, key) {
 		return false
 	}
+
 	held := p.held[fsm.KeyName{DB: i.DB, Key: key}]
 	inUse := p.inUse[fsm.KeyName{DB: i.DB, Key: name}]
-	if inUse && !ofResource || (inUse || held) && i.Lock {
+	valueInUse := inUse && !ofResource
+	lockInUse := (inUse || held) && i.Lock
+	if valueInUse || lockInUse {
 		p.skipped[name] = true
 	}
 	return !held && !inUse
@@ -87,7 +90,8 @@ func (p *plan) compare(ctx context.Context) error {
 		return err
 	}
 	for _, group := range groups {
-		for cursor, more := "", true; more; more = cursor != "" {
+		cursor := ""
+		for {
 			v, err := p.pacedStep(ctx, "COMPARE", group, p.prefix, cursor)
 			if err != nil {
 				return fmt.Errorf("region %s: %w", group, err)
@@ -95,6 +99,9 @@ func (p *plan) compare(ctx context.Context) error {
 			page := replyMap(v)
 			cursor, _ = page["cursor"].(string)
 			p.addPresent(group, page)
+			if cursor == "" {
+				break
+			}
 		}
 	}
 	return nil
@@ -108,6 +115,7 @@ func (p *plan) addPresent(region string, page map[string]any) {
 		p.place(region, int(db)).Deleted += int(deleted)
 	}
 	p.growth[region] -= bytes
+
 	for _, key := range stringList(page["held"]) {
 		i := fsm.BackupItem{DB: int(db), Key: []byte(key)}
 		p.held[fsm.KeyName{DB: i.DB, Key: key}] = true
@@ -139,6 +147,7 @@ func (p *plan) addBlock(ctx context.Context, b fsm.Block) error {
 	if err != nil {
 		return err
 	}
+
 	now := time.Now().UnixMilli()
 	for n, i := range items {
 		p.sent[regions[n]] += int64(len(i.Raw))
@@ -238,9 +247,11 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 	if f, ok := file.(interface{ Streamed() bool }); !ok || !f.Streamed() {
 		return p.addBlock
 	}
+
 	next := int64(firstEarlyCheck)
 	return func(ctx context.Context, b fsm.Block) error {
-		err, total := p.addBlock(ctx, b), int64(0)
+		err := p.addBlock(ctx, b)
+		var total int64
 		for region, sent := range p.sent {
 			total += max(sent, p.growth[region])
 		}
@@ -248,7 +259,8 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 			return err
 		}
 		next = 2 * total
-		if err = p.checkAnyPlacement(ctx, total); redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+		err = p.checkAnyPlacement(ctx, total)
+		if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
 			return fmt.Errorf("the first %d MiB of the backup are already too much: %w", total>>20, err)
 		}
 		return err
@@ -260,7 +272,8 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 func (p *plan) checkAnyPlacement(ctx context.Context, total int64) error {
 	groups, err := p.groups(ctx)
 	for _, group := range groups {
-		if _, err = p.step(ctx, "CAPACITY", group, total/int64(len(groups))); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+		_, err = p.step(ctx, "CAPACITY", group, total/int64(len(groups)))
+		if !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
 			break
 		}
 	}

@@ -19,10 +19,11 @@ import (
 
 // Replacement is the result of an in-place restore or its dry run.
 type Replacement struct {
-	Summary  Summary `json:"backup"`
-	Places   []Place `json:"places"`
-	Kept     int     `json:"kept"`               // locks and phonon resources left unchanged because clients hold them
-	Repeated bool    `json:"repeated,omitempty"` // this run repeats an earlier release's interrupted restore, which left keys missing
+	Summary Summary `json:"backup"`
+	Places  []Place `json:"places"`
+	Kept    int     `json:"kept"` // locks and phonon resources left unchanged because clients hold them
+	// This run repeats an earlier release's interrupted restore, which left keys missing.
+	Repeated bool `json:"repeated,omitempty"`
 	// Skipped names the phonon resources whose values were not restored because processes are using them.
 	Skipped []string `json:"skipped,omitempty"`
 	Saved   string   `json:"saved,omitempty"` // the file with the previous keys
@@ -36,13 +37,15 @@ type Replacement struct {
 var ErrCommitted = errors.New("the restore is committed")
 
 // ErrRecovered is returned if a group was recovered during an in-place restore, which may thus be incomplete.
-var ErrRecovered = errors.New("a group was recovered during the restore, and may have kept its old keys: run the restore again")
+var ErrRecovered = errors.New(
+	"a group was recovered during the restore, and may have kept its old keys: run the restore again")
 
 // ErrUsers is wrapped by errors that occur after all keys have been replaced.
 var ErrUsers = errors.New("the keys are restored, but not all users and settings")
 
 // ErrRolledBack is returned if something other than this job aborted an in-place restore before its commit.
-var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, a group was recovered, or another restore has taken over")
+var ErrRolledBack = errors.New(
+	"the restore was cancelled, its lease has expired, a group was recovered, or another restore has taken over")
 
 const (
 	// renewEvery is the lease renewal interval, well below the lease duration.
@@ -65,20 +68,27 @@ type replacement struct {
 // If Replace returns an error, no key has changed unless pending is true. In that case the outcome is unknown,
 // or the error wraps [ErrCommitted], [ErrRecovered] or [ErrUsers]. The cluster always completes or rolls back the
 // replacement of keys unaided.
-func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, pending bool, err error) {
+func (j *Job) Replace(
+	ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error,
+) (_ Replacement, pending bool, err error) {
 	began := time.Now()
 	r := &replacement{plan: j.newPlan(prefix, true), id: rand.Text(), file: file}
-	if err = r.check(ctx); err == nil && !dry {
+	err = r.check(ctx)
+	if err == nil && !dry {
 		pending, err = r.run(ctx, save)
 	}
 	if err == nil && !dry && j.WithUsers {
 		r.Applied = new(Applied)
 		if err = j.restoreUsersAndSettings(ctx, r.Summary.metadata, r.Applied); err != nil {
-			pending, err = true, fmt.Errorf("%w: %v", ErrUsers, err)
+			pending = true
+			err = fmt.Errorf("%w: %v", ErrUsers, err)
 		}
 	}
+
 	r.Skipped = slices.Sorted(maps.Keys(r.skipped))
-	r.Places, r.Kept, r.TookMs = r.sortedPlaces(), r.kept, time.Since(began).Milliseconds()
+	r.Places = r.sortedPlaces()
+	r.Kept = r.kept
+	r.TookMs = time.Since(began).Milliseconds()
 	return r.Replacement, pending, err
 }
 
@@ -97,6 +107,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
+
 	r.Summary, err = r.verify(ctx, r.file, r.counter(r.file))
 	if err != nil {
 		return err
@@ -105,17 +116,23 @@ func (r *replacement) check(ctx context.Context) (err error) {
 		return fmt.Errorf("the backup is partial, and --replace would delete what it lacks: %s\n"+
 			"Restore it into an empty cluster, and copy keys from there with \"phononctl import\"", r.Summary.Lacks())
 	}
+
 	s, err := r.State(ctx)
 	if err != nil {
 		return err
 	}
 	r.Repeated = s.Partial()
 	if r.prefix != "" && len(r.places)+len(r.sent)+r.kept == 0 && !r.Repeated {
-		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: --prefix is a literal prefix, not a pattern", r.prefix)
+		return fmt.Errorf(
+			"neither the backup nor the cluster has a key that begins with %q: --prefix is a literal prefix, not a pattern",
+			r.prefix)
 	}
+
 	r.closedBy = s.ID
-	if err = r.checkCapacity(ctx); redis.HasErrorPrefix(err, errPrefixNoCapacity) {
-		return fmt.Errorf("%w\nThe backup is staged alongside the existing keys. Free up capacity, raise the limit, or restore in parts with --prefix", err)
+	err = r.checkCapacity(ctx)
+	if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+		return fmt.Errorf("%w\nThe backup is staged alongside the existing keys. Free up capacity, raise the limit, or restore in parts with --prefix",
+			err)
 	}
 	return err
 }
@@ -131,13 +148,16 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 		case redis.HasErrorPrefix(failed, errPrefixCommitted): // the commit succeeded, and only its reply was lost
 		case redis.HasErrorPrefix(err, errPrefixEnded):
 			return false, ErrRolledBack
-		case failed == nil || redis.HasErrorPrefix(failed, errPrefixEnded) || redis.HasErrorPrefix(failed, errPrefixNoRestore):
+		case failed == nil, redis.HasErrorPrefix(failed, errPrefixEnded),
+			redis.HasErrorPrefix(failed, errPrefixNoRestore):
 			return false, err
 		default:
 			return sent, err
 		}
 	}
-	switch s, err := r.await(ctx); {
+
+	s, err := r.await(ctx)
+	switch {
 	case err != nil:
 		return true, fmt.Errorf("%w, but not complete yet: %w", ErrCommitted, err)
 	case s.Doubtful == r.id:
@@ -152,6 +172,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 		return nil, err
 	}
 	defer r.keepRenewing(ctx)()
+
 	number := 0
 	stage := func(items []fsm.BackupItem) error {
 		number++
@@ -173,6 +194,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := r.step(ctx, "FENCE", r.id); err != nil {
 		return nil, err
 	}
@@ -182,6 +204,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 			return err
 		})
 	}
+
 	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
 	if functions != nil && r.prefix == "" {
 		commit = append(commit, functions)

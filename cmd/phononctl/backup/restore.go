@@ -22,7 +22,9 @@ func (j *Job) Verify(ctx context.Context, in io.Reader) (Summary, error) {
 }
 
 // verify is like Verify, but also passes each valid block to visit.
-func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Context, fsm.Block) error) (s Summary, err error) {
+func (j *Job) verify(
+	ctx context.Context, in io.Reader, visit func(context.Context, fsm.Block) error,
+) (s Summary, err error) {
 	began := time.Now()
 	r, h, err := newReader(in)
 	if err != nil {
@@ -47,19 +49,22 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 				return fmt.Errorf("%w: it has keys without a group", ErrFile)
 			}
 			if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
-				return fmt.Errorf("%w: corrupt near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
+				return fmt.Errorf("%w: corrupt near byte %d: %s",
+					ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
 			}
 			j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
 			return cmp.Or(ctx.Err(), visit(ctx, b))
 		},
 	})
+
 	if err == nil {
 		if _, high := fsm.TokensAbove(s.token(began)); high != nil {
 			err = fmt.Errorf("the backup cannot be restored: %w", high)
 		}
 	}
 	s.setMetadata(r.metadata)
-	s.Bytes, s.TookMs = r.n, time.Since(began).Milliseconds()
+	s.Bytes = r.n
+	s.TookMs = time.Since(began).Milliseconds()
 	return s, err
 }
 
@@ -101,16 +106,22 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	if err != nil {
 		return r, false, err
 	}
-	began, id := time.Now(), rand.Text()
+
+	began := time.Now()
+	id := rand.Text()
 	if _, err := j.Client.Do(ctx, "PHONON.RESTORE", "BEGIN", id, r.token(began)); err != nil {
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
 	if len(rules) > 0 {
 		if err := j.placeAndCheck(ctx, file, id, rules, p, &r.Applied); err != nil {
-			ended := redis.HasErrorPrefix(err, errPrefixEnded) || redis.HasErrorPrefix(err, errPrefixNoCapacity) && j.cancel(ctx, id) == nil
+			ended := redis.HasErrorPrefix(err, errPrefixEnded)
+			if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+				ended = j.cancel(ctx, id) == nil
+			}
 			return r, !ended, err
 		}
 	}
+
 	functions, err := j.load(ctx, file, id, &r)
 	if err == nil {
 		err = j.sendSource(ctx, id, r.Header)
@@ -143,8 +154,11 @@ func (j *Job) measure(ctx context.Context, file io.Reader) (s Summary, p *plan, 
 	return s, p, err
 }
 
-// placeAndCheck restores rules, and then checks the capacity, because they decide which regions need it. p is from [Job.measure].
-func (j *Job) placeAndCheck(ctx context.Context, file io.ReadSeeker, id string, rules []client.Place, p *plan, a *Applied) error {
+// placeAndCheck restores rules, and then checks the capacity, because they decide which regions need it. p is from
+// [Job.measure].
+func (j *Job) placeAndCheck(
+	ctx context.Context, file io.ReadSeeker, id string, rules []client.Place, p *plan, a *Applied,
+) error {
 	added, err := j.restoreRules(ctx, id, rules, a)
 	if err != nil || p == nil {
 		return err
@@ -167,6 +181,7 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 		j.progress.Store(&Progress{Phase: "restoring", Done: r.Restored, Total: r.Keys()})
 		return err
 	}
+
 	var last []fsm.Block
 	functions, err = eachBlock(file, func(b fsm.Block) error {
 		items, err := b.Items()
@@ -182,6 +197,7 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 	if err != nil {
 		return nil, err
 	}
+
 	for _, b := range last {
 		items, err := b.Items()
 		if err == nil {

@@ -36,9 +36,11 @@ func (j *Job) step(ctx context.Context, args ...any) (any, error) {
 
 // retry sends an idempotent command, and repeats it while nodes or leaders are unavailable.
 func (j *Job) retry(ctx context.Context, args []any) (any, error) {
-	for deadline := time.Now().Add(retryFor); ; {
+	deadline := time.Now().Add(retryFor)
+	for {
 		v, err := j.Client.Do(ctx, args...)
-		transient := errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) && !redis.HasErrorPrefix(err, "MISCONF")
+		refusedForNow := errors.Is(err, client.ErrNotApplied) && !redis.HasErrorPrefix(err, "MISCONF")
+		transient := errors.Is(err, client.ErrUnknownOutcome) || refusedForNow
 		if !transient || !j.reached.Load() || time.Now().After(deadline) || !poll.Sleep(ctx, retryEvery) {
 			if err == nil {
 				j.reached.Store(true)
@@ -67,9 +69,10 @@ func (j *Job) groups(ctx context.Context) (names []string, err error) {
 
 // State describes the cluster's running or interrupted restore.
 type State struct {
-	ID       string // id of the restore that shuts clients out; empty if there is none
-	InPlace  string // id of the in-place restore; empty if there is none
-	Doubtful string // id of the last in-place restore that may be incomplete, because a group was recovered after its commit
+	ID      string // id of the restore that shuts clients out; empty if there is none
+	InPlace string // id of the in-place restore; empty if there is none
+	// Id of the last in-place restore that may be incomplete, because a group was recovered after its commit.
+	Doubtful string
 	Advice   string // what an operator can do
 }
 

@@ -58,6 +58,7 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 	if len(m.Users)+len(m.ConfiguredPasswords) == 0 {
 		return nil
 	}
+
 	names := slices.Sorted(maps.Keys(m.Users))
 	var operator any
 	present, err := j.users(ctx)
@@ -72,6 +73,7 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 	} else if err != nil {
 		return fmt.Errorf("users: %w", err)
 	}
+
 	for _, name := range names {
 		rules, reason := rulesToRestore(name, m.user(name), present[name], operator == name)
 		if reason != "" {
@@ -82,7 +84,8 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 		for _, rule := range rules {
 			args = append(args, rule)
 		}
-		switch _, err := j.Client.Do(ctx, args...); {
+		_, err := j.Client.Do(ctx, args...)
+		switch {
 		case denied(err) || redis.HasErrorPrefix(err, "Error in ACL SETUSER"):
 			a.skip("user", name, err.Error())
 		case err != nil:
@@ -103,7 +106,8 @@ func (j *Job) checkDefaultLogin(ctx context.Context, m metadata, a *Applied) err
 	case m.user(defaultUser).nopass && !users[defaultUser].nopass:
 		a.skip("password", defaultUser, "in the backup it needs no password, but this cluster requires one")
 	case len(without(m.ConfiguredPasswords, users[defaultUser].hashes)) > 0:
-		a.skip("password", defaultUser, "the old cluster had another resp.password. If clients use it, add it as a line of resp.password_file on all nodes")
+		a.skip("password", defaultUser,
+			"the old cluster had another resp.password. If clients use it, add it as a line of resp.password_file on all nodes")
 	}
 	return nil
 }

@@ -81,7 +81,8 @@ func (d *decoder) advance(n int, err error) {
 	} else if err != nil {
 		d.err = err
 	} else if d.progress != nil && d.offset-d.reported >= progressBytes {
-		d.reported, d.err = d.offset, d.progress()
+		d.reported = d.offset
+		d.err = d.progress()
 	}
 }
 
@@ -134,7 +135,8 @@ func (d *decoder) bytes(n uint64) []byte {
 // checkStreamed fails if a string of n bytes is too long to be read whole.
 func (d *decoder) checkStreamed(n uint64) {
 	if d.end == unknownSize && n > maxStreamed {
-		d.fail("a length is %d, beyond the limit of %d for a pipe or a gzip file: the data is damaged, or has to be unpacked into a file", n, maxStreamed)
+		d.fail("a length is %d, beyond the limit of %d for a pipe or a gzip file: the data is damaged, or has to be unpacked into a file",
+			n, maxStreamed)
 	}
 }
 
@@ -212,7 +214,8 @@ func (d *decoder) blob() []byte {
 func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 	const lzf = 3
 	n, encoded := d.lengthOrEncoding()
-	switch start := d.mark; {
+	start := d.mark
+	switch {
 	case !encoded && n > uint64(limit):
 		d.skip(n)
 		return nil, int64(n)
@@ -223,7 +226,8 @@ func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 		b := strconv.AppendInt(nil, signed(d.Uint(width), width), 10)
 		return b, int64(len(b))
 	case n == lzf:
-		packed, whole := d.Count(), d.Number()
+		packed := d.Count()
+		whole := d.Number()
 		var r rdb.Reader
 		var b []byte
 		d.mark = start
@@ -264,7 +268,8 @@ func (d *decoder) skipLZF(n uint64) (whole uint64) {
 		if size == 7 {
 			size += d.Uint(1)
 		}
-		if back := (c&31)<<8 | d.Uint(1); back >= whole && d.offset <= end {
+		back := (c&31)<<8 | d.Uint(1)
+		if back >= whole && d.offset <= end {
 			d.skip(uint64(end - d.offset))
 			return 0
 		}

@@ -1,5 +1,5 @@
-// Package rdbfile reads the RDB files of Redis and Valkey. It holds one small value in memory at a time, and
-// reads a large one element by element. See rdb.h and rdb.c in either server.
+// Package rdbfile reads the RDB files of Redis and Valkey for package transfer. It holds one small value in memory at a
+// time, and reads a large one element by element. See rdb.h and rdb.c in either server.
 package rdbfile
 
 import (
@@ -114,6 +114,7 @@ func Open(ctx context.Context, r io.ReaderAt, size int64, o Observer) (*File, er
 	if err := f.readHeader(); err != nil {
 		return nil, err
 	}
+
 	d := f.decoder(headerLen, size)
 	d.checking = true
 	finished := d.offset
@@ -128,8 +129,10 @@ func Open(ctx context.Context, r io.ReaderAt, size int64, o Observer) (*File, er
 			db.Start = d.selected
 		}
 		f.Databases[e.DB] = Database{Keys: db.Keys + 1, Start: db.Start, End: e.End}
-		finished, d.err = e.End, o.Entry(e)
+		finished = e.End
+		d.err = o.Entry(e)
 	}
+
 	if err := cmp.Or(ctx.Err(), d.err); err != nil {
 		return nil, err
 	}
@@ -144,13 +147,17 @@ var otherFormats = []struct {
 	prefixes []string
 	advice   string
 }{
-	{[]string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zX", "BZh", "PK\x03\x04", "\x04\x22\x4d\x18"}, "it is compressed: unpack it first, or into a pipe"},
-	{[]string{"*", "#TS:", "file "}, "it is an append-only file: " + AOFAdvice},
-	{[]string{"PHBK"}, `it is a backup of phonond: use "phononctl restore"`},
+	{
+		prefixes: []string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zX", "BZh", "PK\x03\x04", "\x04\x22\x4d\x18"},
+		advice:   "it is compressed: unpack it first, or into a pipe",
+	},
+	{prefixes: []string{"*", "#TS:", "file "}, advice: "it is an append-only file: " + AOFAdvice},
+	{prefixes: []string{"PHBK"}, advice: `it is a backup of phonond: use "phononctl restore"`},
 }
 
 // AOFAdvice says how to import an append-only file. Without the option, Redis ignores the file and starts empty.
-const AOFAdvice = `start "redis-server --appendonly yes --dir DIR" on a copy of the directory that contains appendonlydir or appendonly.aof, and import from that server`
+const AOFAdvice = `start "redis-server --appendonly yes --dir DIR" on a copy of the directory that contains ` +
+	`appendonlydir or appendonly.aof, and import from that server`
 
 func (f *File) readHeader() error {
 	b := make([]byte, headerLen)
@@ -164,6 +171,7 @@ func (f *File) readHeader() error {
 			return &Error{Offset: 0, Reason: other.advice}
 		}
 	}
+
 	magic, newest := "REDIS", newestRedis
 	f.valkey = strings.HasPrefix(header, "V")
 	if f.valkey {
@@ -180,7 +188,8 @@ func (f *File) readHeader() error {
 	case f.version > newest:
 		return &Error{
 			Offset: int64(len(magic)),
-			Reason: fmt.Sprintf("RDB version %d is newer than %d, the last that this phononctl reads: upgrade it, or import from the running server", version, newest),
+			Reason: fmt.Sprintf("RDB version %d is newer than %d, the last that this phononctl reads: upgrade it, or import from the running server",
+				version, newest),
 		}
 	}
 	return nil
@@ -188,13 +197,15 @@ func (f *File) readHeader() error {
 
 // checkTrailer checks what follows the last entry, where d is.
 func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
-	end, stored := d.offset, uint64(0)
+	end := d.offset
+	var stored uint64
 	if f.version >= checksumSince {
 		stored = d.Uint(8)
 		if d.err != nil {
 			return d.err
 		}
 	}
+
 	buf := make([]byte, min(1<<20, end))
 	for at := int64(0); at < end; at += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), end-at)]
@@ -207,13 +218,16 @@ func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 	if !f.Unverified && stored != f.Checksum {
 		return &Error{
 			Offset: end,
-			Reason: fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged", stored, f.Checksum),
+			Reason: fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged",
+				stored, f.Checksum),
 		}
 	}
+
 	f.End = d.offset
 	rest, err := io.ReadAll(io.LimitReader(d.in, maxPadding+1))
 	text := bytes.Trim(rest, "\x00 \t\r\n")
-	eofMark := len(text) == eofMarkLen && len(bytes.Trim(text, "0123456789abcdef")) == 0 // "redis-cli --rdb -" leaves the delimiter of a diskless transfer
+	// "redis-cli --rdb -" leaves the delimiter of a diskless transfer.
+	eofMark := len(text) == eofMarkLen && len(bytes.Trim(text, "0123456789abcdef")) == 0
 	f.Trailing = len(rest) > maxPadding || len(text) > 0 && !eofMark
 	f.AOFBase = f.AOFBase || f.preamble && f.Trailing
 	return err
@@ -227,7 +241,8 @@ func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
 	d.db = db
 	d.asOf = asOf
 	for d.offset < end {
-		if e, ok := d.next(); !ok || e.DB == db && !visit(e) {
+		e, ok := d.next()
+		if !ok || e.DB == db && !visit(e) {
 			break
 		}
 	}
@@ -280,7 +295,8 @@ const (
 // next returns the next entry. It returns false after the last one, and after an error.
 func (d *decoder) next() (*Entry, bool) {
 	expires := int64(NoExpiry)
-	for d.entry = nil; d.err == nil; {
+	d.entry = nil
+	for d.err == nil {
 		d.mark = d.offset
 		switch op := d.byte(); {
 		case d.err != nil, op == opEOF:
@@ -321,19 +337,10 @@ func (d *decoder) readRecord(op byte) {
 	case opFrequency:
 		d.byte()
 	case opAux:
-		const longest = 32
-		name, value := d.textUpTo(longest).s, d.textUpTo(longest).s
-		switch {
-		case !d.checking:
-		case name == "aof-base":
-			d.f.AOFBase = value == "1"
-		case name == "aof-preamble":
-			d.f.preamble = value == "1"
-		case name == "slot-info": // Valkey's form of opSlotInfo
-			d.f.Shard = true
-		}
+		d.readAux()
 	case rdb.Function:
-		if code := d.Text(); d.checking {
+		code := d.Text()
+		if d.checking {
 			d.f.Libraries = append(d.f.Libraries, code)
 		}
 	case opFunctionPreGA:
@@ -353,16 +360,37 @@ func (d *decoder) readRecord(op byte) {
 		if d.f.valkey {
 			d.fail("unknown opcode %d", op)
 		}
-		id := d.Number()
-		var fields []text
-		for n := d.Count(); n > 0 && d.err == nil; n-- {
-			fields = append(fields, d.textUpTo(math.MaxInt64))
-		}
-		if _, twice := d.f.templates[id]; d.checking && twice {
-			d.fail("hash template %d occurs twice", id)
-		} else if d.checking {
-			d.f.templates[id] = fields
-		}
+		d.readTemplate()
+	}
+}
+
+// readAux reads a name and a value that describe the file.
+func (d *decoder) readAux() {
+	const longest = 32
+	name := d.textUpTo(longest).s
+	value := d.textUpTo(longest).s
+	switch {
+	case !d.checking:
+	case name == "aof-base":
+		d.f.AOFBase = value == "1"
+	case name == "aof-preamble":
+		d.f.preamble = value == "1"
+	case name == "slot-info": // Valkey's form of opSlotInfo
+		d.f.Shard = true
+	}
+}
+
+// readTemplate reads the field names that several hashes share.
+func (d *decoder) readTemplate() {
+	id := d.Number()
+	var fields []text
+	for n := d.Count(); n > 0 && d.err == nil; n-- {
+		fields = append(fields, d.textUpTo(math.MaxInt64))
+	}
+	if _, twice := d.f.templates[id]; d.checking && twice {
+		d.fail("hash template %d occurs twice", id)
+	} else if d.checking {
+		d.f.templates[id] = fields
 	}
 }
 

@@ -70,7 +70,8 @@ const (
 func walkZiplist(b []byte, visit func(string)) bool {
 	r := rdb.Reader{B: b}
 	r.Bytes(8)
-	count, n := uint16(r.Uint(2)), 0
+	count := uint16(r.Uint(2))
+	n := 0
 	for ; !r.Bad && len(r.B) > 1; n++ {
 		zipLength(&r)
 		visit(ziplistElement(&r))
@@ -117,10 +118,12 @@ func ziplistElement(r *rdb.Reader) string {
 // marker. A value may be followed by unused bytes.
 func walkZipmap(b []byte, visit func(string)) bool {
 	r := rdb.Reader{B: b}
-	count, n := r.Uint(1), uint64(0)
+	count := r.Uint(1)
+	var n uint64
 	for ; !r.Bad && len(r.B) > 1; n++ {
 		visit(string(r.Bytes(zipLength(&r))))
-		length, unused := zipLength(&r), r.Uint(1)
+		length := zipLength(&r)
+		unused := r.Uint(1)
 		visit(string(r.Bytes(length)))
 		r.Bytes(unused)
 	}

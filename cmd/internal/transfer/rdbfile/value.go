@@ -303,6 +303,7 @@ func (d *decoder) readTemplateHash(rdbType byte) {
 		}
 		return
 	}
+
 	var fields []text
 	values := -1
 	d.unpack(listpack, 1, func(s []string) {
@@ -355,6 +356,7 @@ func (d *decoder) readStream(rdbType byte) {
 			}
 		}
 	})
+
 	for _, g := range s.Groups {
 		if _, err := g.Unowned(); err != nil {
 			d.reject("%v", err)
@@ -363,12 +365,17 @@ func (d *decoder) readStream(rdbType byte) {
 }
 
 func (d *decoder) skipArray() {
+	const ( // the tags of the elements
+		long    = 0
+		integer = 1
+		float   = 2
+		short   = 3
+	)
 	n := d.Count()
 	if hasCursor := d.Number(); hasCursor != 0 {
 		d.Number()
 	}
 	for ; n > 0 && d.err == nil; n-- {
-		const long, integer, float, short = 0, 1, 2, 3
 		d.Number() // the index
 		switch tag := d.Number(); tag {
 		case long, short:
@@ -383,7 +390,14 @@ func (d *decoder) skipArray() {
 
 // skipModuleData skips what a module has written: tagged fields, and an end marker.
 func (d *decoder) skipModuleData() {
-	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
+	const ( // the tags of the fields
+		end      = 0
+		signed   = 1
+		unsigned = 2
+		float    = 3
+		double   = 4
+		text     = 5
+	)
 	for d.err == nil {
 		switch tag := d.Number(); tag {
 		case end:
