@@ -1,0 +1,204 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// rowsAttempt is one attempt to store a generation. Once the claim is lost, the cluster refuses its commands.
+type rowsAttempt[K Key, V any] struct {
+	*storer[K, V]
+	rowsClaim
+	deadline *time.Timer
+	rejected []rejection
+}
+
+type rejection struct {
+	key string // the cell
+	err error
+}
+
+// readRow is a row with the cell of its key.
+type readRow[K Key, V any] struct {
+	cell string
+	row  Row[K, V]
+}
+
+// writeRows stores rows, or returns a rejection after undoing that. path names the half, if the rows are one.
+type writeRows[K Key, V any] func(rows []Row[K, V], path string) (rejection, err error)
+
+func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
+	if a.guard == nil {
+		return a.storeUnguarded(ctx)
+	}
+	positions, err := a.storeGuarded(ctx)
+	if err != nil {
+		return err
+	}
+	if a.positions != nil { // the cluster does not need them
+		positions = ""
+	}
+	return a.done(ctx, positions)
+}
+
+func (a *rowsAttempt[K, V]) done(ctx context.Context, positions string) error {
+	_, err := a.cluster.call(ctx, "AGG.DONE", a.token, positions)
+	if redis.HasErrorPrefix(err, "NOCLAIM") { // either an earlier attempt has succeeded, or the next claim repeats it
+		return nil
+	}
+	return err
+}
+
+// storeGuarded returns the sources' positions in the database. It reads the rows only while the guard is locked, so that
+// no other attempt is about to reject one of them.
+func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string, _ error) {
+	tx, stored, err := a.guard.begin(ctx, a.oldest)
+	if err != nil {
+		return "", err
+	}
+	defer tx.close(ctx)
+	if stored {
+		return tx.positions, nil
+	}
+
+	write := func(rows []Row[K, V], _ string) (rejection, err error) {
+		return tx.write(ctx, func() error { return a.o.Store(ctx, tx.Tx, rows) })
+	}
+	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
+		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
+			return err
+		}
+		// After the commit, a retry would skip them.
+		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) {
+			if r.err != nil {
+				return r.err
+			}
+		}
+		a.reportRejections()
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+
+	if a.positions != nil {
+		tx.positions = *a.positions
+	}
+	return tx.positions, tx.commit(ctx, a.fence)
+}
+
+// storeUnguarded passes the same rows with an idempotency key in every attempt, so rejections wait for the end.
+func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
+	var all []readRow[K, V]
+	err := a.eachPage(ctx, func(page []readRow[K, V]) error {
+		all = append(all, page...)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.cell, y.cell) })
+	err = a.bisect(all, "", func(rows []Row[K, V], path string) (rejection, err error) {
+		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
+		if path != "" {
+			key += ":" + path
+		}
+		err = a.o.StoreOnce(ctx, key, rows)
+		if errors.Is(err, errPermanent) {
+			return err, nil
+		}
+		return nil, err
+	})
+	if err != nil {
+		return err
+	}
+
+	if len(a.rejected) == 0 {
+		return a.done(ctx, "")
+	}
+	_, err = a.cluster.c.redis.TxPipelined(ctx, func(p redis.Pipeliner) error {
+		for _, args := range append(a.rejections(), []any{"AGG.DONE", a.cluster.schema.name, a.token, ""}) {
+			p.Do(ctx, args...)
+		}
+		return nil
+	})
+	if err == nil {
+		a.reportRejections()
+	}
+	return Classify(err)
+}
+
+// eachPage reads the generation. It rejects the rows that the types K and V cannot hold.
+func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
+	schema := a.cluster.schema
+	cursor := any("0")
+	for {
+		args := append([]any{a.token, cursor}, schema.fields...)
+		reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", args...))
+		if err != nil || len(reply) != 2 {
+			return cmp.Or(err, errBadReply)
+		}
+
+		cells, _ := reply[1].([]any)
+		page := make([]readRow[K, V], 0, len(cells)/(1+len(schema.columns)))
+		for cells := range slices.Chunk(cells, 1+len(schema.columns)) {
+			key, _ := cells[0].(string)
+			page = append(page, readRow[K, V]{cell: key})
+			if err := decodeRow(schema, cells, &page[len(page)-1].row); err != nil {
+				page = page[:len(page)-1]
+				a.rejected = append(a.rejected, rejection{key: key, err: err})
+			}
+		}
+
+		a.deadline.Reset(a.o.StoreTimeout)
+		if err := f(page); err != nil || reply[0] == "0" {
+			return err
+		}
+		cursor = reply[0]
+	}
+}
+
+// bisect writes rows. After a rejection, it halves them until it has found the rows at fault.
+func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writeRows[K, V]) error {
+	if len(page) == 0 {
+		return nil
+	}
+	rows := make([]Row[K, V], len(page)) // Store may change them
+	for i := range page {
+		rows[i] = page[i].row
+	}
+	a.deadline.Reset(a.o.StoreTimeout)
+	rejected, err := write(rows, path)
+	switch {
+	case err != nil || rejected == nil:
+		return err
+	case len(page) == 1:
+		a.rejected = append(a.rejected, rejection{key: page[0].cell, err: rejected})
+		return nil
+	}
+
+	if err := a.bisect(page[:len(page)/2], path+"0", write); err != nil {
+		return err
+	}
+	return a.bisect(page[len(page)/2:], path+"1", write)
+}
+
+func (a *rowsAttempt[K, V]) rejections() (commands [][]any) {
+	for _, r := range a.rejected {
+		commands = append(commands, []any{"AGG.REJECT", a.cluster.schema.name, a.token, r.key, errorCell(r.err)})
+	}
+	return commands
+}
+
+func (a *rowsAttempt[K, V]) reportRejections() {
+	a.cluster.report(fmt.Errorf("%w: %d rejected rows of %s, which \"phononctl records\" lists; the first: %w",
+		ErrDeadLetter, len(a.rejected), a.cluster.schema.name, a.rejected[0].err))
+	a.rejected = nil
+}

@@ -1,0 +1,105 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// A heartbeat is sent every TTL/heartbeatsPerTTL and times out after TTL/heartbeatTimeoutDivisor. That leaves
+// time for two retries over new connections, possibly to other nodes. Distance adds to both: see [Process.distance].
+const (
+	heartbeatsPerTTL        = 3
+	heartbeatTimeoutDivisor = 6
+	minHeartbeatTimeout     = 250 * time.Millisecond // exceeds a slow cross-region round trip
+	heartbeatBackoff        = 50 * time.Millisecond  // initial delay after a failed heartbeat; doubles each time
+	// connectTrips is how many round trips a connection needs before its first command: TCP's, PING and go-redis's.
+	connectTrips = 4
+)
+
+// distance estimates the round trip of the next connection for heartbeats. After repeated failures, only more distant
+// nodes may be left. The bound keeps one slow dial from using up the TTL.
+func (p *Process) distance(failures int) time.Duration {
+	measured := time.Duration(p.c.dialer.latency.Load())
+	return min(max(measured, time.Duration(failures-1)*p.o.TTL/32), p.o.TTL/8)
+}
+
+// keepAlive sends heartbeats until the process ends. It uses a dedicated connection, because the pool may be
+// exhausted.
+func (p *Process) keepAlive() {
+	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
+	perNode := max(limit/2, minHeartbeatTimeout) // dial timeout per node
+	trip := p.distance(0)
+	conn := p.c.newDedicatedConn(perNode+2*trip, 0)
+	failed := 0
+	connecting := connectTrips * trip
+	defer func() { conn.close() }()
+
+	backoff := heartbeatBackoff
+	wait := jitter(max(p.o.TTL/heartbeatsPerTTL-connecting, heartbeatBackoff))
+	for p.ctx.Err() == nil {
+		select {
+		case <-p.ctx.Done():
+			return
+		case <-time.After(wait):
+		case <-p.renewNow:
+		}
+
+		renew := p.heartbeat
+		if p.needsNewSession() {
+			renew = p.reopenSession
+		}
+		err := renew(conn, limit+trip+connecting)
+		if err == nil {
+			wait = jitter(p.o.TTL / heartbeatsPerTTL)
+			backoff = heartbeatBackoff
+			failed = 0
+			connecting = 0
+			continue
+		}
+
+		if isUnavailable(err) {
+			conn.close()
+			failed++
+			skip := 0 // the first node may be partitioned, so later dials start with other nodes
+			if failed%2 == 1 {
+				skip = (failed + 1) / 2
+			}
+			trip = p.distance(failed)
+			conn = p.c.newDedicatedConn(perNode+2*trip, skip)
+			connecting = connectTrips * trip
+		}
+		wait = jitter(backoff)
+		backoff = min(2*backoff, limit)
+	}
+}
+
+// heartbeat renews the session once. If the cluster reports lost grants, heartbeat first finds out which; only
+// then does the reply confirm the remaining grants.
+func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(p.ctx, limit)
+	defer cancel()
+	id, sent := p.ID(), p.c.now()
+	reply, err := numbers(conn.do(ctx, "SESSION.KEEPALIVE", id))
+	switch {
+	case err != nil:
+		return p.wrapSessionLost(id, err)
+	case len(reply) < 2:
+		return errBadReply
+	}
+
+	p.mu.Lock()
+	hasLosses := reply[1] > p.losses
+	mayHaveOrphans := time.Now().Before(p.orphansUntil)
+	p.mu.Unlock()
+	if hasLosses || mayHaveOrphans {
+		if err := p.reconcile(conn, max(limit, time.Second)); err != nil {
+			return err
+		}
+	}
+
+	p.mu.Lock()
+	p.losses = reply[1]
+	p.mu.Unlock()
+	p.confirm(sent)
+	return nil
+}
