@@ -14,6 +14,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/ledger"
 )
 
 // settings configure an experiment and its workers.
@@ -34,9 +35,10 @@ const never = time.Hour
 // experiment is one fault scenario, with its own workers, records and store. Experiments share a cluster.
 type experiment struct {
 	settings
-	id     string
-	ledger *ledger
-	began  time.Time
+	id       string
+	ledger   ledger.Ledger
+	database database
+	began    time.Time
 	// reach is called when a worker arrives at a fault injection point. If it returns a function, the worker is
 	// paused until that function returns. The connection is nil for database writes.
 	reach func(*worker, point, *connPair) (pause func())
@@ -57,7 +59,6 @@ func newExperiment(s settings) *experiment {
 	return &experiment{
 		settings: s,
 		id:       fmt.Sprint("Cell", experiments.Add(1)),
-		ledger:   newLedger(),
 		began:    time.Now(),
 		records:  map[string]struct{}{},
 	}
@@ -77,7 +78,7 @@ func (c *experiment) issue(records []string) (pairs []string) {
 	defer c.mu.Unlock()
 	for _, r := range records {
 		c.records[r] = struct{}{}
-		pairs = append(pairs, r, c.ledger.issue(r))
+		pairs = append(pairs, r, c.ledger.Issue(r))
 	}
 	return pairs
 }
@@ -211,7 +212,7 @@ func (c *experiment) run(ctx context.Context, scenario func(context.Context) err
 		return nil
 	})
 	c.writes.Wait()
-	v := c.ledger.verdict()
+	v := c.database.verdict(&c.ledger)
 	for _, err := range c.errs {
 		var stranded strandedError
 		switch {

@@ -90,7 +90,7 @@ func (c *experiment) seed(node *proctest.Node, records []string) error {
 			return err
 		}
 		payloads = append(payloads, payload)
-		c.ledger.merge(pair[1])
+		c.ledger.Acknowledge(pair[1])
 	}
 	return node.Fill(len(records), func(i int) (string, string) { return c.prefix() + records[i], string(payloads[i]) })
 }

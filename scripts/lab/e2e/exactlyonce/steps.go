@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/lab/e2e/ledger"
 )
 
 // The steps by which a client's cache merges an update into the cluster, and stores the result.
@@ -58,7 +59,7 @@ func (m message) point(prefix string) (p point, ok bool) {
 	case "REF.ACQUIRE":
 		p.name = stepAcquire
 	case "REF.MERGE":
-		if !eventPattern.MatchString(payload) {
+		if !ledger.IDPattern.MatchString(payload) {
 			p.name = stepProbe
 			return p, true
 		}
@@ -120,7 +121,7 @@ func (m message) write() (resource, payload string) {
 		return m.args[1], m.args[4]
 	}
 	for _, args := range m.multi {
-		if args[0] == "SET" && len(args) > 2 && eventPattern.MatchString(args[2]) {
+		if args[0] == "SET" && len(args) > 2 && ledger.IDPattern.MatchString(args[2]) {
 			return args[1], args[2]
 		}
 	}
@@ -142,5 +143,5 @@ func (m message) merged() []string {
 		return nil
 	}
 	_, payload := m.write()
-	return eventPattern.FindAllString(payload, -1)
+	return ledger.IDPattern.FindAllString(payload, -1)
 }

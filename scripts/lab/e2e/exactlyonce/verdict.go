@@ -4,78 +4,37 @@ package exactlyonce
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"sync"
+
+	"phonond/scripts/lab/e2e/ledger"
 )
 
-// eventPattern matches the event IDs, such as #17, in any client's serialized updates.
-var eventPattern = regexp.MustCompile(`#[0-9]+`)
-
-// ledger numbers the test's updates (events), acts as the workers' database, and checks the result.
-type ledger struct {
+// database stands in for the workers' database. The zero value is empty.
+type database struct {
 	mu          sync.Mutex
-	events      map[string]*event
-	order       []string
-	generations map[string]uint64 // generation (version number) of the last database write, by record
-	empty       []string          // records that were written to the store without any event
-	foreign     []string          // events that were stored in a record they were not issued for
+	stored      []ledger.Entry
+	generations map[string]uint64 // generation (version number) of the last write, by record
+	empty       []string          // records that were written without any event
 }
 
-// event tracks one numbered test update from its creation until it is stored.
-type event struct {
-	record   string
-	accepted bool // a worker has added the event to its cache without an error
-	merged   bool // a node has acknowledged a write (REF.MERGE or EXEC) that contains the event
-	orphaned bool // the event's worker was killed before a flush had returned
-	stored   int
-}
-
-func newLedger() *ledger {
-	return &ledger{events: map[string]*event{}, generations: map[string]uint64{}}
-}
-
-// issue creates a numbered test update (an event) for a record, and returns its ID.
-func (l *ledger) issue(record string) string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	id := fmt.Sprint("#", len(l.order)+1)
-	l.events[id] = &event{record: record}
-	l.order = append(l.order, id)
-	return id
-}
-
-func (l *ledger) accept(ids ...string) { l.mark(ids, func(e *event) { e.accepted = true }) }
-func (l *ledger) merge(ids ...string)  { l.mark(ids, func(e *event) { e.merged = true }) }
-func (l *ledger) orphan(ids ...string) { l.mark(ids, func(e *event) { e.orphaned = true }) }
-
-func (l *ledger) mark(ids []string, f func(*event)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, id := range ids {
-		if e := l.events[id]; e != nil {
-			f(e)
-		}
-	}
-}
-
-// store adds events to a record, unless the write's generation (version number) is not above the last one.
-func (l *ledger) store(record string, generation uint64, ids ...string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// store adds events to a record, unless the write's generation is not above the last one.
+func (d *database) store(record string, generation uint64, ids ...string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if len(ids) == 0 {
-		l.empty = append(l.empty, record)
+		d.empty = append(d.empty, record)
 	}
-	if generation <= l.generations[record] {
+	if generation <= d.generations[record] {
 		return
 	}
-	l.generations[record] = generation
+
+	if d.generations == nil {
+		d.generations = map[string]uint64{}
+	}
+	d.generations[record] = generation
 	for _, id := range ids {
-		if e := l.events[id]; e != nil && e.record == record {
-			e.stored++
-		} else {
-			l.foreign = append(l.foreign, id)
-		}
+		d.stored = append(d.stored, ledger.Entry{Record: record, ID: id})
 	}
 }
 
@@ -91,25 +50,26 @@ type verdict struct {
 	errors                 []string // worker crashes, and failures of the workload itself
 }
 
-// verdict checks the stored events. An event must be stored exactly once if it has reached the cluster, or if
-// it was added to the cache of a worker that was not killed before flushing. Any other event, such as one whose
-// Set was interrupted, may be stored at most once.
-func (l *ledger) verdict() verdict {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	v := verdict{events: len(l.order), empty: l.empty, foreign: l.foreign}
-	for _, id := range l.order {
-		switch e := l.events[id]; {
-		case e.stored > 1:
-			v.doubled = append(v.doubled, id)
-		case e.stored == 1:
-		case e.merged || e.accepted && !e.orphaned:
-			v.lost = append(v.lost, id)
-		case e.accepted:
-			v.unsent++
-		}
+// verdict compares the stored events with the ledger.
+func (d *database) verdict(l *ledger.Ledger) verdict {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := l.Check(d.stored)
+	return verdict{
+		events:  l.Len(),
+		unsent:  r.Unsent,
+		lost:    idsOf(r.Lost),
+		doubled: idsOf(r.Doubled),
+		foreign: idsOf(r.Foreign),
+		empty:   d.empty,
 	}
-	return v
+}
+
+func idsOf(entries []ledger.Entry) (ids []string) {
+	for _, e := range entries {
+		ids = append(ids, e.ID)
+	}
+	return ids
 }
 
 // violationKinds names the lists of [verdict.violations].

@@ -135,14 +135,14 @@ func (w *worker) read(stdout io.ReadCloser) {
 		case line == "interrupted\n":
 			close(w.interrupted)
 		case len(words) == 2 && words[0] == "accepted":
-			w.experiment.ledger.accept(words[1])
+			w.experiment.ledger.Accept(words[1])
 			w.mu.Lock()
 			w.cached = append(w.cached, words[1])
 			w.mu.Unlock()
 		case len(words) >= 4 && words[0] == "store":
 			generation, _ := strconv.ParseUint(words[3], 10, 64) // a malformed number becomes 0, so the write is ignored and its events are reported as lost
 			if w.experiment.noWait {
-				w.experiment.ledger.store(words[2], generation, words[4:]...)
+				w.experiment.database.store(words[2], generation, words[4:]...)
 			} else {
 				w.experiment.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
 			}
@@ -170,7 +170,7 @@ func (w *worker) store(id, record string, generation uint64, events []string) {
 		return
 	}
 	w.logf("stores generation %d of %s: %v", generation, record, events)
-	w.experiment.ledger.store(record, generation, events...)
+	w.experiment.database.store(record, generation, events...)
 	reach(true)
 	fmt.Fprintln(w.stdin, "stored", id) // the worker may have exited
 }
@@ -185,7 +185,7 @@ func (w *worker) inspect(m message) (pause func()) {
 	if w.experiment.noWait {
 		return nil
 	}
-	w.experiment.ledger.merge(m.merged()...)
+	w.experiment.ledger.Acknowledge(m.merged()...)
 	p, ok := m.point(w.experiment.prefix())
 	if !ok {
 		return nil
@@ -256,7 +256,7 @@ func (w *worker) kill() error {
 	err := w.destroy()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.experiment.ledger.orphan(w.cached...)
+	w.experiment.ledger.Orphan(w.cached...)
 	return err
 }
 

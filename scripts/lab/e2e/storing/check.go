@@ -4,19 +4,12 @@ package storing
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/scripts/lab/e2e/ledger"
 )
-
-// eventPattern matches the name of an event, also inside a payload.
-var eventPattern = regexp.MustCompile(`#\d+`)
-
-type event struct {
-	name, resource     string
-	sent, acknowledged time.Time
-}
 
 // row is a row of the table events.
 type row struct {
@@ -24,41 +17,45 @@ type row struct {
 	Stored          time.Time
 }
 
-// attempt identifies the record of an execution.
-type attempt struct{ resource, generation string }
-
-// ledger knows the events of a trial, and when workers tried to store them.
-type ledger struct {
-	mu       sync.Mutex
-	events   map[string]*event
-	attempts map[attempt][]time.Time
-	// Events acknowledged in this interval may be missing. Both are zero unless there was a recovery.
-	lossFrom, lossUntil time.Time
-}
-
 // violation is an error that waiting cannot cure.
 type violation struct{ error }
 
-func (l *ledger) issue(resource string) *event {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.events == nil {
-		l.events = map[string]*event{}
+// checkRows compares the database, and the events in dead letters, with the ledger. wrong is a [violation].
+func checkRows(l *ledger.Ledger, rows, dead []row) (missing, wrong error) {
+	var stored []ledger.Entry
+	for _, r := range slices.Concat(rows, dead) {
+		stored = append(stored, ledger.Entry{Record: r.Resource, ID: r.Event})
 	}
-	e := &event{name: fmt.Sprint("#", len(l.events)), resource: resource, sent: time.Now()}
-	l.events[e.name] = e
-	return e
+	result := l.Check(stored)
+
+	var bad []string
+	for _, e := range result.Foreign {
+		bad = append(bad, e.ID+" does not belong in "+e.Record)
+	}
+	for _, e := range result.Doubled {
+		bad = append(bad, e.ID+" is twice in "+e.Record)
+	}
+
+	const shown = 5
+	if lost := result.Lost; len(lost) > 0 {
+		missing = fmt.Errorf("%d acknowledged events are missing: %q", len(lost), lost[:min(len(lost), shown)])
+	}
+	if len(bad) > 0 {
+		wrong = violation{fmt.Errorf("%d rows are wrong: %q", len(bad), bad[:min(len(bad), shown)])}
+	}
+	return missing, wrong
 }
 
-func (l *ledger) acknowledge(events []*event) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range events {
-		e.acknowledged = time.Now()
-	}
+// attempt identifies the record of an execution.
+type attempt struct{ resource, generation string }
+
+// attemptLog knows when workers tried to store each record.
+type attemptLog struct {
+	mu       sync.Mutex
+	attempts map[attempt][]time.Time
 }
 
-func (l *ledger) try(a attempt, at time.Time) {
+func (l *attemptLog) try(a attempt, at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.attempts == nil {
@@ -68,7 +65,7 @@ func (l *ledger) try(a attempt, at time.Time) {
 }
 
 // mostAttempts returns the record that was tried most often within a minute, and how often.
-func (l *ledger) mostAttempts() (worst attempt, most int) {
+func (l *attemptLog) mostAttempts() (worst attempt, most int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for a, times := range l.attempts {
@@ -81,35 +78,4 @@ func (l *ledger) mostAttempts() (worst attempt, most int) {
 		}
 	}
 	return worst, most
-}
-
-// check compares the database, and the events in dead letters, with the ledger. wrong is a [violation].
-func (l *ledger) check(rows, dead []row) (missing, wrong error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var lost, bad []string
-	seen := map[string]bool{}
-	for _, r := range slices.Concat(rows, dead) {
-		switch e := l.events[r.Event]; {
-		case e == nil || e.resource != r.Resource:
-			bad = append(bad, r.Event+" does not belong in "+r.Resource)
-		case seen[r.Event]:
-			bad = append(bad, r.Event+" is twice in "+r.Resource)
-		}
-		seen[r.Event] = true
-	}
-	for _, e := range l.events {
-		excused := !e.acknowledged.Before(l.lossFrom) && e.acknowledged.Before(l.lossUntil)
-		if !e.acknowledged.IsZero() && !seen[e.name] && !excused {
-			lost = append(lost, e.name+" of "+e.resource)
-		}
-	}
-	const shown = 5
-	if len(lost) > 0 {
-		missing = fmt.Errorf("%d acknowledged events are missing: %q", len(lost), lost[:min(len(lost), shown)])
-	}
-	if len(bad) > 0 {
-		wrong = violation{fmt.Errorf("%d rows are wrong: %q", len(bad), bad[:min(len(bad), shown)])}
-	}
-	return missing, wrong
 }

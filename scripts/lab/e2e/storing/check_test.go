@@ -5,10 +5,12 @@ package storing
 import (
 	"testing"
 	"time"
+
+	"phonond/scripts/lab/e2e/ledger"
 )
 
 func TestLedgerFindsMissingAndWrongRows(t *testing.T) {
-	one, before, after := row{Resource: "a", Event: "#0"}, time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	one, before, after := row{Resource: "a", Event: "#1"}, time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	for name, tt := range map[string]struct {
 		rows, dead          []row
 		lossFrom, lossUntil time.Time
@@ -22,20 +24,21 @@ func TestLedgerFindsMissingAndWrongRows(t *testing.T) {
 		"lost":                   {missing: true},
 		"stored twice":           {rows: []row{one, one}, wrong: true},
 		"stored and dead":        {rows: []row{one}, dead: []row{one}, wrong: true},
-		"under another key":      {rows: []row{{Resource: "b", Event: "#0"}}, wrong: true},
+		"under another key":      {rows: []row{{Resource: "b", Event: "#1"}}, missing: true, wrong: true},
 		"invented":               {rows: []row{one, {Resource: "a", Event: "#7"}}, wrong: true},
 	} {
-		l := ledger{lossFrom: tt.lossFrom, lossUntil: tt.lossUntil}
-		l.acknowledge([]*event{l.issue("a")})
-		l.issue("a") // not acknowledged, so it may be missing
-		if missing, wrong := l.check(tt.rows, tt.dead); (missing != nil) != tt.missing || (wrong != nil) != tt.wrong {
+		var l ledger.Ledger
+		l.AllowLoss(tt.lossFrom, tt.lossUntil)
+		l.Acknowledge(l.Issue("a"))
+		l.Issue("a") // not acknowledged, so it may be missing
+		if missing, wrong := checkRows(&l, tt.rows, tt.dead); (missing != nil) != tt.missing || (wrong != nil) != tt.wrong {
 			t.Errorf("%s: missing: %v; wrong: %v", name, missing, wrong)
 		}
 	}
 }
 
 func TestLedgerCountsAttemptsInTheWorstMinute(t *testing.T) {
-	var l ledger
+	var l attemptLog
 	record, began := attempt{"a", "7"}, time.Now()
 	l.try(attempt{"a", "8"}, began)
 	for _, second := range []time.Duration{0, 50, 70, 100, 109, 111} {

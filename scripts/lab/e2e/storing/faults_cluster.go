@@ -65,8 +65,7 @@ func (t *trial) recovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.ledger.lossFrom = since
-	t.ledger.lossUntil = failed
+	t.ledger.AllowLoss(since, failed)
 	if err := t.feed(ctx, t.duration(5*time.Second), "open", "lost"); err != nil {
 		return err
 	}
@@ -74,7 +73,7 @@ func (t *trial) recovery(ctx context.Context) error {
 		return err
 	}
 	rows, err := t.rows(ctx)
-	t.notef("%d lost in a window of %.1f s", len(t.ledger.events)-len(rows), failed.Sub(since).Seconds())
+	t.notef("%d lost in a window of %.1f s", t.ledger.Len()-len(rows), failed.Sub(since).Seconds())
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/ledger"
 )
 
 const (
@@ -101,7 +102,7 @@ func (t *trial) outage(ctx context.Context) error {
 	if err := t.warmUp(ctx); err != nil {
 		return err
 	}
-	worst, attempts := t.ledger.mostAttempts()
+	worst, attempts := t.attempts.mostAttempts()
 	t.notef("at most %d attempts a minute", attempts)
 	// Without the servers' help, each worker backs off on its own.
 	if limit := attemptsPerMinute; attempts < 2 || attempts > limit && (t.jobs || attempts > limit*len(t.flags)) {
@@ -125,10 +126,10 @@ func (t *trial) slow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	waiting := len(t.ledger.events) - len(rows)
+	waiting := t.ledger.Len() - len(rows)
 	t.notef("%d were waiting", waiting)
 	if waiting <= len(rows) {
-		return fmt.Errorf("merging has waited for the database: it has %d of %d events", len(rows), len(t.ledger.events))
+		return fmt.Errorf("merging has waited for the database: it has %d of %d events", len(rows), t.ledger.Len())
 	}
 	return t.exec(ctx, "UPDATE delay SET seconds = 0")
 }
@@ -322,7 +323,7 @@ func (t *trial) awaitDeadLetters(ctx context.Context) (letters []attempt, _ erro
 			if err != nil || len(full.Elems) != 1 {
 				return errors.Join(err, fmt.Errorf("cannot inspect %s", describe(r)))
 			}
-			for _, name := range eventPattern.FindAllString(full.Elems[0].Field("payload").Str, -1) {
+			for _, name := range ledger.IDPattern.FindAllString(full.Elems[0].Field("payload").Str, -1) {
 				dead = append(dead, row{Resource: a.resource, Event: name})
 			}
 			letters = append(letters, a)
@@ -331,7 +332,7 @@ func (t *trial) awaitDeadLetters(ctx context.Context) (letters []attempt, _ erro
 		if err != nil {
 			return err
 		}
-		return errors.Join(t.ledger.check(rows, dead))
+		return errors.Join(checkRows(&t.ledger, rows, dead))
 	})
 	return letters, err
 }

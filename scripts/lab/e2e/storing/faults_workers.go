@@ -53,7 +53,7 @@ func (t *trial) hot(ctx context.Context) error {
 	var longest time.Duration
 	var oldest row
 	for _, r := range rows {
-		if d := r.Stored.Sub(t.ledger.events[r.Event].sent); d > longest {
+		if d := r.Stored.Sub(t.ledger.IssuedAt(r.Event)); d > longest {
 			longest, oldest = d, r
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/ledger"
 )
 
 // trial is a run of one scenario, with its own database.
@@ -26,7 +27,8 @@ type trial struct {
 	cluster  *proctest.Cluster  // the lab's, unless ownCluster is set
 	postgres *proctest.Postgres // the lab's, unless ownPostgres is set
 	fleets   []*fleet
-	ledger   ledger
+	ledger   ledger.Ledger
+	attempts attemptLog
 	newKeys  atomic.Int64
 
 	mu    sync.Mutex
@@ -99,7 +101,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return errors.Join(t.ledger.check(rows, nil))
+	return errors.Join(checkRows(&t.ledger, rows, nil))
 }
 
 func (t *trial) workers() (all []*worker) {
@@ -126,7 +128,7 @@ func (t *trial) notef(format string, args ...any) {
 }
 
 func (t *trial) summary() string {
-	return strings.Join(append([]string{fmt.Sprint(len(t.ledger.events), " events")}, t.notes...), "; ")
+	return strings.Join(append([]string{fmt.Sprint(t.ledger.Len(), " events")}, t.notes...), "; ")
 }
 
 func (t *trial) logs() string {
@@ -184,7 +186,7 @@ func (t *trial) awaitStored(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		missing, wrong := t.ledger.check(rows, nil)
+		missing, wrong := checkRows(&t.ledger, rows, nil)
 		if len(records) > 0 {
 			err = fmt.Errorf("%d records remain, such as %s", len(records), describe(records[0]))
 		}

@@ -36,7 +36,7 @@ type worker struct {
 	meter   *meter // counts the worker's traffic, if the trial is metered
 	replies chan string
 	log     tail
-	cached  []*event // added since the last flush
+	cached  []string // events added since the last flush
 }
 
 func (t *trial) startWorker(f *fleet, flags string) (err error) {
@@ -90,7 +90,7 @@ func (w *worker) read(stdout *os.File) {
 			continue
 		}
 		for words := strings.Fields(tried); len(words) >= 2; words = words[2:] {
-			w.trial.ledger.try(attempt{resource: words[0], generation: words[1]}, time.Now())
+			w.trial.attempts.try(attempt{resource: words[0], generation: words[1]}, time.Now())
 		}
 	}
 }
@@ -128,9 +128,9 @@ func (w *worker) must(ctx context.Context, command string) error { return w.expe
 func (w *worker) set(ctx context.Context, keys ...string) error {
 	command := "set"
 	for _, key := range keys {
-		e := w.trial.ledger.issue(w.fleet.resource(key))
-		w.cached = append(w.cached, e)
-		command += " " + key + " " + e.name
+		id := w.trial.ledger.Issue(w.fleet.resource(key))
+		w.cached = append(w.cached, id)
+		command += " " + key + " " + id
 	}
 	return w.must(ctx, command)
 }
@@ -143,7 +143,7 @@ func (w *worker) merge(ctx context.Context) (err error) {
 		err = w.must(ctx, "merge")
 	}
 	if err == nil {
-		w.trial.ledger.acknowledge(w.cached)
+		w.trial.ledger.Acknowledge(w.cached...)
 		w.cached = nil
 	}
 	return err
