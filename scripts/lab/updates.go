@@ -17,6 +17,7 @@ import (
 	"phonond/scripts/lab/e2e/aggregating"
 	"phonond/scripts/lab/e2e/exactlyonce"
 	"phonond/scripts/lab/e2e/storing"
+	"phonond/scripts/lab/e2e/trialenv"
 )
 
 // updates runs the experiments of package exactlyonce, and then the trials of the packages storing and
@@ -63,29 +64,25 @@ func updates(ctx context.Context, args []string) (err error) {
 	trials := 0
 	var failed error
 	// The names of experiments are known only after a run without faults, which a choice of trials need not wait for.
-	if !strings.Contains(*only, "storing") && !strings.Contains(*only, "aggregating") || strings.Contains(*only, "|") {
+	namesTrials := strings.Contains(*only, "storing") || strings.Contains(*only, "aggregating")
+	if !namesTrials || strings.Contains(*only, "|") {
 		experiments, failed = exactlyonce.Run(ctx, o)
 	}
+	env := trialenv.Options{
+		Source:  o.Clients.Source(),
+		Server:  o.Server,
+		Dir:     dir,
+		Only:    o.Only,
+		Short:   o.Short,
+		Timeout: o.Timeout,
+	}
 	if *clients == "" && ctx.Err() == nil {
-		trials, err = storing.Run(ctx, storing.Options{
-			Source:  o.Clients.Source(),
-			Server:  o.Server,
-			Dir:     dir,
-			Only:    o.Only,
-			Short:   o.Short,
-			Timeout: o.Timeout,
-		})
+		trials, err = storing.Run(ctx, env)
 	}
 	if *clients == "" && *servers == "" && ctx.Err() == nil {
-		n, aggregatingErr := aggregating.Run(ctx, aggregating.Options{
-			Source:  o.Clients.Source(),
-			Server:  o.Server,
-			Dir:     dir,
-			Only:    o.Only,
-			Short:   o.Short,
-			Timeout: o.Timeout,
-		})
-		trials, err = trials+n, errors.Join(err, aggregatingErr)
+		n, aggregatingErr := aggregating.Run(ctx, env)
+		trials += n
+		err = errors.Join(err, aggregatingErr)
 	}
 	if err = errors.Join(failed, err, ctx.Err()); err == nil && experiments+trials == 0 {
 		err = fmt.Errorf("%w: -only matches nothing", proctest.ErrUsage)

@@ -12,31 +12,17 @@ import (
 	"regexp"
 	"strings"
 
-	"phonond/scripts/harness/netns"
 	"phonond/scripts/harness/proctest"
 )
 
 // withClusterBroker calls use with a cluster of three nodes that has resp.close_on_outage set. Its outages kill all
 // nodes but the one at the plain address.
 func withClusterBroker(ctx context.Context, r *report, use func(*broker) error) error {
-	t := &testbed{mode: sentinelMode, sentinels: map[string]string{}}
-	dir, err := os.MkdirTemp(r.dir, "")
-	if err != nil {
-		return err
-	}
-	t.secrets, err = netns.NewSecrets(dir)
-	if err != nil {
-		return err
-	}
 	o := proctest.Options{
-		Program:  r.program,
-		Regions:  []proctest.Region{{Name: first, Nodes: 3}},
-		Host:     t.host,
-		Password: t.secrets.Password,
-		Flags:    []string{"--resp-close-on-outage=true"},
+		Regions: []proctest.Region{{Name: first, Nodes: 3}},
+		Flags:   []string{"--resp-close-on-outage=true"},
 	}
-	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
-		t.Cluster = c
+	return withTestbedOf(ctx, r, o, sentinelMode, false, func(t *testbed) error {
 		survivor := t.Nodes()[0]
 		others := t.Others(survivor)
 		b := &broker{programs: r.programs, password: t.secrets.Password, addr: survivor.RESP}

@@ -16,27 +16,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
-
-// Options select the trials, and what they run on.
-type Options struct {
-	Source  string         // root directory of the checkout
-	Server  string         // path of phonond
-	Dir     string         // an existing directory for binaries and data
-	Only    *regexp.Regexp // matches names such as aggregating/outage
-	Short   bool           // a few trials, with few and short faults
-	Timeout time.Duration  // after this time a worker counts as hung, and an event as lost
-}
 
 // lab is what all trials share.
 type lab struct {
-	Options
+	trialenv.Options
 	cluster  *proctest.Cluster
 	postgres *proctest.Postgres
 }
@@ -45,7 +33,7 @@ type lab struct {
 const parallel = 5
 
 // Run runs the selected trials, and returns their number.
-func Run(ctx context.Context, o Options) (selected int, err error) {
+func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
 	l := &lab{Options: o}
 	var plan []*trial
 	for _, k := range trials {
@@ -56,10 +44,10 @@ func Run(ctx context.Context, o Options) (selected int, err error) {
 	if len(plan) == 0 {
 		return 0, nil
 	}
-	if err := proctest.BuildFrom(ctx, filepath.Join(o.Source, "scripts/lab"), "./e2e/aggregating/worker", l.goWorker()); err != nil {
+	if err := l.BuildWorker(ctx, "aggregating"); err != nil {
 		return len(plan), err
 	}
-	l.cluster, err = l.startCluster(ctx)
+	l.cluster, err = l.StartCluster(ctx)
 	if err != nil {
 		return len(plan), err
 	}
@@ -91,30 +79,4 @@ func (t *trial) runAndReport(ctx context.Context) error {
 	}
 	fmt.Printf("%s aggregating/%s, %.0f s: %s\n", result, t.name, time.Since(began).Seconds(), t.summary())
 	return err
-}
-
-func (l *lab) goWorker() string { return filepath.Join(l.Dir, "aggregating-worker") }
-
-// region is the only region, and the name of the group that has the aggregators.
-const region = "lab"
-
-func (l *lab) startCluster(ctx context.Context) (*proctest.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
-	defer cancel()
-	dir, err := os.MkdirTemp(l.Dir, "cluster-")
-	if err != nil {
-		return nil, err
-	}
-	c, err := proctest.Start(ctx, proctest.Options{
-		Program: l.Server,
-		Dir:     dir,
-		Regions: []proctest.Region{{Name: region, Nodes: 3}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := proctest.Parallel(3, func(i int) error { return c.Nodes()[i].AwaitLatestFeatures(ctx) }); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
 
 const (
@@ -167,7 +168,7 @@ func (t *trial) recovery(ctx context.Context) error {
 		return err
 	}
 	t.earlyEnds += 2
-	for _, group := range []string{"system", region} {
+	for _, group := range []string{"system", trialenv.Region} {
 		if err := t.await(ctx, func() error {
 			_, err := survivor.Recover(group)
 			return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
 
 // kind describes a trial. When its scenario returns, the fault is over.
@@ -183,7 +184,7 @@ func killLeader(ctx context.Context, in *injection) error {
 	t := in.trial
 	var leader *proctest.Node
 	if err := t.await(ctx, func() error {
-		g, err := t.cluster.Nodes()[0].Group(region)
+		g, err := t.cluster.Nodes()[0].Group(trialenv.Region)
 		leader = t.cluster.Node(g.Leader)
 		if err == nil && leader == nil {
 			err = errors.New("the group has no leader")

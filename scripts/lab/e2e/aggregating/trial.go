@@ -49,7 +49,7 @@ type trial struct {
 func (t *trial) run(ctx context.Context) (err error) {
 	t.cluster = t.lab.cluster
 	if t.ownCluster {
-		t.cluster, err = t.startCluster(ctx)
+		t.cluster, err = t.StartCluster(ctx)
 		if err != nil {
 			return err
 		}

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -51,11 +49,7 @@ func (t *trial) newWorker(client string) (w *worker, err error) {
 
 func (w *worker) start() (err error) {
 	t, r := w.trial, &run{key: fmt.Sprint(w.client, "-", len(w.runs)), read: make(chan struct{})}
-	cmd := exec.Command(t.goWorker())
-	if w.client != "go" {
-		cmd = exec.Command("/usr/bin/python3", filepath.Join(t.Source, "scripts/lab/e2e/aggregating/worker/worker.py"), "-client", w.client)
-		cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(t.Source, "client/python"), "PYTHONDONTWRITEBYTECODE=")
-	}
+	cmd := t.WorkerCommand("aggregating", w.client)
 	cmd.Args = append(cmd.Args, "-addr", w.proxy.listener.Addr().String(), "-name", t.name, "-key", r.key,
 		"-database", t.postgres.URL(t.database()), "-every", fmt.Sprint(t.every.Seconds()))
 	stdout, out, err := os.Pipe()

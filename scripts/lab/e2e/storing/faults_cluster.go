@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
 
 // share leaves a generation of the key open: it has an acknowledged event of one worker, and the other worker has
@@ -79,7 +80,7 @@ func (t *trial) recovery(ctx context.Context) error {
 
 // recoverGroups returns the time after which the records' group may have lost writes.
 func (t *trial) recoverGroups(ctx context.Context, survivor *proctest.Node) (since time.Time, _ error) {
-	for _, group := range []string{"system", region} {
+	for _, group := range []string{"system", trialenv.Region} {
 		if err := t.await(ctx, func() error {
 			at, err := survivor.Recover(group)
 			if !at.IsZero() {

@@ -15,39 +15,26 @@ package storing
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
-
-// Options select the trials, and what they run on.
-type Options struct {
-	Source  string         // root directory of the checkout
-	Server  string         // path of phonond
-	Dir     string         // an existing directory for binaries and data
-	Only    *regexp.Regexp // matches names such as go/storing/outage
-	Short   bool           // one client for each trial, and short faults
-	Timeout time.Duration  // after this time a call counts as hung, and an event as lost
-}
 
 var clients = []string{"go", "python", "asyncio"}
 
 // lab is what all trials share.
 type lab struct {
-	Options
+	trialenv.Options
 	cluster  *proctest.Cluster
 	postgres *proctest.Postgres
 	jobs     bool // whether the servers keep attempts, backoff and dead letters, as the released ones do not
 }
 
 // Run runs the selected trials side by side, and returns their number.
-func Run(ctx context.Context, o Options) (selected int, err error) {
+func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
 	l := &lab{Options: o}
 	plan := l.plan()
 	if len(plan) == 0 {
@@ -93,12 +80,12 @@ func (l *lab) plan() (plan []*trial) {
 }
 
 func (l *lab) start(ctx context.Context) (err error) {
-	if err := proctest.BuildFrom(ctx, filepath.Join(l.Source, "scripts/lab"), "./e2e/storing/worker", l.goWorker()); err != nil {
+	if err := l.BuildWorker(ctx, "storing"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	l.cluster, err = l.startCluster(ctx)
+	l.cluster, err = l.StartCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -111,30 +98,6 @@ func (l *lab) start(ctx context.Context) (err error) {
 		l.cluster.Close()
 	}
 	return err
-}
-
-func (l *lab) goWorker() string { return filepath.Join(l.Dir, "storing-worker") }
-
-// region is the only region, and the name of the group that has the records.
-const region = "lab"
-
-func (l *lab) startCluster(ctx context.Context) (*proctest.Cluster, error) {
-	dir, err := os.MkdirTemp(l.Dir, "cluster-")
-	if err != nil {
-		return nil, err
-	}
-	c, err := proctest.Start(ctx, proctest.Options{
-		Program: l.Server,
-		Dir:     dir,
-		Regions: []proctest.Region{{Name: region, Nodes: 3}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := proctest.Parallel(3, func(i int) error { return c.Nodes()[i].AwaitLatestFeatures(ctx) }); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
 }
 
 // duration returns how long a fault lasts.

@@ -54,7 +54,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 	defer cancel()
 	t.cluster = t.lab.cluster
 	if t.ownCluster {
-		t.cluster, err = t.startCluster(starting)
+		t.cluster, err = t.StartCluster(starting)
 		if err != nil {
 			return err
 		}

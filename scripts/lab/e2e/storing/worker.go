@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -51,11 +49,7 @@ func (t *trial) startWorker(f *fleet, flags string) (err error) {
 		}
 		addrs = []string{w.meter.listener.Addr().String()}
 	}
-	cmd := exec.Command(t.goWorker())
-	if f.client != "go" {
-		cmd = exec.Command("/usr/bin/python3", filepath.Join(t.Source, "scripts/lab/e2e/storing/worker/worker.py"), "-client", f.client)
-		cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(t.Source, "client/python"), "PYTHONDONTWRITEBYTECODE=")
-	}
+	cmd := t.WorkerCommand("storing", f.client)
 	cmd.Args = append(cmd.Args, "-addrs", strings.Join(addrs, ","), "-collection", f.collection, "-database", t.postgres.URL(t.name))
 	cmd.Args = append(cmd.Args, strings.Fields(flags)...)
 	in, stdin, err := os.Pipe()
