@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -122,29 +121,4 @@ func (l Latencies) String() string {
 	}
 	at := func(q float64) time.Duration { return Quantile(l, q).Round(time.Microsecond) }
 	return fmt.Sprintf("p50 %v  p99 %v  p99.9 %v  max %v", at(0.5), at(0.99), at(0.999), at(1))
-}
-
-// MeasureDuring calls work while closed-loop clients, spread over addrs, each send command(client, i) for i =
-// 0, 1, ..., at least once. It returns the latencies of all commands, and fails on an error reply.
-func MeasureDuring(addrs []string, clients int, command func(client, i int) []string, work func() error) (Latencies, error) {
-	var over atomic.Bool
-	all := make([]Latencies, clients)
-	err := Parallel(clients+1, func(client int) error {
-		if client == clients {
-			defer over.Store(true)
-			return work()
-		}
-		c, err := Dial(addrs[client%len(addrs)])
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		for i := 0; err == nil && (i == 0 || !over.Load()); i++ {
-			args, began := command(client, i), time.Now()
-			_, err = c.Must(args...)
-			all[client] = append(all[client], time.Since(began))
-		}
-		return err
-	})
-	return slices.Concat(all...), err
 }

@@ -59,7 +59,8 @@ func parseSeq(tokens []string) (n node, rest []string) {
 	return n, nil
 }
 
-// generator generates random commands from templates.
+// generator generates random commands from templates. Unlike the simulator's generator, it does not read the command
+// table: it must also send the options that phonond has overlooked, and invalid arguments.
 type generator struct {
 	*rand.Rand
 	tag    string // hash tag that prefixes all keys

@@ -21,7 +21,7 @@ const (
 // load is a set of go-redis clients that write continuously. With its default options, go-redis retries a
 // command up to three times after a broken connection or a retryable error reply; a write fails if go-redis
 // still returns an error. Each write adds the next number to the client's own set, so retries are idempotent
-// and losses are detected.
+// and losses are detected. The counters of proctest.Load would not do: they allow neither a retry nor a reconnect.
 type load struct {
 	clients []*writer
 	stop    context.CancelFunc

@@ -2,9 +2,9 @@ package mirrortoredis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,42 +43,19 @@ func timestampOf(value string) (time.Time, bool) {
 }
 
 // run writes through all nodes of a cluster for a while. Every write must succeed.
-func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (f measurements, err error) {
+func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (measurements, error) {
+	nodes := c.Nodes()
+	traffic := proctest.Traffic{
+		Clients: o.clients,
+		Rate:    o.rate,
+		Dial:    func(client int) (*proctest.Conn, error) { return nodes[client%len(nodes)].Dial() },
+		Command: func(_, _ int, due time.Time) []string {
+			return []string{"SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), timestamped(due)}
+		},
+	}
 	began := time.Now()
-	all := make([][]time.Duration, o.clients)
-	err = proctest.Parallel(o.clients, func(i int) (err error) {
-		all[i], err = o.write(ctx, c.Nodes()[i%len(c.Nodes())], began.Add(o.gap()*time.Duration(i)/time.Duration(o.clients)), began.Add(d))
-		return err
-	})
-	return measurements{took: time.Since(began), latencies: slices.Concat(all...)}, err
-}
-
-// gap returns the time between two writes of a client.
-func (o load) gap() time.Duration {
-	if o.rate == 0 {
-		return 0
-	}
-	return time.Duration(o.clients) * time.Second / time.Duration(o.rate)
-}
-
-func (o load) write(ctx context.Context, n *proctest.Node, due, until time.Time) (list []time.Duration, err error) {
-	conn, err := n.Dial()
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	for ctx.Err() == nil && time.Now().Before(until) {
-		if o.rate == 0 {
-			due = time.Now()
-		}
-		time.Sleep(time.Until(due))
-		if _, err := conn.Must("SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), timestamped(due)); err != nil {
-			return list, err
-		}
-		list = append(list, time.Since(due))
-		due = due.Add(o.gap())
-	}
-	return list, ctx.Err()
+	latencies, err := traffic.Measure(func(int) bool { return ctx.Err() == nil && time.Since(began) < d })
+	return measurements{took: time.Since(began), latencies: latencies}, errors.Join(err, ctx.Err())
 }
 
 // add adds the measurements of another round.
