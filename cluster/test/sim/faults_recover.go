@@ -290,7 +290,9 @@ func (r *run) droppedOldReplicas(node string) error {
 
 // markers returns commands that write value to keys in all groups, and commands that read them.
 func markers(value time.Duration) (writes, reads [][]string) {
-	for _, prefix := range []string{"claims:", "merges:", "queue:", "stream:", "h:", appendworkload.Everywhere, appendworkload.Ordinary, ""} { // the prefixes that may have their own placement rule
+	// These prefixes may have their own placement rule.
+	prefixes := []string{"claims:", "merges:", "queue:", "stream:", "h:", appendworkload.Everywhere, appendworkload.Ordinary, ""}
+	for _, prefix := range prefixes {
 		for i := range 20 {
 			key := fmt.Sprint(prefix, "mark:", i)
 			writes = append(writes, []string{"SET", key, value.String()})

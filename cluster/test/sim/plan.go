@@ -111,7 +111,9 @@ func makePlan(o Options) (plan, error) {
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
 	p.keys = []config.Placement{config.PlacementPrimary, config.PlacementSpread, config.PlacementSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{appendworkload.Everywhere}, [][]string{{}, {"h:"}, {"cached:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
+	prefixSets := [][]string{{}, {"h:"}, {"cached:"}, {"claims:", "merges:", "h:"}}
+	prefixes := prefixSets[suite.Rand(o.Seed, "everywhere").IntN(len(prefixSets))]
+	p.everywhere = append([]string{appendworkload.Everywhere}, prefixes...)
 	for _, prefix := range append([]string{savedPrefix}, generator.Tags...) {
 		if rng.IntN(3) == 0 {
 			p.everywhere = append(p.everywhere, prefix)
@@ -161,7 +163,10 @@ func randomLimits(rng *rand.Rand) group.Limits {
 		l.TrailingBytes, l.TrailingEntries, l.CatchUpBytes = 1, 1+rng.Uint64N(60), perhaps(rng, 1, l.CatchUpBytes)
 	}
 	l.QueueBytes = cmp.Or(perhaps[int64](rng, 4<<10, 1<<20), l.QueueBytes)
-	l.EntryBytes, l.EntryRequests, l.EntryWaiters, l.DrainGrants = perhaps(rng, 512, 16<<10), perhaps(rng, 2, 16), perhaps(rng, 1, 3), perhaps(rng, 1, 3)
+	l.EntryBytes = perhaps(rng, 512, 16<<10)
+	l.EntryRequests = perhaps(rng, 2, 16)
+	l.EntryWaiters = perhaps(rng, 1, 3)
+	l.DrainGrants = perhaps(rng, 1, 3)
 	l.SlowScript, l.SlowScripts = perhaps(rng, 100*time.Microsecond, 20*time.Millisecond), logUniform[int64](rng, 1, 8)
 	l.Pipeline.Messages, l.Pipeline.Entries = perhaps(rng, 2, 16), perhaps(rng, 8, 64)
 	return l

@@ -114,7 +114,8 @@ var Table = []Difference{
 		What:     "Scripts have no coroutines and no string.dump, and cannot call INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE or ASKING.",
 		Why:      "A script is run by the leader of its keys' group, which has no access to the client's connection or node, and every script must terminate.",
 		Is: func(c Case) bool {
-			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" && strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
+			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" &&
+				strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
 				strings.HasPrefix(c.Got.Str, "ERR Unknown Redis command called from script") && nodeCommand.MatchString(c.Args[1])
 		},
 	},

@@ -18,31 +18,56 @@ import (
 
 // diskFaults make disks full, slow, failing or hung.
 var diskFaults = []*nemesis{
-	{"disk-full", "the disk of one node fills up, and is freed", privileges, false, func(ctx context.Context, s *injection) error {
-		return s.fillDisks(ctx, []*supervisor{s.anyNode()})
-	}},
-	{"disk-full-all", "the disks of all nodes fill up, and are freed", privileges, false, func(ctx context.Context, s *injection) error {
-		return s.fillDisks(ctx, s.supervisors)
-	}},
-	{"disk-slow", "every sync of some nodes takes 50 to 500 ms", tracing, false, func(ctx context.Context, s *injection) error {
-		delay := s.rng.IntN(450) + 50
-		list := s.some(1)
-		s.logf("syncs of %s take %d ms more", names(list), delay)
-		return s.trace(ctx, list, slow, fmt.Sprintf("delay_enter=%dms", delay), s.between(5*time.Second, 30*time.Second))
-	}},
-	{"disk-fails", "the syncs of a node fail, so that it must exit", tracing, false, func(ctx context.Context, s *injection) error {
-		k := s.anyNode()
-		s.logf("syncs of %s fail", k.node.ID)
-		before := k.expectedExits()
-		// The -short flag does not shorten this fault: strace must attach, and the node must fsync something.
-		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
-		err := s.trace(ctx, []*supervisor{k}, failing, "error=EIO", d)
-		if err == nil && s.alone && ctx.Err() == nil && k.expectedExits() == before {
-			return fmt.Errorf("the syncs of %s failed, but the process did not exit", k.node.ID)
-		}
-		return err
-	}},
-	{"disk-hangs", "the disk of a leader hangs for 40 s", threeNodes, false, func(ctx context.Context, s *injection) error { return s.hangDisk(ctx) }},
+	{
+		name:  "disk-full",
+		what:  "the disk of one node fills up, and is freed",
+		needs: privileges,
+		run: func(ctx context.Context, s *injection) error {
+			return s.fillDisks(ctx, []*supervisor{s.anyNode()})
+		},
+	},
+	{
+		name:  "disk-full-all",
+		what:  "the disks of all nodes fill up, and are freed",
+		needs: privileges,
+		run: func(ctx context.Context, s *injection) error {
+			return s.fillDisks(ctx, s.supervisors)
+		},
+	},
+	{
+		name:  "disk-slow",
+		what:  "every sync of some nodes takes 50 to 500 ms",
+		needs: tracing,
+		run: func(ctx context.Context, s *injection) error {
+			delay := s.rng.IntN(450) + 50
+			list := s.some(1)
+			s.logf("syncs of %s take %d ms more", names(list), delay)
+			return s.trace(ctx, list, slow, fmt.Sprintf("delay_enter=%dms", delay), s.between(5*time.Second, 30*time.Second))
+		},
+	},
+	{
+		name:  "disk-fails",
+		what:  "the syncs of a node fail, so that it must exit",
+		needs: tracing,
+		run: func(ctx context.Context, s *injection) error {
+			k := s.anyNode()
+			s.logf("syncs of %s fail", k.node.ID)
+			before := k.expectedExits()
+			// The -short flag does not shorten this fault: strace must attach, and the node must fsync something.
+			d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
+			err := s.trace(ctx, []*supervisor{k}, failing, "error=EIO", d)
+			if err == nil && s.alone && ctx.Err() == nil && k.expectedExits() == before {
+				return fmt.Errorf("the syncs of %s failed, but the process did not exit", k.node.ID)
+			}
+			return err
+		},
+	},
+	{
+		name:  "disk-hangs",
+		what:  "the disk of a leader hangs for 40 s",
+		needs: threeNodes,
+		run:   func(ctx context.Context, s *injection) error { return s.hangDisk(ctx) },
+	},
 }
 
 // refill is the interval at which a full disk is topped up.

@@ -17,31 +17,46 @@ import (
 // memberFaults change the replicas of groups or the placement of keys. At most one changes replicas per round,
 // because three voters survive a second loss only after the first replica has been replaced.
 var memberFaults = []*nemesis{
-	{"disk-lost", "kill -9 of a node that comes back with an empty disk", spareNode, false, func(ctx context.Context, s *injection) error {
-		if !s.changing.CompareAndSwap(false, true) {
-			return errNoEffect
-		}
-		k := s.anyNode()
-		s.logf("%s loses its disk", k.node.ID)
-		return s.kill(ctx, []*supervisor{k}, wipe)
-	}},
-	{"leave", "a node starts to leave the cluster; the leave is cancelled or the node rejoins", spareNode, false, func(ctx context.Context, s *injection) error {
-		if !s.changing.CompareAndSwap(false, true) {
-			return errNoEffect
-		}
-		return s.leaveCluster(ctx, s.anyNode())
-	}},
-	{"place", "keys migrate to other regions", otherRegion, false, func(ctx context.Context, s *injection) error {
-		moved := s.migrateAppends(ctx)
-		for range s.rng.IntN(3) {
+	{
+		name:  "disk-lost",
+		what:  "kill -9 of a node that comes back with an empty disk",
+		needs: spareNode,
+		run: func(ctx context.Context, s *injection) error {
+			if !s.changing.CompareAndSwap(false, true) {
+				return errNoEffect
+			}
+			k := s.anyNode()
+			s.logf("%s loses its disk", k.node.ID)
+			return s.kill(ctx, []*supervisor{k}, wipe)
+		},
+	},
+	{
+		name:  "leave",
+		what:  "a node starts to leave the cluster; the leave is cancelled or the node rejoins",
+		needs: spareNode,
+		run: func(ctx context.Context, s *injection) error {
+			if !s.changing.CompareAndSwap(false, true) {
+				return errNoEffect
+			}
+			return s.leaveCluster(ctx, s.anyNode())
+		},
+	},
+	{
+		name:  "place",
+		what:  "keys migrate to other regions",
+		needs: otherRegion,
+		run: func(ctx context.Context, s *injection) error {
+			moved := s.migrateAppends(ctx)
+			for range s.rng.IntN(3) {
+				s.hold(ctx, 0, 20*time.Second)
+				change := s.randomPlacement()
+				s.logf("migrate keys: %s", strings.Join(change, " "))
+				_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // errors are expected: the keys may already be placed there, or another migration may be running
+			}
 			s.hold(ctx, 0, 20*time.Second)
-			change := s.randomPlacement()
-			s.logf("migrate keys: %s", strings.Join(change, " "))
-			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // errors are expected: the keys may already be placed there, or another migration may be running
-		}
-		s.hold(ctx, 0, 20*time.Second)
-		return moved
-	}},
+			return moved
+		},
+	},
 }
 
 // placeWithin is how long a placement change is retried.

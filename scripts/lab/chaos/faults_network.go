@@ -11,61 +11,101 @@ type direction = netns.Direction
 
 // networkFaults affect the links between nodes. Clients still reach every node whose interface is up.
 var networkFaults = []*nemesis{
-	{"link-down", "the interface of a node goes down", privileges, false, func(ctx context.Context, s *injection) error {
-		return s.linkDown(ctx, s.anyNode(), 2*time.Second, 30*time.Second)
-	}},
-	{"link-flaps", "the interface of a leader flaps", privileges, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		for range 3 + s.rng.IntN(5) {
-			if err := s.linkDown(ctx, k, 300*time.Millisecond, 4*time.Second); err != nil {
-				return err
+	{
+		name:  "link-down",
+		what:  "the interface of a node goes down",
+		needs: privileges,
+		run: func(ctx context.Context, s *injection) error {
+			return s.linkDown(ctx, s.anyNode(), 2*time.Second, 30*time.Second)
+		},
+	},
+	{
+		name:  "link-flaps",
+		what:  "the interface of a leader flaps",
+		needs: privileges,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			for range 3 + s.rng.IntN(5) {
+				if err := s.linkDown(ctx, k, 300*time.Millisecond, 4*time.Second); err != nil {
+					return err
+				}
+				s.hold(ctx, 300*time.Millisecond, 4*time.Second)
 			}
-			s.hold(ctx, 300*time.Millisecond, 4*time.Second)
-		}
-		return nil
-	}},
-	{"halves", "a random two-way partition", twoNodes, false, func(ctx context.Context, s *injection) error {
-		list := s.some(len(s.supervisors))
-		at := 1 + s.rng.IntN(len(list)-1)
-		return s.partition(ctx, list[:at], list[at:])
-	}},
-	{"region-cut", "a region is partitioned", twoRegions, false, func(ctx context.Context, s *injection) error {
-		in, out := s.anyRegion()
-		return s.partition(ctx, in, out)
-	}},
-	{"isolate-leader", "a leader is partitioned from all other nodes", twoNodes, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		return s.partition(ctx, []*supervisor{k}, s.others(k))
-	}},
-	{"bridge", "a two-way partition, with one node that reaches both sides", twoNodes, false, func(ctx context.Context, s *injection) error {
-		list := s.some(len(s.supervisors))
-		if len(list) < 3 {
-			return s.partition(ctx, list[:1], list[1:])
-		}
-		at := 2 + s.rng.IntN(len(list)-2)
-		s.logf("%s reaches both sides", list[0].node.ID)
-		return s.partition(ctx, list[1:at], list[at:])
-	}},
-	{"one-way", "packets from some nodes to one node, usually a leader, are dropped", twoNodes, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		if s.rng.IntN(3) == 0 {
-			k = s.anyNode()
-		}
-		from := s.others(k)
-		from = from[:1+s.rng.IntN(len(from))]
-		s.logf("drop packets to %s from %s", k.node.ID, names(from))
-		return s.dropPackets(ctx, between(from, []*supervisor{k}))
-	}},
-	{"mute", "packets from one node, usually a leader, to some others are dropped", twoNodes, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		if s.rng.IntN(3) == 0 {
-			k = s.anyNode()
-		}
-		to := s.others(k)
-		to = to[:1+s.rng.IntN(len(to))]
-		s.logf("drop packets to %s from %s", names(to), k.node.ID)
-		return s.dropPackets(ctx, between([]*supervisor{k}, to))
-	}},
+			return nil
+		},
+	},
+	{
+		name:  "halves",
+		what:  "a random two-way partition",
+		needs: twoNodes,
+		run: func(ctx context.Context, s *injection) error {
+			list := s.some(len(s.supervisors))
+			at := 1 + s.rng.IntN(len(list)-1)
+			return s.partition(ctx, list[:at], list[at:])
+		},
+	},
+	{
+		name:  "region-cut",
+		what:  "a region is partitioned",
+		needs: twoRegions,
+		run: func(ctx context.Context, s *injection) error {
+			in, out := s.anyRegion()
+			return s.partition(ctx, in, out)
+		},
+	},
+	{
+		name:  "isolate-leader",
+		what:  "a leader is partitioned from all other nodes",
+		needs: twoNodes,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			return s.partition(ctx, []*supervisor{k}, s.others(k))
+		},
+	},
+	{
+		name:  "bridge",
+		what:  "a two-way partition, with one node that reaches both sides",
+		needs: twoNodes,
+		run: func(ctx context.Context, s *injection) error {
+			list := s.some(len(s.supervisors))
+			if len(list) < 3 {
+				return s.partition(ctx, list[:1], list[1:])
+			}
+			at := 2 + s.rng.IntN(len(list)-2)
+			s.logf("%s reaches both sides", list[0].node.ID)
+			return s.partition(ctx, list[1:at], list[at:])
+		},
+	},
+	{
+		name:  "one-way",
+		what:  "packets from some nodes to one node, usually a leader, are dropped",
+		needs: twoNodes,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			if s.rng.IntN(3) == 0 {
+				k = s.anyNode()
+			}
+			from := s.others(k)
+			from = from[:1+s.rng.IntN(len(from))]
+			s.logf("drop packets to %s from %s", k.node.ID, names(from))
+			return s.dropPackets(ctx, between(from, []*supervisor{k}))
+		},
+	},
+	{
+		name:  "mute",
+		what:  "packets from one node, usually a leader, to some others are dropped",
+		needs: twoNodes,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			if s.rng.IntN(3) == 0 {
+				k = s.anyNode()
+			}
+			to := s.others(k)
+			to = to[:1+s.rng.IntN(len(to))]
+			s.logf("drop packets to %s from %s", names(to), k.node.ID)
+			return s.dropPackets(ctx, between([]*supervisor{k}, to))
+		},
+	},
 }
 
 // others returns all nodes except the given one, in random order.

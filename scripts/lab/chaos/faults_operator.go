@@ -20,20 +20,36 @@ import (
 
 // operatorFaults are administrative operations performed under load.
 var operatorFaults = []*nemesis{
-	{"may-restart", "each node is stopped as soon as the cluster reports that it may be restarted", spareNode, true, func(ctx context.Context, s *injection) error {
-		for _, k := range s.some(len(s.supervisors)) {
-			if err := s.restartAllowed(ctx, k); err != nil {
-				return err
+	{
+		name:   "may-restart",
+		what:   "each node is stopped as soon as the cluster reports that it may be restarted",
+		needs:  spareNode,
+		single: true,
+		run: func(ctx context.Context, s *injection) error {
+			for _, k := range s.some(len(s.supervisors)) {
+				if err := s.restartAllowed(ctx, k); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
-	}},
-	{"restore", "some keys are deleted, and restored in place from a backup", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.deleteAndRestore(ctx)
-	}},
-	{"everywhere", "a read-everywhere rule is removed and restored", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.toggleEverywhere(ctx)
-	}},
+			return nil
+		},
+	},
+	{
+		name:  "restore",
+		what:  "some keys are deleted, and restored in place from a backup",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.deleteAndRestore(ctx)
+		},
+	},
+	{
+		name:  "everywhere",
+		what:  "a read-everywhere rule is removed and restored",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.toggleEverywhere(ctx)
+		},
+	},
 }
 
 // savedKeys is the prefix of the keys that are backed up and restored. Every region can read them locally.

@@ -10,35 +10,80 @@ import (
 
 // processFaults kill, pause and restart processes.
 var processFaults = []*nemesis{
-	{"kill-one", "kill -9 of a node; it comes back after a while", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.kill(ctx, []*supervisor{s.anyNode()}, nil)
-	}},
-	{"kill-leader", "kill -9 of a leader", nothing, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		return s.kill(ctx, []*supervisor{k}, nil)
-	}},
-	{"kill-some", "kill -9 of several nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.kill(ctx, s.some(2), nil)
-	}},
-	{"kill-all", "kill -9 of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.kill(ctx, s.some(len(s.supervisors)), nil)
-	}},
-	{"move", "kill -9 of some or all, which come back with new addresses", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.kill(ctx, s.some(1), s.move)
-	}},
-	{"pause-leader", "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute", nothing, false, func(ctx context.Context, s *injection) error {
-		k, _ := s.leader()
-		s.pause(ctx, []*supervisor{k})
-		return nil
-	}},
-	{"pause-some", "SIGSTOP of some or all nodes", nothing, false, func(ctx context.Context, s *injection) error {
-		s.pause(ctx, s.some(1))
-		return nil
-	}},
-	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAll(ctx) }},
-	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error {
-		return s.restartSimultaneously(ctx)
-	}},
+	{
+		name:  "kill-one",
+		what:  "kill -9 of a node; it comes back after a while",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.kill(ctx, []*supervisor{s.anyNode()}, nil)
+		},
+	},
+	{
+		name:  "kill-leader",
+		what:  "kill -9 of a leader",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			return s.kill(ctx, []*supervisor{k}, nil)
+		},
+	},
+	{
+		name:  "kill-some",
+		what:  "kill -9 of several nodes at once",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.kill(ctx, s.some(2), nil)
+		},
+	},
+	{
+		name:  "kill-all",
+		what:  "kill -9 of all nodes at once",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.kill(ctx, s.some(len(s.supervisors)), nil)
+		},
+	},
+	{
+		name:  "move",
+		what:  "kill -9 of some or all, which come back with new addresses",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.kill(ctx, s.some(1), s.move)
+		},
+	},
+	{
+		name:  "pause-leader",
+		what:  "SIGSTOP of a leader with requests queued, SIGCONT after up to a minute",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			k, _ := s.leader()
+			s.pause(ctx, []*supervisor{k})
+			return nil
+		},
+	},
+	{
+		name:  "pause-some",
+		what:  "SIGSTOP of some or all nodes",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			s.pause(ctx, s.some(1))
+			return nil
+		},
+	},
+	{
+		name:  "restart",
+		what:  "SIGTERM of each node in turn, as in an upgrade",
+		needs: nothing,
+		run:   func(ctx context.Context, s *injection) error { return s.restartAll(ctx) },
+	},
+	{
+		name:  "restart-all",
+		what:  "SIGTERM of all nodes at once",
+		needs: nothing,
+		run: func(ctx context.Context, s *injection) error {
+			return s.restartSimultaneously(ctx)
+		},
+	},
 }
 
 // kill kills nodes together and restarts them after a while. The optional callback runs while they are down.

@@ -19,41 +19,53 @@ import (
 // recoveryFaults make a region fail, and run PHONON.RECOVER in the others, as an operator would. They run
 // alone: other faults could shift the clocks, and so falsify the reported period of lost writes.
 var recoveryFaults = []*nemesis{
-	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *injection) error {
-		return s.recoverInOtherRegions(ctx, func(in, _ []*supervisor) (back func() error, err error) {
-			for _, k := range in {
-				k.holdDown(syscall.SIGKILL)
-			}
-			for _, k := range in {
-				err = errors.Join(err, k.awaitExit(ctx))
-			}
-			return func() error {
-				var wiped []*supervisor
+	{
+		name:   "region-lost",
+		what:   "a region is killed, recovered elsewhere, and comes back, with or without its disks",
+		needs:  otherRegion,
+		single: true,
+		run: func(ctx context.Context, s *injection) error {
+			return s.recoverInOtherRegions(ctx, func(in, _ []*supervisor) (back func() error, err error) {
 				for _, k := range in {
-					if s.rng.IntN(2) == 0 {
-						wiped = append(wiped, k)
+					k.holdDown(syscall.SIGKILL)
+				}
+				for _, k := range in {
+					err = errors.Join(err, k.awaitExit(ctx))
+				}
+				return func() error {
+					var wiped []*supervisor
+					for _, k := range in {
+						if s.rng.IntN(2) == 0 {
+							wiped = append(wiped, k)
+						}
 					}
-				}
-				s.logf("restart %s; with empty disks: %s", names(in), names(wiped))
-				err := wipe(wiped)
-				for _, k := range in {
-					k.release()
-				}
-				return err
-			}, err
-		})
-	}},
-	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *injection) error {
-		return s.recoverInOtherRegions(ctx, func(in, out []*supervisor) (back func() error, err error) {
-			list := append(between(in, out), between(out, in)...)
-			s.health.drop(list, 1)
-			return func() error {
-				s.logf("heal the partition of %s", names(in))
-				defer s.health.drop(list, -1)
-				return s.network.Restore(list)
-			}, s.network.Drop(list)
-		})
-	}},
+					s.logf("restart %s; with empty disks: %s", names(in), names(wiped))
+					err := wipe(wiped)
+					for _, k := range in {
+						k.release()
+					}
+					return err
+				}, err
+			})
+		},
+	},
+	{
+		name:   "region-apart",
+		what:   "a partitioned region keeps serving while its groups are recovered elsewhere",
+		needs:  twoRegions,
+		single: true,
+		run: func(ctx context.Context, s *injection) error {
+			return s.recoverInOtherRegions(ctx, func(in, out []*supervisor) (back func() error, err error) {
+				list := append(between(in, out), between(out, in)...)
+				s.health.drop(list, 1)
+				return func() error {
+					s.logf("heal the partition of %s", names(in))
+					defer s.health.drop(list, -1)
+					return s.network.Restore(list)
+				}, s.network.Drop(list)
+			})
+		},
+	},
 }
 
 const (
@@ -70,7 +82,8 @@ func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out
 	if !s.changing.CompareAndSwap(false, true) {
 		return errNoEffect
 	}
-	if err := errors.Join(proctest.Until(ctx, suite.Operator(s.supervisors[0].node.Call).NoMigration), proctest.Until(ctx, s.caughtUp), s.learnGroups()); err != nil {
+	noMigration := suite.Operator(s.supervisors[0].node.Call).NoMigration
+	if err := errors.Join(proctest.Until(ctx, noMigration), proctest.Until(ctx, s.caughtUp), s.learnGroups()); err != nil {
 		return err
 	}
 	in, out := s.anyRegion()

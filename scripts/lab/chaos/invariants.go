@@ -135,11 +135,13 @@ func (l *logWatcher) line(node string, line []byte) {
 
 // The resource limits of a node.
 const (
-	maxRSS       = 768 << 20 // limit on resident memory in bytes, at any time; ten times what a node of this size needs
-	spareFiles   = 24        // file descriptors allowed above the count at the first idle check; connections may still be closing
-	spareDisk    = 256 << 20 // disk bytes allowed above the usage at the first idle check; twice the most observed (a few thousand log entries, two snapshots, the reserve)
-	pooled       = 2         // idle connections that raft keeps to each replica
-	maxSnapshots = 2         // snapshots allowed per group
+	maxRSS     = 768 << 20 // limit on resident memory in bytes, at any time; ten times what a node of this size needs
+	spareFiles = 24        // file descriptors allowed above the count at the first idle check; connections may still be closing
+	// spareDisk is the disk bytes allowed above the usage at the first idle check: twice the most observed (a few
+	// thousand log entries, two snapshots, the reserve).
+	spareDisk    = 256 << 20
+	pooled       = 2 // idle connections that raft keeps to each replica
+	maxSnapshots = 2 // snapshots allowed per group
 	idleTimeout  = 20 * time.Second
 )
 

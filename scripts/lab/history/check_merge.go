@@ -309,8 +309,12 @@ func (m *mergeChecker) mayHaveMerged(event string, op *Op) bool {
 	}
 	owner := op.Args[2]
 	return !slices.ContainsFunc(m.merges[event], func(later *Op) bool {
-		return later.Args[2] == owner && later.Call > op.Call && mergeStatus(later.Reply) == "noref" && receiptsCover(later.Reply, later.Return-op.Call) &&
-			!slices.ContainsFunc(m.acquires[owner], func(acquire *Op) bool { return acquire.Call > later.Call })
+		isRetry := later.Args[2] == owner && later.Call > op.Call
+		if !isRetry || mergeStatus(later.Reply) != "noref" || !receiptsCover(later.Reply, later.Return-op.Call) {
+			return false
+		}
+		reacquired := slices.ContainsFunc(m.acquires[owner], func(acquire *Op) bool { return acquire.Call > later.Call })
+		return !reacquired
 	})
 }
 

@@ -126,9 +126,11 @@ func (r *Recorder) Do(client int, node string, args []string, do func(args ...st
 // errTooFew marks a command for which do returned neither a reply nor an error.
 var errTooFew = errors.New("history: fewer replies than commands")
 
-// Pipeline records commands that do sends as one pipeline. On error, do also returns the replies received so
-// far.
-func (r *Recorder) Pipeline(client int, node string, commands [][]string, do func(commands [][]string) ([]resp.Value, error)) ([]resp.Value, error) {
+// SendFunc sends commands as one pipeline. On error, it also returns the replies received so far.
+type SendFunc func(commands [][]string) ([]resp.Value, error)
+
+// Pipeline records commands that do sends as one pipeline.
+func (r *Recorder) Pipeline(client int, node string, commands [][]string, do SendFunc) ([]resp.Value, error) {
 	first := r.begin(client, node, commands)
 	replies, err := do(commands)
 	if err == nil && len(replies) < len(commands) {
@@ -182,7 +184,7 @@ func (r *Recorder) end(first, n int, replies []resp.Value, err error) {
 
 // Exec records a transaction as one operation. do sends MULTI, the calls and EXEC together, over
 // the connection on which the watched keys were read.
-func (r *Recorder) Exec(client int, node string, watched []Read, calls [][]string, do func(commands [][]string) ([]resp.Value, error)) (resp.Value, error) {
+func (r *Recorder) Exec(client int, node string, watched []Read, calls [][]string, do SendFunc) (resp.Value, error) {
 	first := r.begin(client, node, [][]string{{"EXEC"}})
 	r.mu.Lock()
 	r.ops[first].Calls = calls

@@ -205,7 +205,10 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		tokenFromLostReply := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply whose effect a [Recovery] may have lost
+		// The client may have learned the token from a reply whose effect a [Recovery] lost.
+		tokenUnknown := !v.executor.token.known && v.executor.name != ""
+		mayHaveSucceeded := !t.known || t.op.Reply.Int == 1
+		tokenFromLostReply := tokenUnknown && c.token > v.executor.token.n && mayHaveSucceeded
 		if !tokenFromLostReply && v.executor.token != (serial{known: true, n: c.token}) {
 			t.int(0)
 			return

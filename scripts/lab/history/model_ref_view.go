@@ -49,7 +49,8 @@ type serial struct {
 }
 
 func (v *refView) equal(o *refView) bool {
-	return v.at == o.at && v.generation == o.generation && v.executor == o.executor && v.maxSerial == o.maxSerial && v.deferred == o.deferred &&
+	return v.at == o.at && v.generation == o.generation && v.executor == o.executor &&
+		v.maxSerial == o.maxSerial && v.deferred == o.deferred &&
 		slices.Equal(v.processes, o.processes) && slices.Equal(v.left, o.left) && slices.Equal(v.ended, o.ended)
 }
 

@@ -115,7 +115,8 @@ func (j *searcher) search(verbose bool) (v verdict, longest []int) {
 				return true
 			}
 			x, y := a.(searchState), b.(searchState)
-			return x.ended == y.ended && x.unknown == y.unknown && x.pipelines == y.pipelines && (x.ended || j.model.equal(x.state, y.state))
+			sameProgress := x.ended == y.ended && x.unknown == y.unknown && x.pipelines == y.pipelines
+			return sameProgress && (x.ended || j.model.equal(x.state, y.state))
 		},
 	}
 	j.steps = 0

@@ -230,7 +230,7 @@ func firstKey(args []string) string {
 
 // Step executes and records one command, pipeline or transaction. do sends the commands as one pipeline; on
 // error it returns the replies received so far.
-func (c *KVClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (c *KVClient) Step(r *Recorder, node string, do SendFunc) error {
 	if c.rng.Float64() < c.w.o.Transactions {
 		return c.transact(r, node, do)
 	}
@@ -248,7 +248,7 @@ func (c *KVClient) Step(r *Recorder, node string, do func(commands [][]string) (
 
 // transact executes a transaction: it watches keys and reads them, then sends the commands with
 // EXEC.
-func (c *KVClient) transact(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (c *KVClient) transact(r *Recorder, node string, do SendFunc) error {
 	k := c.w.takeShared(c)
 	names, calls := c.transaction(k.name)
 	var watched []Read
@@ -266,7 +266,7 @@ func (c *KVClient) transact(r *Recorder, node string, do func(commands [][]strin
 }
 
 // watch watches keys and reads them. If a command is rejected, it returns nil and leaves nothing watched.
-func (c *KVClient) watch(r *Recorder, node string, names []string, do func(commands [][]string) ([]resp.Value, error)) ([]Read, error) {
+func (c *KVClient) watch(r *Recorder, node string, names []string, do SendFunc) ([]Read, error) {
 	// WATCH is not pipelined with the reads, because each may take a full request timeout.
 	replies, err := r.Pipeline(c.number, node, [][]string{append(cmd("WATCH"), names...)}, do)
 	if err != nil || replies[0].IsError() {

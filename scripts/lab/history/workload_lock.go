@@ -76,7 +76,7 @@ func (w *LockWorkload) Client(number int) *LockClient {
 }
 
 // Step sends and records one command, as [Consumer.Step] does.
-func (c *LockClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *LockClient) Step(r *Recorder, node string, do SendFunc, hangUp func(), leave <-chan struct{}) error {
 	if c.rng.IntN(12) == 0 {
 		tag := c.w.tag()
 		_, err := r.Exec(c.number, node, nil, [][]string{cmd("GET", tag+"a"), cmd("GET", tag+"b")}, do)

@@ -71,7 +71,7 @@ func (w *MergeWorkload) Merger(number int) *Merger {
 }
 
 // Step sends and records one command, as [Consumer.Step] does.
-func (c *Merger) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *Merger) Step(r *Recorder, node string, do SendFunc, hangUp func(), leave <-chan struct{}) error {
 	args, u := c.next()
 	var stay time.Duration
 	if isMerge(args) && c.rng.IntN(12) == 0 {

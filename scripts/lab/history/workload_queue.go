@@ -62,7 +62,7 @@ func (p *Producer) element() string {
 }
 
 // Step pushes elements and records the operation, as [KVClient.Step] does.
-func (p *Producer) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (p *Producer) Step(r *Recorder, node string, do SendFunc) error {
 	if p.rng.IntN(2) == 0 {
 		p.list, p.other = p.other, p.list
 	}
@@ -95,7 +95,7 @@ func (p *Producer) push() []string {
 }
 
 // fill pushes elements with a script.
-func (p *Producer) fill(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error)) error {
+func (p *Producer) fill(r *Recorder, node string, do SendFunc) error {
 	args := cmd("EVALSHA", fillScript.sha)
 	if p.unknown {
 		args = cmd("EVAL", fillScript.text)
@@ -122,7 +122,7 @@ const (
 // Step sends and records one blocking command. do sends it and waits for the reply without a timeout. When the
 // consumer has waited long enough, or leave is closed, it calls hangUp to close the connection; do must still
 // return a reply that was already in flight. After an error, the connection must be closed.
-func (c *Consumer) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *Consumer) Step(r *Recorder, node string, do SendFunc, hangUp func(), leave <-chan struct{}) error {
 	timeout, stay := randomBlock(c.rng)
 	_, err := r.doBlocking(c.number, node, c.pop(timeout), stay, do, hangUp, leave)
 	return err

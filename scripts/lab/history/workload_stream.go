@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"phonond/redisproto/resp"
 )
 
 // StreamWorkload generates the clients of a stream with one consumer group. [streamChecker] states the
@@ -81,7 +79,7 @@ func (s *StreamWorkload) Clients(first int) (list []*StreamClient) {
 
 // Step sends and records one command, as [Consumer.Step] does. It returns within [maxBlock] plus the duration
 // of a command.
-func (c *StreamClient) Step(r *Recorder, node string, do func(commands [][]string) ([]resp.Value, error), hangUp func(), leave <-chan struct{}) error {
+func (c *StreamClient) Step(r *Recorder, node string, do SendFunc, hangUp func(), leave <-chan struct{}) error {
 	if key := c.s.key(); key != c.key {
 		c.streamState = streamState{key: key, last: "0"}
 	}

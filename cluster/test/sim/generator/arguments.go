@@ -1,7 +1,6 @@
 package generator
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"regexp"
@@ -70,8 +69,16 @@ var choices = func() map[string][]string {
 
 var (
 	// unambiguous adds what the notation of redis.io leaves to the reader. GETREG goes, for its 16,384 replies.
-	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "GETREG|", "", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)",
-		"numfields field [field ...]", "(1 field|1 field|2 field field)", "[row value [value ...] ...]", "[row number] [row number]")
+	unambiguous = strings.NewReplacer(
+		"M|KM|FT|MI", "unit",
+		"GETREG|", "",
+		"SUM|MIN|MAX", "(SUM|MIN|MAX)",
+		"MAXLEN|MINID", "(MAXLEN|MINID)",
+		"WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)",
+		"key [key ...] id [id ...]", "(key id|key key id id)",
+		"numfields field [field ...]", "(1 field|1 field|2 field field)",
+		"[row value [value ...] ...]", "[row number] [row number]",
+	)
 	innermost = regexp.MustCompile(`[\[(][^\[\]()]*[\])]`)
 	isKey     = regexp.MustCompile(`^(.*key\d?|source|destination|src|dst|resource|aggregator)$`)
 )
@@ -162,7 +169,9 @@ func (c *Client) key(spec *command.Spec) string {
 	}
 	c.lastKey = fmt.Sprintf("{%s}%s%d", tag, kind, c.rng.IntN(c.keys))
 	if kindOf(spec) != "ref" && spec.Group != "hyperloglog" && c.sometimes("keys of resources", 0.3) {
-		c.lastKey = fmt.Sprintf(pick(c.rng, resourceKeys), fmt.Sprintf("{%s}%s%d", tag, pick(c.rng, []string{"ref", "ref", "agg"}), c.rng.IntN(c.keys)))
+		format := pick(c.rng, resourceKeys)
+		resource := fmt.Sprintf("{%s}%s%d", tag, pick(c.rng, []string{"ref", "ref", "agg"}), c.rng.IntN(c.keys))
+		c.lastKey = fmt.Sprintf(format, resource)
 	}
 	return c.lastKey
 }
@@ -196,5 +205,11 @@ func kindOf(spec *command.Spec) string {
 	if prefix, _, ok := strings.Cut(spec.Name, "."); ok {
 		return prefix
 	}
-	return cmp.Or(map[string]string{"geo": "sorted-set", "list": "list", "set": "set", "hash": "hash", "sorted-set": "sorted-set", "stream": "stream"}[spec.Group], "string")
+	switch spec.Group {
+	case "geo":
+		return "sorted-set"
+	case "list", "set", "hash", "sorted-set", "stream":
+		return spec.Group
+	}
+	return "string"
 }

@@ -63,11 +63,21 @@ func shaOf(text string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(text))
 
 // nodeCommands are those that a node puts together from internal commands. The witness sees only what they log.
 var nodeCommands = []string{
-	"session.open milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]", "session.keepalive id", "session.open milliseconds [ID text]",
+	"session.open milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]",
+	"session.keepalive id",
+	"session.open milliseconds [ID text]",
 	"session.keepalive id [CONN]",
-	"session.close id", "session.info id", "session.list [COUNT count] [HOLDER name]", "lock.stats", "lock.deadlocks",
-	"lock.top [COUNT count] [BY (HELD|WAITED|WANTED) [CLIENT text|HOLDER owner] [KEY key] [CLIENTS count]]", "events key|pattern FROM cursor [COUNT count] [BLOCK ms]",
-	"function (STATS|KILL)", "phonon.place LIST", "info KEYSPACE", "cluster SHARDS",
+	"session.close id",
+	"session.info id",
+	"session.list [COUNT count] [HOLDER name]",
+	"lock.stats",
+	"lock.deadlocks",
+	"lock.top [COUNT count] [BY (HELD|WAITED|WANTED) [CLIENT text|HOLDER owner] [KEY key] [CLIENTS count]]",
+	"events key|pattern FROM cursor [COUNT count] [BLOCK ms]",
+	"function (STATS|KILL)",
+	"phonon.place LIST",
+	"info KEYSPACE",
+	"cluster SHARDS",
 }
 
 // Generator holds what the clients of one run share.

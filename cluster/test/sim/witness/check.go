@@ -110,7 +110,10 @@ func (w *Witness) check(o *op) (how string) {
 			return map[bool]string{true: "read", false: "logged"}[x.order == afterEntry]
 		}
 	}
-	w.Report("not linearizable: %v\n got %s\nwant %s", o, show(o.reply), strings.Join(slices.Delete(wanted, min(2, len(wanted)), max(min(2, len(wanted)), len(wanted)-2)), "\n  or "))
+	if len(wanted) > 4 { // show the first two and the last two
+		wanted = slices.Delete(wanted, 2, len(wanted)-2)
+	}
+	w.Report("not linearizable: %v\n got %s\nwant %s", o, show(o.reply), strings.Join(wanted, "\n  or "))
 	return "wrong"
 }
 

@@ -95,7 +95,9 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 	defer w.mu.Unlock()
 	o.sent = w.Now()
 	for _, args := range commands {
-		for lower, upper := strings.ToLower(args[0]), strings.ToUpper(args[0]); args[0] == lower || args[0] == upper; { // as in the nodes' own commands
+		// Mixed case tells this command from the nodes' own.
+		lower, upper := strings.ToLower(args[0]), strings.ToUpper(args[0])
+		for args[0] == lower || args[0] == upper {
 			args[0] = strings.Map(func(r rune) rune { return unicode.To(c.Rand.IntN(2), r) }, args[0])
 		}
 		call := table.Call(args...)

@@ -124,7 +124,9 @@ func (w *Witness) atRest(o *op) bool {
 	ownership := map[*shadow]string{}
 	for _, s := range states {
 		at := s.Migration()
-		if known, ok := ownership[s.shadow]; ok && known != s.Ownership() || at.Number != states[0].Migration().Number || at.Closed != at.Cleared {
+		known, ok := ownership[s.shadow]
+		ownershipDiffers := ok && known != s.Ownership()
+		if ownershipDiffers || at.Number != states[0].Migration().Number || at.Closed != at.Cleared {
 			return false
 		}
 		ownership[s.shadow] = s.Ownership()

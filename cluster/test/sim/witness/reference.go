@@ -35,7 +35,9 @@ type reference struct {
 }
 
 // rejection matches the errors that depend on a node rather than on the state, and promise that nothing was applied.
-var rejection = regexp.MustCompile(`^(CLUSTERDOWN|TRYAGAIN|LOADING|MISCONF|OOM|CROSSSLOT|EXECABORT|ERR (Script killed|Script attempted to access a non local|this command can be used when|script exceeded its limit of \d+s))`)
+var rejection = regexp.MustCompile(`^(CLUSTERDOWN|TRYAGAIN|LOADING|MISCONF|OOM|CROSSSLOT|EXECABORT|` +
+	`ERR (Script killed|Script attempted to access a non local|` +
+	`this command can be used when|script exceeded its limit of \d+s))`)
 
 func rejected(v resp.Value) bool { return v.IsError() && rejection.MatchString(v.Str) }
 
@@ -86,7 +88,9 @@ func (r *reference) countsFromRecovery(v resp.Value) bool {
 // script runs a script in the interpreter. If it calls more than a lock script does, it must return all replies.
 func (r *reference) script(c command.Call, got resp.Value) resp.Value {
 	keys, argv, _ := fsm.ScriptArgs(c.Args)
-	if _, cached := r.state.Script(c.Args[1]); !cached && c.Spec.Scripting == command.RunSHA && (got.Str == resp.ErrNoScript.Str || c.Spec.Name == fsm.EvalSHAAs) {
+	_, cached := r.state.Script(c.Args[1])
+	unknownSHA := !cached && c.Spec.Scripting == command.RunSHA
+	if unknownSHA && (got.Str == resp.ErrNoScript.Str || c.Spec.Name == fsm.EvalSHAAs) {
 		return resp.ErrNoScript
 	}
 	text := cmp.Or(r.Scripts[string(c.Args[1])], string(c.Args[1]))
@@ -154,7 +158,8 @@ func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Va
 		for _, key := range append(keys, nil) {
 			got, gotEnd := content(actual, c.DB, string(key))
 			// A TTL that a slow script has computed from an earlier one runs from its entry, so it may end late.
-			if want, end := content(r.state, c.DB, string(key)); got != want || gotEnd < end || gotEnd > end+(w.Now()-q.sent).Milliseconds()+1 {
+			want, end := content(r.state, c.DB, string(key))
+			if got != want || gotEnd < end || gotEnd > end+(w.Now()-q.sent).Milliseconds()+1 {
 				w.Report("wrong effects: %v has %s for %s\n got %.500s until %d\nwant %.500s until %d", s, showCalls(logged), showCalls(calls), got, gotEnd, want, end)
 				return false
 			}

@@ -46,12 +46,21 @@ func timeoutOf(c command.Call) time.Duration {
 	return -1
 }
 
+// shareQueue reports whether two calls queue for the same lock.
+func shareQueue(a, b *fsm.BlockingCall) bool {
+	if !a.Queued || !b.Queued || a.DB != b.DB {
+		return false
+	}
+	return slices.ContainsFunc(a.Keys, func(key []byte) bool {
+		return slices.ContainsFunc(b.Keys, func(other []byte) bool { return bytes.Equal(key, other) })
+	})
+}
+
 // rivals returns the attempts that have stood in the lock queues of c since a time.
 func (w *Witness) rivals(c *fsm.BlockingCall, since time.Duration) (list []*attempt) {
 	for _, a := range w.attempts {
-		if (a.answered == 0 || a.answered >= since) && c.Queued && a.call.Queued && a.call.DB == c.DB && slices.ContainsFunc(c.Keys, func(key []byte) bool {
-			return slices.ContainsFunc(a.call.Keys, func(other []byte) bool { return bytes.Equal(key, other) })
-		}) {
+		waitedSince := a.answered == 0 || a.answered >= since
+		if waitedSince && shareQueue(c, a.call) {
 			list = append(list, a)
 		}
 	}
@@ -60,7 +69,8 @@ func (w *Witness) rivals(c *fsm.BlockingCall, since time.Duration) (list []*atte
 
 // contended reports whether c may have been refused a free lock, because another call than own was waiting for it.
 func (w *Witness) contended(c command.Call, own *op, since time.Duration) bool {
-	return c.Spec.Has(command.Blocking) && slices.ContainsFunc(w.rivals(fsm.ParseBlocking(c), since), func(a *attempt) bool { return a.ops[0] != own })
+	isOther := func(a *attempt) bool { return a.ops[0] != own }
+	return c.Spec.Has(command.Blocking) && slices.ContainsFunc(w.rivals(fsm.ParseBlocking(c), since), isOther)
 }
 
 // unserved returns the replies that a blocked call can get from s without a log entry, a timeout among them.

@@ -159,7 +159,9 @@ func (w *Witness) Replica(c *group.Config, isQuorum func(agrees func(voter strin
 		ReceiptTTL:     m.ReceiptTTL,
 		MinBackoff:     m.MinBackoff,
 		Executing: func(r *oplog.Request, i int, s fsm.Fork) {
-			if r.Kind == oplog.Run && table.Lookup(r.Calls[i].Args).RunsScript() || i == 0 && (r.Kind == oplog.Exec || r.Kind == oplog.Effects) {
+			runsScript := r.Kind == oplog.Run && table.Lookup(r.Calls[i].Args).RunsScript()
+			startsTransaction := i == 0 && (r.Kind == oplog.Exec || r.Kind == oplog.Effects)
+			if runsScript || startsTransaction {
 				g.steps = append(g.steps, step{logged: r, call: i, before: s.Copy()})
 			}
 		},
@@ -301,7 +303,8 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 		x := execution{position: position{state: s, order: i << 16}, before: parent}
 		for _, step := range r.shadow.steps {
 			if step.logged.ProposerID == q.ProposerID && step.logged.Seq == q.Seq && step.call < len(replies) {
-				if watched := step.logged.Reads[max(0, len(step.logged.Reads)-len(q.Reads)):]; len(q.Reads) > 0 && !reflect.DeepEqual(watched, q.Reads) {
+				watched := step.logged.Reads[max(0, len(step.logged.Reads)-len(q.Reads)):]
+				if len(q.Reads) > 0 && !reflect.DeepEqual(watched, q.Reads) {
 					r.Report("not serializable: %v applies %s without validating its watched keys", s, showCalls(q.Calls))
 				}
 				x.before = step.before

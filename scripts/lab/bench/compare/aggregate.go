@@ -84,7 +84,12 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 }
 
 func (s *servers) reportCounting(o options, client string, rounds [6][]float64) {
-	near, far, upserts, redis, fresh, cached := middle(rounds[0]), middle(rounds[1]), middle(rounds[2]), middle(rounds[3]), middle(rounds[4]), middle(rounds[5])
+	near := middle(rounds[0])
+	far := middle(rounds[1])
+	upserts := middle(rounds[2])
+	redis := middle(rounds[3])
+	fresh := middle(rounds[4])
+	cached := middle(rounds[5])
 	fmt.Printf("| %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f |\n", client, near, far, upserts, redis, fresh, cached)
 	must, goal, build := 2.0, 5.0, o.builds()[0].name
 	if client == exactlyonce.Python {
@@ -113,7 +118,10 @@ func (s *servers) compareLargeGenerations(ctx context.Context, o options, c *cou
 			if err := errors.Join(err1, err2, err3, c.expect(ctx, keys)); err != nil {
 				return err
 			}
-			added, stored, before, during = append(added, adding.Seconds()), append(stored, storing.Seconds()), append(before, quiet), append(during, busy)
+			added = append(added, adding.Seconds())
+			stored = append(stored, storing.Seconds())
+			before = append(before, quiet)
+			during = append(during, busy)
 		}
 		fmt.Printf("| %d | %.2f | %.2f | %.2f | %.2f |\n", keys, middle(added), middle(stored), middle(before), middle(during))
 		ratio = middle(during) / middle(before)

@@ -54,7 +54,8 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	defer fmt.Println()
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
-			if err := printFlushes(ctx, flushers, exactlyonce.Flush{Client: client, Entries: flushedEntries, Payloads: payloads}, o.rounds); err != nil {
+			flush := exactlyonce.Flush{Client: client, Entries: flushedEntries, Payloads: payloads}
+			if err := printFlushes(ctx, flushers, flush, o.rounds); err != nil {
 				return err
 			}
 		}
@@ -83,7 +84,8 @@ func printFlushes(ctx context.Context, flushers []flusher, flush exactlyonce.Flu
 	for range rounds {
 		for i, f := range flushers {
 			cost, err := f.measure(ctx, flush, 0)
-			if near[i] = append(near[i], cost); err == nil && cost.RoundTrips <= flushedEntries { // 0.2.1 does not pipeline, and would take an hour
+			near[i] = append(near[i], cost)
+			if err == nil && cost.RoundTrips <= flushedEntries { // 0.2.1 does not pipeline, and would take an hour
 				cost, err = f.measure(ctx, flush, roundTrip)
 				far[i] = append(far[i], cost)
 			}

@@ -47,7 +47,8 @@ func (sh shape) bytesPerKey(ctx context.Context, addr string) (float64, error) {
 	for i := range sh.size {
 		elements = append(elements, sh.element(i)...)
 	}
-	if err := sendAll(ctx, addr, shapeKeys, func(i int) []string { return append([]string{sh.command, shapeKey(i)}, elements...) }); err != nil {
+	create := func(i int) []string { return append([]string{sh.command, shapeKey(i)}, elements...) }
+	if err := sendAll(ctx, addr, shapeKeys, create); err != nil {
 		return 0, err
 	}
 	// Lookups make Redis finish rehashing, and free its old table.

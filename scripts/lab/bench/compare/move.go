@@ -86,7 +86,8 @@ func measureMoves(ctx context.Context, o options, b build, parent string, r *mov
 		return err
 	}
 	value := strings.Repeat("x", moveValue)
-	if err := sendAll(ctx, w.leader, moveKeys, func(i int) []string { return []string{"SET", fmt.Sprint(movePrefix, i), value} }); err != nil {
+	set := func(i int) []string { return []string{"SET", fmt.Sprint(movePrefix, i), value} }
+	if err := sendAll(ctx, w.leader, moveKeys, set); err != nil {
 		return err
 	}
 	m := &mover{addr: w.leader, regions: [2]string{home, away}, last: progress{done: true}}

@@ -111,7 +111,8 @@ func startRedis(ctx context.Context, dir string, secrets *credentials) (*proctes
 	}
 	_, port, _ := net.SplitHostPort(addr)
 	cert, key := secrets.server()
-	r, err := proctest.StartRedis(ctx, dir, append(flags, "--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no")...)
+	withTLS := append(flags, "--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no")
+	r, err := proctest.StartRedis(ctx, dir, withTLS...)
 	return r, endpoint{addrs: []string{addr}, tls: secrets.tls}, err
 }
 

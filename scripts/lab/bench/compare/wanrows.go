@@ -27,28 +27,60 @@ type wanRow struct {
 type wanMeasurement func(ctx context.Context, w wanCluster, p pacing) (result, error)
 
 var wanRows = []wanRow{
-	{"write", "write", map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {1, 64, 1000}}, writes, etcdWrites},
 	{
-		"read", "linearizable read", map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {64}},
-		commands(func(key string) []string { return []string{"GET", key} }),
-		etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
+		name:    "write",
+		title:   "write",
+		clients: map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {1, 64, 1000}},
+		phonond: writes,
+		etcd:    etcdWrites,
+	},
+	{
+		name:    "read",
+		title:   "linearizable read",
+		clients: map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {64}},
+		phonond: commands(func(key string) []string { return []string{"GET", key} }),
+		etcd: etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
 			_, err := cli.Get(ctx, key)
 			return err
 		}),
 	},
-	{"release", "release by a known lock script", map[*topology][]int{goalRegion: {1, 64}}, releases, etcdReleases},
 	{
-		"script", "other script, keys of its own", map[*topology][]int{goalRegion: {1, 64}},
-		commands(func(key string) []string { return []string{"EVALSHA", tallySHA, "1", key, "3"} }),
-		etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
+		name:    "release",
+		title:   "release by a known lock script",
+		clients: map[*topology][]int{goalRegion: {1, 64}},
+		phonond: releases,
+		etcd:    etcdReleases,
+	},
+	{
+		name:    "script",
+		title:   "other script, keys of its own",
+		clients: map[*topology][]int{goalRegion: {1, 64}},
+		phonond: commands(func(key string) []string { return []string{"EVALSHA", tallySHA, "1", key, "3"} }),
+		etcd: etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
 			_, err := cli.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), ">", 0)).
 				Then(clientv3.OpGet(key), clientv3.OpPut(key, "next")).Else(clientv3.OpPut(key, "first")).Commit()
 			return err
 		}),
 	},
-	{"handoff", "lock hand-off beside writers", map[*topology][]int{goalRegion: {64}}, handoffs(nativeWaiters, writes), handoffs(etcdWaiters, etcdWrites)},
-	{"queue", "job queue", map[*topology][]int{goalRegion: {64}}, jobQueue, nil},
-	{"publish", "`PUBLISH`", map[*topology][]int{goalNode: {1, 64}}, publishes, nil},
+	{
+		name:    "handoff",
+		title:   "lock hand-off beside writers",
+		clients: map[*topology][]int{goalRegion: {64}},
+		phonond: handoffs(nativeWaiters, writes),
+		etcd:    handoffs(etcdWaiters, etcdWrites),
+	},
+	{
+		name:    "queue",
+		title:   "job queue",
+		clients: map[*topology][]int{goalRegion: {64}},
+		phonond: jobQueue,
+	},
+	{
+		name:    "publish",
+		title:   "`PUBLISH`",
+		clients: map[*topology][]int{goalNode: {1, 64}},
+		phonond: publishes,
+	},
 }
 
 const (

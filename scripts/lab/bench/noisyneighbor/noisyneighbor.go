@@ -38,7 +38,8 @@ func Run(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	return proctest.With(ctx, proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
+	threeNodes := proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}
+	return proctest.With(ctx, threeNodes, func(c *proctest.Cluster) error {
 		redis, err := proctest.StartRedis(ctx, c.Dir(), "--appendonly", "yes", "--appendfsync", "always")
 		if err != nil {
 			return err

@@ -54,7 +54,18 @@ func withClusterBroker(ctx context.Context, r *report, use func(*broker) error) 
 				return err
 			})
 		}
-		b.outages = []brokerOutage{{"a leader without a quorum", killUnder(survivor), restart}, {"a follower without a quorum", killUnder(others[0]), restart}}
+		b.outages = []brokerOutage{
+			{
+				name:  "a leader without a quorum",
+				begin: killUnder(survivor),
+				end:   restart,
+			},
+			{
+				name:  "a follower without a quorum",
+				begin: killUnder(others[0]),
+				end:   restart,
+			},
+		}
 		// The nodes have no certificates for clients, so their HTTP ports lack TLS. "make deploy" runs the text unchanged.
 		return b.withProxy(ctx, r, servers, " check-ssl verify none", use)
 	})

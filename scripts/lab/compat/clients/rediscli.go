@@ -95,7 +95,8 @@ func (r *report) formats(ctx context.Context) error {
 
 func (r *report) eval(ctx context.Context) error {
 	file := filepath.Join(r.dir, "script.lua")
-	if err := os.WriteFile(file, []byte(`redis.call("SET", KEYS[1], ARGV[1]) return {KEYS[1], redis.call("GET", KEYS[1]), #ARGV}`), 0o600); err != nil {
+	script := `redis.call("SET", KEYS[1], ARGV[1]) return {KEYS[1], redis.call("GET", KEYS[1]), #ARGV}`
+	if err := os.WriteFile(file, []byte(script), 0o600); err != nil {
 		return err
 	}
 	return r.prints(ctx, "cli:eval\none\n2\n", "", "--eval", file, "cli:eval", ",", "one", "two")
@@ -136,7 +137,8 @@ func (r *report) bigKeys(ctx context.Context) error {
 	}
 	all := strings.Join(items, " ")
 	long := strings.Repeat("x", 1000)
-	if _, err := r.cli(ctx, fmt.Sprintf("RPUSH cli:big:list %s\nSADD cli:big:set %s\nHSET cli:big:hash %s\nZADD cli:big:zset %s\nSET cli:big:string %s\n", all, all, all, all, long)); err != nil {
+	fill := fmt.Sprintf("RPUSH cli:big:list %s\nSADD cli:big:set %s\nHSET cli:big:hash %s\nZADD cli:big:zset %s\nSET cli:big:string %s\n", all, all, all, all, long)
+	if _, err := r.cli(ctx, fill); err != nil {
 		return err
 	}
 	out, err := r.cli(ctx, "", "--bigkeys")
@@ -197,7 +199,8 @@ func (r *report) monitor(ctx context.Context) error {
 	if err := s.expect(ctx, `(?m)^OK$`); err != nil {
 		return err
 	}
-	for _, args := range [][]string{{"SET", "cli:monitored", "a \"b\"\n"}, {"EVAL", "return redis.call('GET', KEYS[1])", "1", "cli:monitored"}} {
+	monitored := [][]string{{"SET", "cli:monitored", "a \"b\"\n"}, {"EVAL", "return redis.call('GET', KEYS[1])", "1", "cli:monitored"}}
+	for _, args := range monitored {
 		if _, err := proctest.Call(r.node(), args...); err != nil {
 			return err
 		}

@@ -116,7 +116,8 @@ func scrapeSentinel(ctx context.Context, t *testbed) error {
 		for _, want := range []string{
 			`up 1`, `uptime_in_seconds [1-9]\d*`, `sentinel_master_status\{NAME\} 1`, `sentinel_master_ckquorum_status\{NAME\} 1`, `sentinel_master_ok_sentinels\{NAME\} 5`,
 		} {
-			if !regexp.MustCompile(`(?m)^redis_` + strings.Replace(want, "NAME", `.*master_name="`+masterName+`".*`, 1) + `$`).Match(metrics) {
+			pattern := `(?m)^redis_` + strings.Replace(want, "NAME", `.*master_name="`+masterName+`".*`, 1) + `$`
+			if !regexp.MustCompile(pattern).Match(metrics) {
 				return fmt.Errorf("redis_exporter does not report %s", want)
 			}
 		}

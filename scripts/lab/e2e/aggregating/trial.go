@@ -75,7 +75,8 @@ func (t *trial) run(ctx context.Context) (err error) {
 		defer w.close()
 		t.workers = append(t.workers, w)
 	}
-	for _, step := range []func(*trial, context.Context) error{(*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check} {
+	steps := []func(*trial, context.Context) error{(*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check}
+	for _, step := range steps {
 		if err := step(t, ctx); err != nil {
 			return err
 		}
@@ -212,7 +213,10 @@ func (t *trial) check(ctx context.Context) error {
 	var wrong []error
 	for key := range int64(sourceKeys) {
 		name := fmt.Sprint(key)
-		if got, want := totals[name], expected(key, position); (got.N != want.N || got.Total != want.Total) && !(t.losesState && name == rejectedKey) {
+		got, want := totals[name], expected(key, position)
+		differs := got.N != want.N || got.Total != want.Total
+		mayBeLost := t.losesState && name == rejectedKey
+		if differs && !mayBeLost {
 			wrong = append(wrong, fmt.Errorf("the key %s is %+v at position %d, want %+v", name, got, position, want))
 		}
 	}

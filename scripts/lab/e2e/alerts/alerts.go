@@ -126,28 +126,94 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	record := &unstoredRecord{node: nodes[0]}
 	var fire []string
 	for _, s := range []step{
-		{"certificates expire soon, and there is no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
-		{"a record is merged, and no worker stores it", record.merge, []string{"PhonondCompletionLate", "PhonondRecordOld"}, nil},
-		{"a worker fails to store it", record.fail("2"), []string{"PhonondRecordsFailing"}, nil},
-		{"the worker gives up", record.fail("1"), []string{"PhonondDeadLetters"}, []string{"PhonondCompletionLate", "PhonondRecordOld", "PhonondRecordsFailing"}},
-		{"the dead letter is dropped", record.drop, nil, []string{"PhonondDeadLetters"}},
-		{"the memory of all nodes is full", limitMemory("1mb"), memoryAlerts, nil},
-		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
-		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
-		{"the clock is corrected", setClock("0s"), nil, []string{"PhonondClockWrong"}},
-		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
-		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
-		{"disk space is freed, and the node restarts", func() error {
-			return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start())
+		{
+			what: "certificates expire soon, and there is no backup",
+			do:   func() error { return nil },
+			want: []string{"PhonondBackupOld", "PhonondCertificateEnds"},
 		},
-			nil, []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
-		{"too many clients", func() error {
-			return exceedClientLimit(nodes[0].RESP)
-		}, []string{"PhonondClientsRefused"}, nil},
-		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
-			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
-		{"that node is killed", kill(nodes[2]), []string{"PhonondGoalNotMet", "PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
-		{"a second node is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGoalNotMet", "PhonondGroupWithoutSpare"}},
+		{
+			what: "a record is merged, and no worker stores it",
+			do:   record.merge,
+			want: []string{"PhonondCompletionLate", "PhonondRecordOld"},
+		},
+		{
+			what: "a worker fails to store it",
+			do:   record.fail("2"),
+			want: []string{"PhonondRecordsFailing"},
+		},
+		{
+			what:     "the worker gives up",
+			do:       record.fail("1"),
+			want:     []string{"PhonondDeadLetters"},
+			resolves: []string{"PhonondCompletionLate", "PhonondRecordOld", "PhonondRecordsFailing"},
+		},
+		{
+			what:     "the dead letter is dropped",
+			do:       record.drop,
+			resolves: []string{"PhonondDeadLetters"},
+		},
+		{
+			what: "the memory of all nodes is full",
+			do:   limitMemory("1mb"),
+			want: memoryAlerts,
+		},
+		{
+			what:     "the limit is lifted",
+			do:       limitMemory("0"),
+			resolves: memoryAlerts,
+		},
+		{
+			what: "the clock of a node is an hour ahead",
+			do:   setClock("1h"),
+			want: []string{"PhonondClockWrong"},
+		},
+		{
+			what:     "the clock is corrected",
+			do:       setClock("0s"),
+			resolves: []string{"PhonondClockWrong"},
+		},
+		{
+			what: "the disk of a node is full",
+			do:   disks[nodes[1].ID].Fill,
+			want: []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"},
+		},
+		{
+			what:     "another node is killed",
+			do:       kill(nodes[2]),
+			want:     []string{"PhonondGroupNotWritable", "PhonondNodeDown"},
+			resolves: []string{"PhonondGroupWithoutSpare"},
+		},
+		{
+			what: "disk space is freed, and the node restarts",
+			do: func() error {
+				return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start())
+			},
+			resolves: []string{"PhonondDiskLow", "PhonondGoalNotMet", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"},
+		},
+		{
+			what: "too many clients",
+			do: func() error {
+				return exceedClientLimit(nodes[0].RESP)
+			},
+			want: []string{"PhonondClientsRefused"},
+		},
+		{
+			what: "the disk of a node is slow",
+			do:   func() error { return slowDisk(nodes[2], nodes[0]) },
+			want: []string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"},
+		},
+		{
+			what:     "that node is killed",
+			do:       kill(nodes[2]),
+			want:     []string{"PhonondGoalNotMet", "PhonondNodeDown"},
+			resolves: []string{"PhonondNodeNotReady", "PhonondSlowDisk"},
+		},
+		{
+			what:     "a second node is killed",
+			do:       kill(nodes[1]),
+			want:     []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"},
+			resolves: []string{"PhonondGoalNotMet", "PhonondGroupWithoutSpare"},
+		},
 	} {
 		began := time.Now()
 		if err := s.do(); err != nil {

@@ -101,7 +101,9 @@ func (p *project) run(ctx context.Context) error {
 		}
 		hosts += ip + " " + name + "\n"
 	}
-	if err := errors.Join(os.WriteFile(p.path("hosts"), []byte(hosts), 0o644), os.WriteFile(p.path("phonond.yaml"), []byte(singleNode), 0o644)); err != nil {
+	hostsErr := os.WriteFile(p.path("hosts"), []byte(hosts), 0o644)
+	configErr := os.WriteFile(p.path("phonond.yaml"), []byte(singleNode), 0o644)
+	if err := errors.Join(hostsErr, configErr); err != nil {
 		return err
 	}
 	for name := range p.Services {

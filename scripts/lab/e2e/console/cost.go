@@ -135,7 +135,9 @@ func load(node *proctest.Node, path string) (size int, err error) {
 	}
 	defer reply.Body.Close()
 	body, err := io.ReadAll(reply.Body)
-	if page := string(body); reply.StatusCode != http.StatusOK || strings.Contains(page, "card failure") || strings.Contains(page, `class="unknown"`) {
+	page := string(body)
+	showsFailure := strings.Contains(page, "card failure") || strings.Contains(page, `class="unknown"`)
+	if reply.StatusCode != http.StatusOK || showsFailure {
 		return 0, fmt.Errorf("%s: %s: %.3000s", path, reply.Status, page)
 	}
 	return len(body), err

@@ -45,7 +45,8 @@ func Drill(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	for heading, commands := range map[string]*[]string{"Set up the upload": &d.setUp, "Try it": &d.try, "Restore from the bucket": &d.restore} {
+	sections := map[string]*[]string{"Set up the upload": &d.setUp, "Try it": &d.try, "Restore from the bucket": &d.restore}
+	for heading, commands := range sections {
 		*commands, err = commandsIn(page, heading)
 		if err != nil {
 			return fmt.Errorf("%s: %w", drillPage, err)

@@ -38,7 +38,8 @@ func (t *deployment) logged(ctx context.Context, node, text string) error {
 
 // metric returns a command that prints a node's samples of a metric.
 func metric(node, name string) string {
-	return "curl -sSf --cacert " + clientDir + "/clients-ca.crt -u default:$(cat " + clientDir + "/password) https://" + node + domain + ":8379/metrics | grep ^" + name
+	return "curl -sSf --cacert " + clientDir + "/clients-ca.crt -u default:$(cat " + clientDir + "/password) " +
+		"https://" + node + domain + ":8379/metrics | grep ^" + name
 }
 
 func (t *deployment) checkExposure(ctx context.Context, node string) error {

@@ -64,7 +64,8 @@ func Run(ctx context.Context, o Options) (selected int, err error) {
 		return 0, err
 	}
 	l := &runner{Options: o}
-	err = proctest.With(ctx, proctest.Options{Program: o.Server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}, func(c *proctest.Cluster) error {
+	threeNodes := proctest.Options{Program: o.Server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}
+	err = proctest.With(ctx, threeNodes, func(c *proctest.Cluster) error {
 		l.cluster = &cluster{Cluster: c}
 		l.settings = settings{nodes: proctest.Addrs(c.Nodes()), version: o.Clients, ttl: o.ttl, timeout: o.Timeout}
 		if err := AwaitFeatures(ctx, l.settings.nodes[0]); err != nil {

@@ -98,7 +98,8 @@ func (w *workers) lock(ctx context.Context, c *client.Client, progress *progress
 		}
 		if _, err := p.Reference(ctx, "shared"); err == nil {
 			for ctx.Err() == nil && p.Err() == nil {
-				if err := p.WithLock(ctx, "guard", func(ctx context.Context, l *client.Lock) error { return w.guard(ctx, c, l) }); err == nil {
+				guard := func(ctx context.Context, l *client.Lock) error { return w.guard(ctx, c, l) }
+				if err := p.WithLock(ctx, "guard", guard); err == nil {
 					progress.success()
 				}
 			}

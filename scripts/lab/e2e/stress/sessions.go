@@ -31,7 +31,8 @@ func Sessions(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	return withCluster(ctx, proctest.Options{Regions: []proctest.Region{{Name: "east", Nodes: 3}}}, l.Conns, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
+	threeNodes := proctest.Options{Regions: []proctest.Region{{Name: "east", Nodes: 3}}}
+	return withCluster(ctx, threeNodes, l.Conns, *timeout, func(ctx context.Context, c *proctest.Cluster) error {
 		t, err := l.Run(ctx, c)
 		if err == nil {
 			reportSessions(l, t)

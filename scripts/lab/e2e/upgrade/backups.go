@@ -17,7 +17,8 @@ import (
 )
 
 // noBackups matches what phononctl must say if the node that it asks, or a leader, runs release 0.1.0.
-var noBackups = regexp.MustCompile(`release 0\.1\.0, which has no backups|the leader of group \w+ does not support this command; it may run an older release`)
+var noBackups = regexp.MustCompile(`release 0\.1\.0, which has no backups|` +
+	`the leader of group \w+ does not support this command; it may run an older release`)
 
 // hasBackups reports whether the old release has PHONON.BACKUP.
 func (r *rolling) hasBackups() bool { return r.oldLevel > feature.Base }

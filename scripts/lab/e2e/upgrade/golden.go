@@ -33,7 +33,8 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 		if err != nil {
 			return err
 		}
-		for _, command := range append(phonondCommands(v.Str, round), strings.Split(strings.ReplaceAll(keysOfAllTypes, "ROUND", round), "\n")...) {
+		redisCommands := strings.Split(strings.ReplaceAll(keysOfAllTypes, "ROUND", round), "\n")
+		for _, command := range append(phonondCommands(v.Str, round), redisCommands...) {
 			replies, err := conn.Inline(command)
 			if err != nil {
 				return err
@@ -42,7 +43,8 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 			if v.IsError() {
 				return fmt.Errorf("%s: %s", command, v.Str)
 			}
-			if name, rest, _ := strings.Cut(command, " "); strings.HasSuffix(name, ".ACQUIRE") && name != "REF.ACQUIRE" && v.Kind == resp.Array {
+			name, rest, _ := strings.Cut(command, " ")
+			if strings.HasSuffix(name, ".ACQUIRE") && name != "REF.ACQUIRE" && v.Kind == resp.Array {
 				key, _, _ := strings.Cut(rest, " ")
 				tokens = append(tokens, fmt.Sprintf("%s.CHECK %s %d", strings.TrimSuffix(name, ".ACQUIRE"), key, v.Elems[0].Int))
 			}

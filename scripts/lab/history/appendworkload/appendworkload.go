@@ -13,7 +13,9 @@
 // Give the cluster the placement rule [Everywhere]=everywhere. Keys under [Prefix] may migrate at any time, but
 // must not be flushed or restored. The workload sets notify-keyspace-events.
 //
-//	w := appendworkload.New(appendworkload.Options{Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound})
+//	w := appendworkload.New(appendworkload.Options{
+//		Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound,
+//	})
 //	w.Run(ctx)               // during the faults; returns when ctx is done and no request is in flight
 //	err := w.ReadAll(node)   // when the cluster has healed
 //	report := w.Check(appendworkload.CheckOptions{Recoveries: recoveries, SkipReads: ranOldRelease})

@@ -125,7 +125,7 @@ func (s *Suite) add(role Role, step func(node string, conn Conn) error) {
 
 // addRecordedActors adds the actors whose operations go into the history.
 func (s *Suite) addRecordedActors(prefix string) {
-	blocking := func(role Role, step func(*history.Recorder, string, func([][]string) ([]resp.Value, error), func(), <-chan struct{}) error) {
+	blocking := func(role Role, step func(*history.Recorder, string, history.SendFunc, func(), <-chan struct{}) error) {
 		s.add(role, func(node string, conn Conn) error {
 			return step(s.Recorder, node, conn.Pipe, conn.HangUp, s.o.Stop)
 		})
@@ -300,7 +300,8 @@ func (t *Totals) Add(o Totals) {
 }
 
 func (t Totals) String() string {
-	return fmt.Sprintf("linearizability: %d operations (%d with unknown outcome, %d rejected), %d queue elements (%d lost to disconnected clients), %d merged events, %v\n"+
+	return fmt.Sprintf("linearizability: %d operations (%d with unknown outcome, %d rejected), "+
+		"%d queue elements (%d lost to disconnected clients), %d merged events, %v\n"+
 		"strict serializability: %d transactions (%d writes, %d reads of everywhere keys); writes revealed by: %s",
 		t.Ops, t.Unknown, t.Rejected, t.Elements, t.LostToDisconnect, t.Events, t.Searches, t.Transactions, t.Writes, t.EverywhereReads, FormatCounts(t.Notices))
 }

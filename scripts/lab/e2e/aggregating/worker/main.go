@@ -121,7 +121,8 @@ func (w *worker) read(ctx context.Context) error {
 	}
 	for range roundEvents {
 		event := w.position + 1
-		if err := w.totals.AddFrom(ctx, source, client.Offset(event), strconv.FormatInt(event%sourceKeys, 10), sums{N: 1, Total: event}); err != nil {
+		key := strconv.FormatInt(event%sourceKeys, 10)
+		if err := w.totals.AddFrom(ctx, source, client.Offset(event), key, sums{N: 1, Total: event}); err != nil {
 			return err
 		}
 		w.position = event
