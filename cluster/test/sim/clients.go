@@ -137,7 +137,10 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 
 // startClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
 // number of steps in [least, most], unless the connection breaks. It never retries a command.
-func (r *run) startClient(clients *sync.WaitGroup, id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
+func (r *run) startClient(
+	clients *sync.WaitGroup, id, least, most int, pause time.Duration, limited bool,
+	step func(node string, conn suite.Conn) error,
+) {
 	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
 	included := r.includes("c", id)
 	clients.Go(func() {

@@ -24,11 +24,35 @@ import (
 // separately, so that unrelated kinds meet often.
 var faultClasses = [][]fault{
 	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
-	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}, {"one-link", cutOneLink}, {"snapshot-cut", loseLeaderAfterSnapshot}},
-	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}, {"long-cut", outlastProposer}},
+	{
+		{"pause", pauseNode},
+		{"links", cutLinks},
+		{"reset", resetStreams},
+		{"one-link", cutOneLink},
+		{"snapshot-cut", loseLeaderAfterSnapshot},
+	},
+	{
+		{"cut", partitionNodes},
+		{"one-way", partitionOneWay},
+		{"bridge", bridge},
+		{"region-cut", partitionRegion},
+		{"long-cut", outlastProposer},
+	},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
-	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},
-	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(removeNode(false))}, {"remove", straggling(removeNode(true))}, {"dead-node", killForLong}},
+	{
+		{"disk-stall", stallDisk},
+		{"disk-stall-cut", stallDiskAndPartition},
+		{"disk-slow", slowDisk},
+		{"disk-fail", failDisk},
+		{"disk-full", fillDisk},
+		{"disk-low", scarceSpace},
+	},
+	{
+		{"wipe", straggling(wipeDisk)},
+		{"leave", straggling(removeNode(false))},
+		{"remove", straggling(removeNode(true))},
+		{"dead-node", killForLong},
+	},
 	{{"region", straggling(changeRegions)}, {"place", migrateKeys}, {"may-restart", rollingRestart}, {"upgrade-hold", holdAgain}},
 	{{"recover", recoverRegion}, {"restore", restoreKeys}, {"wall", jumpWall}, {"clock-set", setTime}, {"memory", fillMemory}},
 	{{"dials-only", firewall(blockInbound)}, {"dialled-only", firewall(blockOutbound)}, {"maintenance", maintainAndFail}},
@@ -568,7 +592,11 @@ func changeRegions(r *run, rng *rand.Rand) bool {
 	done := false
 	for range 1 + rng.IntN(3) {
 		change := [][]string{
-			{"PRIMARY", regions[rng.IntN(len(regions))]}, {"SURVIVE", string(placement.GoalNode)}, {"SURVIVE", string(placement.GoalRegion)}, {"ADD", spare}, {"REMOVE", spare},
+			{"PRIMARY", regions[rng.IntN(len(regions))]},
+			{"SURVIVE", string(placement.GoalNode)},
+			{"SURVIVE", string(placement.GoalRegion)},
+			{"ADD", spare},
+			{"REMOVE", spare},
 		}[rng.IntN(5)]
 		_, err := r.operator(r.anyNode(rng))("PHONON.REGION", change[0], change[1], "FORCE")
 		done = done || err == nil

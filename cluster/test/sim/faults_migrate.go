@@ -32,16 +32,33 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		}
 		if r.runs(commandsWorkload) {
 			tag := generator.Tags[rng.IntN(len(generator.Tags))]
-			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
+			changes = [][]string{
+				{"PREFIX", tag, where},
+				{"PREFIX", tag, regions[rng.IntN(len(regions))]},
+				{"PREFIX", tag, placement.Everywhere},
+				{"PREFIX", tag, "home"},
+				changes[5+rng.IntN(2)],
+			}
 		} else if r.runs(aggregatesWorkload) && rng.IntN(len(r.plan.workloads)) == 0 {
 			name := aggregation.Name
-			changes = [][]string{{"PREFIX", name, where}, {"PREFIX", name, regions[rng.IntN(len(regions))]}, {"PREFIX", name, placement.Everywhere}, changes[4+rng.IntN(2)]}
+			changes = [][]string{
+				{"PREFIX", name, where},
+				{"PREFIX", name, regions[rng.IntN(len(regions))]},
+				{"PREFIX", name, placement.Everywhere},
+				changes[4+rng.IntN(2)],
+			}
 		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
 			changes = [][]string{
-				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
-				{"DEFAULT", string(config.PlacementPrimary)}, {"DEFAULT", string(config.PlacementSpread)},
-				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
-				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
+				{"PREFIX", appendworkload.Prefix, where},
+				{"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]},
+				{"PREFIX", appendworkload.Everywhere, where},
+				{"DEFAULT", string(config.PlacementPrimary)},
+				{"DEFAULT", string(config.PlacementSpread)},
+				{"PREFIX", appendworkload.Everywhere, placement.Everywhere},
+				{"PREFIX", appendworkload.Everywhere, placement.Everywhere},
+				{"PREFIX", appendworkload.Everywhere, "home"},
+				{"PREFIX", appendworkload.Ordinary, placement.Everywhere},
+				{"PREFIX", appendworkload.Ordinary, "home"},
 			}
 		}
 		if rng.IntN(4) == 0 {

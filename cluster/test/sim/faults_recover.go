@@ -118,7 +118,8 @@ func (r *run) checkFencing(recovered, partitioned string) {
 	}
 	now, old := token(recovered), token(partitioned)
 	if now > 0 && now <= old {
-		r.monitor.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d", partitioned, old, recovered, now)
+		r.monitor.violation("partitioned node %s issued fencing token %d, not below the recovered node %s's token %d",
+			partitioned, old, recovered, now)
 	}
 }
 

@@ -96,7 +96,8 @@ func (r *run) checkGoal(dead string) {
 	for _, g := range s.Groups {
 		t := toleranceWithout(g.Voters, dead)
 		if t.Nodes < 1 && len(r.nodes) > 3 || s.Goal == string(placement.GoalRegion) && len(regions) >= 3 && len(t.Fatal) > 0 {
-			r.monitor.violation("group %s misses the goal %s after the repair of node %s, with the voters %v", g.Name, s.Goal, dead, g.Voters)
+			r.monitor.violation("group %s misses the goal %s after the repair of node %s, with the voters %v",
+				g.Name, s.Goal, dead, g.Voters)
 		}
 	}
 }

@@ -75,7 +75,10 @@ func (m *restoreScenario) fill() error {
 	writes := [][]string{{"LOCK.ACQUIRE", m.lock(), "before", "3600000"}}
 	for i := range savedKeys {
 		n := fmt.Sprint(i)
-		writes = append(writes, []string{"SET", m.key("text", i), n}, []string{"RPUSH", m.key("list", i), "a", n, "a"}, []string{"HSET", m.key("hash", i), "field", n})
+		writes = append(writes,
+			[]string{"SET", m.key("text", i), n},
+			[]string{"RPUSH", m.key("list", i), "a", n, "a"},
+			[]string{"HSET", m.key("hash", i), "field", n})
 	}
 	replies, err := m.send(writes)
 	if err != nil {
@@ -108,7 +111,10 @@ func (m *restoreScenario) send(commands [][]string) ([]resp.Value, error) {
 func (m *restoreScenario) content() (string, error) {
 	reads := [][]string{{"KEYS", m.prefix + "key:*"}}
 	for i := range savedKeys {
-		reads = append(reads, []string{"GET", m.key("text", i)}, []string{"LRANGE", m.key("list", i), "0", "-1"}, []string{"HGETALL", m.key("hash", i)})
+		reads = append(reads,
+			[]string{"GET", m.key("text", i)},
+			[]string{"LRANGE", m.key("list", i), "0", "-1"},
+			[]string{"HGETALL", m.key("hash", i)})
 	}
 	replies, err := m.send(reads)
 	if err != nil {
@@ -196,7 +202,10 @@ func (m *restoreScenario) damage() {
 	writes := [][]string{{"DEL", m.lock()}, {"LOCK.ACQUIRE", m.lock(), "since", "3600000"}, {"SET", m.key("new", 0), "x"}}
 	for i := range savedKeys {
 		writes = append(writes, [][]string{
-			{"DEL", m.key("text", i), m.key("list", i)}, {"SET", m.key("hash", i), "x"}, {"RPUSH", m.key("list", i), "x"}, {"HSET", m.key("hash", i), "field", "x", "new", "x"},
+			{"DEL", m.key("text", i), m.key("list", i)},
+			{"SET", m.key("hash", i), "x"},
+			{"RPUSH", m.key("list", i), "x"},
+			{"HSET", m.key("hash", i), "field", "x", "new", "x"},
 		}[m.rng.IntN(4)])
 	}
 	if replies, err := m.send(writes); err == nil {
@@ -286,7 +295,10 @@ func (m *restoreScenario) check() {
 	var replies []resp.Value
 	err := m.r.retry(m.rng, func() (err error) {
 		if now, err = m.content(); err == nil {
-			replies, err = m.send([][]string{{"LOCK.CHECK", m.lock(), fmt.Sprint(m.held)}, {"LOCK.ACQUIRE", m.lock() + ":next", "next", "1000"}})
+			replies, err = m.send([][]string{
+				{"LOCK.CHECK", m.lock(), fmt.Sprint(m.held)},
+				{"LOCK.ACQUIRE", m.lock() + ":next", "next", "1000"},
+			})
 		}
 		return err
 	})

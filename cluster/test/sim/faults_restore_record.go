@@ -64,7 +64,8 @@ func (m *restoreScenario) checkRecord() {
 	m.r.nemesis.note("restore-record")
 	for _, row := range replies[0].Elems {
 		if generation := row.Field("generation").Int; generation > m.record.stored {
-			m.r.monitor.violation("a restore offers the update of the stored generation %d again, as generation %d", m.record.stored, generation)
+			m.r.monitor.violation("a restore offers the update of the stored generation %d again, as generation %d",
+				m.record.stored, generation)
 		}
 	}
 	if next, open := replies[1].Elems[1].Int, replies[2].Str; next <= m.record.stored || open != "" {

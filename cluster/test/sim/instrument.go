@@ -89,7 +89,9 @@ type slowScripts struct {
 	most time.Duration
 }
 
-func (s slowScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (resp.Value, bool) {
+func (s slowScripts) Run(
+	ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte,
+) (resp.Value, bool) {
 	time.Sleep(s.most >> rand.IntN(12))
 	return s.Engine.Run(ctx, user, call, sha, text, keys, argv)
 }

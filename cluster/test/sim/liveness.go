@@ -89,7 +89,8 @@ func (r *run) awaitProgress(faulty, abandoned []string) {
 			if err == nil {
 				break
 			} else if time.Now().After(end) {
-				r.monitor.violation("no progress with a quorum: %v are connected and healthy for %v, without %v: %v", healthy, availableWithin, faulty, err)
+				r.monitor.violation("no progress with a quorum: %v are connected and healthy for %v, without %v: %v",
+					healthy, availableWithin, faulty, err)
 			}
 			time.Sleep(200 * time.Millisecond)
 		}

@@ -274,19 +274,23 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		h.Write(l.Data)
 		sum := h.Sum64()
 		if known, ok := g.logs[at]; ok && known != sum {
-			d.violation("group %s: replica %s stored a different entry at index %d, term %d than another replica: Log Matching violated", name, replica, l.Index, l.Term)
+			d.violation("group %s: replica %s stored a different entry at index %d, term %d than another replica: Log Matching violated",
+				name, replica, l.Index, l.Term)
 		}
 		if term := g.terms[replica]; 0 < term && term < l.Term && d.generations.lost == nil {
-			d.violation("group %s: replica %s stored entry %d of term %d while in term %d, so it is not from that term's leader", name, replica, l.Index, l.Term, term)
+			d.violation("group %s: replica %s stored entry %d of term %d while in term %d, so it is not from that term's leader",
+				name, replica, l.Index, l.Term, term)
 		}
 		if before, ok := g.stored[replica][l.Index-1]; ok && l.Index-1 > g.snapshotted[replica] {
 			if term, ok := g.previous[at]; ok && term != before.term {
-				d.violation("group %s: entry %d of term %d follows one of term %d on replica %s, and of term %d on another: Log Matching violated", name, l.Index, l.Term, before.term, replica, term)
+				d.violation("group %s: entry %d of term %d follows one of term %d on replica %s, and of term %d on another: Log Matching violated",
+					name, l.Index, l.Term, before.term, replica, term)
 			}
 			g.previous[at] = before.term
 		}
 		if committed, ok := g.committed[l.Index]; ok && committed != at && l.Term >= g.since[l.Index] {
-			d.violation("group %s: replica %s stored entry %d of term %d, but one of term %d was committed: Leader Completeness violated", name, replica, l.Index, l.Term, committed.term)
+			d.violation("group %s: replica %s stored entry %d of term %d, but one of term %d was committed: Leader Completeness violated",
+				name, replica, l.Index, l.Term, committed.term)
 		}
 		if _, known := g.logs[at]; !known && l.Type == raft.LogConfiguration {
 			next := raft.DecodeConfiguration(l.Data)
@@ -321,7 +325,8 @@ func (d diskMonitor) VoteStored(name string, term uint64, candidate []byte) {
 	g, replica := d.replica(name)
 	now := ballot{term: term, candidate: string(candidate)}
 	if last := g.votes[replica]; term < last.term || term == last.term && now != last {
-		d.violation("group %s: replica %s voted for %s in term %d after voting for %s in term %d", name, replica, now.candidate, term, last.candidate, last.term)
+		d.violation("group %s: replica %s voted for %s in term %d after voting for %s in term %d",
+			name, replica, now.candidate, term, last.candidate, last.term)
 	}
 	g.votes[replica] = now
 }
@@ -339,7 +344,8 @@ func (d diskMonitor) LogsDeleted(name string, from, to uint64) {
 			continue
 		}
 		if at, ok := g.committed[index]; ok && at == stored[index] && index > g.snapshotted[replica] && g.terms[replica] >= g.since[index] {
-			d.violation("group %s: replica %s deleted committed entry %d of term %d, which no snapshot covers", name, replica, index, at.term)
+			d.violation("group %s: replica %s deleted committed entry %d of term %d, which no snapshot covers",
+				name, replica, index, at.term)
 		}
 		delete(stored, index)
 	}
@@ -366,6 +372,7 @@ func (d diskMonitor) SnapshotStored(name string, index, term uint64) {
 	}
 	g.snapshotted[replica] = max(g.snapshotted[replica], index)
 	if was, ok := g.committed[index]; ok && was.term != term {
-		d.violation("group %s: replica %s stored a snapshot at index %d, term %d, but the committed entry has term %d", name, replica, index, term, was.term)
+		d.violation("group %s: replica %s stored a snapshot at index %d, term %d, but the committed entry has term %d",
+			name, replica, index, term, was.term)
 	}
 }

@@ -119,7 +119,8 @@ func (w *repairMonitor) reconfigured(name string, from, to raft.Configuration) {
 	}
 	was, now := voters(from), voters(to)
 	if !w.latest.Node(w.victim).Dead || toleranceWithout(now, w.victim).Below(toleranceWithout(was, w.victim)) {
-		w.violation("while node %s is down, group %s changes its voters too early or for the worse: from %v to %v", w.victim, name, was, now)
+		w.violation("while node %s is down, group %s changes its voters too early or for the worse: from %v to %v",
+			w.victim, name, was, now)
 	}
 }
 

@@ -212,6 +212,8 @@ func (p plan) String() string {
 	for _, f := range p.faults {
 		kinds = append(kinds, f.name)
 	}
-	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, repair after %v, %s, RTT %v, %d clients of %s, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads,
-		p.repairAfter.Round(time.Second), p.store, p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "), strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
+	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, repair after %v, %s, RTT %v, %d clients of %s, %s for %v",
+		strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.repairAfter.Round(time.Second), p.store,
+		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "),
+		strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
 }

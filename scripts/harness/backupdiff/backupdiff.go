@@ -116,7 +116,8 @@ func (c *Content) Differences(restored *Content) (list []string) {
 		case !ok:
 			list = append(list, fmt.Sprintf("database %d: %q is missing", n.db, n.key))
 		default:
-			list = append(list, fmt.Sprintf("database %d: restored key %q is %.50q, held by %q, want %.50q, held by %q", n.db, n.key, got.value, got.holders, e.value, e.holders))
+			list = append(list, fmt.Sprintf("database %d: restored key %q is %.50q, held by %q, want %.50q, held by %q",
+				n.db, n.key, got.value, got.holders, e.value, e.holders))
 		}
 	}
 	for n := range restored.keys {

@@ -66,7 +66,8 @@ func (c Container) Command(ctx context.Context, args ...string) *exec.Cmd {
 	// run before chroot, since the image does not contain it.
 	user, group, _ := strings.Cut(c.Image.Config.User, ":")
 	script += fmt.Sprintf(`mount -o remount,bind,ro %[1]q; cd %[1]q
-		exec setpriv --reuid=%s --regid=%s --clear-groups --inh-caps=+sys_chroot --ambient-caps=+sys_chroot --pdeathsig=keep "$@"`, root, user, group)
+		exec setpriv --reuid=%s --regid=%s --clear-groups --inh-caps=+sys_chroot --ambient-caps=+sys_chroot --pdeathsig=keep "$@"`,
+		root, user, group)
 	line := slices.Concat(c.Enter, []string{"unshare", "--mount", "sh", "-ec", `eval "$SETUP"`, "sh", "env", "-i", defaultPath},
 		c.Image.Config.Env, c.Env, []string{"/usr/sbin/chroot", "."}, args)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)

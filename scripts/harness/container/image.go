@@ -63,7 +63,8 @@ func Build(ctx context.Context, dockerfile, archive, dir string) (*Image, error)
 			return ""
 		}
 		var out, log strings.Builder
-		cmd := exec.CommandContext(ctx, "buildah", "--storage-driver=vfs", "--root="+filepath.Join(dir, "storage"), "--runroot="+filepath.Join(dir, "run"))
+		cmd := exec.CommandContext(ctx, "buildah", "--storage-driver=vfs", "--root="+filepath.Join(dir, "storage"),
+			"--runroot="+filepath.Join(dir, "run"))
 		cmd.Args = append(cmd.Args, args...)
 		cmd.Stdout = &out
 		cmd.Stderr = &log

@@ -13,9 +13,12 @@ import (
 var Table = []Difference{
 	{
 		Commands: []string{"object|encoding"},
-		What:     "A hash or set reports the encoding that Redis would choose if a single command had stored it. A string that `SETBIT` or `BITFIELD` leaves unchanged keeps its encoding. In a transaction, or after a write in the same pipeline, every value reports the encoding it would get from a single command under Redis's default settings.",
-		Why:      "A value's history is not part of the replicated state.",
-		Is:       func(c Case) bool { return c.Want.Kind == resp.Bulk && c.Got.Kind == resp.Bulk },
+		What: "A hash or set reports the encoding that Redis would choose if a single command had stored it. A " +
+			"string that `SETBIT` or `BITFIELD` leaves unchanged keeps its encoding. In a transaction, or after a " +
+			"write in the same pipeline, every value reports the encoding it would get from a single command " +
+			"under Redis's default settings.",
+		Why: "A value's history is not part of the replicated state.",
+		Is:  func(c Case) bool { return c.Want.Kind == resp.Bulk && c.Got.Kind == resp.Bulk },
 	},
 	{
 		Commands: []string{"object|refcount"},
@@ -58,8 +61,9 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"exec"},
-		What:     "`EXEC` may abort (reply nil) without a write if a key has been watched for longer than the [limit](limits.md), or after a disaster recovery or a restore.",
-		Why:      "A watched key is registered in the replicated state, which does not know whether its client is still connected.",
+		What: "`EXEC` may abort (reply nil) without a write if a key has been watched for longer than the " +
+			"[limit](limits.md), or after a disaster recovery or a restore.",
+		Why: "A watched key is registered in the replicated state, which does not know whether its client is still connected.",
 	},
 	{
 		Commands: []string{"publish", "spublish", "exec"},
@@ -69,7 +73,8 @@ var Table = []Difference{
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
 		What:     "Every script starts with the default settings of cjson, such as cjson.encode_sparse_array.",
-		Why:      "In Redis, a change lasts until the server exits. In phonond, another leader may run the next script, and would not have the change.",
+		Why: "In Redis, a change lasts until the server exits. In phonond, another leader may run the next script, " +
+			"and would not have the change.",
 	},
 	{
 		Commands: []string{"monitor"},
@@ -78,8 +83,10 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"eval", "eval_ro"},
-		What:     "If keys live in several groups, DBSIZE and RANDOMKEY fail in a script. So do KEYS and SCAN, unless their pattern names keys of the script's group; they then miss keys whose hash tag puts them in another.",
-		Why:      "A script is run by the leader of one group, as Redis Cluster runs it on one node.",
+		What: "If keys live in several groups, DBSIZE and RANDOMKEY fail in a script. So do KEYS and SCAN, unless " +
+			"their pattern names keys of the script's group; they then miss keys whose hash tag puts them in " +
+			"another.",
+		Why: "A script is run by the leader of one group, as Redis Cluster runs it on one node.",
 	},
 	{
 		Commands: []string{"delex", "set"},
@@ -95,24 +102,34 @@ var Table = []Difference{
 		},
 	},
 	{
-		Commands: []string{"del", "unlink", "exists", "touch", "mget", "mset", "dbsize", "keys", "scan", "randomkey", "flushdb", "flushall", "swapdb"},
-		What:     "If keys live in several regions, a transaction in which such a command needs more than one region is rejected with CROSSSLOT at EXEC.",
-		Why:      "A transaction is one entry of one group's log.",
+		Commands: []string{
+			"del", "unlink", "exists", "touch", "mget", "mset", "dbsize", "keys", "scan", "randomkey", "flushdb",
+			"flushall", "swapdb",
+		},
+		What: "If keys live in several regions, a transaction in which such a command needs more than one region is " +
+			"rejected with CROSSSLOT at EXEC.",
+		Why: "A transaction is one entry of one group's log.",
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
-		What:     "If one transaction, script, SWAPDB or push fills several keys, clients are served in the order of their arrival, each from the first of its keys.",
-		Why:      "Redis uses the order in which the keys were filled or, for SWAPDB, hash table order.",
+		What: "If one transaction, script, SWAPDB or push fills several keys, clients are served in the order of " +
+			"their arrival, each from the first of its keys.",
+		Why: "Redis uses the order in which the keys were filled or, for SWAPDB, hash table order.",
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
-		What:     "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE overwrites another value with a list or a sorted set.",
-		Why:      "Redis wakes waiting clients only if the key did not exist before. Otherwise they keep waiting, although the list has elements.",
+		What: "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, " +
+			"ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE overwrites another value with a list or a " +
+			"sorted set.",
+		Why: "Redis wakes waiting clients only if the key did not exist before. Otherwise they keep waiting, " +
+			"although the list has elements.",
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "fcall", "fcall_ro"},
-		What:     "Scripts have no coroutines and no string.dump, and cannot call INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE or ASKING.",
-		Why:      "A script is run by the leader of its keys' group, which has no access to the client's connection or node, and every script must terminate.",
+		What: "Scripts have no coroutines and no string.dump, and cannot call INFO, COMMAND, PUBSUB, CLUSTER, " +
+			"SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE or ASKING.",
+		Why: "A script is run by the leader of its keys' group, which has no access to the client's connection or " +
+			"node, and every script must terminate.",
 		Is: func(c Case) bool {
 			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" &&
 				strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
@@ -126,9 +143,10 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"wait"},
-		What:     "The reply is the number of followers in a quorum, or the requested number if that is lower. Every acknowledged write is on at least that many.",
-		Why:      "Raft acknowledges a write once a quorum has it.",
-		Is:       func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
+		What: "The reply is the number of followers in a quorum, or the requested number if that is lower. Every " +
+			"acknowledged write is on at least that many.",
+		Why: "Raft acknowledges a write once a quorum has it.",
+		Is:  func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
 	},
 	{
 		Commands: []string{"latency|doctor"},
@@ -146,8 +164,9 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"sort", "sort_ro"},
-		What:     "With ALPHA, BY and LIMIT, elements of equal weight keep the order that they have in the key, as they do without LIMIT.",
-		Why:      "Redis uses an unstable sort when there is a LIMIT.",
+		What: "With ALPHA, BY and LIMIT, elements of equal weight keep the order that they have in the key, as they " +
+			"do without LIMIT.",
+		Why: "Redis uses an unstable sort when there is a LIMIT.",
 		Is: func(c Case) bool {
 			return has(c.Args, "ALPHA") && has(c.Args, "BY") && has(c.Args, "LIMIT") &&
 				c.Want.Kind == resp.Array && c.Got.Kind == resp.Array && len(c.Want.Elems) == len(c.Got.Elems)
@@ -164,7 +183,8 @@ var Table = []Difference{
 	{
 		Commands: []string{"geosearchstore", "georadius", "georadiusbymember"},
 		What:     "A distance that STOREDIST stores may differ in its last digits.",
-		Why:      "All replicas have to store the same number, so phonond does not use the C library's trigonometric functions, as Redis does.",
+		Why: "All replicas have to store the same number, so phonond does not use the C library's trigonometric " +
+			"functions, as Redis does.",
 	},
 	{
 		Commands: []string{"module|load", "module|loadex", "module|unload"},
@@ -178,11 +198,15 @@ var Table = []Difference{
 	{
 		Commands: []string{"exec", "eval", "evalsha", "fcall"},
 		What:     "A long-running script never causes BUSY errors, or EXECABORT for EXEC.",
-		Why:      "A slow script does not block other commands, unless it conflicts repeatedly, or its request uses lock or session state, depends on the clock, or has an EVALSHA of an unknown script or a built-in lock script.",
+		Why: "A slow script does not block other commands, unless it conflicts repeatedly, or its request uses " +
+			"lock or session state, depends on the clock, or has an EVALSHA of an unknown script or a built-in " +
+			"lock script.",
 	},
 	{
-		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
-			"cluster|help", "module|help", "function|help", "xgroup|help", "xinfo|help"},
+		Commands: []string{
+			"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help",
+			"config|help", "pubsub|help", "cluster|help", "module|help", "function|help", "xgroup|help", "xinfo|help",
+		},
 		What: "HELP lists phonond's subcommands, with different wording.",
 		Why:  "The text is meant for humans.",
 		Is:   func(c Case) bool { return c.Want.Kind == c.Got.Kind && c.Got.Kind == resp.Array },
@@ -194,16 +218,20 @@ var Table = []Difference{
 		Is:       func(c Case) bool { return equal(normalizeNumbers(c.Want), normalizeNumbers(c.Got)) },
 	},
 	{
-		Commands: []string{"zadd", "zincrby", "zscore", "zmscore", "zrange", "zrevrange", "zrangebyscore", "zrevrangebyscore", "zscan", "zpopmin", "zpopmax",
-			"zmpop", "bzpopmin", "bzpopmax", "bzmpop", "zunion", "zinter", "zdiff", "zrandmember"},
+		Commands: []string{
+			"zadd", "zincrby", "zscore", "zmscore", "zrange", "zrevrange", "zrangebyscore", "zrevrangebyscore", "zscan",
+			"zpopmin", "zpopmax", "zmpop", "bzpopmin", "bzpopmax", "bzmpop", "zunion", "zinter", "zdiff", "zrandmember",
+		},
 		What: "The score -0 becomes 0 in every sorted set.",
-		Why:  "Redis does the same for small sets, and treats -0 as equal to 0 in large ones. In phonond, scores do not depend on the encoding.",
-		Is:   func(c Case) bool { return equal(normalizeZeros(c.Want), normalizeZeros(c.Got)) },
+		Why: "Redis does the same for small sets, and treats -0 as equal to 0 in large ones. In phonond, scores do " +
+			"not depend on the encoding.",
+		Is: func(c Case) bool { return equal(normalizeZeros(c.Want), normalizeZeros(c.Got)) },
 	},
 	{
 		Commands: []string{"dump", "restore"},
-		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads both this format and Redis 7.0's.",
-		Why:      "A dump may be older than the server, and Redis's format changes with its versions.",
+		What: "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key " +
+			"holds a stream. RESTORE reads both this format and Redis 7.0's.",
+		Why: "A dump may be older than the server, and Redis's format changes with its versions.",
 	},
 	{
 		Commands: []string{"xinfo|stream"},
@@ -226,19 +254,25 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"client|tracking"},
-		What:     "Clients also get an invalidation of all keys after SWAPDB, after CLIENT TRACKING in a transaction, when a group's leader changes, and when their node has had no contact with a group for three seconds.",
-		Why:      "In these cases a key may have changed without the node's knowledge. Redis sends no invalidation for SWAPDB, although it changes the values of keys.",
+		What: "Clients also get an invalidation of all keys after SWAPDB, after CLIENT TRACKING in a transaction, " +
+			"when a group's leader changes, and when their node has had no contact with a group for three " +
+			"seconds.",
+		Why: "In these cases a key may have changed without the node's knowledge. Redis sends no invalidation for " +
+			"SWAPDB, although it changes the values of keys.",
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What: "For a script, only its declared keys are tracked. " +
 			"With NOLOOP, a client keeps tracking a key that it has changed itself, and is notified of its own changes if the end of a session causes them.",
-		Why: "Invalidations arrive from other nodes in batches, possibly while the client is reading a key again. Scripts run on the leader, which does not report the keys that they read.",
+		Why: "Invalidations arrive from other nodes in batches, possibly while the client is reading a key again. " +
+			"Scripts run on the leader, which does not report the keys that they read.",
 	},
 	{
 		Commands: []string{"client|tracking"},
-		What:     "With BCAST, a client is notified only of keys that its user may read, and can have at most 1024 prefixes. With REDIRECT, a user without full permissions can redirect only to its own connections.",
-		Why:      "A user should not see the keys of others, nor disturb their clients. The limit bounds the cost of comparing a client's prefixes with each other.",
+		What: "With BCAST, a client is notified only of keys that its user may read, and can have at most 1024 " +
+			"prefixes. With REDIRECT, a user without full permissions can redirect only to its own connections.",
+		Why: "A user should not see the keys of others, nor disturb their clients. The limit bounds the cost of " +
+			"comparing a client's prefixes with each other.",
 	},
 	{
 		Commands: []string{"debug"},
@@ -252,39 +286,55 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
-		What:     "The commands that save do nothing, and LASTSAVE returns the current time. A script that copies files after them gets no backup: use [phononctl backup](backup.md).",
-		Why:      "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs automatically.",
+		What: "The commands that save do nothing, and LASTSAVE returns the current time. A script that copies files " +
+			"after them gets no backup: use [phononctl backup](backup.md).",
+		Why: "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs " +
+			"automatically.",
 	},
 	{
 		Commands: []string{"config|get", "config|set"},
-		What:     "Only the settings that apply to phonond exist, and some are read-only. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
-		Why:      "The other settings concern Redis's files, replicas and data structures. A node is [configured](configuration.md) by its file.",
+		What: "Only the settings that apply to phonond exist, and some are read-only. `lua-time-limit` has no " +
+			"effect, and `requirepass` does not show the password.",
+		Why: "The other settings concern Redis's files, replicas and data structures. A node is " +
+			"[configured](configuration.md) by its file.",
 	},
 	{
-		Commands: []string{"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats", "command|docs", "command|info"},
-		What:     "The replies describe phonond's memory and commands, and report no Redis replicas.",
-		Why:      "The replies keep Redis's format, so that tools can parse them.",
+		Commands: []string{
+			"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats",
+			"command|docs", "command|info",
+		},
+		What: "The replies describe phonond's memory and commands, and report no Redis replicas.",
+		Why:  "The replies keep Redis's format, so that tools can parse them.",
 	},
 	{
 		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
-		What:     "SLOTS, SHARDS, KEYSLOT and MYID work even with cluster_enabled:0, and show the leaders of groups with slots as masters. A node is flagged fail by the node that replies, not by a majority. Slots whose group has no quorum have no master. CLUSTER INFO replies cluster_enabled:0 instead of an error. If resp.cluster_enabled is set, NODES and INFO describe the cluster; if not, rueidis and valkey-go get Redis's error from all these subcommands.",
-		Why:      "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. Those two libraries would treat any server that reports slots as a Redis Cluster.",
+		What: "SLOTS, SHARDS, KEYSLOT and MYID work even with cluster_enabled:0, and show the leaders of groups " +
+			"with slots as masters. A node is flagged fail by the node that replies, not by a majority. Slots " +
+			"whose group has no quorum have no master. CLUSTER INFO replies cluster_enabled:0 instead of an " +
+			"error. If resp.cluster_enabled is set, NODES and INFO describe the cluster; if not, rueidis and " +
+			"valkey-go get Redis's error from all these subcommands.",
+		Why: "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. " +
+			"Those two libraries would treat any server that reports slots as a Redis Cluster.",
 	},
 	{
 		Commands: []string{"readonly", "readwrite"},
-		What:     "Both commands are accepted whether or not the server presents itself as a Redis Cluster. After READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
-		Why:      "Every client may read [in its own region](reads.md#bounded-staleness).",
-		Is:       func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
+		What: "Both commands are accepted whether or not the server presents itself as a Redis Cluster. After " +
+			"READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
+		Why: "Every client may read [in its own region](reads.md#bounded-staleness).",
+		Is:  func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
 	},
 	{
 		Commands: []string{"append", "setrange", "setbit", "getbit", "bitfield", "bitfield_ro", "restore"},
 		What:     "A string has at most 16 MiB. Beyond that, clients get the errors that Redis gives at 512 MiB.",
-		Why:      "Every replica holds all strings in memory, and a command's arguments must fit into one log entry. The other [limits](limits.md) are settings, with narrower defaults than Redis's.",
+		Why: "Every replica holds all strings in memory, and a command's arguments must fit into one log entry. " +
+			"The other [limits](limits.md) are settings, with narrower defaults than Redis's.",
 	},
 	{
 		Commands: []string{"lcs"},
-		What:     "If the product of the strings' lengths exceeds 2^24, the command fails with Redis's error for insufficient memory.",
-		Why:      "The time and memory grow with that product, and the group waits meanwhile. The limit of Redis is eight times as high.",
+		What: "If the product of the strings' lengths exceeds 2^24, the command fails with Redis's error for " +
+			"insufficient memory.",
+		Why: "The time and memory grow with that product, and the group waits meanwhile. The limit of Redis is " +
+			"eight times as high.",
 		Is: func(c Case) bool {
 			return strings.HasPrefix(c.Got.Str, "ERR Insufficient memory, transient memory for LCS")
 		},
@@ -296,26 +346,34 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"exec"},
-		What:     "In a transaction that writes, the replies to reads are limited to 16 MiB in total. Reads beyond that are answered with an error. If that happens before the first write of a transaction without scripts, nothing is applied.",
-		Why:      "Every replica keeps the replies until the client's node has them.",
+		What: "In a transaction that writes, the replies to reads are limited to 16 MiB in total. Reads beyond that " +
+			"are answered with an error. If that happens before the first write of a transaction without scripts, " +
+			"nothing is applied.",
+		Why: "Every replica keeps the replies until the client's node has them.",
 	},
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
 		What:     "A script that exceeds a [limit](#scripts), or is stopped by `SCRIPT KILL`, fails and changes nothing.",
-		Why:      "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets a script run forever, and cannot kill one that has written.",
+		Why: "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets " +
+			"a script run forever, and cannot kill one that has written.",
 	},
 	{
 		Commands: []string{"acl|getuser", "acl|list", "acl|load", "acl|save", "acl|setuser"},
-		What:     "The rules for commands are shown as they were given, not in their shortest form. `LOAD` is rejected and `SAVE` does nothing. A single first argument, as in `+select|0`, cannot be allowed. After any change some user must still be allowed `ACL SETUSER`.",
-		Why:      "The cluster stores the users. There is no file in which an operator could repair them.",
-		Is:       func(c Case) bool { return c.Got.Kind == c.Want.Kind || c.Got.IsError() },
+		What: "The rules for commands are shown as they were given, not in their shortest form. `LOAD` is rejected " +
+			"and `SAVE` does nothing. A single first argument, as in `+select|0`, cannot be allowed. After any " +
+			"change some user must still be allowed `ACL SETUSER`.",
+		Why: "The cluster stores the users. There is no file in which an operator could repair them.",
+		Is:  func(c Case) bool { return c.Got.Kind == c.Want.Kind || c.Got.IsError() },
 	},
 	{
-		Commands: []string{"keys", "scan", "randomkey", "flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete", "function|flush",
-			"function|list", "function|dump", "function|stats"},
-		What: "For users without the rule `~*`: `KEYS` and `SCAN` omit the keys that the user may not read, and the other commands are rejected.",
-		Why:  "A user should neither see nor delete the keys of others, nor change the functions that others call.",
-		Is:   func(c Case) bool { return strings.HasPrefix(c.Got.Str, "NOPERM ") },
+		Commands: []string{
+			"keys", "scan", "randomkey", "flushall", "flushdb", "swapdb", "function|load", "function|restore",
+			"function|delete", "function|flush", "function|list", "function|dump", "function|stats",
+		},
+		What: "For users without the rule `~*`: `KEYS` and `SCAN` omit the keys that the user may not read, and the " +
+			"other commands are rejected.",
+		Why: "A user should neither see nor delete the keys of others, nor change the functions that others call.",
+		Is:  func(c Case) bool { return strings.HasPrefix(c.Got.Str, "NOPERM ") },
 	},
 	{
 		Commands: []string{"fcall", "fcall_ro"},
@@ -324,8 +382,11 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
-		What:     "In a transaction, these commands run after all data commands, including `FCALL`. Libraries are limited to 1 MiB in total, and each to 100,000 Lua steps to register its functions. Function names are case-insensitive.",
-		Why:      "Libraries are stored cluster-wide, separately from the keys. Redis accepts names that differ only in case within a library, but calls only one of those functions.",
+		What: "In a transaction, these commands run after all data commands, including `FCALL`. Libraries are " +
+			"limited to 1 MiB in total, and each to 100,000 Lua steps to register its functions. Function names " +
+			"are case-insensitive.",
+		Why: "Libraries are stored cluster-wide, separately from the keys. Redis accepts names that differ only in " +
+			"case within a library, but calls only one of those functions.",
 	},
 	{
 		Commands: []string{"function|kill", "script|kill"},
@@ -334,8 +395,9 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"pfcount"}, // needs no Is function: the differential test runs PFCOUNT only on copies of keys
-		What:     "The estimated cardinality is not cached in the value. In Redis, `GET` shows it afterwards in bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
-		Why:      "A read changes nothing, and needs no entry in the log. An estimate already cached by Redis is still used.",
+		What: "The estimated cardinality is not cached in the value. In Redis, `GET` shows it afterwards in bytes 9 " +
+			"to 16, and `EXEC` fails for clients that watch the key.",
+		Why: "A read changes nothing, and needs no entry in the log. An estimate already cached by Redis is still used.",
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"},
@@ -352,13 +414,16 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"xread", "xreadgroup"},
-		What:     "A blocked client stays blocked when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
-		Why:      "Blocked reads are re-evaluated after each change of the stream. Redis replies with an empty list, and checks only after new entries.",
+		What: "A blocked client stays blocked when an entry is removed by the command or transaction that has added " +
+			"it. XGROUP SETID can bring a waiting client older entries.",
+		Why: "Blocked reads are re-evaluated after each change of the stream. Redis replies with an empty list, " +
+			"and checks only after new entries.",
 	},
 	{
 		Commands: []string{"exec"},
 		What:     "A transaction also fails if only the consumer groups or the last id of a watched stream have changed.",
-		Why:      "A key has one version, which mirrors use to detect every change. Redis does not count XREADGROUP, XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
+		Why: "A key has one version, which mirrors use to detect every change. Redis does not count XREADGROUP, " +
+			"XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
 	},
 }
 

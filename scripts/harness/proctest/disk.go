@@ -47,7 +47,8 @@ func (d *Disk) Fill() error {
 		return ignoreFull(err)
 	}
 	defer f.Close()
-	for _, size := range []int{1 << 20, diskBlock} { // large blocks first: small ones alone would take minutes if the node keeps freeing space
+	// Large blocks first: small ones alone would take minutes if the node keeps freeing space.
+	for _, size := range []int{1 << 20, diskBlock} {
 		for block := make([]byte, size); err == nil; {
 			_, err = f.Write(block)
 		}

@@ -236,7 +236,8 @@ func (l *Load) Check(addr string) error {
 			}
 		}
 		if value < acked || value > acked+pending[key] {
-			return fmt.Errorf("%w: %s is %d, but %d increments were acknowledged, and %d got no reply", ErrMiscount, key, value, acked, pending[key])
+			return fmt.Errorf("%w: %s is %d, but %d increments were acknowledged, and %d got no reply",
+				ErrMiscount, key, value, acked, pending[key])
 		}
 		return nil
 	}

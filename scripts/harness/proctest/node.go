@@ -111,7 +111,8 @@ func (n *Node) Start(flags ...string) error {
 		return err
 	}
 	defer log.Close() // the child process has its own copy of the descriptor
-	args := slices.Concat(n.host.Enter, []string{n.Program, "server", "--config", n.ConfigFile()}, n.cluster.opts.Flags, n.host.Flags, flags)
+	args := slices.Concat(n.host.Enter, []string{n.Program, "server", "--config", n.ConfigFile()},
+		n.cluster.opts.Flags, n.host.Flags, flags)
 	cmd := exec.Command(args[0], args[1:]...)
 	n.ready = &readyWatch{seen: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr, cmd.Env = n.ready, log, environ(n.HTTP)

@@ -45,7 +45,8 @@ func StartPostgres(ctx context.Context, flags ...string) (*Postgres, error) {
 		err = Run(exec.CommandContext(ctx, "chown", "postgres", p.dir))
 	}
 	if err == nil {
-		err = Run(p.command("initdb", "--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"))
+		err = Run(p.command("initdb", "--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8",
+			"--no-locale", "--no-sync"))
 	}
 	if err == nil {
 		err = p.Start(ctx)
@@ -75,7 +76,8 @@ func (p *Postgres) URL(database string) string {
 
 // Query runs statements in the database postgres, and returns what they print.
 func (p *Postgres) Query(ctx context.Context, statements string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(p.bin, "psql"), "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--command", statements, p.URL("postgres"))
+	cmd := exec.CommandContext(ctx, filepath.Join(p.bin, "psql"),
+		"--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--command", statements, p.URL("postgres"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("psql: %w: %s", err, out)

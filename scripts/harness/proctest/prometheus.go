@@ -52,7 +52,8 @@ func RunPrometheus(dir, conf string, rules []byte) (*Prometheus, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yaml"), "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
+	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yaml"),
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
 	process, err := StartProcess(cmd)
 	return &Prometheus{Process: process, url: "http://" + addr}, err
 }

@@ -140,7 +140,8 @@ func (c *clients) step(ctx context.Context, client int, node string, conn caller
 		took, silent = time.Since(start), c.r.health.silentSince(node, start)
 		c.r.stats.countStep(list, replies, err, took, silent)
 		if took > answerWithin && !silent {
-			c.r.violations.Add("late reply to %.300q through %s: after %v got %d replies and error %v", list, node, took.Round(time.Millisecond), len(replies), err)
+			c.r.violations.Add("late reply to %.300q through %s: after %v got %d replies and error %v",
+				list, node, took.Round(time.Millisecond), len(replies), err)
 		}
 		return replies, err
 	})

@@ -72,7 +72,8 @@ func (m *stats) checkNotVacuous(regions []proctest.Region) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.totals; t.Writes == 0 || t.EverywhereReads == 0 {
-		err = fmt.Errorf("the strict serializability check saw %d writes and %d reads of everywhere keys, want some of both", t.Writes, t.EverywhereReads)
+		err = fmt.Errorf("the strict serializability check saw %d writes and %d reads of everywhere keys, want some of both",
+			t.Writes, t.EverywhereReads)
 	}
 	for _, region := range regions {
 		if m.localReads[region.Name] == 0 {

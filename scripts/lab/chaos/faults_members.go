@@ -51,7 +51,8 @@ var memberFaults = []*nemesis{
 				s.hold(ctx, 0, 20*time.Second)
 				change := s.randomPlacement()
 				s.logf("migrate keys: %s", strings.Join(change, " "))
-				_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // errors are expected: the keys may already be placed there, or another migration may be running
+				// Errors are expected: the keys may already be placed there, or another migration may be running.
+				_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...)
 			}
 			s.hold(ctx, 0, 20*time.Second)
 			return moved

@@ -125,8 +125,10 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 		return errNoEffect // other faults kept the writes or the backup from succeeding
 	}
 	s.logf("keys are deleted, and restored from a backup of %d KiB", file.Len()>>10)
-	certain := s.ask(damage...) == nil                                                   // after an error, the DEL may still execute at any later time
-	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin) // an unfinished restore would block clients forever
+	// After an error, the DEL may still execute at any later time.
+	certain := s.ask(damage...) == nil
+	// An unfinished restore would block clients forever.
+	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin)
 	defer cancel()
 	return proctest.Until(restoring, func() error {
 		if err := s.admin(s.anyNode(), func(c *client.Client) error {
@@ -181,7 +183,10 @@ func (s *injection) checkThrough(k *supervisor, reads [][]string) error {
 // toggleEverywhere disables and re-enables local reads in every region for the list-append workload's keys.
 func (s *injection) toggleEverywhere(ctx context.Context) error {
 	// Each step has the error that a retry gets if an earlier attempt with an unknown outcome took effect.
-	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are already read in every region"}}
+	steps := []struct{ where, rejection string }{
+		{"home", "are not read in every region"},
+		{"everywhere", "are already read in every region"},
+	}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
 		s.logf("PLACE PREFIX %s %s", appendworkload.Everywhere, step.where)
 		placing, cancel := context.WithTimeout(ctx, restoredWithin)

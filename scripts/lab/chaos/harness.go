@@ -54,7 +54,10 @@ const startTimeout = 90 * time.Second
 
 // settings are the flags of the nodes. Snapshots are frequent, so that faults hit them and restarted nodes need
 // them.
-var settings = []string{"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048", "--max-staleness=" + suite.MaxStaleness.String()}
+var settings = []string{
+	"--log-format=json", "--snapshot-interval=20s", "--snapshot-entries=2048",
+	"--max-staleness=" + suite.MaxStaleness.String(),
+}
 
 func newHarness(o options) *harness {
 	violated, cancel := context.WithCancel(context.Background())
@@ -140,7 +143,9 @@ func (r *harness) makeCluster(ctx context.Context) (err error) {
 		rules = append(rules, tagOf(region.Name)+"="+region.Name)
 	}
 	o.Flags = append(o.Flags, settings...)
-	o.Flags = append(o.Flags, "--default-placement=spread", "--placement-rules="+strings.Join(rules, ";"), "--survival-goal="+r.o.goal, "--reads="+r.o.reads)
+	o.Flags = append(o.Flags,
+		"--default-placement=spread", "--placement-rules="+strings.Join(rules, ";"), "--survival-goal="+r.o.goal,
+		"--reads="+r.o.reads)
 	if r.o.store != "" {
 		o.Flags = append(o.Flags, "--log-store="+r.o.store)
 	}

@@ -89,7 +89,8 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.store, "store", "", "log_store of the nodes, bolt or wal; default the nodes' own")
 	fs.StringVar(&o.reads, "reads", "quorum", "read mode of the nodes, quorum or lease")
 	fs.Uint64Var(&o.seed, "seed", 0, "seed for the fault schedule and the workloads; default random")
-	fs.DurationVar(&o.distance, "distance", 0, "round-trip time between the first region and the others; needs root, vde_switch and wirefilter")
+	fs.DurationVar(&o.distance, "distance", 0,
+		"round-trip time between the first region and the others; needs root, vde_switch and wirefilter")
 	fs.IntVar(&o.clients, "clients", 14, "number of key-value clients")
 	fs.StringVar(&o.dir, "dir", "", "`directory` for logs and data; default the temporary directory")
 	fs.BoolVar(&o.short, "short", false, "shorten faults to seconds, and the default duration to 100 seconds")

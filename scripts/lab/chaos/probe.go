@@ -94,7 +94,8 @@ func (p *probe) incr() bool {
 		p.maybe++
 	case history.Answered:
 		if v.Kind != resp.Integer || v.Int <= p.acked || v.Int > p.acked+1+p.maybe {
-			p.r.violations.Add("lost or duplicated increment: INCR %s through %s = %v after %d, with %d unknown outcomes", p.key, p.node, v, p.acked, p.maybe)
+			p.r.violations.Add("lost or duplicated increment: INCR %s through %s = %v after %d, with %d unknown outcomes",
+				p.key, p.node, v, p.acked, p.maybe)
 			p.acked = v.Int
 		}
 		p.maybe -= v.Int - p.acked - 1

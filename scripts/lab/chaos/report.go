@@ -17,7 +17,8 @@ func (r *harness) progress() string {
 	m := r.stats
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return fmt.Sprintf("%d operations, %d checked, availability %s, %d terms, %d digests compared", m.ops, m.totals.Ops, share(served, seconds), terms, compared)
+	return fmt.Sprintf("%d operations, %d checked, availability %s, %d terms, %d digests compared",
+		m.ops, m.totals.Ops, share(served, seconds), terms, compared)
 }
 
 // report returns the final report of the run.
@@ -32,8 +33,10 @@ func (r *harness) report() string {
 	took := time.Since(r.began)
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("")
-	line("seed %d, %s, goal %s, reads %s, log store %q, %v including startup and checking", r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
-	line("%d operations by %d key-value clients, %.0f/s; %d operations of all clients checked in %d histories; %d connections broke", m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.totals.Ops, m.windows, m.broken)
+	line("seed %d, %s, goal %s, reads %s, log store %q, %v including startup and checking",
+		r.o.seed, describeTopology(r.o), r.o.goal, r.o.reads, r.o.store, took.Round(time.Second))
+	line("%d operations by %d key-value clients, %.0f/s; %d operations of all clients checked in %d histories; %d connections broke",
+		m.ops, r.o.clients, float64(m.ops)/took.Seconds(), m.totals.Ops, m.windows, m.broken)
 	line("%v", m.totals)
 	line("local reads of everywhere keys in all workloads, at least: %s", suite.FormatCounts(m.localReads))
 	line("faults injected: %s", coverage)
@@ -43,10 +46,12 @@ func (r *harness) report() string {
 	line("  (a second counts for a node and group if the node was healthy throughout and reached every voter that could lead;")
 	line("  it is available if a write to that group through that node was acknowledged in it)")
 	if len(m.hangs) > 0 {
-		line("a leader's disk hung %d times: a new leader accepted writes within %v", len(m.hangs), slices.Max(m.hangs).Round(time.Millisecond))
+		line("a leader's disk hung %d times: a new leader accepted writes within %v",
+			len(m.hangs), slices.Max(m.hangs).Round(time.Millisecond))
 	}
 	if len(m.regionRecoveries) > 0 {
-		line("a lost region's groups were recovered %d times: they served again within %v of the first command", len(m.regionRecoveries), slices.Max(m.regionRecoveries).Round(time.Millisecond))
+		line("a lost region's groups were recovered %d times: they served again within %v of the first command",
+			len(m.regionRecoveries), slices.Max(m.regionRecoveries).Round(time.Millisecond))
 	}
 	line("")
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -54,7 +59,8 @@ func (r *harness) report() string {
 	row("FAULT", "TIMES", "WORST PAUSE", "PATH", "WORST RECOVERY", "MEDIAN")
 	for _, name := range sortedKeys(m.faults) {
 		f := m.faults[name]
-		row(name, f.times(), f.pause.Round(10*time.Millisecond), f.at, f.recovery.Round(10*time.Millisecond), median(f.recoveries).Round(10*time.Millisecond))
+		row(name, f.times(), f.pause.Round(10*time.Millisecond), f.at, f.recovery.Round(10*time.Millisecond),
+			median(f.recoveries).Round(10*time.Millisecond))
 	}
 	table.Flush()
 	line("  (pause: the longest time without a successful write on the quorum side, from the fault to the recovery;")
@@ -72,7 +78,8 @@ func (r *harness) report() string {
 		most := m.peak[id]
 		first := m.baseline[id]
 		last := m.latest[id]
-		row(id, mib(most.rss), mib(first.rss), mib(last.rss), most.files, first.files, last.files, mib(most.disk), mib(first.disk), mib(last.disk))
+		row(id, mib(most.rss), mib(first.rss), mib(last.rss), most.files, first.files, last.files, mib(most.disk),
+			mib(first.disk), mib(last.disk))
 	}
 	table.Flush()
 	if len(m.exits) > 0 {

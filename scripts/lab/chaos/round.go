@@ -114,7 +114,11 @@ func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 	running.Wait()
 	healed := time.Now()
 	recovering, cancel := context.WithTimeout(ctx, recoverWithin)
-	err := errors.Join(r.awaitReady(recovering), proctest.Until(recovering, r.learnGroups), r.awaitWritable(recovering, r.supervisors, healed))
+	err := errors.Join(
+		r.awaitReady(recovering),
+		proctest.Until(recovering, r.learnGroups),
+		r.awaitWritable(recovering, r.supervisors, healed),
+	)
 	cancel()
 	switch {
 	case ctx.Err() != nil:

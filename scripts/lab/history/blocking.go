@@ -14,7 +14,9 @@ var errHungUp = errors.New("history: the client has hung up")
 
 // doBlocking records a command that may block. It calls hangUp to disconnect once the duration stay (if not 0)
 // has passed, or when the channel leave is closed.
-func (r *Recorder) doBlocking(client int, node string, args []string, stay time.Duration, do SendFunc, hangUp func(), leave <-chan struct{}) (resp.Value, error) {
+func (r *Recorder) doBlocking(
+	client int, node string, args []string, stay time.Duration, do SendFunc, hangUp func(), leave <-chan struct{},
+) (resp.Value, error) {
 	var gone atomic.Bool
 	var left time.Duration // when the client hung up; the node notices later
 	var watching sync.WaitGroup

@@ -234,7 +234,9 @@ func (m *mergeChecker) countEvents() {
 				stored[event] = p.op
 			}
 			if lost, ok := m.lost[generation]; ok && !slices.Contains(lost.events(), event) && m.mergedAfter(event, lost.op) {
-				m.failEvent(event, fmt.Sprintf("was merged into generation %d, which had ended before a recovery", generation), lost.op, p.op)
+				m.failEvent(event,
+					fmt.Sprintf("was merged into generation %d, which had ended before a recovery", generation),
+					lost.op, p.op)
 			}
 		}
 	}

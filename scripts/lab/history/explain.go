@@ -90,7 +90,8 @@ func (c *checker) printOrder(b *strings.Builder, j *searcher, order []int) {
 	if n := len(last) - maxLast; n > 0 {
 		last = append([]string{fmt.Sprintf("  (%d more)", n)}, last[n:]...)
 	}
-	fmt.Fprintf(b, "The longest partial linearization has %d operations and ends with\n%s\nresulting state: %s\n", len(order), strings.Join(last, "\n"), shorten(j.model.describe(state)))
+	fmt.Fprintf(b, "The longest partial linearization has %d operations and ends with\n%s\nresulting state: %s\n",
+		len(order), strings.Join(last, "\n"), shorten(j.model.describe(state)))
 	limit := Never // an operation sent after this time cannot come next in the linearization
 	for i, op := range j.ops {
 		if !placed[i] && op.Outcome == Answered {

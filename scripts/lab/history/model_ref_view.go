@@ -61,7 +61,8 @@ func (v *refView) clone() refView {
 }
 
 func (v *refView) String() string {
-	return fmt.Sprintf("processes %v, generation %v, due completions %v (deferred: %v), executor %v, ended sessions %v", v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
+	return fmt.Sprintf("processes %v, generation %v, due completions %v (deferred: %v), executor %v, ended sessions %v",
+		v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
 }
 
 // sessions returns the sessions that hold a reference to the resource, or are elected to clean it up.

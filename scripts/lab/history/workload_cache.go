@@ -174,6 +174,7 @@ func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Dur
 		// A recovery must explain the value from the first check that finds it to the last.
 		k.stale.call = asked
 		k.stale.due = later[:due]
-		k.stale.text = fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, later[0].ret)
+		k.stale.text = fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v",
+			asked, node, k.value, key, later[0].ret)
 	}
 }

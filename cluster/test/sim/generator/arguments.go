@@ -178,8 +178,9 @@ func (c *Client) key(spec *command.Spec) string {
 
 // resourceKeys are the keys in which the REF and AGG commands keep a resource. Ordinary commands can write them too.
 var resourceKeys = []string{
-	"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist", "phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock",
-	"%s.aggregator.head", "%s.aggregator.sources",
+	"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist",
+	"phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock", "%s.aggregator.head",
+	"%s.aggregator.sources",
 }
 
 // resourceField returns a field that has a meaning in the hashes among [resourceKeys].

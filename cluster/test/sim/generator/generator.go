@@ -214,7 +214,10 @@ func (c *Client) Connect(conn *witness.Client) error {
 		conn.DB = 2
 	}
 	c.reader = c.sometimes("readers", 0.2) || conn.ReadOnly && c.rng.IntN(4) > 0
-	_, err := conn.Pipe([][]string{{"SELECT", strconv.Itoa(conn.DB)}, {map[bool]string{true: "READONLY", false: "READWRITE"}[conn.ReadOnly]}})
+	_, err := conn.Pipe([][]string{
+		{"SELECT", strconv.Itoa(conn.DB)},
+		{map[bool]string{true: "READONLY", false: "READWRITE"}[conn.ReadOnly]},
+	})
 	return err
 }
 

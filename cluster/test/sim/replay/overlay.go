@@ -50,7 +50,10 @@ var edits = []struct {
 	{"runtime/chan.go", 1, "bubble   *synctestBubble", "@; replaySerial uintptr"},
 	{"runtime/chan.go", 1, "c.elemtype = elem", "@; c.replaySerial = replay.channels.Add(1)"},
 	{"runtime/select.go", 1, "return uintptr(unsafe.Pointer(c))", "return c.replaySerial"},
-	{"unique/handle.go", 1, "func Make[T comparable](value T) Handle[T] {", "var kept sync.Map; @ h, _ := kept.LoadOrStore(value, intern(value)); return h.(Handle[T]) }; func intern[T comparable](value T) Handle[T] {"},
+	{
+		"unique/handle.go", 1, "func Make[T comparable](value T) Handle[T] {",
+		"var kept sync.Map; @ h, _ := kept.LoadOrStore(value, intern(value)); return h.(Handle[T]) }; func intern[T comparable](value T) Handle[T] {",
+	},
 	{"unique/handle.go", 1, "import (", `@ "sync"`},
 	{"internal/runtime/maps/map.go", 5, "typ.Hasher(", "m.replayHash(typ, "},
 	{"internal/runtime/maps/table.go", 4, "typ.Hasher(key, m.", "m.replayHash(typ, key, m."},
@@ -59,7 +62,10 @@ var edits = []struct {
 	{"internal/runtime/maps/runtime_fast64.go", 4, "typ.Hasher(", "m.replayHash(typ, "},
 	// Goroutines yield, stall and pause. Virtual time passes while others wait for their mutexes.
 	{"runtime/runtime2.go", 1, "valgrindStackID uintptr", "@; replayProcess uint8; replayLocks int32"},
-	{"runtime/runtime2.go", 1, "var isIdleInSynctest = [len(waitReasonStrings)]bool{", "@ waitReasonSyncMutexLock: true, waitReasonSyncRWMutexLock: true, waitReasonSyncRWMutexRLock: true,"},
+	{
+		"runtime/runtime2.go", 1, "var isIdleInSynctest = [len(waitReasonStrings)]bool{",
+		"@ waitReasonSyncMutexLock: true, waitReasonSyncRWMutexLock: true, waitReasonSyncRWMutexRLock: true,",
+	},
 	{"runtime/proc.go", 1, "newg.bubble = callergp.bubble", "@; newg.replayProcess, newg.replayLocks = callergp.replayProcess, 0"},
 	{"runtime/chan.go", 1, "func chansend1(c *hchan, elem unsafe.Pointer) {", "@ ReplayYield()"},
 	{"runtime/chan.go", 1, "func chanrecv1(c *hchan, elem unsafe.Pointer) {", "@ ReplayYield()"},
@@ -69,7 +75,10 @@ var edits = []struct {
 	{"sync/mutex.go", 1, "import (", `@ "runtime"`},
 	{"sync/rwmutex.go", 1, "func (rw *RWMutex) RLock() {", "@ runtime.ReplayYield()"},
 	{"sync/rwmutex.go", 1, "import (", `@ "runtime"`},
-	{"time/sleep.go", 1, "func AfterFunc(d Duration, f func()) *Timer {", "@ process, run := runtime.ReplayProcess(), f; f = func() { runtime.ReplayEnter(process); run() }"},
+	{
+		"time/sleep.go", 1, "func AfterFunc(d Duration, f func()) *Timer {",
+		"@ process, run := runtime.ReplayProcess(), f; f = func() { runtime.ReplayEnter(process); run() }",
+	},
 	{"time/sleep.go", 1, "import (", `@ "runtime"`},
 }
 
@@ -82,7 +91,8 @@ func Overlay(top string) (map[string]string, error) {
 	}
 	root, cache, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
 	if strings.HasPrefix(root, cache) {
-		return nil, fmt.Errorf("the go command allows no overlay for a toolchain in the module cache: copy %s elsewhere, and use that", root)
+		return nil, fmt.Errorf("the go command allows no overlay for a toolchain in the module cache: copy %s elsewhere, and use that",
+			root)
 	}
 	root += "/src/"
 	files := map[string]string{

@@ -51,7 +51,8 @@ type op struct {
 }
 
 func (o *op) String() string {
-	return fmt.Sprintf("%s (transaction %t, WATCH %v, database %d) sent to node %s at %v", showCalls(o.calls), o.exec, o.watched, o.client.DB, o.client.Node, o.sent)
+	return fmt.Sprintf("%s (transaction %t, WATCH %v, database %d) sent to node %s at %v",
+		showCalls(o.calls), o.exec, o.watched, o.client.DB, o.client.Node, o.sent)
 }
 
 func (o *op) writes() bool {

@@ -66,7 +66,8 @@ func (w *Witness) compareHandoff(tag string, source, target *state) {
 		case image.Held(), inResource(closed, k): // a session may end, and a recovery revoke a grant
 		case is == nil && was.ExpireAt() != 0:
 		case was == nil || is == nil || !slices.Equal(elements(was), elements(is)):
-			w.Report("wrong handoff: key %q of database %d is %.200q at %v, but was closed as %.200q at %v", k.Key, k.DB, elements(is), target, elements(was), source)
+			w.Report("wrong handoff: key %q of database %d is %.200q at %v, but was closed as %.200q at %v",
+				k.Key, k.DB, elements(is), target, elements(was), source)
 		}
 	}
 }

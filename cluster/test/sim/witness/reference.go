@@ -157,10 +157,11 @@ func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Va
 		keys, _ := table.Lookup(c.Args).Keys(nil, c.Args)
 		for _, key := range append(keys, nil) {
 			got, gotEnd := content(actual, c.DB, string(key))
-			// A TTL that a slow script has computed from an earlier one runs from its entry, so it may end late.
 			want, end := content(r.state, c.DB, string(key))
+			// A TTL that a slow script has computed from an earlier one runs from its entry, so it may end late.
 			if got != want || gotEnd < end || gotEnd > end+(w.Now()-q.sent).Milliseconds()+1 {
-				w.Report("wrong effects: %v has %s for %s\n got %.500s until %d\nwant %.500s until %d", s, showCalls(logged), showCalls(calls), got, gotEnd, want, end)
+				w.Report("wrong effects: %v has %s for %s\n got %.500s until %d\nwant %.500s until %d",
+					s, showCalls(logged), showCalls(calls), got, gotEnd, want, end)
 				return false
 			}
 		}

@@ -119,7 +119,8 @@ func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 			a.rounds = 0
 		case a.rounds == 0:
 			a.rounds, a.index, a.ready = 1, s.Index(), r.Now()
-		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q oplog.Request) bool { // not just the backlog ahead of the call
+		// The check must cover more than the backlog ahead of the call.
+		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q oplog.Request) bool {
 			later := r.requests[requestID{group: r.shadow.name, proposer: q.ProposerID, seq: q.Seq}]
 			return q.Kind == oplog.Run && later != nil && later.sent > a.ready+leases
 		}):

@@ -344,7 +344,8 @@ func (w *Witness) Received(node, message string, times int) {
 	defer w.mu.Unlock()
 	w.counts["messages"]++
 	if times > w.messages[message] {
-		w.Report("message not in the log: node %s delivered %q %d times, but scripts published it %d times", node, message, times, w.messages[message])
+		w.Report("message not in the log: node %s delivered %q %d times, but scripts published it %d times",
+			node, message, times, w.messages[message])
 	}
 }
 

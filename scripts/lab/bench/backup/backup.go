@@ -98,7 +98,8 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	}
 	save := proctest.Quantile(saves, 0.5)
 	backup := proctest.Quantile(backups, 0.5)
-	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n", save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
+	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n",
+		save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
 	if err := r.measureInterference(ctx); err != nil {
 		return err
 	}
@@ -206,7 +207,8 @@ func (r *run) measureInterference(ctx context.Context) error {
 		pause = max(pause, longest)
 		fmt.Printf("during backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
-	fmt.Printf("median: %.2f of the write rate without backups, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
+	fmt.Printf("median: %.2f of the write rate without backups, longest pause %v\n\n",
+		proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
 	return nil
 }
 
@@ -245,7 +247,8 @@ func (r *run) measureJoin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("a node joins in %v: %.0f writes/s during the join, %.2f of the rate before, longest pause %v\n\n", took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
+	fmt.Printf("a node joins in %v: %.0f writes/s during the join, %.2f of the rate before, longest pause %v\n\n",
+		took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
 	return nil
 }
 

@@ -58,7 +58,8 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 	}
 	defer far.Close()
 
-	fmt.Printf("| events/s until stored | aggregator | at %v | upserts | Redis | aggregator, new keys | `%s` |\n|---%s|\n", roundTrip, newKeys, strings.Repeat("|--:", 6))
+	fmt.Printf("| events/s until stored | aggregator | at %v | upserts | Redis | aggregator, new keys | `%s` |\n|---%s|\n",
+		roundTrip, newKeys, strings.Repeat("|--:", 6))
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		var rounds [6][]float64
 		for range o.rounds {
@@ -66,7 +67,8 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 				{"aggregator", leader.Addr(), zipfKeys}, {"aggregator", far.Addr().String(), zipfKeys},
 				{"upserts", "", zipfKeys}, {"redis", s.redis.Addr, zipfKeys}, {"aggregator", leader.Addr(), "0"},
 			} {
-				rate, err := c.measure(ctx, client, "-mode", way[0], "-addr", way[1], "-keys", way[2], "-seconds", fmt.Sprint(o.each.Seconds()))
+				rate, err := c.measure(ctx, client, "-mode", way[0], "-addr", way[1], "-keys", way[2],
+					"-seconds", fmt.Sprint(o.each.Seconds()))
 				if err != nil {
 					return fmt.Errorf("%s, %s: %w", client, way[0], err)
 				}

@@ -51,7 +51,8 @@ func (s *servers) compareCeilings(ctx context.Context, o options) error {
 	for _, st := range stages {
 		fmt.Printf(" %s |", st.name)
 	}
-	fmt.Printf(" the rest | samples | ops/s if these stages share a core | if each has one |\n|---%s|\n", strings.Repeat("|--:", len(stages)+6))
+	fmt.Printf(" the rest | samples | ops/s if these stages share a core | if each has one |\n|---%s|\n",
+		strings.Repeat("|--:", len(stages)+6))
 	for _, work := range []string{"incr", "pair", "script"} {
 		for _, t := range s.clusters {
 			r, p, err := t.profileLeader(ctx, workloads[work], clients, d)

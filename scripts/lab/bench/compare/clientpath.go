@@ -107,7 +107,8 @@ func sendPipeline(to endpoint, requests []byte) error {
 
 // compareForwarding prints the cluster's CPU time per lock pair, with all clients at one follower or at the leader.
 func (s *servers) compareForwarding(ctx context.Context, o options) error {
-	fmt.Printf("| lock pairs, %d clients | through a follower, ops/s | CPU µs | through the leader, ops/s | CPU µs | CPU ratio |\n|---|--:|--:|--:|--:|--:|\n", targetClients)
+	fmt.Printf("| lock pairs, %d clients | through a follower, ops/s | CPU µs | through the leader, ops/s | CPU µs | CPU ratio |\n|---|--:|--:|--:|--:|--:|\n",
+		targetClients)
 	for _, how := range []setup{secured, plain} {
 		if err := s.measureForwarding(ctx, o, how); err != nil {
 			return err
@@ -135,7 +136,8 @@ func (s *servers) measureForwarding(ctx context.Context, o options, how setup) e
 	if err != nil {
 		return err
 	}
-	ratios := s.report.target(fmt.Sprintf("lock pairs, %d clients, through a follower to through the leader, CPU, %s", targetClients, how), 1.4, 1.15)
+	ratios := s.report.target(fmt.Sprintf("lock pairs, %d clients, through a follower to through the leader, CPU, %s", targetClients, how),
+		1.4, 1.15)
 	for i, t := range clusters {
 		follower, leader := results[2*i], results[2*i+1]
 		ratios[t.name] = float64(follower.cpu) / float64(leader.cpu)
@@ -153,11 +155,13 @@ func (s *servers) compareToEtcd(ctx context.Context, o options) error {
 		return err
 	}
 	ratios := s.report.target(fmt.Sprintf("lock pairs a second, %d clients, TLS and all nodes, to etcd likewise", targetClients), 4, 7)
-	fmt.Printf("| lock pairs, %d clients, TLS and all nodes | ops/s | p50/p99 ms | CPU µs | ratio to etcd |\n|---|--:|--:|--:|--:|\n", targetClients)
+	fmt.Printf("| lock pairs, %d clients, TLS and all nodes | ops/s | p50/p99 ms | CPU µs | ratio to etcd |\n|---|--:|--:|--:|--:|\n",
+		targetClients)
 	for i, r := range results {
 		name := all[i].name
 		ratios[name] = r.perSecond / results[len(all)-1].perSecond
-		fmt.Printf("| %s | %.0f | %s/%s | %d | %.2f |\n", name, r.perSecond, millis(r.p50), millis(r.p99), r.cpu.Microseconds(), ratios[name])
+		fmt.Printf("| %s | %.0f | %s/%s | %d | %.2f |\n",
+			name, r.perSecond, millis(r.p50), millis(r.p99), r.cpu.Microseconds(), ratios[name])
 	}
 	fmt.Println()
 	return nil

@@ -152,7 +152,8 @@ func (t *testCluster) measurement(to endpoint, work, row, profiles string) measu
 		}
 		rounds[clients]++
 		err = t.saveProfiles(ctx, d, measure, func(role string) string {
-			return filepath.Join(profiles, fmt.Sprintf("%s-%s-%d-%s-%d.pprof", filepath.Base(t.cluster.Dir()), row, clients, role, rounds[clients]))
+			return filepath.Join(profiles, fmt.Sprintf("%s-%s-%d-%s-%d.pprof",
+				filepath.Base(t.cluster.Dir()), row, clients, role, rounds[clients]))
 		})
 		return r, err
 	}

@@ -91,7 +91,8 @@ func startMembers(dir string, number int, secrets *credentials, advertise func(i
 		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, scheme, a))
 	}
 	for i := range number {
-		cmd := exec.Command(self, memberCommand, fmt.Sprint("m", i), filepath.Join(dir, fmt.Sprint("etcd-", i)), peers[i], clients[i], strings.Join(initial, ","), advertised[i])
+		cmd := exec.Command(self, memberCommand, fmt.Sprint("m", i), filepath.Join(dir, fmt.Sprint("etcd-", i)),
+			peers[i], clients[i], strings.Join(initial, ","), advertised[i])
 		if secrets != nil {
 			cmd.Args = append(cmd.Args, secrets.dir)
 		}

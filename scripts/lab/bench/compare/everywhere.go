@@ -125,7 +125,8 @@ func printReads(ctx context.Context, cluster *proctest.Dev, d time.Duration) (me
 
 // printWrites prints each region's median SET latency, and the round trips that a read-everywhere rule adds.
 func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Duration) error {
-	fmt.Printf("| `SET` from | `everywhere` key, p50 ms | ordinary key, p50 ms | difference, in measured round trips of %s ms |\n|---|--:|--:|--:|\n", millis(measured))
+	fmt.Printf("| `SET` from | `everywhere` key, p50 ms | ordinary key, p50 ms | difference, in measured round trips of %s ms |\n|---|--:|--:|--:|\n",
+		millis(measured))
 	for i, name := range twoRegionNames {
 		for _, mode := range []struct {
 			name string
@@ -138,7 +139,8 @@ func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Durat
 					return err
 				}
 			}
-			fmt.Printf("| %s, %s | %s | %s | %.2f |\n", name, mode.name, millis(p50[0]), millis(p50[1]), float64(p50[0]-p50[1])/float64(measured))
+			fmt.Printf("| %s, %s | %s | %s | %.2f |\n",
+				name, mode.name, millis(p50[0]), millis(p50[1]), float64(p50[0]-p50[1])/float64(measured))
 		}
 	}
 	fmt.Println()

@@ -30,16 +30,20 @@ func (s *servers) compareLocks(ctx context.Context, o options) error {
 	}
 	all := []worker{by("redis-server, polled every 10 ms", polled(s.redis.Addr), s.redis.Pid())}
 	for _, t := range s.clustersFor(contended) {
-		all = append(all, by(t.name+", polled", polled(t.leader.RESP), t.pids()...), by(t.name+", LOCK.ACQUIRE WAIT", nativeLocks(proctest.Addrs(t.cluster.Nodes())...), t.pids()...))
+		all = append(all,
+			by(t.name+", polled", polled(t.leader.RESP), t.pids()...),
+			by(t.name+", LOCK.ACQUIRE WAIT", nativeLocks(proctest.Addrs(t.cluster.Nodes())...), t.pids()...))
 	}
 	all = append(all, by("etcd Mutex", s.etcd.opener(etcdMutex), s.etcd.pids()...))
 	results, err := interleave(ctx, o, all, contenders)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | CPU µs |\n|---|--:|--:|--:|--:|--:|--:|\n", contenders)
+	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | CPU µs |\n|---|--:|--:|--:|--:|--:|--:|\n",
+		contenders)
 	for i, r := range results {
-		fmt.Printf("| %s | %.0f | %.2f | %.2f | %s/%s | %.2f | %d |\n", all[i].name, r.perSecond, r.perSecond/results[0].perSecond, r.perSecond/results[len(all)-1].perSecond,
+		fmt.Printf("| %s | %.0f | %.2f | %.2f | %s/%s | %.2f | %d |\n",
+			all[i].name, r.perSecond, r.perSecond/results[0].perSecond, r.perSecond/results[len(all)-1].perSecond,
 			millis(r.p50), millis(r.p99), r.fairness, r.cpu.Microseconds())
 	}
 	fmt.Println()

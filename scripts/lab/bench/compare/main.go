@@ -78,11 +78,14 @@ func parse(args []string) (o options, err error) {
 	})
 	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` whose clients the workloads flush and keys also measure")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
-	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
-	fs.StringVar(&o.rowProfiles, "profile-rows", "", "`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
+	fs.StringVar(&o.profile, "profile", "",
+		"`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
+	fs.StringVar(&o.rowProfiles, "profile-rows", "",
+		"`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes; with targets, 1s unless this is set")
-	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
+	clients := fs.String("clients", "1,64,256",
+		"how many clients work at the same time; the rows of wan have their own numbers unless this is set")
 	work := fs.String("work", "tls-pair,tls-incr,tls-get,limit,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),

@@ -53,7 +53,9 @@ func (s *servers) compareMoves(ctx context.Context, o options) error {
 		r := results[b.name]
 		mid := func(rounds []float64) float64 { return proctest.Quantile(rounds, 0.5) }
 		rates[b.name], shares[b.name] = mid(r.idle), mid(r.during)/mid(r.paused)
-		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.2f | %.0f | %.0f | %.2f |\n", b.name, rates[b.name], mid(r.steady), mid(r.cpus), mid(r.loaded), mid(r.during), mid(r.paused), shares[b.name])
+		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.2f | %.0f | %.0f | %.2f |\n",
+			b.name, rates[b.name], mid(r.steady), mid(r.cpus), mid(r.loaded), mid(r.during), mid(r.paused),
+			shares[b.name])
 	}
 	fmt.Println()
 	return nil

@@ -57,7 +57,8 @@ func (s *servers) compareRegions(ctx context.Context, o options) error {
 		return err
 	}
 	defer cluster.Stop()
-	fmt.Printf("| pipeline from a client with a round trip of %s to its keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
+	fmt.Printf("| pipeline from a client with a round trip of %s to its keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n",
+		roundTrip, manyFar)
 	for _, w := range farWorkloads {
 		fmt.Printf("| %s |", w.name)
 		for _, clients := range []int{1, manyFar} {

@@ -140,7 +140,8 @@ func (s *servers) compareWAN(ctx context.Context, o options) error {
 			fmt.Printf("%s; round trip %s, measured %s ms\n\n%s\n", t.title, rtt, millis(idle), wanTable(lines, columns, idle))
 			for _, c := range columns {
 				for i, err := range c.failed {
-					failures = append(failures, fmt.Errorf("%s, %s, %s, %s, %d clients: %w", t.name, rtt, c.name, lines[i].name, lines[i].pacing.clients, err))
+					failures = append(failures, fmt.Errorf("%s, %s, %s, %s, %d clients: %w",
+						t.name, rtt, c.name, lines[i].name, lines[i].pacing.clients, err))
 				}
 			}
 		}

@@ -34,7 +34,10 @@ var workloads = map[string]work{
 	// Each client acquires and releases its own lock, as Redis lock libraries do.
 	"pair": func(client int) []request {
 		key, token := fmt.Sprint("lock:", client), fmt.Sprint("token-", client)
-		return []request{newRequest("+OK", "SET", key, token, "NX", "PX", "30000"), newRequest(":1", "EVALSHA", releaseSHA, "1", key, token)}
+		return []request{
+			newRequest("+OK", "SET", key, token, "NX", "PX", "30000"),
+			newRequest(":1", "EVALSHA", releaseSHA, "1", key, token),
+		}
 	},
 	"incr":   func(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} },
 	"set":    func(int) []request { return []request{newRequest("+OK", "SET", someKey("s"), "0123456789abcdef")} },
@@ -43,7 +46,12 @@ var workloads = map[string]work{
 	// The commands with which a phonon client takes a reference, lists all references, and drops its own.
 	"cycle": func(client int) []request {
 		key, process := fmt.Sprint("nodelist:", client), fmt.Sprint("process-", client)
-		return []request{newRequest(":1", "HSET", key, process, "1"), newRequest("*2", "HGETALL", key), newRequest(":1", "HDEL", key, process), newRequest(":0", "HLEN", key)}
+		return []request{
+			newRequest(":1", "HSET", key, process, "1"),
+			newRequest("*2", "HGETALL", key),
+			newRequest(":1", "HDEL", key, process),
+			newRequest(":0", "HLEN", key),
+		}
 	},
 	// Each client has a stream of its own.
 	streamAdd: func(client int) []request { return []request{addEntry(fmt.Sprint("events:", client))} },

@@ -26,12 +26,25 @@ const (
 // customWorkloads are the workloads that print their own kind of table.
 var customWorkloads = map[string]func(s *servers, ctx context.Context, o options) error{
 	contended:       (*servers).compareLocks,
-	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
-	regions: (*servers).compareRegions, flushing: (*servers).compareFlushes, everywhere: (*servers).compareEverywhere,
-	wan: (*servers).compareWAN, newKeys: (*servers).compareNewKeys, aggregating: (*servers).compareAggregators, ceiling: (*servers).compareCeilings,
-	pipelined: (*servers).comparePipelines, forwarded: (*servers).compareForwarding, toEtcd: (*servers).compareToEtcd,
-	shapes: (*servers).compareShapes, peak: (*servers).comparePeaks, moving: (*servers).compareMoves, idling: (*servers).compareIdle,
-	raftLimit: (*servers).compareToLimit,
+	highConcurrency: (*servers).compareHighConcurrency,
+	killing:         (*servers).compareKills,
+	memory:          (*servers).compareMemory,
+	snapshots:       (*servers).compareSnapshots,
+	regions:         (*servers).compareRegions,
+	flushing:        (*servers).compareFlushes,
+	everywhere:      (*servers).compareEverywhere,
+	wan:             (*servers).compareWAN,
+	newKeys:         (*servers).compareNewKeys,
+	aggregating:     (*servers).compareAggregators,
+	ceiling:         (*servers).compareCeilings,
+	pipelined:       (*servers).comparePipelines,
+	forwarded:       (*servers).compareForwarding,
+	toEtcd:          (*servers).compareToEtcd,
+	shapes:          (*servers).compareShapes,
+	peak:            (*servers).comparePeaks,
+	moving:          (*servers).compareMoves,
+	idling:          (*servers).compareIdle,
+	raftLimit:       (*servers).compareToLimit,
 }
 
 const (
@@ -53,7 +66,8 @@ func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 	}
 	fmt.Printf("| `SET`, %d clients | ops/s | p50 ms | p99 ms | p99 to p50 | CPU µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
 	for i, r := range results {
-		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n", all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
+		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n",
+			all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
 	}
 	fmt.Println()
 	return nil
@@ -218,7 +232,12 @@ func (t *testCluster) kill(ctx context.Context, round int) (time.Duration, error
 		return 0, err
 	}
 	rest := t.cluster.Others(victim)
-	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprint("kill", round), Addrs: proctest.Addrs(rest), Clients: contenders, Shared: 1})
+	load, err := proctest.StartLoad(proctest.LoadOptions{
+		Name:    fmt.Sprint("kill", round),
+		Addrs:   proctest.Addrs(rest),
+		Clients: contenders,
+		Shared:  1,
+	})
 	if err != nil {
 		return 0, err
 	}

@@ -82,7 +82,9 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 		if found[1].longest > found[0].longest && !w.phonondOnly {
 			mark = " *"
 		}
-		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n", w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest), text(found[1].work), mark)
+		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n",
+			w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest),
+			text(found[1].work), mark)
 	}
 	return nil
 }

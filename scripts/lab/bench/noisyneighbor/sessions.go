@@ -68,7 +68,8 @@ func sessionEnd(how endKind, sessions, n int) work {
 			}
 			owner.Close()
 			for session := range ids {
-				if err := awaitUnreferenced(w.Conn, resource(session, n-1)); err != nil { // references are released in the order of their names
+				// References are released in the order of their names.
+				if err := awaitUnreferenced(w.Conn, resource(session, n-1)); err != nil {
 					return err
 				}
 			}

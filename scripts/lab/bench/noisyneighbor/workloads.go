@@ -68,7 +68,8 @@ var workloads = []work{
 		},
 	},
 	{name: "MULTI with 100,000 commands", do: transaction},
-	command("EVAL", "for i = 1, 10000 do redis.call('INCR', KEYS[1] .. i) end", "1", "{big}n").named("a script that changes 10,000 keys", nil),
+	command("EVAL", "for i = 1, 10000 do redis.call('INCR', KEYS[1] .. i) end", "1", "{big}n").
+		named("a script that changes 10,000 keys", nil),
 	{
 		name: "LRANGE for a client that reads late",
 		do: func(w *worker) error {

@@ -72,7 +72,10 @@ const (
 )
 
 // native lists the suites that cannot run against a redis-server.
-var native = []string{replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite}
+var native = []string{
+	replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite, sentinelSuite, clusterSuite, arqSuite,
+	socketIOSuite, newestSuite,
+}
 
 // long lists the suites that -short leaves out.
 var long = []string{clusterSuite, arqSuite, newestSuite}
@@ -90,7 +93,8 @@ func Run(ctx context.Context, args []string) error {
 	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` of the suites in other languages")
 	lasts := fs.Duration("fleet", fleetTime, "how long the clients of the suite \"mixed fleet\" contend for their lock")
 	rounds := fs.Int("rounds", lastRounds, "generations of references in the suite \"last one out\"")
-	short := fs.Bool("short", false, "for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses; give workers one short outage")
+	short := fs.Bool("short", false,
+		"for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses; give workers one short outage")
 	only := fs.String("only", "", "run only the suites that match this regular expression")
 	if err := fs.Parse(args); err != nil {
 		return err

@@ -64,7 +64,8 @@ func (r *report) follow(ctx context.Context, cmd *exec.Cmd, requests map[string]
 // useHiredis compiles a program that uses hiredis, and runs it.
 func useHiredis(ctx context.Context, r *report) error {
 	binary := filepath.Join(r.dir, "hiredis")
-	compile := exec.CommandContext(ctx, "cc", "-Wall", "-Wextra", "-Werror", "-o", binary, filepath.Join(r.programs, "c/hiredis.c"), "-lhiredis")
+	compile := exec.CommandContext(ctx, "cc", "-Wall", "-Wextra", "-Werror", "-o", binary,
+		filepath.Join(r.programs, "c/hiredis.c"), "-lhiredis")
 	if err := proctest.Run(compile); err != nil {
 		return err
 	}

@@ -145,7 +145,10 @@ func clusterFailover(ctx context.Context, r *report) error {
 			}
 			killed := time.Now()
 			fresh := t.startClients(ctx, seeds) // these must connect while the node is down
-			err := errors.Join(results.addRecovery(ctx, role, clients, killed), results.addRecovery(ctx, role+", new client", fresh, killed))
+			err := errors.Join(
+				results.addRecovery(ctx, role, clients, killed),
+				results.addRecovery(ctx, role+", new client", fresh, killed),
+			)
 			fresh.stop()
 			if err = errors.Join(err, clients.verify(t), fresh.verify(t)); err != nil {
 				return fmt.Errorf("after %s of %s %s: %w", killFault, role, n.ID, err)

@@ -59,7 +59,8 @@ func (list *outages) withinLimits() error {
 	var errs []error
 	for _, o := range *list {
 		if o.took >= o.limit {
-			errs = append(errs, fmt.Errorf("%s, %s: interrupted for %v, want less than %v", o.library, o.fault, o.took.Round(time.Millisecond), o.limit))
+			errs = append(errs, fmt.Errorf("%s, %s: interrupted for %v, want less than %v",
+				o.library, o.fault, o.took.Round(time.Millisecond), o.limit))
 		}
 	}
 	return errors.Join(errs...)

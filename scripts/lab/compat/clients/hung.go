@@ -40,7 +40,11 @@ var lockers = []struct {
 	name string
 	open func(ctx context.Context, h *hungNode, addrs []string, key string) (locker, error)
 }{
-	{"Go client", newGoProcess}, {"phononctl lock", newLockCommand}, {"Python package", newPhononLocker}, {"go-redis", newPlainGo}, {"redis-py", newPlainPython},
+	{"Go client", newGoProcess},
+	{"phononctl lock", newLockCommand},
+	{"Python package", newPhononLocker},
+	{"go-redis", newPlainGo},
+	{"redis-py", newPlainPython},
 }
 
 // handoffResult holds the measurements of one client library's lock handoff.
@@ -75,7 +79,8 @@ func hungNodeSuite(ctx context.Context, r *report) error {
 		}
 		for i, got := range results {
 			name := lockers[i].name
-			fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n", name, hung, fmt.Sprintf("%.1f s", got.took.Seconds()), outcome(got.holder), outcome(got.waiter))
+			fmt.Printf("%-15s  %-8s  %-10s  %-12s  %s\n",
+				name, hung, fmt.Sprintf("%.1f s", got.took.Seconds()), outcome(got.holder), outcome(got.waiter))
 			err := errors.Join(got.holder, got.waiter)
 			if err == nil && got.took > handoffLimit {
 				err = fmt.Errorf("the next holder waited for %v", got.took)

@@ -159,7 +159,8 @@ func (f *fleet) setNX(ctx context.Context, rdb *redis.Client, _ string) error {
 
 func (f *fleet) native(ctx context.Context, rdb *redis.Client, _ string) error {
 	owner := fmt.Sprint("native-", rand.Uint64())
-	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // pause between acquisitions, so that the polling clients get the lock too
+	// Pause between acquisitions, so that the polling clients get the lock too.
+	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) {
 		v, err := rdb.Do(ctx, "LOCK.ACQUIRE", fleetKey, owner, fleetTTL.Milliseconds(), "WAIT", 1000).Int64Slice()
 		switch {
 		case errors.Is(err, redis.Nil):
@@ -179,7 +180,8 @@ func (f *fleet) native(ctx context.Context, rdb *redis.Client, _ string) error {
 
 // redisPy runs a process that reports when it has the lock.
 func (f *fleet) redisPy(ctx context.Context, _ *redis.Client, node string) error {
-	cmd := exec.CommandContext(ctx, "/usr/bin/python3", filepath.Join(f.programs, "python/fleet.py"), node, fleetKey, fmt.Sprint(time.Until(f.until).Seconds()))
+	cmd := exec.CommandContext(ctx, "/usr/bin/python3", filepath.Join(f.programs, "python/fleet.py"), node, fleetKey,
+		fmt.Sprint(time.Until(f.until).Seconds()))
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

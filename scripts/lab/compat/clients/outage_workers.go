@@ -110,7 +110,8 @@ func workersInOutage(ctx context.Context, r *report) error {
 			if err := b.runJob(ctx, workers, "after-"+strconv.Itoa(i+1)); err != nil {
 				return fmt.Errorf("%s: %w", o.name, err)
 			}
-			r.ok(fmt.Sprintf("%s for %v: all %d workers run their next job within %.0f s", o.name, lasts, len(workers), time.Since(ended).Seconds()))
+			r.ok(fmt.Sprintf("%s for %v: all %d workers run their next job within %.0f s",
+				o.name, lasts, len(workers), time.Since(ended).Seconds()))
 		}
 		return nil
 	})

@@ -137,7 +137,8 @@ func (r *report) bigKeys(ctx context.Context) error {
 	}
 	all := strings.Join(items, " ")
 	long := strings.Repeat("x", 1000)
-	fill := fmt.Sprintf("RPUSH cli:big:list %s\nSADD cli:big:set %s\nHSET cli:big:hash %s\nZADD cli:big:zset %s\nSET cli:big:string %s\n", all, all, all, all, long)
+	fill := fmt.Sprintf("RPUSH cli:big:list %s\nSADD cli:big:set %s\nHSET cli:big:hash %s\nZADD cli:big:zset %s\nSET cli:big:string %s\n",
+		all, all, all, all, long)
 	if _, err := r.cli(ctx, fill); err != nil {
 		return err
 	}

@@ -15,7 +15,8 @@ import (
 func (r *report) inTerminal(ctx context.Context) (s *subprocess, err error) {
 	host, port, _ := strings.Cut(r.node(), ":")
 	// script(1) creates the terminal. Set its size, which redis-cli would otherwise query.
-	cmd := exec.CommandContext(ctx, "script", "-qefc", fmt.Sprintf("stty cols 200 rows 50; exec redis-cli -h %s -p %s", host, port), "/dev/null")
+	cmd := exec.CommandContext(ctx, "script",
+		"-qefc", fmt.Sprintf("stty cols 200 rows 50; exec redis-cli -h %s -p %s", host, port), "/dev/null")
 	cmd.Env = append(os.Environ(), "TERM=xterm", "REDISCLI_HISTFILE=/dev/null")
 	if s, err = startSubprocess(cmd); err != nil {
 		return nil, err

@@ -77,7 +77,8 @@ func (s *syncs) flow(ctx context.Context) error {
 // expired checks that a holder whose lock has expired can neither extend nor release it.
 func (s *syncs) expired(ctx context.Context) error {
 	slow := s.here.NewMutex("redsync:slow", redsync.WithExpiry(300*time.Millisecond))
-	next := s.there.NewMutex("redsync:slow", redsync.WithExpiry(time.Minute), redsync.WithRetryDelay(10*time.Millisecond), redsync.WithTries(500))
+	next := s.there.NewMutex("redsync:slow", redsync.WithExpiry(time.Minute),
+		redsync.WithRetryDelay(10*time.Millisecond), redsync.WithTries(500))
 	if err := slow.LockContext(ctx); err != nil {
 		return err
 	}
@@ -106,7 +107,8 @@ func (s *syncs) contention(ctx context.Context) error {
 			from = s.there
 		}
 		for range rounds {
-			m := from.NewMutex("redsync:contended", redsync.WithExpiry(20*time.Second), redsync.WithTries(5000), redsync.WithRetryDelay(5*time.Millisecond))
+			m := from.NewMutex("redsync:contended", redsync.WithExpiry(20*time.Second), redsync.WithTries(5000),
+				redsync.WithRetryDelay(5*time.Millisecond))
 			if err := m.LockContext(ctx); err != nil {
 				return err
 			}

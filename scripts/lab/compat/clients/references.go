@@ -108,7 +108,8 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 			programs[i] = nil
 		}
 	}
-	r.ok(fmt.Sprintf("exactly one completion in each of %d rounds with %d clients, of which %d were killed", r.rounds, len(workers)+lastPrograms, killed))
+	r.ok(fmt.Sprintf("exactly one completion in each of %d rounds with %d clients, of which %d were killed",
+		r.rounds, len(workers)+lastPrograms, killed))
 	return nil
 }
 

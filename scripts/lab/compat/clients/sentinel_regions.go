@@ -114,7 +114,8 @@ func scrapeSentinel(ctx context.Context, t *testbed) error {
 			return err
 		}
 		for _, want := range []string{
-			`up 1`, `uptime_in_seconds [1-9]\d*`, `sentinel_master_status\{NAME\} 1`, `sentinel_master_ckquorum_status\{NAME\} 1`, `sentinel_master_ok_sentinels\{NAME\} 5`,
+			`up 1`, `uptime_in_seconds [1-9]\d*`, `sentinel_master_status\{NAME\} 1`,
+			`sentinel_master_ckquorum_status\{NAME\} 1`, `sentinel_master_ok_sentinels\{NAME\} 5`,
 		} {
 			pattern := `(?m)^redis_` + strings.Replace(want, "NAME", `.*master_name="`+masterName+`".*`, 1) + `$`
 			if !regexp.MustCompile(pattern).Match(metrics) {

@@ -51,7 +51,8 @@ func parseFlags(args []string) (o options, err error) {
 	fs.BoolVar(&o.self, "self", false, "compare two redis-servers, to validate the comparison itself")
 	fs.IntVar(&o.most, "most", 20, "how many kinds of differences are shown")
 	without := fs.String("without", "^$", "omit generated commands whose name matches this `pattern`")
-	addrs := fs.String("addr", "", "compare the servers at these comma-separated `addresses` instead of starting phonond; deletes all their data")
+	addrs := fs.String("addr", "",
+		"compare the servers at these comma-separated `addresses` instead of starting phonond; deletes all their data")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -102,7 +103,12 @@ func Run(ctx context.Context, args []string) error {
 		name string
 		run  func(ctx context.Context, l *harness, o options, r *report) error
 	}{
-		{"cts", runCases}, {"recorded", runRecorded}, {"transcripts", runTranscripts}, {"crossslot", runCrossSlot}, {"commands", runCommandInfo}, {"", runRandom},
+		{"cts", runCases},
+		{"recorded", runRecorded},
+		{"transcripts", runTranscripts},
+		{"crossslot", runCrossSlot},
+		{"commands", runCommandInfo},
+		{"", runRandom},
 	} {
 		if o.session >= 0 && part.name != "" || o.only != "" && o.only != part.name && (part.name != "" || !isKind(o.only)) {
 			continue

@@ -25,14 +25,46 @@ type rule struct {
 
 // rules are the default rules, by command name.
 var rules = map[string]*rule{
-	"keys": {unordered: 1}, "function|list": {deep: true}, "smembers": {unordered: 1}, "sunion": {unordered: 1}, "sinter": {unordered: 1}, "sdiff": {unordered: 1},
-	"hkeys": {unordered: 1}, "hvals": {unordered: 1}, "hgetall": {unordered: 2}, "spop": {counted: true},
-	"srandmember": {counted: true}, "hrandfield": {counted: true}, "zrandmember": {counted: true}, "randomkey": {kind: true},
-	"ttl": {within: 3}, "expiretime": {within: 3}, "pttl": {within: 3000}, "pexpiretime": {within: 3000},
-	"config|get": {unordered: 2}, "command|list": {unordered: 1}, "pubsub|channels": {unordered: 1}, "pubsub|shardchannels": {unordered: 1},
-	"memory|usage": {kind: true}, "object|idletime": {within: 3}, "object|freq": {}, "time": {kind: true}, "client|id": {kind: true},
-	"lastsave": {kind: true}, "command|docs": {kind: true}, "latency|histogram": {kind: true}, "slowlog|len": {kind: true}, "slowlog|get": {kind: true}, "hello": {kind: true}, "xpending": {ignoreTimes: true}, "xinfo|stream": {ignoreTimes: true}, "xinfo|consumers": {ignoreTimes: true},
-	"scan": {scan: 1}, "sscan": {scan: 1}, "hscan": {scan: 2}, "zscan": {scan: 2},
+	"keys":                 {unordered: 1},
+	"function|list":        {deep: true},
+	"smembers":             {unordered: 1},
+	"sunion":               {unordered: 1},
+	"sinter":               {unordered: 1},
+	"sdiff":                {unordered: 1},
+	"hkeys":                {unordered: 1},
+	"hvals":                {unordered: 1},
+	"hgetall":              {unordered: 2},
+	"spop":                 {counted: true},
+	"srandmember":          {counted: true},
+	"hrandfield":           {counted: true},
+	"zrandmember":          {counted: true},
+	"randomkey":            {kind: true},
+	"ttl":                  {within: 3},
+	"expiretime":           {within: 3},
+	"pttl":                 {within: 3000},
+	"pexpiretime":          {within: 3000},
+	"config|get":           {unordered: 2},
+	"command|list":         {unordered: 1},
+	"pubsub|channels":      {unordered: 1},
+	"pubsub|shardchannels": {unordered: 1},
+	"memory|usage":         {kind: true},
+	"object|idletime":      {within: 3},
+	"object|freq":          {},
+	"time":                 {kind: true},
+	"client|id":            {kind: true},
+	"lastsave":             {kind: true},
+	"command|docs":         {kind: true},
+	"latency|histogram":    {kind: true},
+	"slowlog|len":          {kind: true},
+	"slowlog|get":          {kind: true},
+	"hello":                {kind: true},
+	"xpending":             {ignoreTimes: true},
+	"xinfo|stream":         {ignoreTimes: true},
+	"xinfo|consumers":      {ignoreTimes: true},
+	"scan":                 {scan: 1},
+	"sscan":                {scan: 1},
+	"hscan":                {scan: 2},
+	"zscan":                {scan: 2},
 }
 
 // containers are the commands with subcommands, such as CLIENT.
@@ -291,5 +323,6 @@ func byPattern(v resp.Value) resp.Value {
 }
 
 func order(a, b resp.Value) int {
-	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Int, b.Int), strings.Compare(a.Str, b.Str), slices.CompareFunc(a.Elems, b.Elems, order))
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Int, b.Int), strings.Compare(a.Str, b.Str),
+		slices.CompareFunc(a.Elems, b.Elems, order))
 }

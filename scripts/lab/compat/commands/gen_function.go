@@ -30,7 +30,8 @@ func functionSession(d *generator) (steps []step) {
 		}
 		name := d.one("a", "b")
 		code := "#!lua name=" + d.one("one", "two") + "\nredis.register_function{function_name='" + name + "'" +
-			d.one("", "", ", flags={}", ", flags={'no-writes'}", ", flags={'allow-oom', 'allow-stale'}", ", flags={'x'}", ", description='x'") +
+			d.one("", "", ", flags={}", ", flags={'no-writes'}", ", flags={'allow-oom', 'allow-stale'}",
+				", flags={'x'}", ", description='x'") +
 			", callback=function(keys, args) " + body + "\nend}"
 		load := step{args: []string{"FUNCTION", "LOAD", "REPLACE", code}}
 		if d.chance(4) {

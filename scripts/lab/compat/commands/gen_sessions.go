@@ -164,7 +164,8 @@ func (d *generator) expiry() (steps []step) {
 	case 4:
 		add("PEXPIRE", key, "-5")
 	}
-	if args := steps[len(steps)-1].args; args[0] == "PEXPIRE" { // recreate the key first, so that PEXPIRE takes effect and the key expires soon
+	// Recreate the key first, so that PEXPIRE takes effect and the key expires soon.
+	if args := steps[len(steps)-1].args; args[0] == "PEXPIRE" {
 		steps = slices.Insert(steps, 0, step{args: []string{"DEL", key}}, step{args: []string{"RPUSH", key, "a", "b"}})
 	}
 	steps = append(steps, step{op: opAwaitExpiry, args: []string{key}, rule: &rule{kind: true}})

@@ -67,7 +67,8 @@ func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 		commandsByKind[s.kind] += len(s.steps)
 		commandsByKind[""] += len(s.steps)
 	}
-	fmt.Printf("random: %d commands in %d sessions of seed %d, in %v\n", commandsByKind[""], sessions, o.seed, time.Since(start).Round(time.Second))
+	fmt.Printf("random: %d commands in %d sessions of seed %d, in %v\n",
+		commandsByKind[""], sessions, o.seed, time.Since(start).Round(time.Second))
 	for _, k := range kinds {
 		if commandsByKind[k.name] > 0 {
 			fmt.Printf("  %-9s %8d\n", k.name, commandsByKind[k.name])

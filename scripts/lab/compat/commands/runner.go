@@ -100,7 +100,8 @@ func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs [
 
 // follows reports whether a step may be pipelined with first.
 func (s step) follows(first step) bool {
-	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis rejects SCRIPT DEBUG in a pipeline
+	// Redis rejects SCRIPT DEBUG in a pipeline.
+	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug"
 }
 
 // maxPipeline is how many commands are sent together at most.

@@ -100,6 +100,11 @@ func (s *server) clean() error {
 	if err := waitUntil("wait for all clients to unblock", func() (bool, error) { return s.blocked(0) }); err != nil {
 		return err
 	}
-	_, err := s.ctl.pipe([][]string{{"FLUSHALL"}, {"SCRIPT", "FLUSH"}, {"FUNCTION", "FLUSH"}, {"CONFIG", "SET", "notify-keyspace-events", ""}})
+	_, err := s.ctl.pipe([][]string{
+		{"FLUSHALL"},
+		{"SCRIPT", "FLUSH"},
+		{"FUNCTION", "FLUSH"},
+		{"CONFIG", "SET", "notify-keyspace-events", ""},
+	})
 	return err
 }

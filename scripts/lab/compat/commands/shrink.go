@@ -11,7 +11,8 @@ const shrinkFor = 8 * time.Second
 // shrink searches for a shorter sequence of steps that ends in a difference with the same signature, and
 // returns both.
 func (l *harness) shrink(srv *server, s session, d difference) ([]step, difference) {
-	steps := slices.Clone(s.steps[:min(len(s.steps), d.at+2)]) // keep the following step too: a reply with random elements is checked against that step's reply
+	// Keep the following step too: a reply with random elements is checked against that step's reply.
+	steps := slices.Clone(s.steps[:min(len(s.steps), d.at+2)])
 	deadline := time.Now().Add(shrinkFor)
 	if _, ok := l.reproduce(srv, s.proto, steps, d); !ok {
 		d.note += " (not seen again)"

@@ -75,7 +75,9 @@ func (t *trial) run(ctx context.Context) (err error) {
 		defer w.close()
 		t.workers = append(t.workers, w)
 	}
-	steps := []func(*trial, context.Context) error{(*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check}
+	steps := []func(*trial, context.Context) error{
+		(*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check,
+	}
 	for _, step := range steps {
 		if err := step(t, ctx); err != nil {
 			return err

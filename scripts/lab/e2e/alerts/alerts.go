@@ -84,7 +84,10 @@ func Run(ctx context.Context, args []string) (err error) {
 				return h, err
 			}
 			disks[id], h.DataDir = disk, disk.DataDir()
-			h.Flags = []string{"--cluster-tls-cert=" + path + ".crt", "--cluster-tls-key=" + path + ".key", "--cluster-tls-ca=" + filepath.Join(dir, "ca.crt"), "--wall-file=" + wallFile(dir, id)}
+			h.Flags = []string{
+				"--cluster-tls-cert=" + path + ".crt", "--cluster-tls-key=" + path + ".key",
+				"--cluster-tls-ca=" + filepath.Join(dir, "ca.crt"), "--wall-file=" + wallFile(dir, id),
+			}
 			return h, ca.Node(path, identity.Node{ClusterName: "proctest", Region: region, Node: id}, valid)
 		},
 	}

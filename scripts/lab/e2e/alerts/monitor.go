@@ -66,11 +66,13 @@ func startMonitor(ctx context.Context, c *proctest.Cluster, password string) (m 
 	}
 	m = new(monitor)
 	m.receiver = httptest.NewServer(http.HandlerFunc(m.receive))
-	routes = strings.Replace(routes, "  - name: phonond\n", "  - name: phonond\n    webhook_configs: [{url: '"+m.receiver.URL+"', send_resolved: false}]\n", 1)
+	routes = strings.Replace(routes, "  - name: phonond\n",
+		"  - name: phonond\n    webhook_configs: [{url: '"+m.receiver.URL+"', send_resolved: false}]\n", 1)
 	file := filepath.Join(c.Dir(), "alertmanager.yaml")
 	if err = os.WriteFile(file, []byte(routes), 0o600); err == nil {
 		m.alertmanager, err = proctest.StartProcess(exec.Command("prometheus-alertmanager",
-			"--config.file="+file, "--storage.path="+filepath.Join(c.Dir(), "alertmanager"), "--web.listen-address="+addr, "--cluster.listen-address="))
+			"--config.file="+file, "--storage.path="+filepath.Join(c.Dir(), "alertmanager"),
+			"--web.listen-address="+addr, "--cluster.listen-address="))
 	}
 	if err == nil {
 		m.prometheus, err = proctest.RunPrometheus(c.Dir(), prometheusConfig(c, addr, password), []byte(rules))

@@ -56,8 +56,8 @@ func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) err
 	}
 	proctest.Sleep(ctx, 30*time.Second) // for the snapshots and garbage collections that follow
 	for _, path := range []string{
-		"/", "/locks", "/locks?by=wanted", "/locks?from=450", "/locks?match=job:5", "/locks?match=nothing", "/lock?key=uploads", "/sessions", "/holder?name=worker-5",
-		"/references", "/resource?name=views:5", "/hour",
+		"/", "/locks", "/locks?by=wanted", "/locks?from=450", "/locks?match=job:5", "/locks?match=nothing",
+		"/lock?key=uploads", "/sessions", "/holder?name=worker-5", "/references", "/resource?name=views:5", "/hour",
 	} {
 		size, separator := 0, "?"
 		if strings.Contains(path, "?") {

@@ -16,7 +16,10 @@ import (
 // permissions lists the commands that a user must be allowed for each page and action, as documented in the
 // manual. Entries with a form are actions.
 var permissions = []struct{ path, form, commands string }{
-	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list phonon.mirror|status lock.stats lock.deadlocks ref.list ref.pending"},
+	{
+		"/", "",
+		"phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list phonon.mirror|status lock.stats lock.deadlocks ref.list ref.pending",
+	},
 	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.history"},
 	{"/group?name=east", "", "phonon.groups"},
 	{"/hour", "", "phonon.history"},
@@ -67,7 +70,8 @@ func checkPermissions(node *proctest.Node) error {
 				return err
 			}
 			if refused := strings.Contains(said, "NOPERM"); refused == may {
-				errs = append(errs, fmt.Errorf("%s %s: unexpected response for a user with permissions %q: %.300s", r.path, r.form, strings.Join(rule[8:], " "), said))
+				errs = append(errs, fmt.Errorf("%s %s: unexpected response for a user with permissions %q: %.300s",
+					r.path, r.form, strings.Join(rule[8:], " "), said))
 			}
 		}
 	}

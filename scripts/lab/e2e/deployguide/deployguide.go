@@ -45,7 +45,10 @@ type deployment struct {
 // Run runs the subcommand "deploy" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	return runSteps(ctx, "deploy", args, func(t *deployment) []step {
-		return []step{t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew, t.checkUnit, t.checkPurge}
+		return []step{
+			t.bringUp, t.useCluster, t.checkSecurity, t.useProxy, t.addNode, t.checkWrongFiles, t.renew, t.checkUnit,
+			t.checkPurge,
+		}
 	})
 }
 
@@ -160,7 +163,8 @@ func (t *deployment) bringUp(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(began)
-	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d cluster-wide command and %d per node\n", len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
+	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d cluster-wide command and %d per node\n",
+		len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
 	if took > target {
 		return fmt.Errorf("bringing up the cluster took more than %v", target)
 	}
@@ -216,7 +220,8 @@ func (t *deployment) checkSecurity(ctx context.Context) (err error) {
 			t.expect(ctx, on(node, "stat -c %U /proc/$("+property("MainPID")+")"), true, "phonond"),
 			t.expect(ctx, on(node, "find /root /etc/phonond -name \\*-ca.key | wc -l | grep -x 0"), true, "0"))
 	}
-	return passed("nodes reject clients without TLS or the password, run as phonond, hide their secrets, and have no CA key", errors.Join(err, t.readsGreeting(ctx)))
+	return passed("nodes reject clients without TLS or the password, run as phonond, hide their secrets, and have no CA key",
+		errors.Join(err, t.readsGreeting(ctx)))
 }
 
 func (t *deployment) addNode(ctx context.Context) error {

@@ -77,7 +77,9 @@ func (d *drill) startServers(ctx context.Context) error {
 			return err
 		}
 	}
-	servers := []string{"weed -logdir /root server -dir /root -ip " + subnet + "1 -master.volumeSizeLimitMB 64 -volume.max 32 -s3 -s3.config s3.json"}
+	servers := []string{
+		"weed -logdir /root server -dir /root -ip " + subnet + "1 -master.volumeSizeLimitMB 64 -volume.max 32 -s3 -s3.config s3.json",
+	}
 	for _, port := range mirrorPorts {
 		servers = append(servers, fmt.Sprintf("redis-server --port %d --protected-mode no --save ''", port))
 	}
@@ -153,7 +155,8 @@ func (d *drill) night(ctx context.Context) error {
 	}
 	const dropIns = "/run/systemd/system/phonond-backup.timer.d"
 	onSurvivors("chmod g-r /etc/phonond/rclone.conf && systemctl is-enabled phonond-backup.timer", "enabled")
-	onSurvivors("mkdir -p "+dropIns+` && printf "[Timer]\nOnActiveSec=1\nAccuracySec=1\nRandomizedDelaySec=0\n" >`+dropIns+"/soon.conf && systemctl daemon-reload", "")
+	onSurvivors("mkdir -p "+dropIns+` && printf "[Timer]\nOnActiveSec=1\nAccuracySec=1\nRandomizedDelaySec=0\n" >`+dropIns+"/soon.conf && systemctl daemon-reload",
+		"")
 	onSurvivors(`systemctl try-restart phonond-backup.timer`, "")
 	onSurvivors(`journalctl -u phonond-backup | grep -c "attempt 1 of .* upload"`, "1")
 	if after, failed := d.lastBackup(ctx); err != nil || failed != nil || after != before {
@@ -234,7 +237,12 @@ func (d *drill) checkMirrors(ctx context.Context) error {
 	err := d.expect(ctx, asBilling("MSET billing:east:new a billing:west:new b"), true, "OK")
 	for _, port := range mirrorPorts {
 		cli := fmt.Sprint("redis-cli -p ", port)
-		err = errors.Join(err, d.hasAllKeys(ctx, cli), d.eventually(ctx, cli+" MGET billing:east:new billing:west:new", is("a\nb")), d.hasAllKeys(ctx, cli))
+		err = errors.Join(
+			err,
+			d.hasAllKeys(ctx, cli),
+			d.eventually(ctx, cli+" MGET billing:east:new billing:west:new", is("a\nb")),
+			d.hasAllKeys(ctx, cli),
+		)
 	}
 	out, failed := d.follow(ctx, []string{phononctl + "mirror verify"})
 	fmt.Println(out)

@@ -158,7 +158,8 @@ func (m *machines) powerOn(ctx context.Context, node string) (err error) {
 	// The MAC address is fixed, so that the other machines' ARP caches stay valid across a boot.
 	m.links++
 	link := fmt.Sprintf("ip link add v%[1]d type veth peer name eth0 address 02:00:00:00:00:%02[4]x netns %[2]s && ip link set v%[1]d master br0 up && "+
-		"nsenter --target %[2]s --net sh -c 'ip addr add %[3]s%[4]d/24 dev eth0 && ip link set eth0 up'", m.links, pid, subnet, slices.Index(m.names, node)+1)
+		"nsenter --target %[2]s --net sh -c 'ip addr add %[3]s%[4]d/24 dev eth0 && ip link set eth0 up'", m.links, pid,
+		subnet, slices.Index(m.names, node)+1)
 	if _, err := m.run(ctx, link); err != nil {
 		return err
 	}
@@ -208,8 +209,12 @@ func (m *machines) serve(ctx context.Context, command string) (*proctest.Process
 
 // shell returns a shell command for the operator's home directory.
 func (m *machines) shell(ctx context.Context, command string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.processes[operator].Pid()), "--net", "--mount", "sh", "-c", "cd && "+command)
-	cmd.Env = []string{"HOME=/root", "MACHINES=" + m.dir, "PATH=" + filepath.Join(m.dir, "fakes") + ":/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.processes[operator].Pid()),
+		"--net", "--mount", "sh", "-c", "cd && "+command)
+	cmd.Env = []string{
+		"HOME=/root", "MACHINES=" + m.dir,
+		"PATH=" + filepath.Join(m.dir, "fakes") + ":/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+	}
 	cmd.WaitDelay = stepTimeout
 	return cmd
 }

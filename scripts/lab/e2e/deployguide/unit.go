@@ -14,7 +14,8 @@ import (
 func (t *deployment) checkUnit(ctx context.Context) error {
 	node := t.nodes[len(t.nodes)-1]
 	for _, check := range []func(context.Context, string) error{
-		t.checkExposure, t.checkSandbox, t.checkBackup, t.checkDropIn, t.checkRestarts, t.checkInvalidConfig, t.checkReplacement, t.checkLeave,
+		t.checkExposure, t.checkSandbox, t.checkBackup, t.checkDropIn, t.checkRestarts, t.checkInvalidConfig,
+		t.checkReplacement, t.checkLeave,
 	} {
 		if err := check(ctx, node); err != nil {
 			return err
@@ -73,7 +74,8 @@ func (t *deployment) checkSandbox(ctx context.Context, node string) error {
 }
 
 func (t *deployment) checkBackup(ctx context.Context, node string) error {
-	return passed("the backup unit works in its sandbox", t.do(ctx, node, "systemctl start phonond-backup", "ls /var/lib/phonond-backup/*.backup"))
+	return passed("the backup unit works in its sandbox", t.do(ctx, node, "systemctl start phonond-backup",
+		"ls /var/lib/phonond-backup/*.backup"))
 }
 
 // unusualSettings need the guide's drop-in. A node lists the network interfaces only as a last resort, so hostname
@@ -91,8 +93,10 @@ func (t *deployment) checkDropIn(ctx context.Context, node string) error {
 	if err := os.WriteFile(t.path(node, "root/override.conf"), []byte(t.manual.dropIn+unusualSettings+limit), 0o644); err != nil {
 		return err
 	}
-	err := t.do(ctx, node, "systemctl stop phonond", "mv /var/lib/phonond /srv", "mkdir /srv/cgroup", "echo 4000000000 >/srv/cgroup/memory.max",
-		"install -D -m 644 -t /etc/systemd/system/phonond.service.d override.conf", "systemctl daemon-reload", "systemctl start phonond")
+	err := t.do(ctx, node, "systemctl stop phonond", "mv /var/lib/phonond /srv", "mkdir /srv/cgroup",
+		"echo 4000000000 >/srv/cgroup/memory.max",
+		"install -D -m 644 -t /etc/systemd/system/phonond.service.d override.conf", "systemctl daemon-reload",
+		"systemctl start phonond")
 	if err != nil {
 		return err
 	}

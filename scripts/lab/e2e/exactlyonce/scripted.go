@@ -22,8 +22,14 @@ var scriptedRecords = []string{alone, shared, changed, contended, queued}
 
 // The protocol steps of a client: the common ones, those of either REF.MERGE or MULTI, and optional ones.
 var (
-	commonSteps      = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
-	mergeSteps       = []step{{stepMerge, alone}, {stepMerge, shared}, {stepMerge, changed}, {stepRemerge, changed}, {stepRemerge, contended}}
+	commonSteps = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
+	mergeSteps  = []step{
+		{stepMerge, alone},
+		{stepMerge, shared},
+		{stepMerge, changed},
+		{stepRemerge, changed},
+		{stepRemerge, contended},
+	}
 	transactionSteps = []step{{stepWatch, changed}, {stepExec, alone}, {stepExec, shared}, {stepExec, changed}, {stepExec, contended}}
 	optionalSteps    = []step{{stepProbe, ""}, {stepInspect, queued}, {stepReceipt, shared}}
 )

@@ -140,7 +140,8 @@ func (w *worker) read(stdout io.ReadCloser) {
 			w.cached = append(w.cached, words[1])
 			w.mu.Unlock()
 		case len(words) >= 4 && words[0] == "store":
-			generation, _ := strconv.ParseUint(words[3], 10, 64) // a malformed number becomes 0, so the write is ignored and its events are reported as lost
+			// A malformed number becomes 0, so the write is ignored and its events are reported as lost.
+			generation, _ := strconv.ParseUint(words[3], 10, 64)
 			if w.experiment.noWait {
 				w.experiment.database.store(words[2], generation, words[4:]...)
 			} else {

@@ -95,8 +95,9 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 			return err
 		}
 		took := time.Since(began)
-		fmt.Printf("%-16s %6.1f s, other keys: %5.0f writes/s, longest pause %v; moving keys: longest pause %v\n", part.name, took.Seconds(),
-			float64(w.staying.done.Load())/took.Seconds(), w.staying.pause(), w.moving.pause())
+		fmt.Printf("%-16s %6.1f s, other keys: %5.0f writes/s, longest pause %v; moving keys: longest pause %v\n",
+			part.name, took.Seconds(), float64(w.staying.done.Load())/took.Seconds(), w.staying.pause(),
+			w.moving.pause())
 	}
 	if err := w.end(); err != nil {
 		return err

@@ -175,7 +175,8 @@ func (w *workers) check(conn *proctest.Conn) (n int, err error) {
 		for i, v := range replies {
 			got, _ := strconv.ParseInt(v.Str, 10, 64)
 			if got < c.values[i] || got > c.values[i]+c.unknown[i] {
-				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments have an unknown outcome", c.key(i), v.Str, c.values[i], c.unknown[i])
+				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments have an unknown outcome",
+					c.key(i), v.Str, c.values[i], c.unknown[i])
 			}
 			if v.Kind == resp.Bulk {
 				n++

@@ -168,7 +168,8 @@ func (s *statefulSet) update(meanwhile func() error) error {
 // Kubernetes notices the failure.
 func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
-	s.service.setReady(down, false) // remove the dead pod from the Service, or clients could exhaust their retries on it even without an update
+	// Remove the dead pod from the Service, or clients could exhaust their retries on it even without an update.
+	s.service.setReady(down, false)
 	down.kill()
 	down.process = nil
 	down.pending = true

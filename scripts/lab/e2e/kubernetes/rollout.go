@@ -102,7 +102,13 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 	steps = append(steps, step{
 		what: "checking the image, backups and Sentinel",
 		do: func() error {
-			return errors.Join(s.checkDocumentedCommands(), s.checkNightlyBackup(), s.checkPipedBackup(), s.checkCABundle(), s.checkSentinel())
+			return errors.Join(
+				s.checkDocumentedCommands(),
+				s.checkNightlyBackup(),
+				s.checkPipedBackup(),
+				s.checkCABundle(),
+				s.checkSentinel(),
+			)
 		},
 	}, step{
 		what: "an update while a pod is down, each pod with an empty disk",
@@ -126,7 +132,8 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 		longest, again := l.report()
-		fmt.Printf("%s took %v, the longest write %v; %d replies were lost so far\n", step.what, time.Since(began).Round(time.Second), longest.Round(time.Millisecond), again)
+		fmt.Printf("%s took %v, the longest write %v; %d replies were lost so far\n",
+			step.what, time.Since(began).Round(time.Second), longest.Round(time.Millisecond), again)
 	}
 	written, err := l.end()
 	if err := errors.Join(err, s.failure()); err != nil {

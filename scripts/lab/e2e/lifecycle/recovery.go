@@ -19,7 +19,8 @@ var topologies = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes
 
 // backup takes a backup of the cluster, and reads it.
 func (l *scenario) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
-	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // retry: a backup fails while a node is leaving
+	// Retry: a backup fails while a node is leaving.
+	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil {
 		return nil, err
 	}
 	f, err := os.Open(file)

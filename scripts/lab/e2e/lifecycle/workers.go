@@ -186,7 +186,8 @@ func (w *workers) awaitProgress(ctx context.Context) error {
 
 // summary describes what the clients have done.
 func (w *workers) summary() string {
-	return fmt.Sprintf("the clients made %d increments under the lock, and got no error; %d times a client lost its session", w.guarded.Load(), w.losses.Load())
+	return fmt.Sprintf("the clients made %d increments under the lock, and got no error; %d times a client lost its session",
+		w.guarded.Load(), w.losses.Load())
 }
 
 // end stops the workers, and returns their violations.

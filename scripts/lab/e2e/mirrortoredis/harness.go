@@ -159,7 +159,8 @@ func (l *harness) caughtUp(ctx context.Context) error {
 			}
 			writers++
 			if s.state != "ok" || s.lag > 0 || s.waiting > 0 {
-				return fmt.Errorf("writer %s of group %s for the mirror of %s: state %s, %d entries behind, %d keys pending; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
+				return fmt.Errorf("writer %s of group %s for the mirror of %s: state %s, %d entries behind, %d keys pending; last error: %q",
+					s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
 			}
 		}
 		if want := l.groups * len(l.targets); writers != want {
@@ -256,8 +257,9 @@ func (l *harness) verify(ctx context.Context) error {
 			}
 			compared += number("compared")
 			if bad := number("missing") + number("extra") + number("different") + number("ttl"); bad > 0 || e.Field("error").Str != "" {
-				wrong = append(wrong, fmt.Errorf("%s reports %d differences in the copy for %s of group %s, such as %v; %s", e.Field("node").Str, bad,
-					e.Field("region").Str, e.Field("group").Str, e.Field("examples").Elems, e.Field("error").Str))
+				wrong = append(wrong, fmt.Errorf("%s reports %d differences in the copy for %s of group %s, such as %v; %s",
+					e.Field("node").Str, bad, e.Field("region").Str, e.Field("group").Str, e.Field("examples").Elems,
+					e.Field("error").Str))
 			}
 		}
 		l.logf("PHONON.MIRROR VERIFY compared %d keys: %d groups differ", compared, len(wrong))

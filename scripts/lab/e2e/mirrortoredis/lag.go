@@ -50,7 +50,8 @@ func (o steady) run(ctx context.Context, l *harness) error {
 			return err
 		}
 	}
-	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%v, target rate %d writes/s", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
+	fmt.Printf("\n%-28s %10s %10s %10s %10s\n",
+		fmt.Sprintf("%v, target rate %d writes/s", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
 
 	printRow("answered by the cluster", with.rate(), with.latencies)
 	for i, t := range l.targets {

@@ -100,7 +100,8 @@ func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%d clients, %v each", o.clients, o.duration), "writes/s", "p50", "p99", "p99.9")
+	fmt.Printf("\n%-28s %10s %10s %10s %10s\n",
+		fmt.Sprintf("%d clients, %v each", o.clients, o.duration), "writes/s", "p50", "p99", "p99.9")
 	for _, c := range all {
 		printRow(c.name, c.rate(), c.latencies)
 	}
@@ -109,7 +110,8 @@ func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
 		show := func(m proctest.Memory) string { return fmt.Sprintf("%d (%d)", m.Used>>20, m.Resident>>20) }
 		fmt.Printf("%-28s %10s %10s %10s\n", id, show(before[id]), show(most[id]), show(after[id]))
 	}
-	fmt.Printf("\nthe targets had caught up %v after they answered again: %d keys copied, %.0f a second\n\n", took.Round(time.Millisecond), copied, float64(copied)/took.Seconds())
+	fmt.Printf("\nthe targets had caught up %v after they answered again: %d keys copied, %.0f a second\n\n",
+		took.Round(time.Millisecond), copied, float64(copied)/took.Seconds())
 	return l.checkConverged(ctx)
 }
 

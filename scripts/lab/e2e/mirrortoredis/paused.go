@@ -70,7 +70,8 @@ func (o paused) run(ctx context.Context, l *harness) error {
 		taken = taken || x.from == old.ID
 	}
 	grown, back := checkCounters(calls, writes)
-	l.logf("%d commands of the target checked: %d writes by nodes that were not the writer; counters were written %d times, and decreased %d times", len(calls), len(wrong), grown, len(back))
+	l.logf("%d commands of the target checked: %d writes by nodes that were not the writer; counters were written %d times, and decreased %d times",
+		len(calls), len(wrong), grown, len(back))
 	wrong = append(wrong, back...)
 	for _, text := range wrong[:min(len(wrong), maxShown)] {
 		fmt.Println("  " + text)

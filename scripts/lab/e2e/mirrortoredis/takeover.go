@@ -41,7 +41,8 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 				if group, to, ok := cursorMove(c); ok {
 					from, me := writer[group], who[client].node
 					if quiet := c.at.Sub(last[group]); from != "" && from != me && quiet < minTakeoverDelay {
-						wrong = append(wrong, fmt.Sprintf("%s: %s took over %s only %v after a write of %s", c.at.Format(time.StampMicro), me, group, quiet, from))
+						wrong = append(wrong, fmt.Sprintf("%s: %s took over %s only %v after a write of %s",
+							c.at.Format(time.StampMicro), me, group, quiet, from))
 					}
 					if from != me && me != "" {
 						list = append(list, takeover{at: c.at, group: group, from: from, to: me})
@@ -58,9 +59,11 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 		}
 		switch me := who[client]; {
 		case me.node == "":
-			wrong = append(wrong, fmt.Sprintf("%s: %.100q by %s, which never updated a cursor", c.at.Format(time.StampMicro), c.args, client))
+			wrong = append(wrong, fmt.Sprintf("%s: %.100q by %s, which never updated a cursor",
+				c.at.Format(time.StampMicro), c.args, client))
 		case writer[me.group] != me.node && writer[me.group] != "":
-			wrong = append(wrong, fmt.Sprintf("%s: %.100q by %s, although %s is the writer of %s", c.at.Format(time.StampMicro), c.args, me.node, writer[me.group], me.group))
+			wrong = append(wrong, fmt.Sprintf("%s: %.100q by %s, although %s is the writer of %s",
+				c.at.Format(time.StampMicro), c.args, me.node, writer[me.group], me.group))
 		}
 	}
 	return list, wrong
@@ -110,7 +113,8 @@ func checkCounters(calls []call, writes map[string]bool) (increments int, wrong 
 				continue
 			}
 		}
-		wrong = append(wrong, fmt.Sprintf("%s: %.100q decreases or deletes a counter that was %d", c.at.Format(time.StampMicro), c.args, highest[c.args[1]]))
+		wrong = append(wrong, fmt.Sprintf("%s: %.100q decreases or deletes a counter that was %d",
+			c.at.Format(time.StampMicro), c.args, highest[c.args[1]]))
 	}
 	return increments, wrong
 }

@@ -161,10 +161,20 @@ func related(r *rand.Rand) [][]string {
 	case 3:
 		return [][]string{{"MOVE", a, one(r, spare)}}
 	case 4:
-		return [][]string{{"MULTI"}, {"DEL", a, b}, {"HSET", a, "with", b}, {"SET", b, blob(r, 20)}, {"PEXPIRE", b, strconv.Itoa(1 + r.IntN(20000))}, {"EXEC"}}
+		return [][]string{
+			{"MULTI"},
+			{"DEL", a, b},
+			{"HSET", a, "with", b},
+			{"SET", b, blob(r, 20)},
+			{"PEXPIRE", b, strconv.Itoa(1 + r.IntN(20000))},
+			{"EXEC"},
+		}
 	}
-	return [][]string{{"EVAL", "redis.call('DEL', KEYS[1], KEYS[2]) for i = 1, 20 do redis.call('ZADD', KEYS[1], i, ARGV[1] .. i) end redis.call('RPUSH', KEYS[2], ARGV[1])",
-		"2", a, b, blob(r, 5)}}
+	return [][]string{{
+		"EVAL",
+		"redis.call('DEL', KEYS[1], KEYS[2]) for i = 1, 20 do redis.call('ZADD', KEYS[1], i, ARGV[1] .. i) end redis.call('RPUSH', KEYS[2], ARGV[1])",
+		"2", a, b, blob(r, 5),
+	}}
 }
 
 // alter returns a random write for a key that usually has the type kind.
@@ -186,8 +196,13 @@ func alter(r *rand.Rand, kind, key string) []string {
 	switch kind {
 	case "string":
 		choices = [][]string{
-			{"SET", key, blob(r, r.IntN(300))}, {"SET", key, number, "PX", ttl}, {"APPEND", key, element}, {"SETRANGE", key, number, element},
-			{"SETBIT", key, number, "1"}, {"SET", key, element, "KEEPTTL"}, {"GETDEL", key},
+			{"SET", key, blob(r, r.IntN(300))},
+			{"SET", key, number, "PX", ttl},
+			{"APPEND", key, element},
+			{"SETRANGE", key, number, element},
+			{"SETBIT", key, number, "1"},
+			{"SET", key, element, "KEEPTTL"},
+			{"GETDEL", key},
 		}
 	case "list":
 		choices = [][]string{
@@ -198,12 +213,18 @@ func alter(r *rand.Rand, kind, key string) []string {
 		choices = [][]string{{"SADD", key, element, number}, {"SADD", key, blob(r, 40)}, {"SREM", key, number}, {"SPOP", key}}
 	case "hash":
 		choices = [][]string{
-			{"HSET", key, element, blob(r, 30), number, ""}, {"HDEL", key, number}, {"HINCRBY", key, "n" + number, "7"}, {"HINCRBYFLOAT", key, "f" + number, "0.1"},
+			{"HSET", key, element, blob(r, 30), number, ""},
+			{"HDEL", key, number},
+			{"HINCRBY", key, "n" + number, "7"},
+			{"HINCRBYFLOAT", key, "f" + number, "0.1"},
 		}
 	case "zset":
 		choices = [][]string{
-			{"ZADD", key, strconv.FormatFloat(r.NormFloat64()*1e3, 'g', -1, 64), element, "inf", number}, {"ZINCRBY", key, "0.3", "m" + number}, {"ZREM", key, number},
-			{"ZPOPMIN", key}, {"ZREMRANGEBYRANK", key, "200", "-1"},
+			{"ZADD", key, strconv.FormatFloat(r.NormFloat64()*1e3, 'g', -1, 64), element, "inf", number},
+			{"ZINCRBY", key, "0.3", "m" + number},
+			{"ZREM", key, number},
+			{"ZPOPMIN", key},
+			{"ZREMRANGEBYRANK", key, "200", "-1"},
 		}
 	}
 	return choices[r.IntN(len(choices))]
@@ -222,8 +243,19 @@ func large(r *rand.Rand) [][]string {
 		add, push = append(add, strconv.Itoa(from+i), blob(r, 10)), append(push, blob(r, 10))
 	}
 	choices := [][]string{
-		add, add, {"HINCRBY", hash, "count", "1"}, {"HDEL", hash, strconv.Itoa(from)}, push, push, {"LPOP", list, "10"}, {"LTRIM", list, "-10000", "-1"},
-		{"SETRANGE", text, strconv.Itoa(1_500_000 + from), blob(r, 1000)}, {"APPEND", text, blob(r, 100_000)}, {"DEL", hash}, {"DEL", text}, {"DEL", list},
+		add,
+		add,
+		{"HINCRBY", hash, "count", "1"},
+		{"HDEL", hash, strconv.Itoa(from)},
+		push,
+		push,
+		{"LPOP", list, "10"},
+		{"LTRIM", list, "-10000", "-1"},
+		{"SETRANGE", text, strconv.Itoa(1_500_000 + from), blob(r, 1000)},
+		{"APPEND", text, blob(r, 100_000)},
+		{"DEL", hash},
+		{"DEL", text},
+		{"DEL", list},
 	}
 	return [][]string{choices[r.IntN(len(choices))]}
 }

@@ -90,7 +90,8 @@ func (t *trial) outage(ctx context.Context) error {
 	for w, u := range grown {
 		most = max(most, u.bytes)
 		if u.bytes > limit {
-			err = errors.Join(err, fmt.Errorf("%s has grown by %d bytes with %d new records, want at most %d", w.name, u.bytes, keys, limit))
+			err = errors.Join(err, fmt.Errorf("%s has grown by %d bytes with %d new records, want at most %d",
+				w.name, u.bytes, keys, limit))
 		}
 	}
 	if grown != nil {
@@ -106,7 +107,8 @@ func (t *trial) outage(ctx context.Context) error {
 	t.notef("at most %d attempts a minute", attempts)
 	// Without the servers' help, each worker backs off on its own.
 	if limit := attemptsPerMinute; attempts < 2 || attempts > limit && (t.jobs || attempts > limit*len(t.flags)) {
-		return fmt.Errorf("generation %s of %s was tried %d times in a minute, want 2 to %d", worst.generation, worst.resource, attempts, limit)
+		return fmt.Errorf("generation %s of %s was tried %d times in a minute, want 2 to %d",
+			worst.generation, worst.resource, attempts, limit)
 	}
 	return nil
 }
@@ -253,7 +255,8 @@ func (t *trial) backlog(ctx context.Context) error {
 		}
 		commands := w.meter.commands.Load()
 		bytes := w.meter.bytes.Load()
-		t.notef("%s: %d commands and %d KB for %d generations in %.0f s", w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
+		t.notef("%s: %d commands and %d KB for %d generations in %.0f s",
+			w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
 		if commands > commandsEach*generations || bytes > bytesEach*generations {
 			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w.name, commandsEach, bytesEach)
 		}

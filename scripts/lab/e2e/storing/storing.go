@@ -56,7 +56,8 @@ func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
 			result = "FAIL"
 			err = fmt.Errorf("storing/%s: %w\n%s", t.name, err, t.logs())
 		}
-		fmt.Printf("%s storing/%s, %s, %.0f s: %s\n", result, t.name, strings.Join(t.clients, " "), time.Since(began).Seconds(), t.summary())
+		fmt.Printf("%s storing/%s, %s, %.0f s: %s\n",
+			result, t.name, strings.Join(t.clients, " "), time.Since(began).Seconds(), t.summary())
 		return err
 	})
 }

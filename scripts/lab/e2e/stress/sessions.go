@@ -46,7 +46,8 @@ func reportSessions(l ManySessions, t SessionsResult) {
 	fmt.Printf("%d sessions opened in %v\n", l.Sessions, t.Opened.Round(time.Millisecond))
 	fmt.Printf("%d keep-alives in %v, %.0f a second, %d log entries, %.2f CPUs of all nodes\n",
 		t.KeepAlives, t.Kept, float64(t.KeepAlives)/t.Kept.Seconds(), t.Entries, t.CPU.Seconds()/t.Kept.Seconds())
-	fmt.Printf("without keep-alives the first session expired after %v, the last after %v\n", t.FirstEnd.Round(time.Millisecond), t.LastEnd.Round(time.Millisecond))
+	fmt.Printf("without keep-alives the first session expired after %v, the last after %v\n",
+		t.FirstEnd.Round(time.Millisecond), t.LastEnd.Round(time.Millisecond))
 	for _, id := range slices.Sorted(maps.Keys(t.Memory)) {
 		fmt.Printf("%s: %d MiB in use, %d resident\n", id, t.Memory[id].Used>>20, t.Memory[id].Resident>>20)
 	}
@@ -152,7 +153,9 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 
 // keep keeps all sessions alive for l.Keep, and returns the keep-alives sent and the log entries and CPU time
 // that they cost.
-func (l ManySessions) keep(ctx context.Context, c *proctest.Cluster, conns []*sessionConn) (sent int, entries int64, cpu time.Duration, err error) {
+func (l ManySessions) keep(
+	ctx context.Context, c *proctest.Cluster, conns []*sessionConn,
+) (sent int, entries int64, cpu time.Duration, err error) {
 	before, used, err := c.Usage()
 	if err != nil {
 		return 0, 0, 0, err

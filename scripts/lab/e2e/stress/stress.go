@@ -17,7 +17,10 @@ import (
 )
 
 // withCluster starts a cluster whose nodes accept the given number of clients, and calls use with a timeout.
-func withCluster(ctx context.Context, o proctest.Options, clients int, timeout time.Duration, use func(context.Context, *proctest.Cluster) error) error {
+func withCluster(
+	ctx context.Context, o proctest.Options, clients int, timeout time.Duration,
+	use func(context.Context, *proctest.Cluster) error,
+) error {
 	if err := proctest.RaiseFileLimit(uint64(clients + 1000)); err != nil {
 		return err
 	}

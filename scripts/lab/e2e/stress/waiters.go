@@ -44,7 +44,8 @@ func Waiters(ctx context.Context, args []string) error {
 // or leaked.
 func reportQueue(r QueueResult, c *proctest.Cluster) error {
 	fmt.Printf("%d grants in %v, %.0f a second, %.2f log entries each; %d out of order, %d leaked grants\n",
-		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(), float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.LeakedHolders)
+		r.Granted, r.Took.Round(time.Millisecond), float64(r.Granted)/r.Took.Seconds(),
+		float64(r.Entries)/float64(r.Granted), r.OutOfOrder, r.LeakedHolders)
 	for _, id := range slices.Sorted(maps.Keys(r.Before)) {
 		b, m, a := r.Before[id], r.Peak[id], r.After[id]
 		fmt.Printf("%s: MiB in use (resident): %d (%d) before, %d (%d) with all waiters, %d (%d) after\n",
@@ -280,7 +281,8 @@ func (l LockQueue) awaitMemory(ctx context.Context, c *proctest.Cluster, r *Queu
 		}
 		for id, m := range r.After {
 			if b := r.Before[id]; m.Used > b.Used+heapSlack || m.Resident > b.Resident+residentSlack {
-				return fmt.Errorf("%s still uses %d MiB (%d resident), up from %d MiB (%d resident)", id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
+				return fmt.Errorf("%s still uses %d MiB (%d resident), up from %d MiB (%d resident)",
+					id, m.Used>>20, m.Resident>>20, b.Used>>20, b.Resident>>20)
 			}
 		}
 		return nil

@@ -93,7 +93,8 @@ func (c *openResources) begin(s *script) {
 	c.generations = map[string]int64{}
 	closed := s.do("SESSION.OPEN", "3600000", "ID", "closed").Str
 	for resource, session := range map[string]string{referenced: c.session, executing: c.session, abandoned: closed} {
-		c.generations[resource], _ = strconv.ParseInt(s.expect(cmd("REF.ACQUIRE", resource, "first", "SESSION", session), 1, anything)[1], 10, 64)
+		c.generations[resource], _ = strconv.ParseInt(s.expect(cmd("REF.ACQUIRE", resource, "first", "SESSION", session), 1, anything)[1],
+			10, 64)
 		s.do("SET", resource, oldPayload)
 		s.do("REF.TOUCH", resource, "first", "MODIFIED")
 	}
@@ -108,7 +109,10 @@ func (c *openResources) checkRejected(s *script, level int64) {
 	tracked := slices.Concat(merge, cmd("MAXAGE", "1"))
 	gated := [][]string{slices.Concat(tracked, cmd("COALESCE"))}
 	if level < feature.Jobs {
-		gated = append(gated, tracked, cmd("REF.FAIL", executing, c.token, "too early"), cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session))
+		gated = append(gated,
+			tracked,
+			cmd("REF.FAIL", executing, c.token, "too early"),
+			cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session))
 	}
 	if level < feature.Merge {
 		gated = append(gated, merge, cmd("REF.RELEASE", referenced, "second", "DEFER"))
@@ -153,9 +157,11 @@ func (c *openResources) finish(s *script) {
 	s.expect(cmd("REF.FAIL", executing, c.token, "rejected", "MAXATTEMPTS", "1"), "dead", 1, 0)
 	retried := s.do("REF.RETRY", executing, fmt.Sprint(c.generations[executing])).Int
 	tokens := map[string]string{
-		executing:  s.expect(cmd("REF.CLAIM", executing, "third", "SESSION", c.session), "claimed", retried, anything, 1, oldPayload, "", 0, 0)[2],
+		executing: s.expect(cmd("REF.CLAIM", executing, "third", "SESSION", c.session), "claimed", retried, anything,
+			1, oldPayload, "", 0, 0)[2],
 		referenced: s.expect(cmd("REF.WAITLAST", referenced, "third", "SESSION", c.session), 2, generation, anything, newPayload)[2],
-		abandoned:  s.expect(cmd("REF.WAITLAST", abandoned, "third", "SESSION", c.session), 1, c.generations[abandoned], anything, oldPayload)[2],
+		abandoned: s.expect(cmd("REF.WAITLAST", abandoned, "third", "SESSION", c.session), 1,
+			c.generations[abandoned], anything, oldPayload)[2],
 	}
 	for resource, token := range tokens {
 		s.expect(cmd("REF.DONE", resource, token), 1)

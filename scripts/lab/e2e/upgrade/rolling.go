@@ -208,7 +208,8 @@ func (r *rolling) sendUpgrade(n *proctest.Node, verb string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d nodes: %s: nodes can be downgraded to release %q\n", len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
+	fmt.Printf("%d nodes: %s: nodes can be downgraded to release %q\n",
+		len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
 	return nil
 }
 

@@ -169,7 +169,8 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 		return s.staleOld && (wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt)
 	}})
 	if len(report.Violations) > 0 {
-		return fmt.Errorf("history is not strictly serializable (nodes that started on the old release: %v):\n%s", wasOld, strings.Join(report.Violations, "\n"))
+		return fmt.Errorf("history is not strictly serializable (nodes that started on the old release: %v):\n%s",
+			wasOld, strings.Join(report.Violations, "\n"))
 	}
 	if anyOld := slices.Contains(slices.Collect(maps.Values(wasOld)), true); anyOld {
 		s.total.Writes += report.Writes
@@ -181,7 +182,8 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 // summarize prints what was checked in the mixed cluster, and returns an error if that is nothing.
 func (s *serializable) summarize() error {
 	if s.total.Writes == 0 || s.total.EverywhereReads == 0 {
-		return fmt.Errorf("in the mixed-version cluster, the check for strict serializability saw %d writes and %d reads of the prefix", s.total.Writes, s.total.EverywhereReads)
+		return fmt.Errorf("in the mixed-version cluster, the check for strict serializability saw %d writes and %d reads of the prefix",
+			s.total.Writes, s.total.EverywhereReads)
 	}
 	fmt.Printf("%d nodes: %d histories are strictly serializable; in the mixed-version cluster: %d writes, %d reads of the prefix\n",
 		len(s.cluster.Nodes()), s.histories, s.total.Writes, s.total.EverywhereReads)

@@ -26,7 +26,8 @@ import (
 // Run runs the subcommand "upgrade" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
-	from := fs.String("from", strings.Join(proctest.Releases(), ","), "comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
+	from := fs.String("from", strings.Join(proctest.Releases(), ","),
+		"comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
 	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
 	only := fs.String("topology", "", "upgrade only the cluster with these `nodes`: 3, 2+2 or 2+2+1")
 	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")

@@ -107,8 +107,9 @@ func New(o Options) *Workload {
 
 // scenarios lists what clients do. Repeated entries are chosen more often.
 var scenarios = []func(*client){
-	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral, (*client).writeAndNotify, (*client).writeAndNotify,
-	(*client).writeAndNotify, (*client).pipeline, (*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
+	(*client).writeOne, (*client).writeOne, (*client).writeSeveral, (*client).writeSeveral,
+	(*client).writeAndNotify, (*client).writeAndNotify, (*client).writeAndNotify, (*client).pipeline,
+	(*client).handOffLock, (*client).serveWaiter, (*client).expire, (*client).readOnlySession,
 	(*client).readOnAllNodes, (*client).readOnAllNodes,
 }
 

@@ -20,7 +20,10 @@ func (w *Workload) markerPrefix() string { return "marker:" + w.o.Name + ":" }
 func (w *Workload) expiringPrefix() string { return "expiring:" + w.o.Name + ":" }
 
 // listeners has one function per notification channel. Each returns when its connection fails or is closed.
-var listeners = []func(*client){(*client).listenToMessages, (*client).listenToKeyspace, (*client).listenToInvalidations, (*client).listenToLockEvents}
+var listeners = []func(*client){
+	(*client).listenToMessages, (*client).listenToKeyspace, (*client).listenToInvalidations,
+	(*client).listenToLockEvents,
+}
 
 const (
 	// maxListening is the longest that a listener stays on one node.

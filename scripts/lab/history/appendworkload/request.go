@@ -192,7 +192,8 @@ func (w *Workload) classify(r *request, replies []resp.Value) history.Outcome {
 		return history.Rejected
 	}
 	if r.reply.IsError() || r.wrapped && (len(r.reply.Elems) != len(r.steps) || slices.ContainsFunc(r.reply.Elems, resp.Value.IsError)) {
-		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, unexpected reply from node %s to %q: %v", w.last, r.txn.Node, r.commands, replies))
+		w.unexpected = append(w.unexpected, fmt.Sprintf("at %v, unexpected reply from node %s to %q: %v",
+			w.last, r.txn.Node, r.commands, replies))
 		return history.Unknown
 	}
 	return history.Answered

@@ -113,7 +113,8 @@ func (c *client) awaitLock(lock key, owner int, guarded []key) *request {
 	c.read(c.target(guarded))
 	get := single(command("GET", lock.String()))
 	c.send(get)
-	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released { // if the release failed, the lock may have expired before the read
+	// If the release failed, the lock may have expired before the read.
+	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released {
 		op := serial.Op{Key: lock.String()}
 		if get.reply.Str == name {
 			op.List = []int{owner}

@@ -303,7 +303,8 @@ func (t Totals) String() string {
 	return fmt.Sprintf("linearizability: %d operations (%d with unknown outcome, %d rejected), "+
 		"%d queue elements (%d lost to disconnected clients), %d merged events, %v\n"+
 		"strict serializability: %d transactions (%d writes, %d reads of everywhere keys); writes revealed by: %s",
-		t.Ops, t.Unknown, t.Rejected, t.Elements, t.LostToDisconnect, t.Events, t.Searches, t.Transactions, t.Writes, t.EverywhereReads, FormatCounts(t.Notices))
+		t.Ops, t.Unknown, t.Rejected, t.Elements, t.LostToDisconnect, t.Events, t.Searches, t.Transactions, t.Writes,
+		t.EverywhereReads, FormatCounts(t.Notices))
 }
 
 // FormatCounts formats counts as "a 1, b 2", sorted by name.
