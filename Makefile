@@ -39,7 +39,7 @@ OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),
 LAB_TESTED = $(call OTHERS,./scripts/lab/... ./cluster/test/sim/...)
 TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
-LONGEST = ./cmd/phononctl ./cluster/test/integration ./cluster/internal/mirrortoredis ./fsm ./cluster/internal/group
+LONGEST = ./cmd/phononctl ./cluster/test/integration ./cluster/internal/mirrortoredis ./fsm
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
@@ -59,7 +59,7 @@ RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./
 	./cluster ./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
-# These tests take half of the time of cluster/internal/group, so only "make check" runs them under the race detector.
+# These tests take half of the time of the group and its components, so only "make check" runs them under the race detector.
 RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries|EveryCommandBehindSlowScriptIsSerializable)$$
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 

@@ -24,7 +24,7 @@ var forbidden = map[string][]string{
 
 // areas lists the folders of cluster/internal from the top down. None may import one that comes before it.
 var areas = []string{
-	"node", "commands", "observe", "control", "route", "peer", "group", "mirrortoredis", "placement", "tasks",
+	"node", "commands", "observe", "control", "route", "peer", "group", "mirrortoredis", "placement", "tasks", "late",
 }
 
 func TestNoPackageHasAForbiddenImport(t *testing.T) {
