@@ -6,17 +6,16 @@ import weakref
 from collections import OrderedDict
 from contextlib import suppress
 from itertools import islice
-from typing import Any, Callable, Collection, List, Optional, Sequence, Tuple
+from typing import Any, Callable, Collection, List, Optional, Sequence, Tuple, cast
 
 from . import differences, forks, merging, outbox, runs
 from .claims import Claim
 from .client import SMALLEST_ARGUMENT_LIMIT
 from .clock import Backoff, now
-from .delivery import Delivery, Failures, Outcome
+from .delivery import Delivery, Failures, Goal, Outcome
 from .exceptions import (
     BackPressureError, CacheError, EncodingError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
     UnknownOutcomeError)
-from .outbox import Goal
 from .update import Update
 from .upkeep import Upkeep
 
@@ -117,7 +116,9 @@ class LruCache:
         if own is not None and own is not entry and own.cache is None and own.outcome is None:
             own.withdraw()
             self._flush([own], Goal.TRY)
-        if now() - entry.update._began < entry.update.hard_session or _flushed_in_background(entry.update):
+
+        cached = _update_of(entry)
+        if now() - cached._began < cached.hard_session or _flushed_in_background(cached):
             return False
         self._flush([entry], Goal.TRY)
         return None
@@ -134,7 +135,7 @@ class LruCache:
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(entry.update, val)
+            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(_update_of(entry), val)
             return False if fits and self._combine(entry, val, size) else None
         if self._obstacle(val) is not None:
             return None
@@ -177,7 +178,7 @@ class LruCache:
                 return False
             # Add the entry before acquiring the reference, which an interrupt would otherwise leak.
             delivery.prepare()
-            self._outboxes.add(delivery.outbox)
+            self._outboxes.add(cast(outbox.Outbox, delivery.outbox))
             with self._mu:
                 if key in self._entries:
                     return False
@@ -204,7 +205,7 @@ class LruCache:
 
     def _admits(self, entry: Delivery, val: Update, size: int) -> bool:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
-        if not _same_collection(entry.update, val):
+        if not _same_collection(_update_of(entry), val):
             return False
         client = val._process.client
         if entry.size + size <= client._accepted_size or entry.update is val or entry.outbox.session.closed:
@@ -213,7 +214,7 @@ class LruCache:
         with claim.running:
             if not entry.mutex.take(claim) or entry.frozen:
                 return True  # _combine waits
-            entry.size = entry.update._checked_size()
+            entry.size = _update_of(entry)._checked_size()
         try:
             client.check_size(entry.resource, entry.size + size)
         except TooLargeError:
@@ -229,7 +230,9 @@ class LruCache:
             entry.cache = self
             if entry.outbox.session.closed:  # its process failed to flush it on close
                 self._outboxes.add(val._process._outbox)
-                entry.move_to(val)
+                cached = _update_of(entry)
+                cached._process, cached._given_process = val._process, val._given_process
+                entry.move_to(val._process._outbox)
             if entry.frozen:
                 return False
             ours, theirs = entry.update._kind(), val._kind()
@@ -287,7 +290,7 @@ class LruCache:
                 if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
                     self._given_up.append(delivery)
                 if delivery.update._forced:
-                    self._note_forced(delivery.key, delivery.update)
+                    self._note_forced(delivery.key, _update_of(delivery))
                 self._entries.pop(delivery.key, None)
 
     def _note_forced(self, key: Any, update: Update) -> None:
@@ -304,11 +307,12 @@ class LruCache:
         """Returns the cached update and marks it as used. Raises KeyError if there is none."""
         entry = self._entries[key]
         self._touch(entry)
-        return entry.update
+        return _update_of(entry)
 
     def items(self) -> List[Tuple[Any, Update]]:
         """Returns the (key, update) pairs that are certainly not merged yet."""
-        return [(each.key, each.update) for each in self._snapshot() if each.outcome is None and not each.frozen]
+        unmerged = [each for each in self._snapshot() if each.outcome is None and not each.frozen]
+        return [(each.key, _update_of(each)) for each in unmerged]
 
     def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
         """Returns the (key, update) pairs whose merge outcome is unknown.
@@ -319,7 +323,7 @@ class LruCache:
             found = self._given_up + [each for each in self._snapshot() if each.frozen]
             if clear:
                 self._given_up = []
-        return [(each.key, each.update) for each in found]
+        return [(each.key, _update_of(each)) for each in found]
 
     def pop(self, key: Any) -> Update:
         """Removes and returns an update without merging it. Raises KeyError if there is none."""
@@ -333,7 +337,7 @@ class LruCache:
             entry.withdraw()
             self._remove(entry)
         self._flush([entry], Goal.ATTEMPT)
-        return entry.update
+        return _update_of(entry)
 
     def expire(self, key: Any) -> None:
         """Merges an update into its record and removes it from the cache. If it held the last reference, executes the
@@ -401,7 +405,7 @@ class LruCache:
         """
         for box in list(self._outboxes):
             box.scheduler.executor.note_caller()
-        self._upkeep.share(deliveries)
+        self._share_flush(deliveries)
         failures = self._flush(deliveries, goal)
         if error is not None:
             raise error
@@ -409,6 +413,10 @@ class LruCache:
             given_up = {each: merging.expired(each) for each in self._given_up if not each.expiry_raised}
             failures = {**given_up, **failures}
         outbox.raise_first(failures)
+
+    def _share_flush(self, deliveries: Sequence[Delivery]) -> None:
+        """Has the cache's threads help with a large flush."""
+        self._upkeep.share(deliveries)
 
     def _flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
         for each in deliveries:
@@ -422,7 +430,7 @@ class LruCache:
         return failures
 
     def _report(self, delivery: Delivery, error: BaseException) -> None:
-        self._failed = delivery.update
+        self._failed = _update_of(delivery)
         if self._on_error is not None and isinstance(error, Exception):
             try:
                 delivery.outbox.session.call(self._on_error, delivery.key, error)
@@ -434,6 +442,11 @@ class LruCache:
     def get_last_failed(self) -> Optional[Update]:
         """Returns the last update whose flush raised an exception."""
         return self._failed
+
+
+def _update_of(entry: Delivery) -> Update:
+    """A delivery knows its update only as a Change, but a cache accepts nothing but Updates."""
+    return cast(Update, entry.update)
 
 
 def _flushed_in_background(update: Update) -> bool:

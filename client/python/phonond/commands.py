@@ -1,16 +1,20 @@
 """redis-py's methods, such as get and set, for a Client."""
 
 import threading
-from typing import TYPE_CHECKING, Any, Callable, Optional
+from typing import Any, Callable, ContextManager, Optional, Protocol
 
 import redis
 
-from .link import checked
-from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, convert
-from .subscriptions import Monitor, PubSub
+from .link import Link, checked
+from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, Pool, convert
+from .subscriptions import Dialer, Monitor, PubSub
 
-if TYPE_CHECKING:
-    from .client import Client
+
+class Transport(Pool, Dialer, Protocol):
+    """The part of Client that redis-py's methods run on."""
+
+    def execute(self, *args: Any) -> Any: ...
+    def link(self) -> ContextManager[Link]: ...
 
 
 class _Capture(threading.local):
@@ -24,7 +28,7 @@ _capture = _Capture()
 class Commands(redis.Redis):  # type: ignore[misc]
     """Sends commands through a Client. The pool never connects: redis-py only reads the options from it."""
 
-    def __init__(self, client: "Client", pool: redis.ConnectionPool) -> None:
+    def __init__(self, client: Transport, pool: redis.ConnectionPool) -> None:
         super().__init__(connection_pool=pool)
         self._client = client
 

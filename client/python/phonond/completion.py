@@ -6,16 +6,12 @@ idempotent and recorded by a single assignment, so any thread can resume an inte
 
 import enum
 import os
-from typing import TYPE_CHECKING, Any, Callable, List, NamedTuple, Optional, Tuple
+from typing import Any, Callable, List, NamedTuple, Optional, Protocol, Tuple
 
 from .claims import Claim, Mutex
 from .clock import now
 from .exceptions import PhononError
 from .lease import Lease
-
-if TYPE_CHECKING:
-    from .delivery import Delivery
-    from .runs import Run
 
 # The default deadline of a handler, in seconds. It is far above any healthy database call.
 EXECUTE_TIMEOUT = 600.0
@@ -86,6 +82,17 @@ class Result(NamedTuple):
     at: float
 
 
+class Execution(Protocol):
+    """A call of the handler for one or more tasks. Run implements it."""
+
+    tasks: List["Task"]
+    policy: Policy
+    cancellable: bool
+
+    def active(self) -> bool: ...
+    def overdue(self, at: float) -> bool: ...
+
+
 class Task:
     """The exclusive right to execute a completion. It expires with the lease."""
 
@@ -101,7 +108,7 @@ class Task:
         self.attempts = attempts  # the failed ones before this task
         self.mutex = Mutex()  # held while it runs
         self.queued_at: Optional[float] = None
-        self.run: Optional["Run"] = None
+        self.run: Optional[Execution] = None
         self.results: List[Result] = []  # only the first counts: a late handler races with its deadline
         if handler is None:
             self.finish(Verdict.DECLINED)
@@ -130,13 +137,24 @@ class Watch:
         self.until = now() + self.LIFETIME
 
 
+class Origin(Protocol):
+    """The merge that ended a job's generation. Delivery implements it."""
+
+    @property
+    def cache(self) -> object:
+        """The cache that the job's errors are reported to, if any."""
+
+    def pinned(self) -> bool:
+        """Whether the job must not be left to the takeover."""
+
+
 class Job:
     """Executes the completions of a resource, oldest first, up to a generation."""
 
     # Defaults, which most jobs never change.
     generation: Optional[int] = None  # the last one to execute; None for all that are ready
     own: Optional[Handler] = None  # the handler for that generation; overrides select
-    origin: Optional["Delivery"] = None  # the delivery that ended that generation
+    origin: Optional[Origin] = None  # the delivery that ended that generation
     insists = False  # whether to wait for completions of other types, rather than finish
     split = False  # whether the origin also ended the generation before
     private = False  # whether only its creator advances it

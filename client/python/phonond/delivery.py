@@ -7,19 +7,28 @@ on it is sent, and every step is idempotent. The next holder of the mutex resume
 import copy
 import enum
 import os
+import threading
 import time
-from typing import TYPE_CHECKING, Any, Dict, Optional
+from typing import Any, Dict, List, Optional, Protocol, Sequence
 
 from .claims import Mutex
-from .completion import Job
+from .completion import Handler, Job
 from .exceptions import LostError
-from .records import AUXILIARY_SUFFIXES, ESCAPE
+from .payloads import Record
+from .records import AUXILIARY_SUFFIXES, ESCAPE, Classes
 from .reference import Reference
+from .scheduler import Scheduler
+from .session import Session
 
-if TYPE_CHECKING:
-    from .cache import LruCache
-    from .outbox import Outbox
-    from .update import Update
+
+class Goal(enum.Enum):
+    """What a flush waits for."""
+
+    TRY = enum.auto()  # one attempt to merge the updates that no other thread is working on
+    MERGE = enum.auto()  # until all are merged
+    ATTEMPT = enum.auto()  # also for one attempt to store each record that can be claimed at once
+    CLOSE = enum.auto()  # also for other executors and short backoffs
+    STORE = enum.auto()  # also for long backoffs
 
 
 class Outcome(enum.Enum):
@@ -28,13 +37,61 @@ class Outcome(enum.Enum):
     WITHDRAWN = enum.auto()  # the update must not be merged; its reference must still be released
 
 
+class Change(Record, Protocol):
+    """An Update on its way into the cluster."""
+
+    soft_session: float
+    hard_session: float
+    _touched: float
+    _pid: int
+    _block: bool
+    _forced: bool
+
+    # When it is flushed
+    def is_expired(self) -> bool: ...
+    def end_session(self) -> None: ...
+    def _ends_itself(self) -> bool: ...
+
+    # How it is merged
+    def _is_empty(self) -> bool: ...
+    def _max_age_ms(self) -> int: ...
+    def _complete_option(self) -> List[str]: ...
+
+    # Who executes its record
+    def _register(self, classes: Optional[Classes]) -> None: ...
+    def _handler(self) -> Handler: ...
+    def _select_older(self, kind: str) -> Optional[Handler]: ...
+
+
+class Sender(Protocol):
+    """Tracks and flushes the deliveries of a process. Outbox implements it."""
+
+    session: Session
+    scheduler: Scheduler
+    recover: bool
+
+    def add(self, delivery: "Delivery") -> None: ...
+    def activate(self, delivery: "Delivery") -> None: ...
+    def flush(self, deliveries: Sequence["Delivery"], goal: Goal) -> "Failures": ...
+
+
+class Cache(Protocol):
+    """The part of LruCache that a flush calls back."""
+
+    _mu: "threading.RLock"
+
+    def _share_flush(self, deliveries: Sequence["Delivery"]) -> None: ...
+    def _remove(self, delivery: "Delivery") -> None: ...
+    def _report(self, delivery: "Delivery", error: BaseException) -> None: ...
+
+
 class Delivery:
-    def __init__(self, update: "Update", outbox: "Outbox") -> None:
+    def __init__(self, update: Change, outbox: Sender) -> None:
         self.update = update
         self.outbox = outbox
         self.pid = update._pid
         self.mutex = Mutex()
-        self.cache: Optional["LruCache"] = None
+        self.cache: Optional[Cache] = None
         self.key: Any = None  # the cache key
         self.resource: str = ""  # set by prepare
         self.acquiring = False  # whether a thread is acquiring the reference without the mutex, so that set can go on
@@ -100,13 +157,12 @@ class Delivery:
         """Whether the takeover could not execute the record as this update would."""
         return not self.outbox.recover or self.update._has_local_attributes()
 
-    def move_to(self, other: "Update") -> None:
-        """Moves the delivery to the Process of another update. It keeps its owner name, and thus any receipt."""
-        self.update._process, self.update._given_process = other._process, other._given_process
+    def move_to(self, outbox: Sender) -> None:
+        """Moves the delivery to another Process. It keeps its owner name, and thus any receipt."""
         if self.reference is not None:
-            self.reference.session = other._process._session
-        other._process._outbox.add(self)
-        self.outbox = other._process._outbox
+            self.reference.session = outbox.session
+        outbox.add(self)
+        self.outbox = outbox
 
     def withdraw(self) -> None:
         """Abandons the update, unless it may already be merged."""

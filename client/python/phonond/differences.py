@@ -8,20 +8,27 @@ import copy
 import math
 from contextlib import suppress
 from numbers import Number
-from typing import TYPE_CHECKING, Any, Dict, List
+from typing import Any, Dict, List, Optional, Protocol, Tuple
 
-from .delivery import Delivery
+from .delivery import Change, Delivery, Goal
 from .exceptions import EncodingError
-from .outbox import Goal, raise_first
+from .outbox import raise_first
 from .payloads import IDENTITY
-
-if TYPE_CHECKING:
-    from .update import Update
 
 State = Dict[str, Any]
 
 
-def late_changes(update: "Update") -> List[Delivery]:
+class Forced(Change, Protocol):
+    """An Update, with what it remembers of force_expiry."""
+
+    _delivery: Optional[Delivery]
+    _remainder: Optional[Tuple[Any, State]]
+
+    def _merged_by_force(self) -> bool: ...
+    def _current_delivery(self) -> Delivery: ...
+
+
+def late_changes(update: Forced) -> List[Delivery]:
     """Returns the deliveries for what was changed after force_expiry had merged the update."""
     if not update._merged_by_force():
         return []
@@ -38,7 +45,7 @@ def late_changes(update: "Update") -> List[Delivery]:
     return found
 
 
-def _remainder(update: "Update", merged: State, current: State) -> "Update":
+def _remainder(update: Forced, merged: State, current: State) -> Forced:
     """Returns an update that turns the state that was merged into the current one."""
     subtracted = {name: value if name in IDENTITY or name == "id" else _minus(value, merged.get(name))
                   for name, value in current.items()}

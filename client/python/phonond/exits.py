@@ -8,7 +8,7 @@ import sys
 import threading
 import weakref
 from contextlib import suppress
-from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol
+from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol, cast
 
 from . import forks, pools
 from .session import Session
@@ -23,6 +23,20 @@ EXITING_DIRECTLY = "billiard", "rq"
 
 # How many lost updates are named in the log.
 LOGGED_LOSSES = 20
+
+
+class Outbox(Protocol):
+    def flush_caches(self) -> None:
+        """Flushes, and leaves the process usable."""
+
+    def unmerged(self) -> List[str]:
+        """Returns the resources of the updates that are not in the cluster."""
+
+
+class Process(Protocol):
+    @property
+    def _outbox(self) -> Outbox: ...
+    def close(self) -> None: ...
 
 
 class Aggregator(Protocol):
@@ -131,27 +145,44 @@ def _application_threads() -> List[threading.Thread]:
 
 @atexit.register
 def _end(close: bool = True) -> None:
-    from .process import Process  # avoids an import cycle
     forks.check()
     try:
         for session in list(_sessions):
-            process = session.owner()
-            try:
-                if isinstance(process, Process):
-                    process.close() if close else process._outbox.flush_caches()
-                if close:
-                    session.close()
-            except Exception as error:
-                logger.error("failed to flush updates at exit: %r", error)
-        for closing in (False, True) if close else (False,):  # storing one must not delay the flush of another
-            for aggregator in list(_aggregators):
-                try:
-                    if not closing or not aggregator._unsent():
-                        aggregator._exit(closing)
-                except Exception as error:
-                    logger.error("failed to close the aggregator %s at exit: %r", aggregator.name, error)
+            _end_session(session, close)
+
+        # Flush all aggregators first: storing one must not delay the flush of another.
+        _end_aggregators(close=False)
+        if close:
+            _end_aggregators(close=True)
     finally:  # also after a signal
         _log_losses()
+
+
+def _process_of(session: Session) -> Optional[Process]:
+    """Returns None if the Process was garbage-collected."""
+    return cast(Optional[Process], session.owner())
+
+
+def _end_session(session: Session, close: bool) -> None:
+    process = _process_of(session)
+    try:
+        if close:
+            if process is not None:
+                process.close()
+            session.close()
+        elif process is not None:
+            process._outbox.flush_caches()
+    except Exception as error:
+        logger.error("failed to flush updates at exit: %r", error)
+
+
+def _end_aggregators(close: bool) -> None:
+    for aggregator in list(_aggregators):
+        try:
+            if not close or not aggregator._unsent():
+                aggregator._exit(close)
+        except Exception as error:
+            logger.error("failed to close the aggregator %s at exit: %r", aggregator.name, error)
 
 
 def _log_losses() -> None:
@@ -160,8 +191,9 @@ def _log_losses() -> None:
             logger.error("exiting with unsent events of the aggregator %s, which are lost unless they have a source",
                          aggregator.name)
     for session in list(_sessions):
-        outbox = getattr(session.owner(), "_outbox", None)
-        if lost := [] if outbox is None else outbox.unmerged():
+        process = _process_of(session)
+        lost = [] if process is None else process._outbox.unmerged()
+        if lost:
             more = f" and {len(lost) - LOGGED_LOSSES} more" if len(lost) > LOGGED_LOSSES else ""
             logger.error("exiting with %d unmerged updates, which are lost: %s%s",
                          len(lost), ", ".join(lost[:LOGGED_LOSSES]), more)

@@ -3,14 +3,11 @@
 import hashlib
 import inspect
 from numbers import Real
-from typing import TYPE_CHECKING, Any, FrozenSet, Iterator, List, Optional, Tuple, Type
+from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Tuple, Type
 
-from .completion import EXECUTE_TIMEOUT, Policy
+from .completion import EXECUTE_TIMEOUT, Completion, Policy
 from .exceptions import ConfigError
 from .fields import Field
-
-if TYPE_CHECKING:
-    from .update import Update
 
 # Maximum length of REF.MERGE's TYPE argument, in bytes.
 LONGEST_TYPE = 256
@@ -21,10 +18,31 @@ BATCH_SIZE = 500
 PYTHON, MAIN = "py:", "py:__main__."
 
 
+class Hooks(Protocol):
+    """What an application's class defines or inherits. Update implements and documents it."""
+
+    pickled: bool
+
+    def merge(self, other: Any) -> Any: ...
+    def refresh(self, update: Any) -> None: ...
+    def execute(self) -> Any: ...
+    def cache(self) -> None: ...
+    def clear(self) -> Optional[Dict[str, Any]]: ...
+
+    @classmethod
+    def execute_batch(cls, updates: Sequence[Any]) -> Any: ...
+
+    @classmethod
+    def decode(cls, data: bytes) -> Tuple[str, Dict[str, Any]]: ...
+
+    @classmethod
+    def _load_orphaned(cls, process: Any, done: Completion) -> object: ...
+
+
 class Kind:
     """It is created when the class is first used, so later changes to the class's options have no effect."""
 
-    def __init__(self, cls: Type["Update"], base: Type["Update"]) -> None:
+    def __init__(self, cls: Type[Hooks], base: Type[Hooks]) -> None:
         self.cls = cls
         self._base = base
         self.type = _type_of(cls)
@@ -80,7 +98,7 @@ class Kind:
         return name in (self.cls.__name__, self.type.rpartition(".")[2])
 
 
-def _execute_one(updates: List["Update"]) -> object:
+def _execute_one(updates: List[Hooks]) -> object:
     return updates[0].execute()
 
 
@@ -88,13 +106,13 @@ def _is_named(cls: type) -> bool:
     return bool(vars(cls).get("phonond_type"))
 
 
-def _subclasses(cls: Type["Update"]) -> Iterator[Type["Update"]]:
+def _subclasses(cls: Type[Hooks]) -> Iterator[Type[Hooks]]:
     yield cls
     for each in cls.__subclasses__():
         yield from _subclasses(each)
 
 
-def _type_of(cls: Type["Update"]) -> str:
+def _type_of(cls: Type[Hooks]) -> str:
     module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__  # multiprocessing renames it
     name = PYTHON + (vars(cls).get("phonond_type") or f"{module}.{cls.__name__}")
     return name if len(name.encode()) <= LONGEST_TYPE else PYTHON + hashlib.sha256(name.encode()).hexdigest()

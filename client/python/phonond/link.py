@@ -2,7 +2,7 @@
 
 import os
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Container, Iterator, List, Optional, Sequence
+from typing import Any, Container, Iterator, List, Optional, Protocol, Sequence
 
 import redis
 from redis.connection import Connection
@@ -11,9 +11,6 @@ from . import blocking, packing
 from .clock import now
 from .exceptions import NotAppliedError, UnknownOutcomeError
 from .nodes import Address
-
-if TYPE_CHECKING:
-    from .watchdog import Watchdog
 
 Command = Sequence[Any]
 
@@ -33,6 +30,14 @@ _NOT_APPLIED_ERRORS = tuple(
 TRANSIENT = (NotAppliedError, UnknownOutcomeError)
 
 
+class FailureDetector(Protocol):
+    """Tells a node that has nothing to send from one that hangs. Watchdog implements it."""
+
+    interval: float  # how long a connection may be silent before its node is checked, in seconds
+
+    def responds(self, address: Address) -> bool: ...
+
+
 class Link:
     """A connection to one node, for one thread at a time. One thread may send while another receives.
 
@@ -41,7 +46,7 @@ class Link:
     """
 
     def __init__(
-        self, address: Address, connection: Connection, timeout: float, watchdog: Optional["Watchdog"] = None,
+        self, address: Address, connection: Connection, timeout: float, watchdog: Optional[FailureDetector] = None,
     ) -> None:
         self.address = address
         self.created = now()

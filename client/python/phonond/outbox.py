@@ -1,9 +1,8 @@
 """Outbox tracks a process's unfinished deliveries. It merges each, and hands the resulting job to the scheduler."""
 
-import enum
 import logging
 import os
-from typing import TYPE_CHECKING, Dict, List, Optional, Sequence, Set
+from typing import Dict, List, Optional, Sequence, Set
 
 import redis
 
@@ -11,7 +10,7 @@ from . import exits, fallback, forks, merging, runs
 from .claims import Claim, held_by_interrupted_call
 from .clock import Backoff, now
 from .completion import Job, Watch
-from .delivery import Delivery, Failures, Outcome
+from .delivery import Change, Delivery, Failures, Goal, Outcome, Sender
 from .exceptions import (
     ClosedError, DeadLetterError, NotAppliedError, PendingError, PhononError, ReentrantCallError, UnknownOutcomeError)
 from .link import TRANSIENT
@@ -21,9 +20,6 @@ from .scheduler import LONGEST_BACKOFF, JobFailures, Scheduler, reentrant, uncon
 from .session import Session
 from .takeover import Takeover
 
-if TYPE_CHECKING:
-    from .update import Update
-
 logger = logging.getLogger("phonond")
 
 # How many extra flushes close makes for updates added meanwhile, by execute or other threads, before rejecting them.
@@ -31,16 +27,6 @@ CLOSING_ROUNDS = 5
 
 # close waits for a backoff only if it ends within this many seconds.
 CLOSING_BACKOFF = 4.0
-
-
-class Goal(enum.Enum):
-    """What a flush waits for."""
-
-    TRY = enum.auto()  # one attempt to merge the updates that no other thread is working on
-    MERGE = enum.auto()  # until all are merged
-    ATTEMPT = enum.auto()  # also for one attempt to store each record that can be claimed at once
-    CLOSE = enum.auto()  # also for other executors and short backoffs
-    STORE = enum.auto()  # also for long backoffs
 
 
 class Outbox:
@@ -84,9 +70,9 @@ class Outbox:
 
     def unstored(self) -> List[Delivery]:
         """Returns the active deliveries, and those whose jobs the scheduler is working on."""
-        return self.active() + [job.origin for job in self.scheduler.jobs() if job.origin is not None]
+        return self.active() + [job.origin for job in self.scheduler.jobs() if isinstance(job.origin, Delivery)]
 
-    def updates(self) -> Dict[str, "Update"]:
+    def updates(self) -> Dict[str, Change]:
         """Returns an unmerged update for each resource, if the takeover may use it."""
         return {each.resource: each.update for each in list(self._all)} if self.recover else {}
 
@@ -293,7 +279,7 @@ class Outbox:
 
     def _drain(self, deliveries: List[Delivery]) -> Failures:
         for cache in {each.cache for each in deliveries if each.cache is not None}:
-            cache._upkeep.share([each for each in deliveries if each.cache is cache])
+            cache._share_flush([each for each in deliveries if each.cache is cache])
         failed = {each for each in deliveries if each.raised and each.job is not None and each.job.error is not None}
         if failed:
             logger.warning("records left to other processes because execute has failed: %d", len(failed))
@@ -321,7 +307,7 @@ def _withdraw_uncached(delivery: Delivery) -> bool:
 def expire(deliveries: Sequence[Delivery], goal: Goal) -> Failures:
     """Flushes deliveries across processes. If a cached update's class overrides end_session, calls that first."""
     failures: Failures = {}
-    groups: Dict[Outbox, List[Delivery]] = {}
+    groups: Dict[Sender, List[Delivery]] = {}
     for each in deliveries:
         if each.cache is not None and each.outcome is None and each.update._ends_itself():
             try:
@@ -358,7 +344,7 @@ def report(failures: Failures) -> None:
 
 def report_jobs(failures: JobFailures) -> None:
     """Like report, for jobs."""
-    report({job.origin: error for job, error in failures.items() if job.origin is not None})
+    report({job.origin: error for job, error in failures.items() if isinstance(job.origin, Delivery)})
     names: Dict[str, List[Job]] = {}
     for job, error in failures.items():
         if job.origin is None:

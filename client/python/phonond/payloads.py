@@ -6,29 +6,58 @@ and one that the payload lacks is never taken from the update.
 
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Collection, Dict, FrozenSet, List, Optional
+from typing import Any, Collection, Dict, FrozenSet, Iterable, List, Optional, Protocol, Tuple, TypeVar
 
 from . import documents, replies
 from .claiming import describe
 from .completion import Completion, NotMineError
 from .exceptions import EncodingError, PermanentError, ReentrantCallError
-from .kinds import PYTHON
+from .kinds import PYTHON, Hooks, Kind
 from .retries import UnknownFieldError
-
-if TYPE_CHECKING:
-    from .update import Update
+from .session import SessionOwner
 
 State = Dict[str, Any]
+R = TypeVar("R", bound="Record")
 
 # Fields that describe a record rather than its change. phonon's versions store different ones.
 IDENTITY = frozenset(("resource_id", "_id", "spec", "collection", "database", "hard_expiration"))
+
+
+class Record(Hooks, Protocol):
+    """An Update as a value that can be encoded, copied and merged."""
+
+    resource_id: str
+    generation: int
+    _last_written: Optional[Tuple[bytes, "Record"]]
+
+    @property
+    def _process(self) -> SessionOwner: ...
+    def _kind(self) -> Kind: ...
+
+    # Fields
+    def __getstate__(self) -> State: ...
+    def __setstate__(self, state: State) -> None: ...
+    def _state_names(self) -> Iterable[str]: ...
+    def _has_local_attributes(self) -> bool: ...
+    def _clear_doc(self) -> None: ...
+    def _reset_change(self) -> None: ...
+
+    # Encoding
+    def _writes_itself(self) -> bool: ...
+    def _encoded(self) -> bytes: ...
+    def _to_payload(self) -> bytes: ...
+
+    # Copies
+    def _make_clone(self: R, deep: bool = False) -> R: ...
+    def _clone_with(self: R, state: State, missing: Collection[str] = ()) -> R: ...
+    def _join_stored(self: R, stored: R) -> R: ...
 
 
 class UnmergeableError(EncodingError):
     """The stored record cannot be merged without loss, so the update must start the next generation."""
 
 
-def merged(update: "Update", own: bytes, stored: bytes, stored_type: str, queued: bool) -> bytes:
+def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: bool) -> bytes:
     """Returns the stored record merged with own, the update's encoding. It does not modify the update.
 
     :param queued: whether the record is of an earlier generation. Its values must then not win over the update's, so
@@ -79,7 +108,7 @@ def merged(update: "Update", own: bytes, stored: bytes, stored_type: str, queued
     return documents.mark_plain(payload) if plain else payload
 
 
-def _merged_json(update: "Update", stored: bytes, foreign_type: str) -> bytes:
+def _merged_json(update: Record, stored: bytes, foreign_type: str) -> bytes:
     try:
         theirs = json.loads(stored)
     except ValueError as error:
@@ -93,7 +122,7 @@ def _merged_json(update: "Update", stored: bytes, foreign_type: str) -> bytes:
     return payload
 
 
-def load(update: "Update", done: Completion, untyped: bool = False) -> Optional["Update"]:
+def load(update: Record, done: Completion, untyped: bool = False) -> Optional[Record]:
     """Returns a copy of the update with the completion's record, or None if there is no record.
 
     :param untyped: whether only the name in the payload says which class the record belongs to
@@ -124,7 +153,7 @@ def load(update: "Update", done: Completion, untyped: bool = False) -> Optional[
     return whole
 
 
-def _load_json(update: "Update", payload: bytes) -> "Update":
+def _load_json(update: Record, payload: bytes) -> Record:
     if update._last_written is not None and update._last_written[0] == payload:
         return update._last_written[1]._make_clone(deep=True)
     try:
@@ -139,14 +168,14 @@ def _load_json(update: "Update", payload: bytes) -> "Update":
     return whole
 
 
-def field_names(update: "Update") -> FrozenSet[str]:
+def field_names(update: Record) -> FrozenSet[str]:
     """Returns the fields that the update would store. Without its attributes, it returns those of its class."""
     with suppress(AttributeError, LookupError, TypeError, ValueError, RuntimeError):
         return frozenset(update.decode(update._encoded())[1] if update._kind().has_codec else update._state_names())
     return update._kind().fields or frozenset()
 
 
-def drop_fields(update: "Update", names: Collection[str]) -> None:
+def drop_fields(update: Record, names: Collection[str]) -> None:
     """Implements Update._drop_fields."""
     cls = type(update)
     # A property or a custom __setstate__ keeps a field's value under another name, from which it would leak.
@@ -167,7 +196,7 @@ def drop_fields(update: "Update", names: Collection[str]) -> None:
         setattr(update, name, value)
 
 
-def _unknown(update: "Update", state: State, known: FrozenSet[str]) -> List[str]:
+def _unknown(update: Record, state: State, known: FrozenSet[str]) -> List[str]:
     """Returns the fields of a record that the update's class would not store again."""
     extra = state.keys() - known - IDENTITY - update._kind().retired
     if extra:  # the class may store some fields only if they are set
@@ -175,16 +204,16 @@ def _unknown(update: "Update", state: State, known: FrozenSet[str]) -> List[str]
     return sorted(extra)
 
 
-def _is_own_json(update: "Update", data: bytes) -> bool:
+def _is_own_json(update: Record, data: bytes) -> bool:
     """Whether a payload is JSON written by the subclass's cache method."""
     return update._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
 
 
-def _mismatch(update: "Update", theirs: str) -> EncodingError:
+def _mismatch(update: Record, theirs: str) -> EncodingError:
     return EncodingError(f"{update.resource_id} holds a record of type {theirs!r}, not {update._kind().type!r}: use "
                          "another collection, or the same phonond_type")
 
 
-def _unknown_field(update: "Update", names: List[str]) -> str:
+def _unknown_field(update: Record, names: List[str]) -> str:
     return (f"{update.resource_id} has the field {names[0]!r}, which {type(update).__name__} does not know: it needs "
             "a newer worker, or that name in retired_fields")

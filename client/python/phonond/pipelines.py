@@ -1,6 +1,6 @@
 """redis-py's pipelines and transactions, over a Client's connections."""
 
-from typing import TYPE_CHECKING, Any, Dict, List, Mapping, Optional, Sequence, Tuple
+from typing import Any, Dict, List, Mapping, Optional, Protocol, Sequence, Tuple
 
 import redis
 from redis.client import Pipeline as RedisPipeline
@@ -9,9 +9,6 @@ from . import blocking
 from .clock import Backoff
 from .exceptions import NotAppliedError, UnknownOutcomeError
 from .link import TRANSIENT, Command, Link, for_redis_py, is_reply
-
-if TYPE_CHECKING:
-    from .client import Client
 
 # A command with the options that redis-py's method has added.
 Call = Tuple[Command, Dict[str, Any]]
@@ -23,6 +20,16 @@ EMPTY_RESPONSE, NEVER_DECODE = "EMPTY_RESPONSE", "NEVER_DECODE"
 _STATEFUL = frozenset((
     "AUTH", "CLIENT", "HELLO", "MONITOR", "MULTI", "PSUBSCRIBE", "QUIT", "READONLY", "RESET", "SELECT", "SSUBSCRIBE",
     "SUBSCRIBE", "WATCH"))
+
+
+class Pool(Protocol):
+    """The part of Client that lends connections."""
+
+    timeout: float
+    pipeline_timeout: float
+
+    def borrow(self) -> Link: ...
+    def give_back(self, link: Link) -> None: ...
 
 
 def convert(callbacks: Mapping[str, Any], call: Call, reply: Any) -> Any:
@@ -39,7 +46,7 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
 
     watching: bool
 
-    def __init__(self, client: "Client", *args: Any) -> None:
+    def __init__(self, client: Pool, *args: Any) -> None:
         self._client = client
         self._link: Optional[Link] = None  # held from the first command that is sent until reset
         self._changed = False  # whether a command may have changed the connection, other than by a plain WATCH

@@ -3,25 +3,23 @@
 import threading
 import uuid
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, List, Optional, Sequence, Union
+from typing import Any, Callable, List, Optional, Sequence, Union
 
 from . import connections, exits
 from .client import Client
 from .completion import Complete, Completion, NotMineError
+from .delivery import Change
 from .election import Election
 from .exceptions import NotAcquiredError, PhononError
 from .kinds import Kind
 from .lock import Lock
 from .outbox import Outbox, report_jobs
 from .records import Classes
-from .reference import Reference
+from .reference import Reference, _set_default_process
 from .scheduler import Scheduler
 from .semaphore import Semaphore
 from .session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
 from .takeover import Takeover
-
-if TYPE_CHECKING:
-    from .update import Update
 
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
@@ -122,7 +120,7 @@ class Process:
         if error is not None:
             raise error
 
-    def unknown(self, clear: bool = False) -> List["Update"]:
+    def unknown(self, clear: bool = False) -> List[Any]:
         """Like LruCache.unknown, for updates that belong to no cache."""
         found = self._outbox.unknown()
         if clear:
@@ -200,7 +198,7 @@ class Process:
         else:
             self._takeover.add("", wants, complete)
 
-    def take_over(self, sample: "Update") -> None:
+    def take_over(self, sample: Change) -> None:
         """Starts to execute the orphaned records of an update's class and collection, as its first use would.
 
         Call it when a worker starts, in case it gets no such update. The sample is not merged.
@@ -221,3 +219,6 @@ def default_process() -> Process:
         if _default is None or _default._session.closed:
             _default = Process()
         return _default
+
+
+_set_default_process(default_process)

@@ -1,7 +1,7 @@
 """Distributed reference counting. A Reference declares that a process is using a resource."""
 
 import logging
-from typing import TYPE_CHECKING, Any, Callable, List, Mapping, Optional, Sequence, Union
+from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
 from . import records, replies
 from .completion import Complete, Completion, Handler, Job, NotMineError, Select, callback_handler
@@ -11,15 +11,20 @@ from .lease import Held
 from .link import checked, unsupported
 from .lock import Lock
 from .owners import new_owner
-from .session import Session
-
-if TYPE_CHECKING:
-    from .process import Process
+from .session import Session, SessionOwner
 
 logger = logging.getLogger("phonond")
 
 # How many completions without a payload may stay pending in a cluster that does not support DEFER.
 MAX_PENDING = 100
+
+_default_process: Optional[Callable[[], SessionOwner]] = None
+
+
+def _set_default_process(provider: Callable[[], SessionOwner]) -> None:
+    """Supplies the Process for phonon's Reference(resource). The module process, which builds on this one, calls it."""
+    global _default_process
+    _default_process = provider
 
 
 class Reference:
@@ -34,13 +39,13 @@ class Reference:
     """
 
     def __init__(
-        self, session: Union[Session, "Process", str, bytes, None] = None, resource: Union[str, bytes, None] = None,
+        self, session: Union[Session, SessionOwner, str, bytes, None] = None, resource: Union[str, bytes, None] = None,
         block: bool = True,
     ) -> None:
-        from .process import default_process  # avoids an import cycle
         if session is None or isinstance(session, (str, bytes)):
             resource = resource if session is None else session
-            session = default_process()
+            assert _default_process is not None
+            session = _default_process()
         self._prepare(session if isinstance(session, Session) else session._session, name_of(resource))
         self.block = block
         try:

@@ -2,14 +2,11 @@
 
 from collections import OrderedDict
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Dict, FrozenSet, Tuple
+from typing import Any, Dict, FrozenSet, Tuple
 
 from .clock import now
-from .completion import Policy, Task
+from .completion import Execution, Policy, Task
 from .exceptions import PendingError, PermanentError
-
-if TYPE_CHECKING:
-    from .runs import Run
 
 # The defaults of max_attempts. The higher one lasts about a day, so that an outage makes no dead letters.
 ATTEMPTS_WHILE_WORKING, ATTEMPTS_IN_OUTAGE = 10, 2880
@@ -38,9 +35,9 @@ class Retries:
     def __init__(self) -> None:
         self._strikes: "OrderedDict[_Record, Tuple[int, float]]" = OrderedDict()  # the count, and the latest
         self._timed_out: "OrderedDict[_Record, None]" = OrderedDict()
-        self._overdue: Dict["Run", FrozenSet[str]] = {}  # the calls that cannot be stopped, with their resources
+        self._overdue: Dict[Execution, FrozenSet[str]] = {}  # the calls that cannot be stopped, with their resources
 
-    def note_overdue(self, task: Task, run: "Run") -> None:
+    def note_overdue(self, task: Task, run: Execution) -> None:
         """Records that a task's call has passed its deadline."""
         _remember(self._timed_out, task, None)
         task.blameless = len(run.tasks) > 1 or not run.cancellable

@@ -8,7 +8,7 @@ import logging
 import os
 import threading
 import uuid
-from typing import Any, Callable, Dict, List, Optional, Sequence, Set, Tuple, TypeVar
+from typing import Any, Callable, Dict, List, Optional, Protocol, Sequence, Set, Tuple, TypeVar
 
 import redis
 
@@ -367,6 +367,12 @@ class Session:
         logger.warning("lost %s: %s", ", ".join(key for each in lost[:10] for key in each.keys), error)
         if self._on_lost is not None:
             _start("callback", self.call, self._on_lost, error)  # the callback may be slow
+
+
+class SessionOwner(Protocol):
+    """A Process, for the modules that need only its session."""
+
+    _session: Session
 
 
 def _once(lease: Lease, run: Callable[[Lease], object]) -> None:

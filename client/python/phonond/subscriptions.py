@@ -5,16 +5,14 @@ import math
 import os
 import threading
 import time
-from typing import TYPE_CHECKING, Any, List, Optional
+from typing import Any, List, Optional, Protocol
 
 from redis.client import Monitor as RedisMonitor, PubSub as RedisPubSub
 
 from .clock import Backoff, jitter, now
 from .exceptions import NotAppliedError, UnknownOutcomeError
 from .link import TRANSIENT, Command, Link, for_redis_py
-
-if TYPE_CHECKING:
-    from .client import Client
+from .nodes import Address
 
 logger = logging.getLogger("phonond")
 
@@ -25,10 +23,20 @@ RECONNECT_PAUSE = 0.05
 _KINDS = {"": "channels", "P": "patterns", "S": "shard_channels"}
 
 
+class Dialer(Protocol):
+    """The part of Client that opens connections outside the pool."""
+
+    timeout: float
+
+    def dedicate(self) -> Link: ...
+    def leave(self, address: Address) -> None: ...
+    def get_encoder(self) -> Any: ...
+
+
 class PubSub(RedisPubSub):  # type: ignore[misc]
     """A subscription that moves to another node when its own fails. Messages that are published meanwhile are lost."""
 
-    def __init__(self, client: "Client", *args: Any, **options: Any) -> None:
+    def __init__(self, client: Dialer, *args: Any, **options: Any) -> None:
         self._client = client
         self._link: Optional[Link] = None  # None until the first command; closed while no node is connected
         self._mu, self._pid = threading.RLock(), os.getpid()
@@ -119,7 +127,7 @@ def _pause(backoff: Backoff, error: Exception) -> None:
 class Monitor(RedisMonitor):  # type: ignore[misc]
     """Reports the commands of one node that responds. It does not move, because other nodes see other commands."""
 
-    def __init__(self, client: "Client") -> None:
+    def __init__(self, client: Dialer) -> None:
         try:
             self.connection = _Feed(client.dedicate(), client.get_encoder())
         except NotAppliedError as error:

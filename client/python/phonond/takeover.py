@@ -3,7 +3,7 @@
 import logging
 import os
 from functools import partial
-from typing import TYPE_CHECKING, Callable, Dict, List, NamedTuple, Optional, Sequence, Tuple
+from typing import Callable, Dict, List, NamedTuple, Optional, Protocol, Sequence, Tuple
 
 import redis
 
@@ -11,6 +11,7 @@ from . import replies
 from .claims import Claim
 from .clock import Backoff, jitter, now
 from .completion import SUSPECT_CRASHES, Complete, Handler, Job, Watch, callback_handler
+from .delivery import Change, Delivery
 from .exceptions import PendingError, PhononError
 from .lease import Lease
 from .link import checked
@@ -18,10 +19,6 @@ from .owners import new_owner
 from .records import Classes, Query
 from .scheduler import Scheduler
 from .session import Session
-
-if TYPE_CHECKING:
-    from .outbox import Outbox
-    from .update import Update
 
 logger = logging.getLogger("phonond")
 
@@ -33,6 +30,14 @@ PAGE = 1000
 
 # A closing process begins to execute other processes' records for at most this many seconds.
 CLOSING_TIME = 5.0
+
+
+class Deliveries(Protocol):
+    """A process's unfinished deliveries. Outbox implements it."""
+
+    def active(self) -> List[Delivery]: ...
+    def updates(self) -> Dict[str, Change]: ...
+    def resume(self) -> None: ...
 
 
 class _Callback(NamedTuple):
@@ -49,7 +54,7 @@ class Takeover:
     """
 
     def __init__(
-        self, session: Session, scheduler: Scheduler, classes: Classes, outbox: Callable[[], Optional["Outbox"]],
+        self, session: Session, scheduler: Scheduler, classes: Classes, outbox: Callable[[], Optional[Deliveries]],
     ) -> None:
         self._session = session
         self._scheduler = scheduler
@@ -194,7 +199,7 @@ class Takeover:
         rows = [replies.mapping(row) for reply in checked(found) for row in reply]
         return {replies.text(row["resource"]): (replies.text(row["type"]), row["crashes"]) for row in rows}
 
-    def _select(self, resource: str, update: Optional["Update"], kind: str) -> Optional[Handler]:
+    def _select(self, resource: str, update: Optional[Change], kind: str) -> Optional[Handler]:
         """:param update: a cached update of the resource, whose constructor's attributes execute may need"""
         callback = self.callback(resource)
         if callback is not None:

@@ -11,10 +11,9 @@ from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Se
 from . import commands, differences, documents, forks, merging, outbox, payloads, pickles, records
 from .clock import milliseconds, now
 from .completion import EXECUTE_TIMEOUT, Completion, Handler
-from .delivery import Delivery, Outcome
+from .delivery import Delivery, Goal, Outcome
 from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
 from .kinds import BATCH_SIZE, Kind
-from .outbox import Goal
 from .process import Process, default_process as default_process
 from .reference import Reference
 
@@ -128,7 +127,8 @@ class Update:
         self._delivery: Optional[Delivery] = None
         self._forced = False
         self._began = self._touched = now()
-        self._last_written: Optional[Tuple[bytes, Update]] = None  # the last payload that cache wrote, and its source
+        # The last payload that cache wrote, and its source.
+        self._last_written: Optional[Tuple[bytes, payloads.Record]] = None
 
     # Methods that subclasses must define
 
@@ -442,7 +442,7 @@ class Update:
         return self._process._outbox.classes.select(self.resource_id, kind)
 
     @classmethod
-    def _load_orphaned(cls: Type[T], process: Process, done: Completion) -> Optional["Update"]:
+    def _load_orphaned(cls: Type[T], process: Process, done: Completion) -> Optional[payloads.Record]:
         """Loads a record left behind by another process. It skips __init__, whose arguments are unknown."""
         update = cls.__new__(cls)
         update._adopt_resource(done.resource)

@@ -3,7 +3,7 @@
 import logging
 import threading
 from collections import deque
-from typing import TYPE_CHECKING, Deque, Dict, List, Optional, Sequence
+from typing import Collection, Deque, Dict, List, Optional, Protocol, Sequence
 
 import redis
 
@@ -11,14 +11,9 @@ from . import merging
 from .background import Background, Signal
 from .claims import Claim
 from .clock import now
-from .delivery import Delivery
+from .delivery import Change, Delivery, Failures, Goal, Sender
 from .exceptions import PhononError
 from .merging import BATCH
-from .outbox import Goal, Outbox
-
-if TYPE_CHECKING:
-    from .cache import LruCache
-    from .update import Update
 
 logger = logging.getLogger("phonond")
 
@@ -32,8 +27,19 @@ MERGERS = 3
 ACQUIRER_IDLE_TIME = 1.0
 
 
+class Entries(Protocol):
+    """The part of LruCache that its threads work on."""
+
+    max_entries: int
+
+    def __len__(self) -> int: ...
+    def _snapshot(self) -> List[Delivery]: ...
+    def _victims(self, surplus: int, skip: Collection[Delivery]) -> List[Delivery]: ...
+    def _flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures: ...
+
+
 class Upkeep:
-    def __init__(self, cache: "LruCache") -> None:
+    def __init__(self, cache: Entries) -> None:
         self._cache = cache
         self._flusher = Background("cache", self._flush)
         self._interval, self._scanned = LONGEST_INTERVAL, now()
@@ -46,7 +52,7 @@ class Upkeep:
         self._unreferenced: Deque[Delivery] = deque()
         self._acquired_at = 0.0
 
-    def schedule(self, update: "Update") -> None:
+    def schedule(self, update: Change) -> None:
         """Has an update flushed in time. The thread runs until the cache has nothing left to flush."""
         interval = max(min(update.soft_session, update.hard_session) / 4, SHORTEST_INTERVAL)
         if interval < self._interval:
@@ -120,7 +126,7 @@ class Upkeep:
         """Acquires the references of new keys. After an error, their merges acquire them, and report it."""
         if not self._unreferenced:
             return ACQUIRER_IDLE_TIME if now() - self._acquired_at < ACQUIRER_IDLE_TIME else None
-        groups: Dict[Outbox, List[Delivery]] = {}
+        groups: Dict[Sender, List[Delivery]] = {}
         claim = Claim()
         with claim.running:
             for _ in range(min(len(self._unreferenced), BATCH)):
