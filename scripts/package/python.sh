@@ -13,7 +13,7 @@ chmod 755 "$root"
 
 mkdir -p bin "$root/source" "$root/usr/lib/python3/dist-packages" "$root/usr/share/doc/python3-phonond" "$root/DEBIAN"
 cp -r client/python/phonond client/python/pyproject.toml client/python/README.md client/python/LICENSE "$root/source"
-rm -rf "$root"/source/phonond/__pycache__
+find "$root/source" -name __pycache__ -prune -exec rm -rf {} +
 echo "__version__ = \"$version\"" >"$root/source/phonond/version.py"
 made=$(cd "$root/source" && /usr/bin/python3 -c '
 import contextlib, sys

@@ -7,7 +7,7 @@
         print(lock.token)
 """
 
-from . import fields, registry
+from . import _compat, fields, registry
 from .aggregator import Aggregator
 from .cache import LruCache
 from .client import Client
@@ -34,3 +34,5 @@ __all__ = [
     "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError", "SourceLostError",
     "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]
+
+_compat.install()

@@ -7,16 +7,18 @@ from typing import Any, Callable, Dict, Iterable, List, Mapping, Optional, Tuple
 
 import redis
 
-from . import connections, exits, forks
-from .aggregator_cluster import Cluster, is_reply
-from .aggregator_rows import (
+from . import connections
+from ._internal.aggregation.cluster import Cluster, is_reply
+from ._internal.aggregation.rows import (
     MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, Values, check_key, label, order_of, parse_position,
     position_of)
-from .aggregator_sender import BATCH_BYTES, Chain, Sender
-from .aggregator_storer import Destination, Storer
+from ._internal.aggregation.sender import BATCH_BYTES, Chain, Sender
+from ._internal.aggregation.storer import Destination, Storer
+from ._internal.runtime import forks
+from ._internal.runtime.clock import Backoff, now
+from ._internal.runtime.coroutines import Loop
+from ._internal.sessions import exits
 from .client import Client
-from .clock import Backoff, now
-from .coroutines import Loop
 from .exceptions import (
     ClosedError, ConfigError, NotAppliedError, PhononError, SourceLostError, TooLargeError, UnknownOutcomeError)
 

@@ -11,14 +11,14 @@ import weakref
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Tuple
 
 from . import aggregator, cache, election, process, reference
-from .aggregator_rows import Key, Position, Value
+from ._internal.aggregation.rows import Key, Position, Value
+from ._internal.runtime.clock import now
+from ._internal.runtime.coroutines import running_loop
+from ._internal.runtime.threads import after_detached, call
 from .asynclock import Holder, Lock, Semaphore
 from .client import LONGEST_PAUSE, Client
-from .clock import now
 from .completion import Complete
-from .coroutines import running_loop
 from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeError
-from .threads import after_detached, call
 from .update import Update
 
 __all__ = [

@@ -5,9 +5,10 @@ import threading
 from types import TracebackType
 from typing import Any, Dict, Optional, Type, TypeVar
 
-from . import grant, lock
+from . import lock
+from ._internal.runtime.threads import call
+from ._internal.sessions import grant
 from .exceptions import LostError, PhononError
-from .threads import call
 
 H = TypeVar("H", bound="Holder")
 

@@ -8,16 +8,18 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, Callable, Collection, List, Optional, Sequence, Tuple, cast
 
-from . import differences, forks, merging, outbox, runs
-from .claims import Claim
+from ._internal.jobs import runs
+from ._internal.runtime import forks
+from ._internal.runtime.claims import Claim
+from ._internal.runtime.clock import Backoff, now
+from ._internal.updates import differences, merging, outbox
+from ._internal.updates.delivery import Delivery, Failures, Goal, Outcome
+from ._internal.updates.upkeep import Upkeep
 from .client import SMALLEST_ARGUMENT_LIMIT
-from .clock import Backoff, now
-from .delivery import Delivery, Failures, Goal, Outcome
 from .exceptions import (
     BackPressureError, CacheError, EncodingError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
     UnknownOutcomeError)
 from .update import Update
-from .upkeep import Upkeep
 
 __all__ = ["CacheError", "LruCache"]
 

@@ -14,13 +14,13 @@ from redis.backoff import NoBackoff
 from redis.connection import Connection, SSLConnection
 from redis.retry import Retry
 
-from . import forks
-from .clock import Backoff, jitter, now
-from .commands import Commands
+from ._internal.runtime import forks
+from ._internal.runtime.clock import Backoff, jitter, now
+from ._internal.transport.commands import Commands
+from ._internal.transport.link import TRANSIENT, Command, Link
+from ._internal.transport.nodes import DEFAULT_PORT, Address, Nodes
+from ._internal.transport.watchdog import Watchdog
 from .exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
-from .link import TRANSIENT, Command, Link
-from .nodes import DEFAULT_PORT, Address, Nodes
-from .watchdog import Watchdog
 
 # Initial and maximum retry delay, in seconds. The delay doubles after each attempt.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0

@@ -4,11 +4,11 @@ import logging
 import time
 from typing import Callable, Optional
 
-from . import replies
+from ._internal.sessions.session import Session
+from ._internal.transport import replies
 from .client import LONGEST_PAUSE
 from .exceptions import LostError, NotAppliedError, UnknownOutcomeError
 from .lock import Lock
-from .session import Session
 
 logger = logging.getLogger("phonond")
 

@@ -5,10 +5,10 @@ import threading
 from types import TracebackType
 from typing import Any, List, Optional, Tuple, Type
 
-from . import grant
-from .clock import milliseconds
+from ._internal.runtime.clock import milliseconds
+from ._internal.sessions import grant
+from ._internal.sessions.session import Session
 from .exceptions import ConfigError, LostError, NotAcquiredError, PhononError
-from .session import Session
 
 logger = logging.getLogger("phonond")
 

@@ -2,10 +2,10 @@
 
 from typing import Any, Collection, Dict, Iterable, TypeVar, Union
 
+from ._internal.records.records import unescaped
 from .exceptions import ArgumentError
 from .fields import ID, Diff, Field
 from .process import Process
-from .records import unescaped
 from .reference import Reference
 from .update import AsyncProcess, Update
 

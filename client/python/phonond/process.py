@@ -5,21 +5,22 @@ import uuid
 import weakref
 from typing import Any, Callable, List, Optional, Sequence, Union
 
-from . import connections, exits
+from . import connections
+from ._internal.jobs.scheduler import Scheduler
+from ._internal.records.kinds import Kind
+from ._internal.records.records import Classes
+from ._internal.sessions import exits
+from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
+from ._internal.updates.delivery import Change
+from ._internal.updates.outbox import Outbox, report_jobs
+from ._internal.updates.takeover import Takeover
 from .client import Client
 from .completion import Complete, Completion, NotMineError
-from .delivery import Change
 from .election import Election
 from .exceptions import NotAcquiredError, PhononError
-from .kinds import Kind
 from .lock import Lock
-from .outbox import Outbox, report_jobs
-from .records import Classes
 from .reference import Reference, _set_default_process
-from .scheduler import Scheduler
 from .semaphore import Semaphore
-from .session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
-from .takeover import Takeover
 
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5

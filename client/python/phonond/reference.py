@@ -3,15 +3,17 @@
 import logging
 from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
-from . import records, replies
-from .completion import Complete, Completion, Handler, Job, NotMineError, Select, callback_handler
+from ._internal.jobs.job import Handler, Job, Select, callback_handler
+from ._internal.records import records
+from ._internal.sessions.grant import name_of
+from ._internal.sessions.lease import Held
+from ._internal.sessions.owners import new_owner
+from ._internal.sessions.session import Session, SessionOwner
+from ._internal.transport import replies
+from ._internal.transport.link import checked, unsupported
+from .completion import Complete, Completion, NotMineError
 from .exceptions import LostError, NotAppliedError, PendingError, PhononError, UnknownOutcomeError
-from .grant import name_of
-from .lease import Held
-from .link import checked, unsupported
 from .lock import Lock
-from .owners import new_owner
-from .session import Session, SessionOwner
 
 logger = logging.getLogger("phonond")
 

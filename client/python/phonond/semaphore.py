@@ -2,9 +2,9 @@
 
 from typing import Optional
 
-from . import grant
+from ._internal.sessions import grant
+from ._internal.sessions.session import Session
 from .lock import Holder
-from .session import Session
 
 
 class Semaphore(Holder):

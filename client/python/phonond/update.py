@@ -8,12 +8,16 @@ from pickle import PickleError
 from types import MethodType
 from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
-from . import commands, differences, documents, forks, merging, outbox, payloads, pickles, records
-from .clock import milliseconds, now
-from .completion import EXECUTE_TIMEOUT, Completion, Handler
-from .delivery import Delivery, Goal, Outcome
+from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
+from ._internal.records import documents, payloads, pickles, records
+from ._internal.records.kinds import BATCH_SIZE, Kind
+from ._internal.runtime import forks
+from ._internal.runtime.clock import milliseconds, now
+from ._internal.transport import commands
+from ._internal.updates import differences, merging, outbox
+from ._internal.updates.delivery import Delivery, Goal, Outcome
+from .completion import Completion
 from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
-from .kinds import BATCH_SIZE, Kind
 from .process import Process, default_process as default_process
 from .reference import Reference
 

@@ -5,7 +5,7 @@ from collections import Counter
 from typing import Any, Dict, List, Tuple
 
 import phonond
-from phonond.replies import mapping
+from phonond._internal.transport.replies import mapping
 
 from .faults import CommandProxy
 from .harness import Case, nodes

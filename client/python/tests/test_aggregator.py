@@ -17,8 +17,10 @@ import aiosqlite
 import phonond
 import phonond.asyncio
 import redis
-from phonond import aggregator_sender
-from phonond.link import Link
+from phonond._internal.aggregation import sender
+from phonond._internal.sessions import exits
+from phonond._internal.transport import replies
+from phonond._internal.transport.link import Link
 
 from .harness import Case, Proxy, nodes, until
 
@@ -52,7 +54,7 @@ class AggregatorCase(Case):
     def adder(self, fields: Any = None, **options: Any) -> phonond.Aggregator:
         options = {"client": self.client, "on_error": self.errors.append, **options}
         aggregator = phonond.Aggregator(self.name, fields or {"n": "sum"}, **options)
-        self.addCleanup(phonond.exits.forget_aggregator, aggregator)
+        self.addCleanup(exits.forget_aggregator, aggregator)
         return aggregator
 
     def storer(self, fields: Any = None, **options: Any) -> phonond.Aggregator:
@@ -60,7 +62,7 @@ class AggregatorCase(Case):
 
     def records(self, state: str) -> List[Dict[str, Any]]:
         rows = self.client.execute("REF.RECORDS", "PREFIX", self.name, "STATE", state)
-        return [phonond.replies.mapping(row) for row in rows]
+        return [replies.mapping(row) for row in rows]
 
 
 class AggregatorTest(AggregatorCase):
@@ -154,7 +156,7 @@ class AggregatorTest(AggregatorCase):
     def test_flush_outlasts_the_timeout_while_it_makes_progress(self) -> None:
         client = phonond.Client(nodes(), db=self.client.db, timeout=2)
         self.addCleanup(client.close)
-        with mock.patch.multiple(aggregator_sender, BATCH_ROWS=1, PIPELINED_BATCHES=1):
+        with mock.patch.multiple(sender, BATCH_ROWS=1, PIPELINED_BATCHES=1):
             views = self.adder(client=client)
             pipeline = views._cluster.pipeline
 
@@ -260,7 +262,7 @@ class AggregatorTest(AggregatorCase):
         self.addCleanup(proxy.close)
         client = phonond.Client(proxy.address, db=1, reply_timeout=0.5, timeout=1)
         self.addCleanup(client.close)
-        with mock.patch.multiple(aggregator_sender, BATCH_ROWS=10, QUEUE_EVENTS=100):
+        with mock.patch.multiple(sender, BATCH_ROWS=10, QUEUE_EVENTS=100):
             views, added = self.adder(client=client), 0
             proxy.hang()
             with self.assertRaises(phonond.BackPressureError):

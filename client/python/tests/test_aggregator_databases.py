@@ -38,7 +38,7 @@ class DatabasesTest(AggregatorCase):
         def crash(*_: Any) -> None:
             raise ConnectionError("before AGG.DONE")
         with self.assertRaisesRegex(phonond.PendingError, "before AGG.DONE"):
-            with mock.patch("phonond.aggregator_storer._Attempt._done", crash):
+            with mock.patch("phonond._internal.aggregation.storer._Attempt._done", crash):
                 self.storer(**options).close()
 
     async def store_rest(self, options: Dict[str, Any]) -> None:

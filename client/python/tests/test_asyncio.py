@@ -130,7 +130,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
                 await cache.set("x", self.event(self.p))
             self.assertLessEqual(started.count("phonond call"), 1)
             await asyncio.gather(*(cache.set(i, self.event(self.p, _id=i)) for i in range(100)))
-            self.assertLessEqual(started.count("phonond call"), phonond.threads.MAX_BOUNDED)
+            self.assertLessEqual(started.count("phonond call"), phonond._internal.runtime.threads.MAX_BOUNDED)
         await cache.expire_all()
         self.assertEqual(self.stored(), {"n": 200})
 

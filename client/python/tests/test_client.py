@@ -16,7 +16,7 @@ import redis
 
 import phonond
 import phonond.asyncio
-from phonond import blocking
+from phonond._internal.transport import blocking
 
 from .harness import TIMEOUT, Case, nodes, until
 

@@ -8,7 +8,7 @@ from typing import List
 
 import phonond
 import phonond.asyncio
-from phonond import fallback
+from phonond._internal.updates import fallback
 
 from .events import Events, EventsCase
 from .harness import TIMEOUT, until

@@ -11,7 +11,8 @@ from typing import Any, List
 from unittest import mock
 
 import phonond
-from phonond import cache as cache_module, executor, scheduler
+from phonond import cache as cache_module
+from phonond._internal.jobs import executor, scheduler
 
 from .events import Events, EventsCase, executed
 from .harness import TIMEOUT, nodes, until

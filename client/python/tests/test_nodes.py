@@ -3,7 +3,7 @@
 import unittest
 
 import phonond
-from phonond.nodes import Nodes, parse
+from phonond._internal.transport.nodes import Nodes, parse
 
 
 class NodesTest(unittest.TestCase):

@@ -9,7 +9,7 @@ import sqlite3
 import tempfile
 import time
 
-from phonond.replies import mapping
+from phonond._internal.transport.replies import mapping
 
 from .harness import Case, until
 

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any
 
 import phonond
-from phonond import pickles
+from phonond._internal.records import pickles
 
 from .events import EventsCase, PickledEvents
 

@@ -9,7 +9,9 @@ from typing import Any, List
 from unittest import mock
 
 import phonond
-from phonond import completion, outbox, records, scheduler, takeover
+from phonond._internal.jobs import job, scheduler
+from phonond._internal.records import records
+from phonond._internal.updates import outbox, takeover
 
 from .events import Events, EventsCase
 from .harness import until
@@ -30,7 +32,7 @@ class PlainProgramsTest(EventsCase):
             flush()
         self.assertEqual(seen, [(threading.current_thread(), "shop")] * len(flushes))
 
-    @mock.patch.object(completion.Watch, "LIFETIME", 0.01)
+    @mock.patch.object(job.Watch, "LIFETIME", 0.01)
     @mock.patch.object(outbox, "BATCH", 4)
     def test_long_flush_leaves_no_record_to_another_thread(self) -> None:
         def execute(update: Any) -> None:

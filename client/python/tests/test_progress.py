@@ -5,7 +5,7 @@ from typing import Any
 from unittest import mock
 
 import phonond
-from phonond import merging
+from phonond._internal.updates import merging
 
 from .events import Events, EventsCase
 from .harness import TIMEOUT, until

@@ -4,7 +4,7 @@ import uuid
 
 import phonond
 from phonond.reference import MAX_PENDING
-from phonond.replies import mapping
+from phonond._internal.transport.replies import mapping
 
 from .events import EventsCase
 from .harness import until

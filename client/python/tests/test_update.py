@@ -6,7 +6,7 @@ import threading
 import time
 
 import phonond
-from phonond import pickles
+from phonond._internal.records import pickles
 from phonond.fields import ListAppend, SetAppend, Sum, WindowedList
 
 from .harness import Case, until

@@ -6,7 +6,9 @@ from typing import Any, Dict, List
 from unittest import mock
 
 import phonond
-from phonond import claiming, fields, packing
+from phonond import fields
+from phonond._internal.jobs import claiming
+from phonond._internal.transport import packing
 
 from .events import Events, EventsCase
 from .harness import until

@@ -18,9 +18,9 @@ from typing import Any, Callable, Dict, List, Sequence, Tuple
 
 import phonond
 import phonond.asyncio
-import phonond.scheduler
 import psycopg
 from phonond import sqlguard
+from phonond._internal.jobs import scheduler
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("-client", choices=["python", "asyncio"])
@@ -38,7 +38,7 @@ URL = f"{options.database}&application_name={options.collection}"
 events = itertools.count()
 
 if options.padding:  # a process keeps the updates of this many unstored records; a trial never reaches the default
-    phonond.scheduler.MAX_JOBS = 20
+    scheduler.MAX_JOBS = 20
 
 
 def say(*words: object) -> None:

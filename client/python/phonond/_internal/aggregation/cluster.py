@@ -1,0 +1,87 @@
+"""Sends an aggregator's commands."""
+
+import logging
+from typing import Any, Callable, List, Optional, Sequence
+
+import redis
+
+from ...client import Client
+from ...exceptions import ConfigError, NotAppliedError, UnknownOutcomeError
+from ..runtime.clock import Backoff
+from ..transport.link import Command, checked
+from .rows import Schema
+
+logger = logging.getLogger("phonond")
+
+
+def is_reply(error: object, prefix: str) -> bool:
+    return isinstance(error, redis.ResponseError) and str(error).startswith(prefix)
+
+
+class Cluster:
+    """The cluster, as one aggregator uses it.
+
+    :param stores: whether this process stores the aggregator
+    """
+
+    def __init__(
+        self, client: Client, schema: Schema, stores: bool, on_error: Optional[Callable[[Exception], object]],
+    ) -> None:
+        self.client = client
+        self.schema = schema
+        self._on_error = on_error
+        self._declared = False
+        # Whether the database may be ahead of a cluster that does not know the aggregator, so that it has to confirm
+        # the sources' positions.
+        self._confirm = stores
+
+    def declare(self, within: Optional[float] = None) -> None:
+        """Declares the aggregator, unless that is done. It makes one attempt."""
+        if self._declared:
+            return
+        options = ["CONFIRM"] if self._confirm else []
+        try:
+            with self.client.link(within) as link:
+                link.call("AGG.DECLARE", self.schema.resource, *self.schema.declaration, *options)
+        except redis.ResponseError as error:
+            if str(error).startswith(("unknown command", "this command can be used when")):
+                raise ConfigError(f"aggregators need phonond 0.5.0 or later on all nodes: {error}") from error
+            if is_full(error):
+                raise NotAppliedError(str(error)) from error
+            raise ConfigError(f"cannot declare the aggregator {self.schema.name}: {error}") from error
+        self._declared = self._confirm = True
+
+    def pipeline(self, commands: Sequence[Command]) -> List[Any]:
+        """Sends commands once, and returns a reply or an exception for each. If it raises, nothing was sent."""
+        self.declare()
+        with self.client.link() as link:
+            replies = link.pipeline(commands, binary=range(len(commands)))
+        if any(is_reply(reply, "NOAGGREGATOR") for reply in replies):  # the cluster has lost it
+            self._declared = False
+        return replies
+
+    def call(self, name: str, *args: Any) -> Any:
+        """Sends a command about the aggregator until the cluster replies. It must be idempotent."""
+        backoff = Backoff(self.client.timeout)
+        while True:
+            try:
+                return checked(self.pipeline([(name, self.schema.resource, *args)]))[0]
+            except (NotAppliedError, UnknownOutcomeError, redis.ResponseError) as error:
+                final = isinstance(error, redis.ResponseError) and not is_reply(error, "NOAGGREGATOR")
+                if final or not backoff.sleep():
+                    raise
+
+    def report(self, error: Exception) -> None:
+        """Reports an error that has occurred in the background."""
+        if self._on_error is None:
+            logger.error("aggregator %s: %s", self.schema.name, error, exc_info=error.__cause__)
+            return
+        try:
+            self._on_error(error)
+        except (Exception, SystemExit):  # which would only end this thread
+            logger.exception("on_error of the aggregator %s failed", self.schema.name)
+
+
+def is_full(error: object) -> bool:
+    """Whether a command was refused for lack of memory. Newer versions of redis-py strip the prefix."""
+    return is_reply(error, "OOM") or type(error).__name__ == "OutOfMemoryError"

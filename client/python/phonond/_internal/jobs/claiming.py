@@ -1,0 +1,253 @@
+"""Claims completions and reports their results, for many jobs in one pipeline."""
+
+import random
+import traceback
+from collections import OrderedDict
+from contextlib import suppress
+from typing import Any, Dict, List, Optional, Tuple
+
+from ...completion import Completion
+from ...exceptions import DeadLetterError, PermanentError
+from ..runtime.clock import now
+from ..sessions.lease import Lease
+from ..sessions.session import Session
+from ..transport import replies
+from ..transport.link import Command
+from .job import SUSPECT_CRASHES, Job, Task, Verdict
+from .retries import Retries, UnknownFieldError
+from .support import JobSupport
+
+# The cluster's backoff schedule, in seconds. A process applies it by itself where the cluster does not.
+DELAYS = (1.0, 3.0, 9.0, 27.0, 30.0)
+
+# How many resources a process remembers such a delay for.
+MAX_DELAYED = 10000
+
+# After failing on a record with unknown fields, a process leaves it to newer ones for this many seconds beyond the
+# backoff.
+HEAD_START = 5.0
+
+# The cluster keeps this many bytes of an error.
+LONGEST_ERROR = 1024
+
+# Bounds of the interval at which a job polls a completion that others hold, in seconds. A flush polls more often.
+FIRST_POLL, LONGEST_POLL, LONGEST_FLUSH_POLL = 0.002, 5.0, 0.1
+
+
+class Claimer:
+    """Its methods take jobs whose mutexes the caller holds. They raise cluster-wide errors."""
+
+    def __init__(self, session: Session, support: JobSupport, retries: Retries) -> None:
+        self._session = session
+        self._support = support
+        self._retries = retries
+        self._delays: "OrderedDict[str, Tuple[int, float]]" = OrderedDict()  # the count and the end, by resource
+
+    def delayed_until(self, resource: str) -> float:
+        """Returns the time before which this process must not claim a completion of the resource."""
+        return self._delays.get(resource, (0, 0.0))[1]
+
+    def _delay(self, resource: str, seconds: Optional[float] = None) -> float:
+        count = self._delays.pop(resource, (0, 0.0))[0]
+        until = now() + (seconds or DELAYS[min(count, len(DELAYS) - 1)] * random.uniform(1, 1.25))
+        self._delays[resource] = count + 1, until
+        if len(self._delays) > MAX_DELAYED:
+            with suppress(KeyError):
+                self._delays.popitem(last=False)
+        return until
+
+    def exchange(self, ended: List[Job], wanting: List[Job]) -> None:
+        """Reports the results of the ended jobs' tasks, and then claims a completion for each wanting job."""
+        tasks = [(job, job.task) for job in ended if job.task is not None]
+        needs_jobs = wanting or [job for job, task in tasks if task.results[0].verdict is Verdict.FAILED]
+        modern = bool(needs_jobs) and self._support.available(needs_jobs[0].resource)
+        reports = [_report(job, task, self._retries if modern else None) for job, task in tasks]
+        if modern and wanting:
+            self._announce(wanting)
+            found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
+        else:
+            found, lease = self._session.client.persist_all(reports), None
+        for (job, task), command, reply in zip(tasks, reports, found):
+            self._reported(job, task, command[0] == "REF.FAIL", reply)
+        if lease is not None:
+            for job, reply in zip(wanting, found[len(reports):]):
+                self._claimed(job, lease, reply)
+        elif wanting:
+            self._elect([job for job in wanting if job.task is None and not job.finished])
+
+    def _announce(self, jobs: List[Job]) -> None:
+        for job in jobs:
+            self._session.remember(job.owner)
+            job.claiming = True
+
+    def _reported(self, job: Job, task: Task, counted: bool, reply: Any) -> None:
+        verdict, error, _ = task.results[0]
+        if isinstance(reply, Exception):
+            if not (counted and self._support.rejects(reply)):  # otherwise the next step sends REF.YIELD
+                job.fail(reply)
+                job.due = now() + LONGEST_POLL
+            return
+        if verdict is Verdict.STORED:
+            self._delays.pop(job.resource, None)
+            # After a reply of 0, the next claim finds out whether the completion is still pending.
+            job.finished = job.finished or reply == 1 and task.done.generation == job.generation
+            job.steps += 1
+            job.pause = job.retry_at = 0.0
+        elif verdict is Verdict.DECLINED:
+            self._declined(job, task)
+        elif error is not None:
+            self._failed(job, task, error, reply if counted else None)
+        job.task = None
+
+    def _declined(self, job: Job, task: Task) -> None:
+        if job.generation is None or job.insists and task.handler is not None:
+            self._delay(job.resource)  # each claim costs two log entries
+        job.types, job.obstacle = job.types or ("",), "an older record has another type"
+        job.finished = not job.insists
+
+    def _failed(self, job: Job, task: Task, error: BaseException, reply: Any) -> None:
+        if reply is not None and replies.text(reply[0]) == "dead":
+            self._delays.pop(job.resource, None)
+            dead = _dead_letter(job, task.done.generation, describe(error))
+            dead.__cause__ = error
+            if job.split or task.done.generation == job.generation:
+                job.dead = dead
+            job.fail(dead)
+            job.steps += 1
+            job.finished = task.done.generation == job.generation
+            return
+        if reply is None:
+            until = self._delay(job.resource, DELAYS[-1] if isinstance(error, PermanentError) else None)
+        elif isinstance(error, UnknownFieldError):
+            until = self._delay(job.resource, reply[2] / 1000 + HEAD_START)
+        else:
+            until = now() + reply[2] / 1000
+        job.due = job.retry_at = until
+        job.fail(error)
+        job.obstacle = f"the last attempt failed with {describe(error)}"
+        job.finished = job.generation is None
+
+    def _claimed(self, job: Job, lease: Lease, reply: Any) -> None:
+        if isinstance(reply, Exception):
+            if not self._support.rejects(reply):
+                self._refused(job, reply)
+        elif (status := replies.text(reply[0])) == "claimed":
+            _, generation, token, modified, payload, kind, attempts, crashes = reply
+            done = Completion(job.resource, generation, modified, payload, token)
+            handler = job.choose(generation, replies.text(kind))
+            _begin(job, Task(done, lease, handler, job.alone or crashes >= SUSPECT_CRASHES, attempts))
+        elif status == "busy":
+            _, generation, state, kind, retry_ms, error = reply
+            _wait(job, generation, replies.text(state), replies.text(kind), retry_ms / 1000, replies.text(error))
+        else:
+            if status == "dead":
+                job.dead = _dead_letter(job, reply[1], replies.text(reply[2]))
+                job.fail(job.dead)
+            job.finished = True
+        job.claiming = False
+
+    def _refused(self, job: Job, reply: Exception) -> None:
+        job.fail(reply)
+        job.due = now() + LONGEST_POLL
+        if job.generation is None:
+            self._delay(job.resource)  # the takeover finds it again at each poll
+            job.finished = True
+
+    def _elect(self, jobs: List[Job]) -> None:
+        """Claims completions with the commands of earlier releases."""
+        kinds: Dict[Job, Dict[int, str]] = {}
+        for job, info in zip(jobs, self._session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
+            if isinstance(info, Exception):
+                self._refused(job, info)
+            elif known := _electable(job, [replies.mapping(each) for each in replies.mapping(info)["completions"]]):
+                kinds[job] = known
+                continue
+            job.claiming = False
+        if not kinds:
+            return
+        self._announce(list(kinds))
+        found, lease = self._session.acquire_all(
+            lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])
+        for (job, known), reply in zip(kinds.items(), found):
+            if isinstance(reply, Exception):
+                self._refused(job, reply)
+            elif reply is None:
+                _wait(job, next(iter(known)), "executing", "", 0, "")
+            else:
+                modified, generation, token, payload = reply
+                done = Completion(job.resource, generation, modified, payload, token)
+                task = Task(done, lease, job.choose(generation, known.get(generation, "")), job.alone)
+                if generation not in known:  # its type is unknown
+                    task.finish(Verdict.RETURNED)
+                _begin(job, task)
+            job.claiming = False
+
+
+def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, str]]:
+    """Returns the types of the waiting generations if the job can claim the oldest."""
+    known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
+    oldest = next(iter(known), 0)
+    if not waiting or job.generation is not None and oldest > job.generation:
+        job.finished = True
+    elif (executor := replies.text(waiting[0]["executor"])) not in ("", job.owner):
+        _wait(job, oldest, "executing", "", 0, "")
+    elif not executor and job.choose(oldest, known[oldest]) is None:
+        _wait(job, oldest, "ready", known[oldest], 0, "")
+    else:
+        return known
+    return None
+
+
+def _report(job: Job, task: Task, retries: Optional[Retries]) -> Command:
+    """:param retries: None if the cluster does not count attempts"""
+    verdict, error, _ = task.results[0]
+    if verdict is Verdict.STORED:
+        job.executed = task.done.generation
+        return b"REF.DONE", job.resource, task.done.token
+    if verdict is not Verdict.FAILED or retries is None:
+        return "REF.YIELD", job.resource, task.done.token
+    assert error is not None
+    return "REF.FAIL", job.resource, task.done.token, describe(error).encode(), "MAXATTEMPTS", retries.limit(task)
+
+
+def describe(error: BaseException) -> str:
+    """Returns the class and the message of any exception, as valid UTF-8."""
+    text = traceback.format_exception_only(type(error), error)[0].strip()
+    return text.encode("utf-8", "backslashreplace")[:LONGEST_ERROR].decode("utf-8", "ignore")
+
+
+def _claim(job: Job, lease: Lease) -> Command:
+    until = () if job.generation is None else ("UNTIL", job.generation)
+    types = [word for kind in job.types for word in ("TYPE", replies.payload(kind))]
+    return ("REF.CLAIM", job.resource, job.owner, "SESSION", lease.id, *until, *types)
+
+
+def _begin(job: Job, task: Task) -> None:
+    if task.done.generation == job.executed:  # the claim was lost before the acknowledgement
+        task.finish(Verdict.STORED)
+    job.retry_at = 0.0
+    job.task = task
+
+
+def _wait(job: Job, generation: int, state: str, kind: str, retry: float, error: str) -> None:
+    """Records that the oldest completion cannot be claimed."""
+    if generation != job.head:
+        job.head, job.pause, job.steps = generation, 0.0, job.steps + bool(job.head)
+    foreign = state == "ready" and job.choose(generation, kind) is None
+    if state == "ready" and not foreign and job.types and kind not in job.types:
+        job.types += (kind,)
+        return
+    if job.generation is None or not job.insists and (foreign or job.private and generation == job.generation):
+        job.finished = True
+        return
+    job.pause = min(max(2 * job.pause, FIRST_POLL), LONGEST_FLUSH_POLL if job.watched(now()) else LONGEST_POLL)
+    job.retry_at = now() + retry if state == "backoff" else 0.0
+    job.due = job.retry_at or now() + job.pause
+    if foreign:
+        job.obstacle = f"an older record has the type {kind!r}"
+    else:
+        job.obstacle = f"the last attempt failed with {error}" if state == "backoff" else "another executor holds it"
+
+
+def _dead_letter(job: Job, generation: int, error: str) -> DeadLetterError:
+    return DeadLetterError(f"generation {generation} of {job.resource} is a dead letter: {error}")

@@ -1,0 +1,199 @@
+"""Flushes all caches and aggregators when the program, or a worker that a framework has forked, exits normally."""
+
+import atexit
+import importlib
+import logging
+import os
+import sys
+import threading
+import weakref
+from contextlib import suppress
+from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol, cast
+
+from ..runtime import forks, pools
+from .session import Session
+
+logger = logging.getLogger("phonond")
+
+# multiprocessing runs finalizers with higher priorities first. Its queues, which execute may use, close at 10.
+FINALIZER_PRIORITY = 100
+
+# These packages end their children with os._exit, which skips atexit.
+EXITING_DIRECTLY = "billiard", "rq"
+
+# How many lost updates are named in the log.
+LOGGED_LOSSES = 20
+
+
+class Outbox(Protocol):
+    def flush_caches(self) -> None:
+        """Flushes, and leaves the process usable."""
+
+    def unmerged(self) -> List[str]:
+        """Returns the resources of the updates that are not in the cluster."""
+
+
+class Process(Protocol):
+    @property
+    def _outbox(self) -> Outbox: ...
+    def close(self) -> None: ...
+
+
+class Aggregator(Protocol):
+    name: str
+
+    def _exit(self, close: bool) -> None:
+        """Flushes, and closes if close is set."""
+
+    def _unsent(self) -> bool:
+        """Whether it holds events that are not in the cluster."""
+
+
+_aggregators: Dict[Aggregator, None] = {}
+_sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
+_checked_pid = 0
+_os_exit: Optional[Callable[[int], NoReturn]] = None  # the function that _exit has replaced
+_ending = False
+_c_handler: Any = None  # keeps the callback alive
+
+
+def watch(session: Session) -> None:
+    _sessions.add(session)
+
+
+def watch_aggregator(aggregator: Aggregator) -> None:
+    _aggregators[aggregator] = None
+
+
+def forget_aggregator(aggregator: Aggregator) -> None:
+    _aggregators.pop(aggregator, None)
+
+
+def watch_child() -> None:
+    """Registers the flush in a child that skips atexit.
+
+    A child of multiprocessing drops all finalizers when it starts, so call this on every use.
+    """
+    global _checked_pid, _os_exit
+    if _os_exit is None and any(name in sys.modules for name in EXITING_DIRECTLY):
+        _os_exit, os._exit = os._exit, _exit
+    if _checked_pid == os.getpid():
+        return
+    if "celery.worker" in sys.modules:
+        # The signal comes before the child reports its end, which its parent answers with SIGTERM.
+        importlib.import_module("celery.signals").worker_process_shutdown.connect(_end_celery_child)
+        _checked_pid = os.getpid()
+    if forks.uwsgi_worker_id():
+        _watch_uwsgi_worker()
+        _checked_pid = os.getpid()
+    if "multiprocessing.util" in sys.modules:
+        import multiprocessing.util
+        if multiprocessing.parent_process() is not None:
+            multiprocessing.util.Finalize(None, _end_child, exitpriority=FINALIZER_PRIORITY)
+            pools.exit_on_sigterm(on_timeout=_log_losses)
+            _checked_pid = os.getpid()
+
+
+def _watch_uwsgi_worker() -> None:
+    """Registers the flush with C's exit, which calls the latest handler first.
+
+    uWSGI runs Python's atexit in such a handler too. With lazy-apps, OpenSSL's runs earlier, so a flush would crash.
+    """
+    global _c_handler
+    import ctypes
+    _c_handler = ctypes.CFUNCTYPE(None, ctypes.c_void_p)(lambda _: _end())
+    register = getattr(ctypes.CDLL(None), "__cxa_atexit", None)
+    if register is not None:
+        register(_c_handler, None, None)
+
+
+def _exit(status: int) -> NoReturn:
+    """Replaces os._exit, because RQ has no hook for the end of a job's process. Other callers still exit at once."""
+    global _ending
+    assert _os_exit is not None
+    try:
+        if sys._getframe(1).f_globals.get("__name__", "").partition(".")[0] in EXITING_DIRECTLY:
+            again, _ending = _ending, True
+            _log_losses() if again else _end()  # a second call comes from a signal handler
+    finally:
+        _os_exit(status)
+
+
+def _end_celery_child(**_: Any) -> None:
+    _end()
+
+
+def _end_child() -> None:
+    """Finalizers run before Python joins the application's threads, which may still add updates or need their locks."""
+    if not _application_threads():
+        return _end()
+    _end(close=False)
+    with suppress(RuntimeError):  # Python may refuse to start threads at this point
+        threading.Thread(target=_end_after_threads, name="phonond exit", daemon=False).start()
+
+
+def _end_after_threads() -> None:
+    while threads := _application_threads():
+        threads[0].join()
+    _end()
+
+
+def _application_threads() -> List[threading.Thread]:
+    return [each for each in threading.enumerate()
+            if not each.daemon and each not in (threading.current_thread(), threading.main_thread())]
+
+
+@atexit.register
+def _end(close: bool = True) -> None:
+    forks.check()
+    try:
+        for session in list(_sessions):
+            _end_session(session, close)
+
+        # Flush all aggregators first: storing one must not delay the flush of another.
+        _end_aggregators(close=False)
+        if close:
+            _end_aggregators(close=True)
+    finally:  # also after a signal
+        _log_losses()
+
+
+def _process_of(session: Session) -> Optional[Process]:
+    """Returns None if the Process was garbage-collected."""
+    return cast(Optional[Process], session.owner())
+
+
+def _end_session(session: Session, close: bool) -> None:
+    process = _process_of(session)
+    try:
+        if close:
+            if process is not None:
+                process.close()
+            session.close()
+        elif process is not None:
+            process._outbox.flush_caches()
+    except Exception as error:
+        logger.error("failed to flush updates at exit: %r", error)
+
+
+def _end_aggregators(close: bool) -> None:
+    for aggregator in list(_aggregators):
+        try:
+            if not close or not aggregator._unsent():
+                aggregator._exit(close)
+        except Exception as error:
+            logger.error("failed to close the aggregator %s at exit: %r", aggregator.name, error)
+
+
+def _log_losses() -> None:
+    for aggregator in list(_aggregators):
+        if aggregator._unsent():
+            logger.error("exiting with unsent events of the aggregator %s, which are lost unless they have a source",
+                         aggregator.name)
+    for session in list(_sessions):
+        process = _process_of(session)
+        lost = [] if process is None else process._outbox.unmerged()
+        if lost:
+            more = f" and {len(lost) - LOGGED_LOSSES} more" if len(lost) > LOGGED_LOSSES else ""
+            logger.error("exiting with %d unmerged updates, which are lost: %s%s",
+                         len(lost), ", ".join(lost[:LOGGED_LOSSES]), more)

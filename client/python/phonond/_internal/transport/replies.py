@@ -1,0 +1,34 @@
+"""Converts RESP replies to Python values."""
+
+from typing import Any, Dict, List, Optional, Union
+
+from ...exceptions import PhononError
+
+
+def text(value: Any) -> str:
+    """Returns a string, whether redis-py decodes replies or not."""
+    if isinstance(value, bytes):
+        return value.decode("utf-8", "surrogateescape")
+    if not isinstance(value, str):
+        raise PhononError(f"unexpected reply {value!r}: is this a phonond node?")
+    return value
+
+
+def payload(value: Union[bytes, str, None]) -> Optional[bytes]:
+    """Returns the bytes of a value, whether redis-py decodes replies or not."""
+    return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
+
+
+def numbers(reply: Any) -> List[int]:
+    if not isinstance(reply, list) or not all(isinstance(each, int) for each in reply):
+        raise PhononError(f"unexpected reply {reply!r}: is this a phonond node?")
+    return reply
+
+
+def mapping(reply: Any) -> Dict[str, Any]:
+    """Returns a map reply as a dict. In RESP2 it arrives as a flat list of names and values."""
+    if isinstance(reply, list):
+        reply = dict(zip(reply[::2], reply[1::2]))
+    if not isinstance(reply, dict):
+        raise PhononError(f"unexpected reply {reply!r}: is this a phonond node?")
+    return {text(name).replace("-", "_"): value for name, value in reply.items()}

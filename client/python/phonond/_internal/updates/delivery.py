@@ -1,0 +1,192 @@
+"""Delivery tracks the progress of merging one update into its record.
+
+An interrupt can abort a call anywhere. So each fact is recorded by a single assignment before the request that depends
+on it is sent, and every step is idempotent. The next holder of the mutex resumes from the recorded state.
+"""
+
+import copy
+import enum
+import os
+import threading
+import time
+from typing import Any, Dict, List, Optional, Protocol, Sequence
+
+from ...exceptions import LostError
+from ...reference import Reference
+from ..jobs.job import Handler, Job
+from ..jobs.scheduler import Scheduler
+from ..records.payloads import Record
+from ..records.records import AUXILIARY_SUFFIXES, ESCAPE, Classes
+from ..runtime.claims import Mutex
+from ..sessions.session import Session
+
+
+class Goal(enum.Enum):
+    """What a flush waits for."""
+
+    TRY = enum.auto()  # one attempt to merge the updates that no other thread is working on
+    MERGE = enum.auto()  # until all are merged
+    ATTEMPT = enum.auto()  # also for one attempt to store each record that can be claimed at once
+    CLOSE = enum.auto()  # also for other executors and short backoffs
+    STORE = enum.auto()  # also for long backoffs
+
+
+class Outcome(enum.Enum):
+    MERGED = enum.auto()
+    UNKNOWN = enum.auto()  # the receipt may have expired, so the update must not be sent again
+    WITHDRAWN = enum.auto()  # the update must not be merged; its reference must still be released
+
+
+class Change(Record, Protocol):
+    """An Update on its way into the cluster."""
+
+    soft_session: float
+    hard_session: float
+    _touched: float
+    _pid: int
+    _block: bool
+    _forced: bool
+
+    # When it is flushed
+    def is_expired(self) -> bool: ...
+    def end_session(self) -> None: ...
+    def _ends_itself(self) -> bool: ...
+
+    # How it is merged
+    def _is_empty(self) -> bool: ...
+    def _max_age_ms(self) -> int: ...
+    def _complete_option(self) -> List[str]: ...
+
+    # Who executes its record
+    def _register(self, classes: Optional[Classes]) -> None: ...
+    def _handler(self) -> Handler: ...
+    def _select_older(self, kind: str) -> Optional[Handler]: ...
+
+
+class Sender(Protocol):
+    """Tracks and flushes the deliveries of a process. Outbox implements it."""
+
+    session: Session
+    scheduler: Scheduler
+    recover: bool
+
+    def add(self, delivery: "Delivery") -> None: ...
+    def activate(self, delivery: "Delivery") -> None: ...
+    def flush(self, deliveries: Sequence["Delivery"], goal: Goal) -> "Failures": ...
+
+
+class Cache(Protocol):
+    """The part of LruCache that a flush calls back."""
+
+    _mu: "threading.RLock"
+
+    def _share_flush(self, deliveries: Sequence["Delivery"]) -> None: ...
+    def _remove(self, delivery: "Delivery") -> None: ...
+    def _report(self, delivery: "Delivery", error: BaseException) -> None: ...
+
+
+class Delivery:
+    def __init__(self, update: Change, outbox: Sender) -> None:
+        self.update = update
+        self.outbox = outbox
+        self.pid = update._pid
+        self.mutex = Mutex()
+        self.cache: Optional[Cache] = None
+        self.key: Any = None  # the cache key
+        self.resource: str = ""  # set by prepare
+        self.acquiring = False  # whether a thread is acquiring the reference without the mutex, so that set can go on
+        self.reference: Optional[Reference] = None  # its owner name is the idempotency key of the merge
+        self.encoded = b""  # the update's encoding, fixed while it is frozen
+        self.empty = False  # whether it holds no change, so that only its reference is released
+        self.snapshot: Optional[Dict[str, Any]] = None  # the encoded state, if the update was forced to expire
+        self.split = False  # whether the last attempt had the option SPLIT
+        # The earliest time at which an attempt with unknown outcome may have been applied; None if there is none.
+        self.in_doubt_since: Optional[float] = None
+        self.fallback = False  # whether the attempt used the MULTI fallback instead of REF.MERGE
+        self.outcome: Optional[Outcome] = None
+        self.released: bool = False  # whether the cluster has released the reference
+        self.job: Optional[Job] = None  # set if the released reference was the last one
+        self.known_failures = 0  # those of a job that an earlier delivery has created, before this one shared it
+        self.size = 0  # an estimate of the encoding's size
+        self.finished = False  # whether only the job, if any, remains
+        self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
+        self.retry_at = 0.0  # no background retry before this time
+        self.reported: Optional[BaseException] = None  # the last error given to the cache's on_error
+        self.raised = False  # whether its error has been raised to a caller
+        self.expiry_raised = False  # whether a caller has been told that a receipt has expired, since its own did
+
+    @property
+    def frozen(self) -> bool:
+        """Whether the update may already be merged. If so, neither it nor its owner name may change."""
+        return self.outcome is None and self.in_doubt_since is not None
+
+    def check_process(self) -> None:
+        if self.pid != os.getpid():
+            raise LostError(f"{self.update.resource_id} belongs to the parent process and cannot be used after fork")
+
+    def prepare(self) -> Reference:
+        """Returns the reference, creating it if needed, without acquiring it."""
+        if self.reference is None or self.reference.released and not self.frozen:
+            self.check_process()
+            self.resource = self.update.resource_id
+            self.outbox.session.client.check_key(self.resource)
+            self.outbox.add(self)
+            self.reference = Reference.prepared(self.outbox.session, self.resource)
+        return self.reference
+
+    def escape(self) -> bool:
+        """Renames a resource whose keys belong to different groups. Returns False if that cannot help."""
+        if self.frozen or self.reference is None or not self.resource.endswith(AUXILIARY_SUFFIXES):
+            return False
+        self.update.resource_id = self.resource + ESCAPE
+        self.reference = None
+        return True
+
+    def await_acquisition(self) -> None:
+        while self.acquiring:
+            time.sleep(0.001)
+
+    def encode(self) -> None:
+        """Captures the change that the next attempt merges."""
+        self.empty = self.update._is_empty()
+        self.encoded = b"" if self.empty else self.update._to_payload()
+        if self.update._forced:
+            self.snapshot = copy.deepcopy(self.update.__getstate__())
+
+    def pinned(self) -> bool:
+        """Whether the takeover could not execute the record as this update would."""
+        return not self.outbox.recover or self.update._has_local_attributes()
+
+    def move_to(self, outbox: Sender) -> None:
+        """Moves the delivery to another Process. It keeps its owner name, and thus any receipt."""
+        if self.reference is not None:
+            self.reference.session = outbox.session
+        outbox.add(self)
+        self.outbox = outbox
+
+    def withdraw(self) -> None:
+        """Abandons the update, unless it may already be merged."""
+        if self.outcome is None and not self.frozen:
+            self.outbox.activate(self)
+            self.outcome = Outcome.WITHDRAWN
+
+    def record_release(self, reply: Any) -> None:
+        """Records a reply of REF.RELEASE."""
+        assert self.reference is not None
+        reference, update = self.reference, self.update
+        merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
+        job = Job.after_release(reference.resource, reference.owner, reply,
+                                reference.held.lease if reference.held else None, update._select_older,
+                                update._handler() if merged else None)
+        if job is None and self.split and reply is not None:  # it has still ended the generation before its own
+            job = Job(reference.resource, reference.owner, update._select_older)
+            job.generation, job.types = reply[3] - 1, ("",)
+        if job is not None:
+            job.origin, job.insists, job.split = self, merged, self.split
+            if job.types:
+                job.types += (update._kind().type,)
+        self.job = job
+        self.released = True
+
+
+Failures = Dict[Delivery, BaseException]

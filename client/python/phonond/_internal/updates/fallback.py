@@ -1,0 +1,66 @@
+"""Emulates REF.MERGE with WATCH and MULTI, for clusters that lack it. The receipt is a key with a TTL."""
+
+import re
+from typing import Any, Callable, Optional, Sequence
+
+import redis
+
+from ...client import Client
+from ...reference import Reference
+from ..transport.link import TRANSIENT, checked
+
+RECEIPT_MS = 600_000
+
+
+def receipt(reference: Reference) -> str:
+    """Returns the receipt key, hash-tagged into the resource's group, or "" if the name cannot be used as a tag."""
+    name = reference.resource
+    tagged = re.match(r"[^{]*\{[^}]+\}", name) is not None
+    if not tagged and "}" in name:
+        return ""
+    return f"phonon_{name if tagged else '{' + name + '}'}.receipt.{reference.owner}"
+
+
+def merge(
+    client: Client, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
+) -> Any:
+    """Makes one attempt, and returns what REF.MERGE would: a reply or an exception.
+
+    If there is no receipt key, or the user may not access it, "noref" reports a receipt lifetime of 0, so a lost reply
+    results in an unknown outcome.
+
+    :param change: maps the stored payload to the new one. If it returns None, so does merge.
+    """
+    resource, owner, key = reference.resource, reference.owner, receipt(reference)
+    nodelist = f"phonon_{resource}.nodelist"
+    try:
+        with client.link() as link:
+            try:
+                # Read the reference before the receipt: if both are missing, no attempt was applied in between.
+                *found, merged = link.pipeline([
+                    ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("GET", key)])
+                if not key or isinstance(merged, redis.exceptions.NoPermissionError):
+                    key, merged = "", None
+                _, held, stored, _ = checked([*found, merged])
+            except redis.ResponseError:
+                link.call("UNWATCH")
+                raise
+            if merged:  # repeating REF.RELEASE gives the last owner the same reply
+                return ["merged", *(link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))[1] or ())]
+            payload = change(stored) if held else None
+            if payload is None:
+                link.call("UNWATCH")
+                return None if held else ["noref", RECEIPT_MS if key else 0]
+            found = link.pipeline([
+                ("MULTI",), ("SET", resource, payload), *([("SET", key, 1, "NX", "PX", RECEIPT_MS)] if key else []),
+                ("REF.TOUCH", resource, owner, "MODIFIED"), ("REF.RELEASE", resource, owner, *options), ("EXEC",)])
+    except (redis.ResponseError, *TRANSIENT) as error:
+        return error
+    result = found[-1]
+    if isinstance(result, redis.exceptions.ExecAbortError):  # the cause is the reply to a queued command
+        return next(each for each in found if isinstance(each, Exception))
+    if result is None:
+        return ["changed", stored]
+    if isinstance(result, Exception):
+        return result
+    return ["merged", *(result[-1] if isinstance(result[-1], list) else ())]

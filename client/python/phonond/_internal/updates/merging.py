@@ -1,0 +1,293 @@
+"""Merges updates into their records exactly once, with pipelined REF.MERGE commands.
+
+REF.MERGE atomically stores a payload, releases the reference and writes a receipt. A retry with the same owner name
+gets the receipt, so after a lost reply the same update is resent until the cluster replies.
+"""
+
+import hashlib
+import logging
+from typing import Any, Dict, List, Optional, Sequence, Tuple
+
+from ...exceptions import (
+    BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
+from ...reference import acquire_all
+from ..jobs.scheduler import Scheduler
+from ..records import payloads
+from ..runtime.clock import Backoff, now, valid_for
+from ..sessions.owners import new_owner
+from ..sessions.session import Session
+from ..transport import replies
+from ..transport.link import TRANSIENT, Command, unsupported
+from . import fallback
+from .delivery import Delivery, Failures, Outcome
+from .recordlocks import locked
+
+logger = logging.getLogger("phonond")
+
+# Maximum number of deliveries per pipeline.
+BATCH = 1000
+
+# A pipeline is sent once its payloads reach this size, in bytes.
+PIPELINE_BYTES = 2 << 20
+
+# An update that has lost this many races, over at least this many seconds, starts a record of its own. A worker that is
+# farther from the cluster than its rivals might never win.
+MAX_CONFLICTS, CONFLICT_TIME = 3, 1.0
+
+
+def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
+    """Acquires the deliveries' missing references, or raises the first error."""
+    for each in deliveries:
+        each.check_process()
+    backoff = Backoff(session.wait_limit, 0.001, 0.05)
+    while todo := [each for each in deliveries if each.prepare().lost]:
+        failures: Failures = {}
+        with locked(session, todo, failures) as ready:
+            for each, error in zip(ready, _acquire_all(session, ready)):
+                if error is not None:
+                    failures[each] = _typed(each, error)
+        if failures:
+            raise next(iter(failures.values()))
+        if len(ready) < len(todo) and not backoff.sleep():
+            raise NotAcquiredError(f"another client holds {todo[0].update.resource_id}.lock")
+
+
+def _acquire_all(session: Session, deliveries: Sequence[Delivery]) -> List[Optional[Exception]]:
+    """Returns the error of each acquisition. It renames the resources whose keys span groups."""
+    errors = dict(zip(deliveries, acquire_all(session, [each.prepare() for each in deliveries])))
+    renamed = [each for each, error in errors.items() if _spans_groups(error) and each.escape()]
+    if renamed:
+        errors.update(zip(renamed, acquire_all(session, [each.prepare() for each in renamed])))
+    return [errors[each] for each in deliveries]
+
+
+def _spans_groups(error: Optional[Exception]) -> bool:
+    return error is not None and (str(error).startswith("CROSSSLOT") or "CrossSlot" in type(error).__name__)
+
+
+class Batch:
+    """Merges deliveries whose mutexes the caller holds.
+
+    Errors that affect one delivery are recorded in failures. Cluster-wide errors are raised.
+    """
+
+    def __init__(self, session: Session, scheduler: Scheduler, failures: Failures) -> None:
+        self._session = session
+        self._support = scheduler.support
+        self._executor = scheduler.executor
+        self._client = session.client
+        self._failures = failures
+        self._stored: Dict[Delivery, Tuple[Optional[bytes], str]] = {}  # the records as last seen, with their types
+        self._queued: Dict[Delivery, bool] = {}  # whether that record is a completion, into which the update coalesces
+        self._conflicts: Dict[Delivery, List[float]] = {}  # when each was told of a changed record
+        self._transient: Optional[Exception] = None
+        # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
+        # disconnects a client with too many unread replies.
+        self._window = BATCH
+
+    def run(self, deliveries: Sequence[Delivery]) -> None:
+        outage, conflicts = Backoff(self._client.timeout), Backoff(self._session.wait_limit, 0.001, 0.05)
+        for each in deliveries:
+            try:
+                each.check_process()
+                if not each.frozen:
+                    each.encode()
+                self._session.remember(each.prepare().owner)  # the delivery may come from a closed Process
+            except ReentrantCallError:
+                raise
+            except Exception as error:
+                self._failures[each] = error
+        while todo := self._pending(deliveries):
+            self._transient = None
+            with locked(self._session, todo, self._failures) as ready:
+                for _ in range(2):  # the first attempt assumes that there is no record yet
+                    if self._transient is None:
+                        self._attempt(self._pending(ready))
+            left = self._pending(todo)
+            if len(left) < len(todo):
+                outage.reset()
+                conflicts.reset()
+            elif self._transient is not None:
+                if not outage.sleep():
+                    raise self._transient
+            elif not conflicts.sleep():
+                for each in left:
+                    name = each.update.resource_id
+                    self._failures[each] = (NotAppliedError(f"too many merge conflicts on {name}") if each in ready
+                                            else NotAcquiredError(f"another client holds {name}.lock"))
+
+    def _pending(self, deliveries: Sequence[Delivery]) -> List[Delivery]:
+        return [each for each in deliveries if each.outcome is None and each not in self._failures]
+
+    def _attempt(self, deliveries: List[Delivery]) -> None:
+        if not deliveries:
+            return
+        self._acquire(deliveries)
+        resource = deliveries[0].resource
+        has_merge = self._probe(resource)
+        has_jobs = has_merge and self._support.available(resource)
+        pipeline: List[Tuple[Delivery, Command]] = []
+        size, room = 0, self._executor.room()
+        for each in self._pending(deliveries):
+            if self._transient is not None:
+                return
+            if each.empty:
+                pipeline.append((each, ("REF.RELEASE", each.resource, each.prepare().owner,
+                                        *each.update._complete_option())))
+            elif each.fallback if each.frozen else not has_merge:
+                self._transact(each)
+            elif command := self._command(each, has_jobs, room > 0):
+                pipeline.append((each, command))
+                size, room = size + len(command[4]), room - 1
+            if size >= PIPELINE_BYTES or len(pipeline) >= self._window:
+                self._send(pipeline)
+                pipeline, size = [], 0
+        self._send(pipeline)
+
+    def _command(self, delivery: Delivery, has_jobs: bool, may_claim: bool) -> Optional[Command]:
+        """Returns the REF.MERGE for a delivery, or None after recording a failure."""
+        stored, kind = self._stored.get(delivery, (None, ""))
+        update, split = delivery.update, False
+        coalesces = has_jobs and not (update.pickled or update._writes_itself()) and self._support.may_coalesce()
+        unconditional = coalesces and self._support.coalesces
+        payload = self._payload(delivery, stored, kind)
+        if payload is not None and unconditional and self._starves(delivery):
+            payload, split = self._payload(delivery, None), True
+        if payload is None:
+            too_large = isinstance(self._failures[delivery], TooLargeError) and stored is not None and (
+                len(delivery.encoded) <= self._client._accepted_size)
+            if not (has_jobs and (too_large or isinstance(self._failures[delivery], payloads.UnmergeableError))):
+                return None
+            logger.warning("starting a new generation: %s", self._failures.pop(delivery))
+            payload, split = delivery.encoded, True
+        delivery.split = split or delivery.split and delivery.frozen
+        options: List[Any] = [*update._kind().type_option, *update._complete_option()]
+        if has_jobs:
+            options += b"MAXAGE", update._max_age_ms()
+            if not may_claim:
+                options.append(b"NOCLAIM")
+            if split:
+                options.append(b"SPLIT")
+            if coalesces:
+                options.append(b"COALESCE")
+        digest = "*" if split and unconditional else "" if stored is None else hashlib.sha256(stored).hexdigest()
+        return (b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload, *options)
+
+    def _starves(self, delivery: Delivery) -> bool:
+        seen = self._conflicts.get(delivery, [])  # the first only reveals that there is a record
+        return len(seen) > MAX_CONFLICTS and now() - seen[0] >= CONFLICT_TIME
+
+    def _acquire(self, deliveries: List[Delivery]) -> None:
+        """Acquires missing references. A frozen update's receipt may have expired, so it needs a "noref" first."""
+        missing = [each for each in deliveries if (ref := each.prepare()).missing or not each.frozen and ref.lost]
+        for each, error in zip(missing, _acquire_all(self._session, missing)):
+            if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
+                self._failures[each] = _typed(each, error)
+
+    def _probe(self, resource: str) -> bool:
+        """Returns whether REF.MERGE is available. The probe uses a random owner, so it has no effect."""
+        if self._client.has_merge:
+            return True
+        reply, = self._client.persist_all([("REF.MERGE", resource, new_owner("probe"), "", "")])
+        if not isinstance(reply, Exception):
+            self._client.has_merge = True
+        return not unsupported(reply)
+
+    def _payload(self, delivery: Delivery, stored: Optional[bytes], kind: str = "") -> Optional[bytes]:
+        """Returns the stored record with the update merged in, or None after recording a failure."""
+        try:
+            own, queued = delivery.encoded, self._queued.get(delivery, False)
+            payload = own if stored is None else payloads.merged(delivery.update, own, stored, kind, queued)
+            self._client.check_size(delivery.resource, len(payload))
+            return payload
+        except ReentrantCallError:
+            raise
+        except Exception as error:
+            self._failures[delivery] = error
+            return None
+
+    def _send(self, pipeline: List[Tuple[Delivery, Command]]) -> None:
+        if not pipeline:
+            return
+        try:
+            with self._client.link() as link:
+                sent = now()
+                earlier = [_freeze(each, sent, False) for each, _ in pipeline]
+                found = link.pipeline([command for _, command in pipeline])
+        except NotAppliedError as error:  # no node accepts a connection
+            self._transient = error
+            return
+        if isinstance(found[-1], UnknownOutcomeError):
+            self._window = max(self._window // 4, 1)
+        for (each, command), before, reply in zip(pipeline, earlier, found):
+            if each.empty and not isinstance(reply, Exception):
+                reply = ["merged", *(reply or ())]
+            elif command[-1] == b"COALESCE" and self._support.rejects_coalescing(reply):
+                reply = NotAppliedError(f"the cluster does not coalesce records: {reply}")
+            elif isinstance(reply, Exception) and b"MAXAGE" in command[5:]:
+                self._support.rejects(reply)
+            self._handle(each, before, sent, reply)
+
+    def _transact(self, delivery: Delivery) -> None:
+        before, sent = delivery.in_doubt_since, now()
+
+        def payload(stored: Optional[bytes]) -> Optional[bytes]:
+            result = self._payload(delivery, replies.payload(stored))
+            if result is not None:
+                _freeze(delivery, sent, True)
+            return result
+        reply = fallback.merge(self._client, delivery.prepare(), payload, delivery.update._complete_option())
+        if reply is not None:
+            self._handle(delivery, before, sent, reply)
+
+    def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
+        """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
+        if isinstance(reply, Exception):
+            if not isinstance(reply, UnknownOutcomeError):
+                delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
+            if isinstance(reply, TRANSIENT) or unsupported(reply) and "permission" not in str(reply):
+                self._transient = reply
+            else:
+                self._failures[delivery] = _typed(delivery, reply)
+            return
+        status = replies.text(reply[0])
+        if status == "merged":
+            delivery.record_release(reply[1:] or None)
+            delivery.outcome = Outcome.MERGED
+            return
+        if status == "noref" and before is not None and now() - before >= valid_for(reply[1] / 1000):
+            delivery.outcome = Outcome.UNKNOWN
+            self._failures[delivery] = expired(delivery)
+            return
+        # Not merged yet. An earlier attempt may still arrive, but its receipt would be newer than this request.
+        delivery.in_doubt_since = None if before is None else sent
+        if status == "noref":
+            delivery.prepare().missing = True
+        else:
+            self._conflicts.setdefault(delivery, []).append(now())
+            self._queued[delivery] = len(reply) > 3
+            self._stored[delivery] = replies.payload(reply[1]), replies.text(reply[2]) if len(reply) > 2 else ""
+
+
+def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:
+    """Records an attempt before it is sent, and returns the previous in_doubt_since."""
+    before = delivery.in_doubt_since
+    delivery.outbox.activate(delivery)
+    delivery.prepare().missing = False
+    if before is None:
+        delivery.fallback = transaction
+        delivery.in_doubt_since = sent
+    return before
+
+
+def _typed(delivery: Delivery, reply: Exception) -> Exception:
+    if not str(reply).startswith("too many generations") or delivery.frozen:
+        return reply
+    error = BackPressureError(f"{delivery.resource} takes no updates until its older records are stored: {reply}")
+    error.__cause__ = reply
+    return error
+
+
+def expired(delivery: Delivery) -> UnknownOutcomeError:
+    return UnknownOutcomeError(
+        f"{delivery.update.resource_id} may have been merged, but its receipt has expired: not retrying")
