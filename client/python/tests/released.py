@@ -58,15 +58,28 @@ def number(name: str) -> str:
     return next((release for release, commit in COMMITS.items() if commit == name), name)
 
 
-def export(release: str, directory: Path) -> Path:
-    """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
-    command = ["git", "archive", COMMITS[release], "client/python/tests", "docs", "README.md"]
+class MissingHistoryError(Exception):
+    """The checkout lacks the commit of a release."""
+
+
+def extract(release: str, directory: Path, *paths: str) -> None:
+    """Writes files of a release into a directory."""
+    command = ["git", "archive", COMMITS[release], *paths]
     try:
         archive = subprocess.run(command, cwd=CHECKOUT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
-        sys.exit(f"cannot read release {release} from git history, so its tests did not run: use a full clone, or run "
-                 f"git fetch --unshallow\n{getattr(error, 'stderr', b'').decode().strip() or error}")
+        raise MissingHistoryError(
+            f"cannot read release {release} from git history, so its tests did not run: use a full clone, or run "
+            f"git fetch --unshallow\n{getattr(error, 'stderr', b'').decode().strip() or error}") from error
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+
+
+def export(release: str, directory: Path) -> Path:
+    """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
+    try:
+        extract(release, directory, "client/python/tests", "docs", "README.md")
+    except MissingHistoryError as error:
+        sys.exit(str(error))
     package = directory / "client" / "python"
     (package / "tests" / "test_style.py").unlink()  # it runs the linters, not the package
     (package / "tests" / "test_package.py").unlink(missing_ok=True)  # it checks the metadata of its own checkout
