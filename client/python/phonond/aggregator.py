@@ -159,7 +159,8 @@ class Aggregator:
     def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]]) -> Tuple[_Rows, int]:
         checked, size = [], 0
         for key, values in rows.items() if isinstance(rows, Mapping) else rows:
-            (key, key_size), (row, row_size) = check_key(key), self._schema.check(values)
+            key, key_size = check_key(key)
+            row, row_size = self._schema.check(values)
             checked.append((key, row))
             size += key_size + row_size + len(row)
             if len(checked) > self._sender.batch_rows or size > 4 * BATCH_BYTES:
@@ -221,12 +222,12 @@ class Aggregator:
         counted = self._resume(source).counted
         return None if counted is None else position_of(counted)
 
-    def _resume(self, name: str) -> _Source:
-        encoded, backoff = label("a source", name), Backoff(self.client.timeout, first=0.01, longest=0.2)
+    def _read_position(self, name: str, encoded: bytes) -> bytes:
+        """Returns a source's position in the cluster, which is empty for a new source."""
+        backoff = Backoff(self.client.timeout, first=0.01, longest=0.2)
         while True:
             try:
-                cell = self._cluster.call("AGG.POSITION", encoded) or b""
-                break
+                return self._cluster.call("AGG.POSITION", encoded) or b""
             except redis.ResponseError as error:
                 if not is_reply(error, "UNCONFIRMED"):
                     raise
@@ -234,12 +235,17 @@ class Aggregator:
                     raise NotAppliedError(
                         f"the position of {name} is unknown until a worker that stores {self.name} has reached the "
                         "database") from error
+
+    def _resume(self, name: str) -> _Source:
+        encoded = label("a source", name)
+        cell = self._read_position(name, encoded)
         known, order = self._sources.get(name), parse_position(cell) if cell else None
         if known is not None:
             if known.chain.lost is None and known.chain.acknowledged == cell:
                 known.last = None
                 return known
-            if known.chain.lost is None and known.counted is not None and (order is None or order < known.counted):
+            rewound = known.counted is not None and (order is None or order < known.counted)
+            if known.chain.lost is None and rewound:
                 known.chain.lose(self.name, cell)
             known.chain.tell()  # a caller that only reports its progress would skip the lost events
         self._sources[name] = source = _Source(Chain("SOURCE", encoded, cell, order))
@@ -286,7 +292,10 @@ class Aggregator:
     def _exit(self, close: bool) -> None:
         if not self._started:  # this process is a child that has not used it
             return
-        self._close(None, patient=False) if close else self.flush()
+        if close:
+            self._close(None, patient=False)
+        else:
+            self.flush()
 
     def _unsent(self) -> bool:
         return self._sender.unsent()

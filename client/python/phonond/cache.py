@@ -86,34 +86,13 @@ class LruCache:
             self._note_forced(key, val)
             outbox.raise_first(self._flush(differences.late_changes(val), Goal.MERGE))
             return None
+
         val._carrier = None
-        backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
-        evicted = False
-        while True:
-            entry = self._entries.get(key)
-            if entry is None:
-                if not evicted:
-                    self._make_room(val)
-                    evicted = True
-                elif self._add(key, val, size):
-                    return True
-            elif entry.outcome is not None:
-                self._remove(entry)
-            elif not self._admits(entry, val, size):
-                failures = self._flush([entry], Goal.MERGE)
-                if entry.outcome is None:
-                    raise NotAppliedError(f"update rejected: the cached update of {key!r} must be merged first, "
-                                          f"which failed: {failures.get(entry)}") from failures.get(entry)
-            elif self._combine(entry, val, size):
-                break
-            elif entry.mutex.taken_by_caller():
-                raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
-            elif entry.frozen and not entry.mutex.taken():
-                failures = self._flush([entry], Goal.TRY)
-                if entry.outcome is None:
-                    outbox.raise_first(failures)
-            elif not backoff.sleep():
-                raise PhononError(f"update rejected: timed out waiting for another thread to release {key!r}")
+        entry = self._add_or_combine(key, val, size)
+        if entry is None:
+            return True
+
+        # The entry now carries the change, so a reference that the update has acquired by itself must be released.
         own = val._delivery
         if own is not None and own is not entry and own.cache is None and own.outcome is None:
             own.withdraw()
@@ -124,6 +103,36 @@ class LruCache:
             return False
         self._flush([entry], Goal.TRY)
         return None
+
+    def _add_or_combine(self, key: Any, val: Update, size: int) -> Optional[Delivery]:
+        """Returns the entry into which it has merged the update, or None if it has added the update."""
+        backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
+        evicted = False
+        while True:
+            entry = self._entries.get(key)
+            if entry is None:
+                if not evicted:
+                    self._make_room(val)
+                    evicted = True
+                elif self._add(key, val, size):
+                    return None
+            elif entry.outcome is not None:
+                self._remove(entry)
+            elif not self._admits(entry, val, size):
+                failures = self._flush([entry], Goal.MERGE)
+                if entry.outcome is None:
+                    raise NotAppliedError(f"update rejected: the cached update of {key!r} must be merged first, "
+                                          f"which failed: {failures.get(entry)}") from failures.get(entry)
+            elif self._combine(entry, val, size):
+                return entry
+            elif entry.mutex.taken_by_caller():
+                raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
+            elif entry.frozen and not entry.mutex.taken():
+                failures = self._flush([entry], Goal.TRY)
+                if entry.outcome is None:
+                    outbox.raise_first(failures)
+            elif not backoff.sleep():
+                raise PhononError(f"update rejected: timed out waiting for another thread to release {key!r}")
 
     def _set_without_waiting(self, key: Any, val: Update) -> Optional[bool]:
         """Like set, for an event loop. Returns None, and does nothing, if set might block."""
@@ -160,12 +169,14 @@ class LruCache:
         """Returns why the cache cannot take a new key, if so."""
         if len(self._entries) >= max(2 * self.max_entries, SMALLEST_LIMIT):
             return "the cache is full, and its updates cannot be merged"
-        # Other records are left to the takeover. execute itself must not wait for the records behind it.
         process = val._process
-        if process._scheduler.overloaded() and runs.current() is None and (
-                not process._outbox.recover or val._has_local_attributes()):
-            return "too many records are waiting for execute"
-        return None
+        if not process._scheduler.overloaded():
+            return None
+        if runs.current() is not None:  # execute itself must not wait for the records behind it
+            return None
+        if process._outbox.recover and not val._has_local_attributes():  # the record can be left to the takeover
+            return None
+        return "too many records are waiting for execute"
 
     def _add(self, key: Any, val: Update, size: int) -> bool:
         """Adds an update. Returns False if another thread added the key first."""
@@ -189,21 +200,26 @@ class LruCache:
                     return False
                 delivery.cache = self
             if not val._kind().background:
-                try:
-                    with suppress(BackPressureError):  # its changes can accumulate in the cache meanwhile
-                        merging.acquire(delivery.outbox.session, [delivery])
-                except Exception:
-                    delivery.withdraw()
-                    self._remove(delivery)
-                    delivery.cache = None
-                    raise
+                self._acquire(delivery)
         delivery.mutex.drop(claim)
+
         if val._kind().background:
             self._upkeep.acquire(delivery)
         self._upkeep.schedule(val)
         if len(self._entries) > self.max_entries:
             self._upkeep.evict()
         return True
+
+    def _acquire(self, entry: Delivery) -> None:
+        """Acquires the reference of a new entry, or removes the entry and raises."""
+        try:
+            with suppress(BackPressureError):  # its changes can accumulate in the cache meanwhile
+                merging.acquire(entry.outbox.session, [entry])
+        except Exception:
+            entry.withdraw()
+            self._remove(entry)
+            entry.cache = None
+            raise
 
     def _admits(self, entry: Delivery, val: Update, size: int) -> bool:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
@@ -265,14 +281,15 @@ class LruCache:
         victims = [each for each in self._victims(len(self) - self.max_entries) if not each.update._ends_itself()]
         for entry, error in self._flush(victims, Goal.TRY).items():
             if entry.outcome is None:
-                if isinstance(error, PhononError) and not isinstance(
-                        error, (BackPressureError, EncodingError, TooLargeError)):
+                concerns_entry = isinstance(error, (BackPressureError, EncodingError, TooLargeError))
+                if isinstance(error, PhononError) and not concerns_entry:
                     raise error  # the cache is full and the cluster is not accepting updates
                 self._mark_recent(entry)
 
     def _victims(self, surplus: int, skip: Collection[Delivery] = ()) -> List[Delivery]:
         """Returns the entries to evict next."""
-        count = min(max(surplus + max(1, int(self.max_entries * EVICTION_FRACTION)), 1), merging.BATCH)
+        headroom = max(1, int(self.max_entries * EVICTION_FRACTION))
+        count = min(max(surplus + headroom, 1), merging.BATCH)
         with self._mu:
             oldest = list(islice(self._entries.values(), count + len(skip)))
         oldest = [each for each in oldest if each not in skip][:count]
@@ -377,8 +394,10 @@ class LruCache:
     def _everything(self, late: List[Delivery]) -> List[Delivery]:
         entries = self._snapshot()
         # Include interrupted updates that belong to no cache: they may hold references to the same records.
-        leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.unstored()
-                   if each.cache is self or each.cache is None and not each.raised and not each.mutex.taken()]
+        leaving = []
+        for box in list(self._outboxes):
+            if not box.session.closed:
+                leaving += [each for each in box.unstored() if each.cache is self or _interrupted_outside_cache(each)]
         return list(dict.fromkeys(leaving + entries + late))
 
     def _late_changes(self, keys: List[Any]) -> Tuple[List[Delivery], Optional[Exception]]:
@@ -449,6 +468,10 @@ class LruCache:
 def _update_of(entry: Delivery) -> Update:
     """A delivery knows its update only as a Change, but a cache accepts nothing but Updates."""
     return cast(Update, entry.update)
+
+
+def _interrupted_outside_cache(delivery: Delivery) -> bool:
+    return delivery.cache is None and not delivery.raised and not delivery.mutex.taken()
 
 
 def _flushed_in_background(update: Update) -> bool:

@@ -83,8 +83,13 @@ class Client:
         self.pipeline_timeout: float = max(reply_timeout, options.get("socket_timeout", 0))
         self._class = SSLConnection if ssl else Connection
         self._options: Dict[str, Any] = {
-            "db": db, "socket_connect_timeout": connect_timeout, "socket_timeout": connect_timeout,
-            "socket_keepalive": True, "socket_keepalive_options": _KEEPALIVE, "retry": Retry(NoBackoff(), 0), **options,
+            "db": db,
+            "socket_connect_timeout": connect_timeout,
+            "socket_timeout": connect_timeout,
+            "socket_keepalive": True,
+            "socket_keepalive_options": _KEEPALIVE,
+            "retry": Retry(NoBackoff(), 0),
+            **options,
         }
         if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
             self._options["protocol"] = 2

@@ -26,6 +26,12 @@ from .semaphore import Semaphore
 MISSED_HEARTBEATS = 5
 
 
+def _ttl_for(heartbeat_interval: Optional[float]) -> float:
+    if heartbeat_interval is None:
+        return DEFAULT_TTL
+    return min(max(MISSED_HEARTBEATS * heartbeat_interval, SHORTEST_TTL), LONGEST_TTL)
+
+
 def _abandon(session: Session) -> None:
     """Finalizes an unreferenced Process. The garbage collector may call it anywhere, so it takes no lock."""
     session.abandoned = True
@@ -74,8 +80,7 @@ class Process:
         elif options:
             raise TypeError(f"{', '.join(options)} cannot be given together with a client")
         if ttl is None:
-            ttl = DEFAULT_TTL if heartbeat_interval is None else min(
-                max(MISSED_HEARTBEATS * heartbeat_interval, SHORTEST_TTL), LONGEST_TTL)
+            ttl = _ttl_for(heartbeat_interval)
         self.client = client
         self.process_ttl, self.session_length = process_ttl, session_length
         self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
@@ -121,14 +126,14 @@ class Process:
         if error is not None:
             raise error
 
+    stop = close  # phonon's name
+
     def unknown(self, clear: bool = False) -> List[Any]:
         """Like LruCache.unknown, for updates that belong to no cache."""
         found = self._outbox.unknown()
         if clear:
             self._outbox.given_up = [each for each in self._outbox.given_up if each not in found]
         return [each.update for each in found]
-
-    stop = close  # phonon's name
 
     def __enter__(self) -> "Process":
         return self

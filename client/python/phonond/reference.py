@@ -162,8 +162,10 @@ class Reference:
                 self.released = False
                 raise
             self.over()
-            job = Job.after_release(self.resource, self.owner, reply, self.held.lease if self.held else None,
-                                    select or (lambda kind: _DISCARD_IF_EMPTY), own)
+
+            lease = self.held.lease if self.held else None
+            select_older = select or (lambda kind: _DISCARD_IF_EMPTY)
+            job = Job.after_release(self.resource, self.owner, reply, lease, select_older, own)
             if job is not None and (select is not None or job.task is not None or self._backlogged()):
                 self._finish(job, wait)
             clean = True
@@ -201,7 +203,8 @@ class Reference:
             self.session.check_orphans()
         if error is None:
             return
-        if error is job.error or not isinstance(error, PendingError) or isinstance(error, UnknownOutcomeError):
+        only_delayed = isinstance(error, PendingError) and not isinstance(error, UnknownOutcomeError)
+        if error is job.error or not only_delayed:
             raise error
         if wait:
             logger.warning("leaving the completion of %s to others: %s", self.resource, job.obstacle)

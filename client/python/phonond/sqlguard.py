@@ -90,7 +90,8 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
                         await guard.execute(dialect.sql(_FIND), row[:2])
                     row = row if _is_text(row[1]) and await guard.fetchone() is not None else digest
                 await guard.execute(_advance(dialect), row)
-                if _changed(guard) if dialect.sqlite else await guard.fetchone() is not None:
+                changed = _changed(guard) if dialect.sqlite else await guard.fetchone() is not None
+                if changed:
                     await write(cursor, update)
             await guard.execute(_CHECK)
             await guard.fetchone()

@@ -232,8 +232,10 @@ class Update:
         if self._delivery is not None:
             if self._delivery.frozen:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
+            ended = self._delivery.outcome is not None
             # What force_expiry has merged must not count again, unless the application has cleared it.
-            if self._delivery.outcome is not None and not (self._merged_by_force() and getattr(self, "doc", True)):
+            holds_merged_change = self._merged_by_force() and getattr(self, "doc", True)
+            if ended and not holds_merged_change:
                 self._delivery, self._remainder, self._sent_by_force = None, None, False
         self._touched, self._carrier = now(), None
         # merge need not accept an update whose change was cleared.
@@ -335,7 +337,9 @@ class Update:
         return delivery is not None and delivery.outcome is Outcome.MERGED and delivery.snapshot is not None
 
     def _max_age_ms(self) -> int:
-        return max(milliseconds(max(min(LONGEST_AGE, self.hard_session - (now() - self._began)), 0)), 1)
+        left = self.hard_session - (now() - self._began)
+        seconds = max(min(LONGEST_AGE, left), 0)
+        return max(milliseconds(seconds), 1)
 
     def _complete_option(self) -> List[str]:
         reference = self._delivery.reference if self._delivery is not None else None
@@ -462,8 +466,15 @@ class Update:
     # Pickle support
 
     def __getstate__(self) -> Dict[str, Any]:
-        return {"resource_id": self.resource_id, "_id": self._id, "spec": self.spec, "doc": self.doc,
-                "collection": self.collection, "database": self.database, **self.state()}
+        return {
+            "resource_id": self.resource_id,
+            "_id": self._id,
+            "spec": self.spec,
+            "doc": self.doc,
+            "collection": self.collection,
+            "database": self.database,
+            **self.state(),
+        }
 
     def __setstate__(self, state: Dict[str, Any]) -> None:
         for name, value in state.items():

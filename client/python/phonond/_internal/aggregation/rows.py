@@ -27,6 +27,7 @@ SHORT = 100
 # The cell of a value that a row does not have. Any other cell that starts with it has a type tag as its second byte.
 ABSENT = b"\0"
 
+_MAX_UNSIGNED = 2 ** 64 - 1  # of each half of a stream id
 _STREAM_ID = re.compile(r"(\d{1,20})-(\d{1,20})", re.ASCII)
 
 
@@ -59,9 +60,13 @@ def decode(cell: bytes) -> Value:
         tag, rest = cell[1:2], cell[2:]
         if tag == b"s":
             return rest.decode("utf-8", "surrogatepass")
-        if tag in (b"i", b"f"):
-            return int(rest) if tag == b"i" else float(rest)
-        return rest if tag == b"b" else cell if tag else None
+        if tag == b"i":
+            return int(rest)
+        if tag == b"f":
+            return float(rest)
+        if tag == b"b":
+            return rest
+        return cell if tag else None
     except ValueError:
         return cell
 
@@ -108,14 +113,20 @@ def order_of(position: object) -> int:
     if isinstance(plain, int) and MIN_INTEGER <= plain <= MAX_INTEGER:
         return plain
     text = plain.decode("latin-1") if isinstance(plain, bytes) else plain
-    if isinstance(text, str) and (match := _STREAM_ID.fullmatch(text)) and max(map(int, match.groups())) < 2 ** 64:
-        return 1 << 128 | int(match[1]) << 64 | int(match[2])
+    if isinstance(text, str) and (match := _STREAM_ID.fullmatch(text)):
+        time, sequence = map(int, match.groups())
+        if max(time, sequence) <= _MAX_UNSIGNED:
+            return (1 << 128) | (time << 64) | sequence
     raise EncodingError(f"a position must be a 64-bit integer or a stream id such as '17-0', not {position!r:.100}")
 
 
 def position_of(order: int) -> Position:
     """The inverse of order_of."""
-    return order if order <= MAX_INTEGER else f"{order >> 64 & 2 ** 64 - 1}-{order & 2 ** 64 - 1}"
+    if order <= MAX_INTEGER:
+        return order
+    time = (order >> 64) & _MAX_UNSIGNED
+    sequence = order & _MAX_UNSIGNED
+    return f"{time}-{sequence}"
 
 
 def parse_position(cell: bytes) -> int:
@@ -196,7 +207,10 @@ class Schema:
                 merged[i] = total = before + value
                 if not MIN_INTEGER <= total <= MAX_INTEGER and (type(total) is int or math.isinf(total)):
                     return None
-            elif value < before if operator == "min" else value > before:
+            elif operator == "min":
+                if value < before:
+                    merged[i] = value
+            elif value > before:
                 merged[i] = value
         return tuple(merged)
 

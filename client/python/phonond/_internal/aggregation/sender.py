@@ -164,10 +164,13 @@ class Sender:
         if now() >= self._retry_at and any(chain.sealed for chain in self._chains):
             self._send()
         self._end_flushes()
-        if self._stopped and not self._chains and not self.queue:
-            return None
+        return self._next_pause()
+
+    def _next_pause(self) -> Optional[float]:
+        """Returns the seconds until the next step, or None to end the thread."""
+        stopped = self._stopped  # read first, so that no event from before stop is missed
         if not self._chains and not self.queue:
-            return LONGEST_PAUSE
+            return None if stopped else LONGEST_PAUSE
         if any(chain.sealed for chain in self._chains):
             return min(self._retry_at - now(), POLL_INTERVAL)
         due = min((chain.open.due for chain in self._chains if chain.open), default=0.0)
@@ -189,7 +192,8 @@ class Sender:
                 continue
             source, order, size, rows = event
             chain, grown = source or self._writer, size
-            if chain.lost is None and (order is None or chain.order is None or order > chain.order):
+            is_new = order is None or chain.order is None or order > chain.order
+            if chain.lost is None and is_new:
                 batch = chain.open or self._open(chain)
                 combined = batch.rows
                 for key, values in rows:
@@ -241,11 +245,14 @@ class Sender:
     def _end_flushes(self) -> None:
         refused = self.failure if isinstance(self.failure, (ConfigError, ClosedError)) else None
         for mark in list(self._flushes):
-            complete = all(batch.ended for batch in mark.batches)
-            if complete or refused is not None:
-                mark.error, self._dropped = (self._dropped, None) if complete else (refused, self._dropped)
-                self._flushes.remove(mark)
-                mark.done.set()
+            if all(batch.ended for batch in mark.batches):
+                mark.error, self._dropped = self._dropped, None
+            elif refused is not None:
+                mark.error = refused
+            else:
+                continue
+            self._flushes.remove(mark)
+            mark.done.set()
 
     def _send(self) -> None:
         """Makes one attempt to send the sealed batches. It tries the first of each chain, and more if it can."""
@@ -285,7 +292,9 @@ class Sender:
             return
         if self._pause < LONGEST_PAUSE <= 2 * self._pause:  # once per outage, and not for a failover
             self._cluster.report(failure)
-        self.failure, self._retry_at, self._pause = failure, now() + self._pause, min(2 * self._pause, LONGEST_PAUSE)
+        self.failure = failure
+        self._retry_at = now() + self._pause
+        self._pause = min(2 * self._pause, LONGEST_PAUSE)
 
     def _observe(self, chain: Chain, position: bytes, first: bool) -> None:
         """Handles the position in a reply. Only the reply to a chain's first batch can prove that the chain is broken.
@@ -345,8 +354,9 @@ class Sender:
         self._rename_writer()
 
     def _rename_writer(self) -> None:
-        fresh = _new_writer()
-        self._writer.name, self._writer.acknowledged, self._writer.acknowledged_at = fresh.name, b"", now()
+        self._writer.name = _new_writer().name
+        self._writer.acknowledged = b""
+        self._writer.acknowledged_at = now()
 
 
 def _classified(error: Exception) -> Exception:

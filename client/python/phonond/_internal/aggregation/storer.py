@@ -102,12 +102,15 @@ class Storer:
                 self._store(claim, end)
                 if claim.oldest >= last:
                     return
-            elif not 0 < claim.oldest <= last or now() >= certain or claim.delay and not patient:
+                continue
+
+            all_stored = not 0 < claim.oldest <= last
+            left_to_others = now() >= certain or claim.delay and not patient
+            if all_stored or left_to_others:
                 return
-            elif now() >= end:
+            if now() >= end:
                 raise PendingError("the timeout has passed")
-            else:
-                time.sleep(LEAVE_INTERVAL)
+            time.sleep(LEAVE_INTERVAL)
 
     def _step(self) -> Optional[float]:
         try:
@@ -141,7 +144,9 @@ class Storer:
                     raise
                 lease.end(SessionLostError(f"session expired or closed: {error}"))
                 continue
-            return _Claim(*reply[1:6]) if reply[0] == b"claimed" else _Claim(reply[1], reply[2], delay=reply[3] / 1000)
+            if reply[0] == b"claimed":
+                return _Claim(*reply[1:6])
+            return _Claim(oldest=reply[1], newest=reply[2], delay=reply[3] / 1000)
 
     def _store(self, claim: _Claim, end: float) -> None:
         """Stores a claimed generation, in a thread of its own, because a call of a driver cannot be cancelled."""
@@ -174,7 +179,10 @@ class _Attempt:
 
     def run(self) -> None:
         try:
-            self._store_guarded() if self._destination.connect else self._store_unguarded()
+            if self._destination.connect:
+                self._store_guarded()
+            else:
+                self._store_unguarded()
         except BaseException as error:  # also SystemExit, which would end this thread silently
             self.error = self.error or error
         finally:
@@ -217,7 +225,8 @@ class _Attempt:
             except PermanentError as error:
                 return error
             return None
-        self._bisect(sorted((row for page in self._pages() for row in page), key=lambda row: row[0]), "", write)
+        by_key = sorted((row for page in self._pages() for row in page), key=lambda row: row[0])
+        self._bisect(by_key, "", write)
         if not self._rejected:
             return self._done()
         commands = [("MULTI",), *self._rejections(), ("AGG.DONE", cluster.schema.resource, token, ""), ("EXEC",)]

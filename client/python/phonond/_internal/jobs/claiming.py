@@ -156,10 +156,11 @@ class Claimer:
     def _elect(self, jobs: List[Job]) -> None:
         """Claims completions with the commands of earlier releases."""
         kinds: Dict[Job, Dict[int, str]] = {}
-        for job, info in zip(jobs, self._session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
+        infos = self._session.client.persist_all([("REF.INFO", job.resource) for job in jobs])
+        for job, info in zip(jobs, infos):
             if isinstance(info, Exception):
                 self._refused(job, info)
-            elif known := _electable(job, [replies.mapping(each) for each in replies.mapping(info)["completions"]]):
+            elif known := _electable(job, _completions(info)):
                 kinds[job] = known
                 continue
             job.claiming = False
@@ -172,7 +173,7 @@ class Claimer:
             if isinstance(reply, Exception):
                 self._refused(job, reply)
             elif reply is None:
-                _wait(job, next(iter(known)), "executing", "", 0, "")
+                _wait(job, next(iter(known)), "executing")
             else:
                 modified, generation, token, payload = reply
                 done = Completion(job.resource, generation, modified, payload, token)
@@ -183,6 +184,11 @@ class Claimer:
             job.claiming = False
 
 
+def _completions(info: Any) -> List[Dict[str, Any]]:
+    """Returns the waiting completions in a reply of REF.INFO."""
+    return [replies.mapping(each) for each in replies.mapping(info)["completions"]]
+
+
 def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, str]]:
     """Returns the types of the waiting generations if the job can claim the oldest."""
     known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
@@ -190,9 +196,9 @@ def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, st
     if not waiting or job.generation is not None and oldest > job.generation:
         job.finished = True
     elif (executor := replies.text(waiting[0]["executor"])) not in ("", job.owner):
-        _wait(job, oldest, "executing", "", 0, "")
+        _wait(job, oldest, "executing")
     elif not executor and job.choose(oldest, known[oldest]) is None:
-        _wait(job, oldest, "ready", known[oldest], 0, "")
+        _wait(job, oldest, "ready", known[oldest])
     else:
         return known
     return None
@@ -229,7 +235,7 @@ def _begin(job: Job, task: Task) -> None:
     job.task = task
 
 
-def _wait(job: Job, generation: int, state: str, kind: str, retry: float, error: str) -> None:
+def _wait(job: Job, generation: int, state: str, kind: str = "", retry: float = 0, error: str = "") -> None:
     """Records that the oldest completion cannot be claimed."""
     if generation != job.head:
         job.head, job.pause, job.steps = generation, 0.0, job.steps + bool(job.head)
@@ -237,16 +243,22 @@ def _wait(job: Job, generation: int, state: str, kind: str, retry: float, error:
     if state == "ready" and not foreign and job.types and kind not in job.types:
         job.types += (kind,)
         return
-    if job.generation is None or not job.insists and (foreign or job.private and generation == job.generation):
+
+    left_to_others = foreign or job.private and generation == job.generation
+    if job.generation is None or left_to_others and not job.insists:
         job.finished = True
         return
-    job.pause = min(max(2 * job.pause, FIRST_POLL), LONGEST_FLUSH_POLL if job.watched(now()) else LONGEST_POLL)
+
+    longest = LONGEST_FLUSH_POLL if job.watched(now()) else LONGEST_POLL
+    job.pause = min(max(2 * job.pause, FIRST_POLL), longest)
     job.retry_at = now() + retry if state == "backoff" else 0.0
     job.due = job.retry_at or now() + job.pause
     if foreign:
         job.obstacle = f"an older record has the type {kind!r}"
+    elif state == "backoff":
+        job.obstacle = f"the last attempt failed with {error}"
     else:
-        job.obstacle = f"the last attempt failed with {error}" if state == "backoff" else "another executor holds it"
+        job.obstacle = "another executor holds it"
 
 
 def _dead_letter(job: Job, generation: int, error: str) -> DeadLetterError:

@@ -103,8 +103,8 @@ class Executor:
         workers, at = list(self._workers), now()
         if self.exhausted():
             self.cancel(at - LONGEST_DELAY)
-        elif not _full(workers, at) and sum(not each.stalled(at) for each in workers) < self._width():
-            return start_thread("execute", self._work) or any(not each.stalled(at) for each in workers)
+        elif not _full(workers, at) and _responsive(workers, at) < self._width():
+            return start_thread("execute", self._work) or _responsive(workers, at) > 0
         return True
 
     def cancel(self, before: float) -> None:
@@ -148,7 +148,12 @@ class Executor:
         if len(self._workers) == 1:
             return False
         workers, at = list(self._workers), now()
-        return sum(not each.stalled(at) for each in workers[:workers.index(worker)]) >= self._width()
+        older = workers[:workers.index(worker)]
+        return _responsive(older, at) >= self._width()
+
+
+def _responsive(workers: List[_Worker], at: float) -> int:
+    return sum(not each.stalled(at) for each in workers)
 
 
 def _full(workers: List[_Worker], at: float) -> bool:

@@ -136,21 +136,27 @@ class Job:
     split = False  # whether the origin also ended the generation before
     private = False  # whether only its creator advances it
     types: Tuple[str, ...] = ()  # the record types to claim; empty for all
+
+    # Progress
     task: Optional[Task] = None
     claiming = False  # whether the cluster may have granted a claim that task does not show
     alone = False  # whether the record may crash its executors, so that it must not be part of a batch
     executed = 0  # the last generation that was stored
     head = 0  # the oldest pending generation, as last seen
     steps = 0  # counts signs of progress
+    finished = False
+
+    # Waiting
+    watch: Optional[Watch] = None
     obstacle = "no executor is free"  # why it is waiting
     due = 0.0  # no claim before this time
     pause = 0.0  # the last polling interval
     retry_at = 0.0  # when the backoff of the oldest completion ends
+
+    # Errors
     error: Optional[BaseException] = None  # of the last failed attempt
     failures = 0  # counts errors, because a handler may raise the same object again
     dead: Optional[BaseException] = None  # set if a generation that the origin ended is a dead letter
-    finished = False
-    watch: Optional[Watch] = None
 
     def __init__(self, resource: str, owner: str, select: Select) -> None:
         self.resource = resource
@@ -188,8 +194,13 @@ class Job:
     def awaits_last_ack(self) -> bool:
         """Whether its last generation is stored, so that it will not call a handler again."""
         task = self.task
-        return (task is not None and task.done.generation == self.generation
-                and bool(task.results) and task.results[0].verdict is Verdict.STORED)
+        if task is None or task.done.generation != self.generation:
+            return False
+        return bool(task.results) and task.results[0].verdict is Verdict.STORED
+
+    def pinned(self) -> bool:
+        """Whether it must not be left to the takeover."""
+        return self.origin is not None and self.origin.pinned()
 
     def watched(self, at: float) -> bool:
         return self.watch is not None and self.watch.active(at)

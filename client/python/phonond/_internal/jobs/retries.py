@@ -96,4 +96,5 @@ def _remember(table: "OrderedDict[_Record, Any]", task: Task, value: Any) -> Non
 def may_be_last(task: Task, policy: Policy) -> bool:
     """Whether the task's failure may count towards a dead letter, so that it must not fail because of other records."""
     working = now() - policy.stored_at < WORKING_TIME
-    return task.attempts + 1 >= (policy.max_attempts or (ATTEMPTS_WHILE_WORKING if working else ATTEMPTS_IN_OUTAGE))
+    default = ATTEMPTS_WHILE_WORKING if working else ATTEMPTS_IN_OUTAGE
+    return task.attempts + 1 >= (policy.max_attempts or default)

@@ -88,13 +88,21 @@ class Scheduler:
     def twin(self, job: Job) -> Job:
         """Returns the earlier job that does the work of a new one, or else that one. Coalesced merges end the same
         generation."""
-        if job.task is not None or job.claiming or job.split or job.own is None or job.origin is None:
+        claimed = job.task is not None or job.claiming
+        if claimed or job.split or job.own is None or job.origin is None:
             return job
+
         other = self._queued.get(job.resource)
-        if (other is None or other.generation != job.generation or other not in self._jobs or other.finished
-                or other.origin is None or other.origin.cache is not job.origin.cache):
-            other = self._queued[job.resource] = job
-        return other
+        if other is not None and self._covers(other, job.generation, job.origin.cache):
+            return other
+        self._queued[job.resource] = job
+        return job
+
+    def _covers(self, job: Job, generation: Optional[int], cache: object) -> bool:
+        """Whether a job will still execute a generation, and report its errors to a cache."""
+        if job.generation != generation or job not in self._jobs or job.finished:
+            return False
+        return job.origin is not None and job.origin.cache is cache
 
     def add(self, jobs: Sequence[Job], watch: Optional[Watch] = None) -> None:
         """Has the background thread, or the flush with the watch, finish jobs. It is idempotent."""
@@ -194,7 +202,9 @@ class Scheduler:
             elif job.due <= at:
                 ended.append(job)
                 oldest = min(oldest, task.results[0].at)
-        return [] if running and len(ended) < PIPELINE and at - oldest < REPORT_INTERVAL else ended[:PIPELINE]
+
+        wait_for_more = running and len(ended) < PIPELINE and at - oldest < REPORT_INTERVAL
+        return [] if wait_for_more else ended[:PIPELINE]
 
     def _claimable(self, jobs: Sequence[Job], ended: Set[Job], urgent: bool) -> List[Job]:
         """Returns the jobs that should claim now: the oldest of each resource, so that the cost stays linear."""
@@ -225,15 +235,21 @@ class Scheduler:
                     job.due = job.retry_at = until
                 else:
                     due.append(job)
-        if self._closing or not due:
-            room = 0
-        elif urgent:
-            room = 0 if self.executor.exhausted() and not due[0].private else CAPACITY - len(occupied)
-        else:
-            room = self.executor.room()
+
+        room = self._room(due, len(occupied), urgent)
         if room < min(len(due), PIPELINE // 2):  # wait until a pipeline is worth its round trip
             due = []
         return ([job for job in unsure if job.due <= at] + due[:room])[:PIPELINE]
+
+    def _room(self, due: List[Job], occupied: int, urgent: bool) -> int:
+        """Returns how many of the due jobs may claim. occupied is the number of resources that have a claim."""
+        if self._closing or not due:
+            return 0
+        if not urgent:
+            return self.executor.room()
+        if self.executor.exhausted() and not due[0].private:
+            return 0
+        return CAPACITY - occupied
 
     def _retire(self, jobs: Sequence[Job]) -> None:
         for job in jobs:
@@ -268,17 +284,16 @@ class Scheduler:
         unasked = len(left) if patience else 0
         try:
             self._waiters[signal] = None
-            while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
+            while left := _worth_waiting_for(left, failures, known or {}, min(end, now() + longest_backoff)):
                 watch.renew()
                 try:
                     sent = self._step(left, urgent=True, inline=inline, in_caller=watch.claim is not None)
                 except (PhononError, redis.RedisError) as error:
                     return {**{job: unconfirmed(job.resource, error) for job in left if not job.finished}, **failures}
                 busy = [job for job in left if job.task is not None or job.mutex.taken()]
-                taken = [job for job in busy if job.mutex.taken()]
-                mutexes = [job.mutex for job in taken] + [task.mutex for job in busy if (task := job.task) is not None]
-                if any(each.taken_by_caller() for each in mutexes) or taken and holds_lock:
-                    raise reentrant()
+                _check_reentrance(busy, holds_lock)
+
+                # Progress extends the wait, and so does a backoff that a job's first claim has revealed.
                 before, steps = steps, sum(job.steps for job in jobs)
                 working = bool(busy) and not self._blocks_loop()
                 if working or steps != before:
@@ -288,7 +303,7 @@ class Scheduler:
                     end = max([end, *(job.retry_at + 1 for job in left if job.retry_at < latest)])
                 stalled = not working and now() >= end and not (sent and _may_continue(left))
                 if stalled or now() >= min(until, self.deadline):
-                    for job in _unsettled(left, failures, known or {}, float("inf")):
+                    for job in _worth_waiting_for(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)
                     break
                 if sent:
@@ -367,7 +382,8 @@ class Scheduler:
             return 0
         if len(jobs) < len(everything) or any(job.task is not None for job in jobs):
             return LONGEST_PAUSE
-        return min(max(min((job.due for job in jobs), default=0) - now(), LONGEST_PAUSE), LONGEST_POLL)
+        next_due = min((job.due for job in jobs), default=0)
+        return min(max(next_due - now(), LONGEST_PAUSE), LONGEST_POLL)
 
     def _spill(self, jobs: List[Job]) -> None:
         """Forgets the oldest jobs beyond MAX_JOBS. Their records are in the cluster, where the takeover finds them."""
@@ -377,7 +393,7 @@ class Scheduler:
             for job in jobs:
                 if len(self._jobs) < MAX_JOBS:
                     return
-                if job.task is not None or job.watched(at) or job.origin is not None and job.origin.pinned():
+                if job.task is not None or job.watched(at) or job.pinned():
                     continue
                 if job.mutex.take(claim) and job.task is None and not job.claiming and job in self._jobs:
                     self.spilled += 1
@@ -391,11 +407,19 @@ def _drop_tracebacks(error: Optional[BaseException]) -> None:
         error.__traceback__, error = None, error.__cause__ or error.__context__
 
 
+def _check_reentrance(busy: List[Job], holds_lock: bool) -> None:
+    """Raises ReentrantCallError if the jobs depend on a call that this one has interrupted."""
+    taken = [job.mutex for job in busy if job.mutex.taken()]
+    running = [task.mutex for job in busy if (task := job.task) is not None]
+    if any(each.taken_by_caller() for each in taken + running) or taken and holds_lock:
+        raise reentrant()
+
+
 def _may_continue(jobs: List[Job]) -> bool:
     return any(not job.finished and job.due <= now() for job in jobs)
 
 
-def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
+def _worth_waiting_for(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
     """Returns the jobs that are worth waiting for, and adds the errors of the others to failures."""
     stopped: Dict[str, BaseException] = {}  # later generations wait behind a failed one
     left = []
@@ -420,8 +444,8 @@ def _pending(job: Job) -> PendingError:
 
 
 def unconfirmed(resource: str, error: Exception) -> Exception:
-    known = (_UnconfirmedError if isinstance(error, TRANSIENT) else PendingError)(
-        f"{resource} is merged and safe in the cluster, but may not be stored yet: {error}")
+    kind = _UnconfirmedError if isinstance(error, TRANSIENT) else PendingError
+    known = kind(f"{resource} is merged and safe in the cluster, but may not be stored yet: {error}")
     known.__cause__ = error
     return known
 

@@ -108,8 +108,11 @@ def carry(data: bytes, stored: bytes, names: List[str]) -> Optional[bytes]:
 
 def align(own: bytes, stored: bytes) -> Tuple[bytes, bytes]:
     """Makes an update and a plain record mergeable: both get string keys, lists, and the update's mapping classes."""
-    (name, ours), (_, plain) = loads(own, ""), loads(stored, "")
-    return dumps(name, _flattened(ours)), dumps(name, {key: _like(each, ours.get(key)) for key, each in plain.items()})
+    name, ours = loads(own, "")
+    _, plain = loads(stored, "")
+    aligned_own = dumps(name, _flattened(ours))
+    aligned_stored = dumps(name, {key: _like(each, ours.get(key)) for key, each in plain.items()})
+    return aligned_own, aligned_stored
 
 
 def _flattened(value: Any) -> Any:
@@ -224,7 +227,10 @@ def _untagged(value: Any) -> Any:
         return _SEQUENCES[name](map(_untagged, content))
     if name in _MAPPINGS or name == "defaultdict":
         items = {_untagged(key): _untagged(each) for key, each in content}
-        return _MAPPINGS[name](items) if name in _MAPPINGS else defaultdict(more[0] and _FACTORIES[more[0]], items)
+        if name in _MAPPINGS:
+            return _MAPPINGS[name](items)
+        factory = more[0] and _FACTORIES[more[0]]
+        return defaultdict(factory, items)
     if name == "deque":
         return deque(map(_untagged, content), more[0])
     if name == "timedelta":
@@ -234,7 +240,8 @@ def _untagged(value: Any) -> Any:
         return moment.replace(tzinfo=zoneinfo.ZoneInfo(more[0])) if more[0] else moment
     # If this process does not have the class, return the underlying value.
     if name == "enum":
-        return (_find(more[0], more[1], enum.Enum) or (lambda plain: plain))(_untagged(content))
+        kind = _find(more[0], more[1], enum.Enum)
+        return kind(_untagged(content)) if kind else _untagged(content)
     if name == "namedtuple":
         return tuple.__new__(_find(more[0], more[1], tuple) or tuple, map(_untagged, content))
     if name == "class":

@@ -56,6 +56,7 @@ class Kind:
         self.has_cache_hook = cls.cache is not base.cache and _takes_no_arguments(cls, "cache")
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
         self.merges_in_loop = inspect.iscoroutinefunction(cls.merge) or inspect.iscoroutinefunction(cls.refresh)
+
         self.policy = Policy(_execute_one)
         # The nearest definition wins, so that a subclass that overrides only execute is not stored by its base class.
         for each in cls.__mro__[:cls.__mro__.index(base)]:
@@ -87,8 +88,11 @@ class Kind:
 
     def merges_untyped(self, name: str) -> bool:
         """Whether an update may merge into an untyped record with a class name. Only named types are kept apart."""
-        return self.is_named(name) or not self.named and not any(
-            each.__name__ == name and _is_named(each) for each in _subclasses(self._base))
+        if self.is_named(name):
+            return True
+        if self.named:
+            return False
+        return not any(each.__name__ == name and _is_named(each) for each in _subclasses(self._base))
 
     def accepts(self, theirs: str) -> bool:
         """Whether a record of the given type ("" if untyped) may belong to this class."""
@@ -121,8 +125,10 @@ def _type_of(cls: Type[Hooks]) -> str:
 
 def ambiguous(ours: str, theirs: str) -> bool:
     """Whether two types may name the same class. A script is __main__ when run, but has another name when imported."""
-    return (ours.startswith(MAIN) or theirs.startswith(MAIN)) and theirs.startswith(PYTHON) and (
-        ours.rpartition(".")[2] == theirs.rpartition(".")[2])
+    one_is_script = ours.startswith(MAIN) or theirs.startswith(MAIN)
+    if not one_is_script or not theirs.startswith(PYTHON):
+        return False
+    return ours.rpartition(".")[2] == theirs.rpartition(".")[2]
 
 
 def _option(cls: type, name: str, default: Any) -> Any:

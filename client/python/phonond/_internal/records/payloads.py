@@ -64,15 +64,7 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
     :param queued: whether the record is of an earlier generation. Its values must then not win over the update's, so
         merge gets both in the order in which a cache would pass them.
     """
-    kind = update._kind()
-    foreign = not kind.accepts(stored_type)
-    if foreign and stored_type.startswith(PYTHON):
-        named = kind.named or kind.is_explicit(stored_type)
-        if named is None:  # its class may have another execute, which must still run
-            raise UnmergeableError(f"{update.resource_id} holds a record of the unknown type {stored_type!r}")
-        if named:
-            raise _mismatch(update, stored_type)
-        foreign = False
+    foreign = _check_type(update, stored_type)
     if _is_own_json(update, own):
         return _merged_json(update, stored, stored_type if foreign else "")
     own_name, ours = update.decode(own)
@@ -87,26 +79,50 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
             raise _mismatch(update, stored_type) from error
         raise UnmergeableError(f"{update.resource_id} holds a value that cannot be decoded: {error}") from error
     # The other language may share a record, but only one with the same fields.
-    if foreign and unknown or not stored_type and name != own_name and not kind.merges_untyped(name):
-        raise _mismatch(update, stored_type or name)
+    if foreign and unknown:
+        raise _mismatch(update, stored_type)
+    if not stored_type and name != own_name and not update._kind().merges_untyped(name):
+        raise _mismatch(update, name)
     if plain:
         ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))
-    missing = ours.keys() - theirs.keys() - IDENTITY
-    try:
-        newer, older = update._clone_with(ours), update._clone_with(theirs, missing)
-        if queued:
-            update._process._session.call(older.merge, newer)
-        payload = (older if queued else newer._join_stored(older))._to_payload()
-    except (AttributeError, LookupError) as error:
-        if not missing:
-            raise
-        raise UnmergeableError(f"{update.resource_id} lacks the field {min(missing)}: {error}") from error
+    payload = _merged_states(update, ours, theirs, queued)
     if unknown:
         carried = documents.carry(payload, stored, unknown)
         if carried is None:
             raise UnmergeableError(_unknown_field(update, unknown))
         payload = carried
     return documents.mark_plain(payload) if plain else payload
+
+
+def _check_type(update: Record, stored_type: str) -> bool:
+    """Raises if the record's type rules out a merge. Returns whether another language has written the record."""
+    kind = update._kind()
+    if kind.accepts(stored_type):
+        return False
+    if not stored_type.startswith(PYTHON):
+        return True
+
+    named = kind.named or kind.is_explicit(stored_type)
+    if named is None:  # its class may have another execute, which must still run
+        raise UnmergeableError(f"{update.resource_id} holds a record of the unknown type {stored_type!r}")
+    if named:
+        raise _mismatch(update, stored_type)
+    return False
+
+
+def _merged_states(update: Record, ours: State, theirs: State, queued: bool) -> bytes:
+    """Calls the application's merge on copies of the update, and returns the encoded result."""
+    missing = ours.keys() - theirs.keys() - IDENTITY
+    try:
+        newer, older = update._clone_with(ours), update._clone_with(theirs, missing)
+        if queued:
+            update._process._session.call(older.merge, newer)
+            return older._to_payload()
+        return newer._join_stored(older)._to_payload()
+    except (AttributeError, LookupError) as error:
+        if not missing:
+            raise
+        raise UnmergeableError(f"{update.resource_id} lacks the field {min(missing)}: {error}") from error
 
 
 def _merged_json(update: Record, stored: bytes, foreign_type: str) -> bytes:
@@ -134,23 +150,31 @@ def load(update: Record, done: Completion, untyped: bool = False) -> Optional[Re
     if _is_own_json(update, payload):
         whole = _load_json(update, payload)
     else:
-        try:
-            name, state = update.decode(payload)
-            kind, known = update._kind(), frozenset(state)
-            if untyped and not kind.has_codec and not kind.is_named(name):
-                raise NotMineError(f"it is a record of the class {name}")
-            if not kind.has_codec or known != kind.fields:  # a custom encoding may be slow
-                known = field_names(update)
-            same = state.keys() == known
-            unknown = [] if same else _unknown(update, state, known)
-            whole = update._clone_with(state, () if same else known - state.keys() - IDENTITY)
-        except (NotMineError, ReentrantCallError, UnmergeableError):
-            raise
-        except Exception as error:
-            raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
-        if unknown:
-            raise UnknownFieldError(_unknown_field(update, unknown))
+        whole = _load_record(update, payload, untyped)
     whole.generation = done.generation
+    return whole
+
+
+def _load_record(update: Record, payload: bytes, untyped: bool) -> Record:
+    try:
+        name, state = update.decode(payload)
+        kind, known = update._kind(), frozenset(state)
+        if untyped and not kind.has_codec and not kind.is_named(name):
+            raise NotMineError(f"it is a record of the class {name}")
+
+        if not kind.has_codec or known != kind.fields:  # a custom encoding may be slow
+            known = field_names(update)
+        if state.keys() == known:
+            return update._clone_with(state)
+        unknown = _unknown(update, state, known)
+        whole = update._clone_with(state, missing=known - state.keys() - IDENTITY)
+    except (NotMineError, ReentrantCallError, UnmergeableError):
+        raise
+    except Exception as error:
+        raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
+
+    if unknown:
+        raise UnknownFieldError(_unknown_field(update, unknown))
     return whole
 
 

@@ -62,9 +62,14 @@ _SAFE: Dict[Tuple[str, str], Any] = {
         set, frozenset, complex, object, int, float, str, list, dict, Counter, OrderedDict, defaultdict, deque,
         datetime.timedelta, uuid.UUID)},
     **{("datetime", kind.__name__): _date(kind) for kind in (datetime.datetime, datetime.date, datetime.time)},
-    ("builtins", "long"): int, ("builtins", "unicode"): str, ("builtins", "bytes"): _bytes,
-    ("_codecs", "encode"): _bytes, ("builtins", "bytearray"): _bytearray, ("decimal", "Decimal"): _decimal,
-    ("datetime", "timezone"): _timezone, ("pytz", "_UTC"): lambda: datetime.timezone.utc,
+    ("builtins", "long"): int,
+    ("builtins", "unicode"): str,
+    ("builtins", "bytes"): _bytes,
+    ("_codecs", "encode"): _bytes,
+    ("builtins", "bytearray"): _bytearray,
+    ("decimal", "Decimal"): _decimal,
+    ("datetime", "timezone"): _timezone,
+    ("pytz", "_UTC"): lambda: datetime.timezone.utc,
 }
 
 

@@ -49,8 +49,12 @@ class Classes:
         if len(used) > MAX_PREFIXES:
             # Other applications' records can fill the replies for all collections, so each also gets its turn.
             self._turn = (self._turn + MAX_PREFIXES) % len(used)
-            used = (2 * used)[self._turn:self._turn + MAX_PREFIXES] + [(ours, _root(prefix)) for ours, prefix in used]
-        return list({Query(prefix, ours) for ours, prefix in used}), list({Query(prefix, None) for _, prefix in used})
+            in_turn = (2 * used)[self._turn:self._turn + MAX_PREFIXES]
+            used = in_turn + [(ours, _root(prefix)) for ours, prefix in used]
+
+        exact = {Query(prefix, ours) for ours, prefix in used}
+        loose = {Query(prefix, None) for _, prefix in used}
+        return list(exact), list(loose)
 
     def select(self, resource: str, theirs: str) -> Optional[Handler]:
         """Returns the handler for a record of the given type, or None if it belongs to another application."""
@@ -64,10 +68,15 @@ class Classes:
     def _load_own(self, kind: Kind, done: Completion) -> Any:
         """Declines a record of the collection "shop.test", whose key has the prefix of the collection "shop" too."""
         update = self._load(kind, done)
-        if update is not None and done.resource.startswith(prefix := update._prefix()) and not any(
-                each.startswith(prefix) for _, each in list(self._used) if done.resource.startswith(each)):
+        if update is not None and self._in_unused_collection(done.resource, update._prefix()):
             raise NotMineError("this process does not use the record's collection")
         return update
+
+    def _in_unused_collection(self, resource: str, collection_prefix: str) -> bool:
+        if not resource.startswith(collection_prefix):
+            return False
+        matching = [prefix for _, prefix in list(self._used) if resource.startswith(prefix)]
+        return not any(prefix.startswith(collection_prefix) for prefix in matching)
 
     def _untyped(self, kinds: List[Kind]) -> Handler:
         """Returns the handler for a record from an older client or server, which uses the class name in its payload."""
@@ -102,5 +111,9 @@ def unescaped(resource: str) -> str:
 def is_record(done: Completion) -> bool:
     """Whether an untyped payload is the record of an Update or a Model."""
     payload = replies.payload(done.payload)
-    return payload is not None and (done.resource.startswith(PREFIX) or payload.startswith(
-        b'{"class":"%s",' % done.resource.partition(".")[0].encode("utf-8", "surrogateescape")))
+    if payload is None:
+        return False
+    if done.resource.startswith(PREFIX):
+        return True
+    model = done.resource.partition(".")[0].encode("utf-8", "surrogateescape")
+    return payload.startswith(b'{"class":"%s",' % model)

@@ -26,8 +26,9 @@ STATUS = 128 + signal.SIGTERM
 def exit_on_sigterm(on_timeout: Callable[[], None]) -> None:
     """Does nothing outside a pool's worker, or if the program handles SIGTERM itself."""
     main = threading.main_thread()
-    if (not hasattr(os, "register_at_fork") or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
-            or not _is_working(sys._current_frames().get(main.ident or 0))):
+    if not hasattr(os, "register_at_fork") or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        return
+    if not _is_working(sys._current_frames().get(main.ident or 0)):
         return
     if threading.current_thread() is not main or _has_wakeup_fd():
         return logger.warning("this worker cannot flush if its pool is terminated: " + ADVICE)

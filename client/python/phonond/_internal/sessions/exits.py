@@ -112,9 +112,13 @@ def _exit(status: int) -> NoReturn:
     global _ending
     assert _os_exit is not None
     try:
-        if sys._getframe(1).f_globals.get("__name__", "").partition(".")[0] in EXITING_DIRECTLY:
+        caller = sys._getframe(1).f_globals.get("__name__", "")
+        if caller.partition(".")[0] in EXITING_DIRECTLY:
             again, _ending = _ending, True
-            _log_losses() if again else _end()  # a second call comes from a signal handler
+            if again:  # a second call comes from a signal handler
+                _log_losses()
+            else:
+                _end()
     finally:
         _os_exit(status)
 

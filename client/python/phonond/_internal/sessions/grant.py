@@ -109,6 +109,9 @@ def acquire(
     end = None if wait is None else now() + wait
     sent = 0.0
 
+    def is_cancelled() -> bool:
+        return cancelled is not None and cancelled.is_set()
+
     def within() -> Optional[float]:
         """Returns the timeout of a request including retries. It always allows for one full attempt."""
         return None if end is None else min(max(end - now(), session.client.patience), session.client.timeout)
@@ -124,7 +127,7 @@ def acquire(
             if reply is not None:
                 return replies.numbers(reply)
             step = WAIT_STEP if end is None else min(WAIT_STEP, end - now())
-            if step <= 0 or cancelled is not None and cancelled.is_set() or lease.error() is not None:
+            if step <= 0 or is_cancelled() or lease.error() is not None:
                 return None
 
     reply, lease = session.hold(owner, request, within())
@@ -133,7 +136,7 @@ def acquire(
         return None
     grant = Grant(session, lease, claim, owner, reply[0])
     session.keep(grant)
-    if cancelled is not None and cancelled.is_set():
+    if is_cancelled():
         grant.release()
         return None
     if claim.ttl is not None:

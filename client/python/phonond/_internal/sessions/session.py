@@ -327,8 +327,8 @@ class Session:
         """Compares SESSION.INFO with local state: reports lost grants and releases orphaned ones."""
         with self._mu:
             held = [each for each in self._held if each.lease is lease and each.token is not None]
-        owns = [replies.mapping(each) for each in
-                replies.mapping(link.call("SESSION.INFO", lease.id, within=lease.left())).get("owns") or []]
+        info = replies.mapping(link.call("SESSION.INFO", lease.id, within=lease.left()))
+        owns = [replies.mapping(each) for each in info.get("owns") or []]
         there = {(replies.text(each["key"]), int(each["token"])) for each in owns}
         for each in held:
             missing = [key for key in each.keys if (key, each.token) not in there]

@@ -53,4 +53,6 @@ def _timeout(word: str) -> float:
         number = float(word)
     except ValueError:
         return 0.0
-    return math.inf if number == 0 else number if number > 0 else 0.0
+    if number == 0:
+        return math.inf
+    return number if number > 0 else 0.0

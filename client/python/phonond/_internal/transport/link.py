@@ -26,6 +26,8 @@ _NOT_APPLIED_ERRORS = tuple(
     for name in ("BusyLoadingError", "ReadOnlyError", "ClusterDownError", "TryAgainError")
     if hasattr(redis.exceptions, name))
 
+_UNSUPPORTED_PREFIXES = ("unknown command", "this command can be used when", "syntax error")
+
 # Errors after which another attempt may succeed.
 TRANSIENT = (NotAppliedError, UnknownOutcomeError)
 
@@ -174,7 +176,8 @@ class Link:
         interval = self._timeout if self._watchdog is None else self._watchdog.interval
         while not self._readable(max(min(end, self._heard + interval) - now(), 0)):
             if now() >= self._heard + interval:
-                if self._watchdog is not None and not self._watchdog.responds(self.address) and not self._readable(0):
+                hangs = self._watchdog is not None and not self._watchdog.responds(self.address)
+                if hangs and not self._readable(0):
                     raise redis.TimeoutError(f"{self.address} does not answer a PING")
                 self._heard = now()
             if now() >= end:
@@ -259,5 +262,6 @@ def for_redis_py(error: Exception) -> Exception:
 
 def unsupported(error: object) -> bool:
     """Whether an error reply means that a command or option is unsupported, or forbidden to this user."""
-    return isinstance(error, redis.exceptions.NoPermissionError) or isinstance(error, redis.ResponseError) and (
-        str(error).startswith(("unknown command", "this command can be used when", "syntax error")))
+    if isinstance(error, redis.exceptions.NoPermissionError):
+        return True
+    return isinstance(error, redis.ResponseError) and str(error).startswith(_UNSUPPORTED_PREFIXES)

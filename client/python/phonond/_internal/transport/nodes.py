@@ -26,7 +26,8 @@ def parse(text: str, port: int = DEFAULT_PORT) -> Address:
     if "://" in text:
         raise ConfigError("an address must be host:port, not a URL: pass db, password and ssl as options")
     host, colon, digits = text.rpartition(":")
-    if not colon or text.endswith("]") or ":" in host and not host.endswith("]"):
+    only_ipv6 = text.endswith("]") or ":" in host and not host.endswith("]")
+    if not colon or only_ipv6:
         host, digits = text, str(port)
     if not host or not digits.isdigit():
         raise ConfigError(f"invalid address {text!r}: must be host:port")

@@ -25,8 +25,14 @@ def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[byte
         words = name.split() if b" " in name else [name]  # redis-py writes "CONFIG GET" as one argument
         for each in command[1:]:
             kind = type(each)
-            words.append(each if kind is bytes else each.encode(encoding, errors) if kind is str
-                         else b"%d" % each if kind is int else bytes(encoder.encode(each)))
+            if kind is bytes:
+                words.append(each)
+            elif kind is str:
+                words.append(each.encode(encoding, errors))
+            elif kind is int:
+                words.append(b"%d" % each)
+            else:
+                words.append(bytes(encoder.encode(each)))
         packed = b"*%d\r\n%b" % (len(words), b"".join([b"$%d\r\n%b\r\n" % (len(each), each) for each in words]))
         parts.append(packed)
         size += len(packed)

@@ -90,9 +90,13 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
                 replies = iter(self._transact(sent))
             else:
                 replies = iter(self._pipeline(sent, raise_on_error))
-            results = [
-                call[1][EMPTY_RESPONSE] if EMPTY_RESPONSE in call[1]
-                else convert(self.response_callbacks, call, next(replies)) for call in calls]
+
+            results = []
+            for command, options in calls:
+                if EMPTY_RESPONSE in options:
+                    results.append(options[EMPTY_RESPONSE])
+                else:
+                    results.append(convert(self.response_callbacks, (command, options), next(replies)))
             if raise_on_error:
                 self.raise_first_error(calls, results)
             return results

@@ -86,6 +86,8 @@ class Cache(Protocol):
 
 
 class Delivery:
+    """It is frozen while an attempt is in doubt, then gets an outcome, and is finished when the outbox forgets it."""
+
     def __init__(self, update: Change, outbox: Sender) -> None:
         self.update = update
         self.outbox = outbox
@@ -93,9 +95,14 @@ class Delivery:
         self.mutex = Mutex()
         self.cache: Optional[Cache] = None
         self.key: Any = None  # the cache key
+        self.size = 0  # an estimate of the encoding's size
+
+        # The reference
         self.resource: str = ""  # set by prepare
         self.acquiring = False  # whether a thread is acquiring the reference without the mutex, so that set can go on
         self.reference: Optional[Reference] = None  # its owner name is the idempotency key of the merge
+
+        # The attempt
         self.encoded = b""  # the update's encoding, fixed while it is frozen
         self.empty = False  # whether it holds no change, so that only its reference is released
         self.snapshot: Optional[Dict[str, Any]] = None  # the encoded state, if the update was forced to expire
@@ -103,13 +110,16 @@ class Delivery:
         # The earliest time at which an attempt with unknown outcome may have been applied; None if there is none.
         self.in_doubt_since: Optional[float] = None
         self.fallback = False  # whether the attempt used the MULTI fallback instead of REF.MERGE
+        self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
+
+        # The result
         self.outcome: Optional[Outcome] = None
         self.released: bool = False  # whether the cluster has released the reference
         self.job: Optional[Job] = None  # set if the released reference was the last one
         self.known_failures = 0  # those of a job that an earlier delivery has created, before this one shared it
-        self.size = 0  # an estimate of the encoding's size
         self.finished = False  # whether only the job, if any, remains
-        self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
+
+        # Errors
         self.retry_at = 0.0  # no background retry before this time
         self.reported: Optional[BaseException] = None  # the last error given to the cache's on_error
         self.raised = False  # whether its error has been raised to a caller
@@ -175,9 +185,10 @@ class Delivery:
         assert self.reference is not None
         reference, update = self.reference, self.update
         merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
-        job = Job.after_release(reference.resource, reference.owner, reply,
-                                reference.held.lease if reference.held else None, update._select_older,
-                                update._handler() if merged else None)
+        lease = reference.held.lease if reference.held else None
+        handler = update._handler() if merged else None
+
+        job = Job.after_release(reference.resource, reference.owner, reply, lease, update._select_older, handler)
         if job is None and self.split and reply is not None:  # it has still ended the generation before its own
             job = Job(reference.resource, reference.owner, update._select_older)
             job.generation, job.types = reply[3] - 1, ("",)

@@ -1,7 +1,7 @@
 """Emulates REF.MERGE with WATCH and MULTI, for clusters that lack it. The receipt is a key with a TTL."""
 
 import re
-from typing import Any, Callable, Optional, Sequence
+from typing import Any, Callable, List, Optional, Sequence
 
 import redis
 
@@ -46,16 +46,28 @@ def merge(
                 link.call("UNWATCH")
                 raise
             if merged:  # repeating REF.RELEASE gives the last owner the same reply
-                return ["merged", *(link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))[1] or ())]
+                _, released = link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))
+                return ["merged", *(released or ())]
             payload = change(stored) if held else None
             if payload is None:
                 link.call("UNWATCH")
                 return None if held else ["noref", RECEIPT_MS if key else 0]
+            write_receipt = [("SET", key, 1, "NX", "PX", RECEIPT_MS)] if key else []
             found = link.pipeline([
-                ("MULTI",), ("SET", resource, payload), *([("SET", key, 1, "NX", "PX", RECEIPT_MS)] if key else []),
-                ("REF.TOUCH", resource, owner, "MODIFIED"), ("REF.RELEASE", resource, owner, *options), ("EXEC",)])
+                ("MULTI",),
+                ("SET", resource, payload),
+                *write_receipt,
+                ("REF.TOUCH", resource, owner, "MODIFIED"),
+                ("REF.RELEASE", resource, owner, *options),
+                ("EXEC",),
+            ])
     except (redis.ResponseError, *TRANSIENT) as error:
         return error
+    return _as_merge_reply(found, stored)
+
+
+def _as_merge_reply(found: List[Any], stored: Optional[bytes]) -> Any:
+    """Converts the replies of the transaction."""
     result = found[-1]
     if isinstance(result, redis.exceptions.ExecAbortError):  # the cause is the reply to a queued command
         return next(each for each in found if isinstance(each, Exception))

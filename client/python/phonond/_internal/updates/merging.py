@@ -6,7 +6,7 @@ gets the receipt, so after a lost reply the same update is resent until the clus
 
 import hashlib
 import logging
-from typing import Any, Dict, List, Optional, Sequence, Tuple
+from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
 from ...exceptions import (
     BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
@@ -33,6 +33,17 @@ PIPELINE_BYTES = 2 << 20
 # An update that has lost this many races, over at least this many seconds, starts a record of its own. A worker that is
 # farther from the cluster than its rivals might never win.
 MAX_CONFLICTS, CONFLICT_TIME = 3, 1.0
+
+
+class _Stored(NamedTuple):
+    """A record as last seen in the cluster."""
+
+    payload: Optional[bytes]
+    type: str
+    queued: bool  # whether it is a completion, into which the update coalesces
+
+
+_NO_RECORD = _Stored(payload=None, type="", queued=False)
 
 
 def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
@@ -77,8 +88,7 @@ class Batch:
         self._executor = scheduler.executor
         self._client = session.client
         self._failures = failures
-        self._stored: Dict[Delivery, Tuple[Optional[bytes], str]] = {}  # the records as last seen, with their types
-        self._queued: Dict[Delivery, bool] = {}  # whether that record is a completion, into which the update coalesces
+        self._stored: Dict[Delivery, _Stored] = {}
         self._conflicts: Dict[Delivery, List[float]] = {}  # when each was told of a changed record
         self._transient: Optional[Exception] = None
         # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
@@ -86,7 +96,30 @@ class Batch:
         self._window = BATCH
 
     def run(self, deliveries: Sequence[Delivery]) -> None:
-        outage, conflicts = Backoff(self._client.timeout), Backoff(self._session.wait_limit, 0.001, 0.05)
+        """Retries until each delivery has an outcome or a failure."""
+        outage = Backoff(self._client.timeout)
+        conflicts = Backoff(self._session.wait_limit, 0.001, 0.05)
+        self._encode(deliveries)
+
+        while todo := self._pending(deliveries):
+            self._transient = None
+            with locked(self._session, todo, self._failures) as ready:
+                for _ in range(2):  # the first attempt assumes that there is no record yet
+                    if self._transient is None:
+                        self._attempt(self._pending(ready))
+
+            left = self._pending(todo)
+            if len(left) < len(todo):
+                outage.reset()
+                conflicts.reset()
+            elif self._transient is not None:
+                if not outage.sleep():
+                    raise self._transient
+            elif not conflicts.sleep():
+                self._give_up(left, ready)
+
+    def _encode(self, deliveries: Sequence[Delivery]) -> None:
+        """Fixes what each delivery sends, and under which owner name."""
         for each in deliveries:
             try:
                 each.check_process()
@@ -97,24 +130,14 @@ class Batch:
                 raise
             except Exception as error:
                 self._failures[each] = error
-        while todo := self._pending(deliveries):
-            self._transient = None
-            with locked(self._session, todo, self._failures) as ready:
-                for _ in range(2):  # the first attempt assumes that there is no record yet
-                    if self._transient is None:
-                        self._attempt(self._pending(ready))
-            left = self._pending(todo)
-            if len(left) < len(todo):
-                outage.reset()
-                conflicts.reset()
-            elif self._transient is not None:
-                if not outage.sleep():
-                    raise self._transient
-            elif not conflicts.sleep():
-                for each in left:
-                    name = each.update.resource_id
-                    self._failures[each] = (NotAppliedError(f"too many merge conflicts on {name}") if each in ready
-                                            else NotAcquiredError(f"another client holds {name}.lock"))
+
+    def _give_up(self, deliveries: List[Delivery], attempted: List[Delivery]) -> None:
+        for each in deliveries:
+            name = each.update.resource_id
+            if each in attempted:
+                self._failures[each] = NotAppliedError(f"too many merge conflicts on {name}")
+            else:
+                self._failures[each] = NotAcquiredError(f"another client holds {name}.lock")
 
     def _pending(self, deliveries: Sequence[Delivery]) -> List[Delivery]:
         return [each for each in deliveries if each.outcome is None and each not in self._failures]
@@ -126,19 +149,24 @@ class Batch:
         resource = deliveries[0].resource
         has_merge = self._probe(resource)
         has_jobs = has_merge and self._support.available(resource)
+
         pipeline: List[Tuple[Delivery, Command]] = []
         size, room = 0, self._executor.room()
         for each in self._pending(deliveries):
             if self._transient is not None:
                 return
+
+            # A retry must use the method of the attempt in doubt, whose receipt it looks for.
+            needs_fallback = each.fallback if each.frozen else not has_merge
             if each.empty:
-                pipeline.append((each, ("REF.RELEASE", each.resource, each.prepare().owner,
-                                        *each.update._complete_option())))
-            elif each.fallback if each.frozen else not has_merge:
+                release = ("REF.RELEASE", each.resource, each.prepare().owner, *each.update._complete_option())
+                pipeline.append((each, release))
+            elif needs_fallback:
                 self._transact(each)
-            elif command := self._command(each, has_jobs, room > 0):
+            elif command := self._command(each, has_jobs, may_claim=room > 0):
                 pipeline.append((each, command))
                 size, room = size + len(command[4]), room - 1
+
             if size >= PIPELINE_BYTES or len(pipeline) >= self._window:
                 self._send(pipeline)
                 pipeline, size = [], 0
@@ -146,21 +174,22 @@ class Batch:
 
     def _command(self, delivery: Delivery, has_jobs: bool, may_claim: bool) -> Optional[Command]:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
-        stored, kind = self._stored.get(delivery, (None, ""))
-        update, split = delivery.update, False
-        coalesces = has_jobs and not (update.pickled or update._writes_itself()) and self._support.may_coalesce()
-        unconditional = coalesces and self._support.coalesces
+        update = delivery.update
+        stored, kind, _ = self._stored.get(delivery, _NO_RECORD)
+        coalesces = has_jobs and not _has_phonon_encoding(update) and self._support.may_coalesce()
+        unconditional = coalesces and self._support.coalesces  # whether a split may skip the comparison
+
+        split = False
         payload = self._payload(delivery, stored, kind)
         if payload is not None and unconditional and self._starves(delivery):
             payload, split = self._payload(delivery, None), True
         if payload is None:
-            too_large = isinstance(self._failures[delivery], TooLargeError) and stored is not None and (
-                len(delivery.encoded) <= self._client._accepted_size)
-            if not (has_jobs and (too_large or isinstance(self._failures[delivery], payloads.UnmergeableError))):
+            if not has_jobs or not self._succeeds_alone(delivery, stored):
                 return None
             logger.warning("starting a new generation: %s", self._failures.pop(delivery))
             payload, split = delivery.encoded, True
         delivery.split = split or delivery.split and delivery.frozen
+
         options: List[Any] = [*update._kind().type_option, *update._complete_option()]
         if has_jobs:
             options += b"MAXAGE", update._max_age_ms()
@@ -170,16 +199,23 @@ class Batch:
                 options.append(b"SPLIT")
             if coalesces:
                 options.append(b"COALESCE")
-        digest = "*" if split and unconditional else "" if stored is None else hashlib.sha256(stored).hexdigest()
+
+        digest = "*" if split and unconditional else _digest(stored)
         return (b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload, *options)
+
+    def _succeeds_alone(self, delivery: Delivery, stored: Optional[bytes]) -> bool:
+        """Whether a delivery has failed only because of the stored record, so that a new generation would take it."""
+        error = self._failures[delivery]
+        if isinstance(error, TooLargeError):
+            return stored is not None and len(delivery.encoded) <= self._client._accepted_size
+        return isinstance(error, payloads.UnmergeableError)
 
     def _starves(self, delivery: Delivery) -> bool:
         seen = self._conflicts.get(delivery, [])  # the first only reveals that there is a record
         return len(seen) > MAX_CONFLICTS and now() - seen[0] >= CONFLICT_TIME
 
     def _acquire(self, deliveries: List[Delivery]) -> None:
-        """Acquires missing references. A frozen update's receipt may have expired, so it needs a "noref" first."""
-        missing = [each for each in deliveries if (ref := each.prepare()).missing or not each.frozen and ref.lost]
+        missing = [each for each in deliveries if _needs_reference(each)]
         for each, error in zip(missing, _acquire_all(self._session, missing)):
             if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
                 self._failures[each] = _typed(each, error)
@@ -196,8 +232,10 @@ class Batch:
     def _payload(self, delivery: Delivery, stored: Optional[bytes], kind: str = "") -> Optional[bytes]:
         """Returns the stored record with the update merged in, or None after recording a failure."""
         try:
-            own, queued = delivery.encoded, self._queued.get(delivery, False)
-            payload = own if stored is None else payloads.merged(delivery.update, own, stored, kind, queued)
+            payload = delivery.encoded
+            if stored is not None:
+                queued = self._stored.get(delivery, _NO_RECORD).queued
+                payload = payloads.merged(delivery.update, payload, stored, kind, queued)
             self._client.check_size(delivery.resource, len(payload))
             return payload
         except ReentrantCallError:
@@ -212,7 +250,7 @@ class Batch:
         try:
             with self._client.link() as link:
                 sent = now()
-                earlier = [_freeze(each, sent, False) for each, _ in pipeline]
+                earlier = [_freeze(each, sent, transaction=False) for each, _ in pipeline]
                 found = link.pipeline([command for _, command in pipeline])
         except NotAppliedError as error:  # no node accepts a connection
             self._transient = error
@@ -234,7 +272,7 @@ class Batch:
         def payload(stored: Optional[bytes]) -> Optional[bytes]:
             result = self._payload(delivery, replies.payload(stored))
             if result is not None:
-                _freeze(delivery, sent, True)
+                _freeze(delivery, sent, transaction=True)
             return result
         reply = fallback.merge(self._client, delivery.prepare(), payload, delivery.update._complete_option())
         if reply is not None:
@@ -243,30 +281,60 @@ class Batch:
     def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
         """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
         if isinstance(reply, Exception):
-            if not isinstance(reply, UnknownOutcomeError):
-                delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
-            if isinstance(reply, TRANSIENT) or unsupported(reply) and "permission" not in str(reply):
-                self._transient = reply
-            else:
-                self._failures[delivery] = _typed(delivery, reply)
+            self._handle_error(delivery, before, reply)
             return
+
         status = replies.text(reply[0])
         if status == "merged":
             delivery.record_release(reply[1:] or None)
             delivery.outcome = Outcome.MERGED
             return
-        if status == "noref" and before is not None and now() - before >= valid_for(reply[1] / 1000):
+        if status == "noref" and _receipt_may_have_expired(before, lifetime_ms=reply[1]):
             delivery.outcome = Outcome.UNKNOWN
             self._failures[delivery] = expired(delivery)
             return
+
         # Not merged yet. An earlier attempt may still arrive, but its receipt would be newer than this request.
         delivery.in_doubt_since = None if before is None else sent
         if status == "noref":
             delivery.prepare().missing = True
         else:
             self._conflicts.setdefault(delivery, []).append(now())
-            self._queued[delivery] = len(reply) > 3
-            self._stored[delivery] = replies.payload(reply[1]), replies.text(reply[2]) if len(reply) > 2 else ""
+            self._stored[delivery] = _Stored(
+                payload=replies.payload(reply[1]),
+                type=replies.text(reply[2]) if len(reply) > 2 else "",
+                queued=len(reply) > 3)
+
+    def _handle_error(self, delivery: Delivery, before: Optional[float], error: Exception) -> None:
+        if not isinstance(error, UnknownOutcomeError):
+            delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
+        if isinstance(error, TRANSIENT) or _needs_older_protocol(error):
+            self._transient = error
+        else:
+            self._failures[delivery] = _typed(delivery, error)
+
+
+def _has_phonon_encoding(update: payloads.Record) -> bool:
+    return update.pickled or update._writes_itself()
+
+
+def _needs_older_protocol(error: Exception) -> bool:
+    return unsupported(error) and "permission" not in str(error)
+
+
+def _needs_reference(delivery: Delivery) -> bool:
+    """A frozen update's receipt may have expired, so it gets a new reference only after a "noref"."""
+    reference = delivery.prepare()
+    return reference.missing or not delivery.frozen and reference.lost
+
+
+def _receipt_may_have_expired(in_doubt_since: Optional[float], lifetime_ms: int) -> bool:
+    return in_doubt_since is not None and now() - in_doubt_since >= valid_for(lifetime_ms / 1000)
+
+
+def _digest(stored: Optional[bytes]) -> str:
+    """Returns the argument by which REF.MERGE checks that the record is unchanged."""
+    return "" if stored is None else hashlib.sha256(stored).hexdigest()
 
 
 def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:
@@ -281,6 +349,7 @@ def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[floa
 
 
 def _typed(delivery: Delivery, reply: Exception) -> Exception:
+    """Converts the refusal of a backlogged resource to a BackPressureError, unless the update may be merged."""
     if not str(reply).startswith("too many generations") or delivery.frozen:
         return reply
     error = BackPressureError(f"{delivery.resource} takes no updates until its older records are stored: {reply}")

@@ -86,10 +86,10 @@ class Outbox:
     def flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
         """Merges updates, and has the records executed for which they held the last reference."""
         if goal is Goal.TRY:
-            return self._merge_all(deliveries, False, None)
+            return self._merge_all(deliveries, wait=False, watch=None)
         holds_lock = self._holds_lock(deliveries)
         if goal is Goal.MERGE:
-            return self._merge_all(deliveries, True, None)
+            return self._merge_all(deliveries, wait=True, watch=None)
         in_caller = not self.scheduler.detached and any(each.update._kind().policy.in_caller for each in deliveries)
         # A large flush is faster if the background thread acknowledges records while this one merges.
         exclusive = in_caller or self.scheduler.must_run_inline() or len(deliveries) <= BATCH
@@ -98,10 +98,12 @@ class Outbox:
             return self._store(deliveries, goal, Watch(exclusive, claim if in_caller else None), holds_lock)
 
     def _store(self, deliveries: Sequence[Delivery], goal: Goal, watch: Watch, holds_lock: bool) -> Failures:
+        """Merges updates, and waits for their jobs. Failures of a job from before this call do not count."""
         inline = self.scheduler.must_run_inline()
         known = {each.job: each.job.failures for each in deliveries if each.job is not None}
-        failures = self._merge_all(deliveries, True, watch)
+        failures = self._merge_all(deliveries, wait=True, watch=watch)
         known = {**{each.job: each.known_failures for each in deliveries if each.job is not None}, **known}
+
         jobs = {each.job: each for each in deliveries if each.job is not None and each not in failures}
         run = runs.current()
         if run is not None:
@@ -109,12 +111,20 @@ class Outbox:
             # Waiting for older jobs would nest the calls of all queued handlers that flush.
             jobs = {job: each for job, each in jobs.items() if job.created >= run.created}
         older = self._older(jobs)
+        known.update({job: job.failures for job in older})
+
         unstored = self.scheduler.finish(
-            [*jobs, *older], 0 if goal is Goal.ATTEMPT else self.session.wait_limit, watch=watch, inline=inline,
+            [*jobs, *older],
+            patience=0 if goal is Goal.ATTEMPT else self.session.wait_limit,
+            watch=watch,
+            inline=inline,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
-            known={**known, **{job: job.failures for job in older}}, holds_lock=holds_lock)
-        return {**failures, **{each: unstored[each.job] for each in deliveries
-                               if each.job is not None and each.job in jobs and each.job in unstored}}
+            known=known,
+            holds_lock=holds_lock)
+        for each in deliveries:
+            if each.job in jobs and each.job in unstored:
+                failures[each] = unstored[each.job]
+        return failures
 
     def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
         """Returns this process's jobs for older generations of the same records."""
@@ -126,25 +136,23 @@ class Outbox:
                 if job not in jobs and (job.generation or 0) < waiting.get(job.resource, 0)]
 
     def _merge_all(self, deliveries: Sequence[Delivery], wait: bool, watch: Optional[Watch]) -> Failures:
+        """:param wait: whether to wait for the deliveries that other threads are working on"""
         failures: Failures = {}
         todo, backoff = [each for each in deliveries if not each.finished], Backoff(self.session.wait_limit, 0.001, 0.1)
         while todo:
             try:
                 for i in range(0, len(todo), BATCH):
-                    self._merge(todo[i:i + BATCH], failures)
-                    self._hand_over(todo[i:i + BATCH], failures, watch)
+                    batch = todo[i:i + BATCH]
+                    self._merge(batch, failures)
+                    self._hand_over(batch, failures, watch)
             except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
-                failures.update({each: _error_for(each, error) for each in todo
-                                 if not each.finished and each not in failures})
-            left = [each for each in todo if not each.finished and each not in failures]
+                failures.update({each: _error_for(each, error) for each in _remaining(todo, failures)})
+
+            left = _remaining(todo, failures)
             if not wait or not left:
                 break
-            if any(each.mutex.taken_by_caller() for each in left):
-                report({**failures, **self.flush([each for each in left if not each.mutex.taken_by_caller()],
-                                                 Goal.TRY)})
-                raise reentrant()
-            if self._holds_lock(left):
-                raise reentrant()
+
+            self._check_reentrance(left, failures)
             if len(left) < len(todo):
                 backoff.reset()
             elif not backoff.sleep():
@@ -152,11 +160,21 @@ class Outbox:
             todo = left
         return failures
 
+    def _check_reentrance(self, deliveries: List[Delivery], failures: Failures) -> None:
+        """Raises ReentrantCallError if the deliveries depend on a call that this one has interrupted."""
+        if any(each.mutex.taken_by_caller() for each in deliveries):
+            others = [each for each in deliveries if not each.mutex.taken_by_caller()]
+            report({**failures, **self.flush(others, Goal.TRY)})
+            raise reentrant()
+        if self._holds_lock(deliveries):
+            raise reentrant()
+
     def _holds_lock(self, deliveries: Sequence[Delivery]) -> bool:
         """Whether this thread holds a lock that other threads need to finish the deliveries."""
         session, caches = self.session, {each.cache for each in deliveries}
-        return held_by_interrupted_call([session._opening, session._mu, session.client._mu, session.client._nodes._mu,
-                                         *(each._mu for each in caches if each is not None)])
+        locks = [session._opening, session._mu, session.client._mu, session.client._nodes._mu]
+        locks += [each._mu for each in caches if each is not None]
+        return held_by_interrupted_call(locks)
 
     def _timed_out(self, delivery: Delivery) -> Exception:
         text = f"another thread has been working on {delivery.resource} for {self.session.wait_limit:g} s"
@@ -186,26 +204,33 @@ class Outbox:
             self.given_up.append(delivery)
 
     def _hand_over(self, batch: List[Delivery], failures: Failures, watch: Optional[Watch]) -> None:
+        """Finishes the deliveries that have an outcome, and gives their jobs to the scheduler."""
         claim = Claim()
         with claim.running:
             mine, pid = [each for each in batch if each.outcome is not None and each.mutex.take(claim)], os.getpid()
             mine = [each for each in mine if not each.finished and not each.acquiring and each.pid == pid]
             self._release([each for each in mine if each.outcome is Outcome.WITHDRAWN and not each.released], failures)
-            receipts = []
-            for each in mine:
-                if each.reference is not None:
-                    each.reference.over()
-                    if each.fallback and each.outcome is Outcome.MERGED:
-                        receipts.append((each, fallback.receipt(each.reference)))
-            self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
-            for each, _ in receipts:
-                each.fallback = False
+            self._end_references(mine)
+
             for each in mine:
                 if each.job is not None and (twin := self.scheduler.twin(each.job)) is not each.job:
                     each.known_failures, each.job = twin.failures, twin
             self.scheduler.add([each.job for each in mine if each.job is not None], watch)
             for each in mine:
                 self._forget(each)
+
+    def _end_references(self, deliveries: List[Delivery]) -> None:
+        """Marks references as released, and deletes the receipt keys that the fallback has written."""
+        receipts = []
+        for each in deliveries:
+            if each.reference is not None:
+                each.reference.over()
+                if each.fallback and each.outcome is Outcome.MERGED:
+                    receipts.append((each, fallback.receipt(each.reference)))
+
+        self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
+        for each, _ in receipts:
+            each.fallback = False
 
     def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
         held = [(each, each.reference) for each in withdrawn if each.reference is not None]
@@ -219,7 +244,8 @@ class Outbox:
 
     def _forget(self, delivery: Delivery) -> None:
         self._uncache(delivery)
-        if delivery.reference is not None and (delivery.job is None or delivery.job.origin is not delivery):
+        job_needs_owner = delivery.job is not None and delivery.job.origin is delivery
+        if delivery.reference is not None and not job_needs_owner:
             self.session.forget(delivery.reference.owner)
         delivery.encoded = b""
         delivery.finished = True
@@ -270,8 +296,7 @@ class Outbox:
         """Flushes the deliveries that are not in tried, and adds them to tried."""
         deliveries = [each for each in dict.fromkeys([*self._all, *self.unstored()]) if each not in tried]
         run = runs.current()
-        if any(each.mutex.taken_by_caller() or run is not None and each.job is not None and each.job.task in run.tasks
-               for each in deliveries):
+        if any(each.mutex.taken_by_caller() or _executes(run, each) for each in deliveries):
             raise reentrant()
         tried.update(deliveries)
         backoff = Backoff(self.session.wait_limit, 0.001, 0.05)
@@ -292,6 +317,14 @@ class Outbox:
 
     def unknown(self) -> List[Delivery]:
         return self.given_up + [each for each in self.active() if each.frozen and each.cache is None]
+
+
+def _remaining(deliveries: List[Delivery], failures: Failures) -> List[Delivery]:
+    return [each for each in deliveries if not each.finished and each not in failures]
+
+
+def _executes(run: Optional[runs.Run], delivery: Delivery) -> bool:
+    return run is not None and delivery.job is not None and delivery.job.task in run.tasks
 
 
 def _withdraw_uncached(delivery: Delivery) -> bool:
@@ -358,9 +391,9 @@ def report_jobs(failures: JobFailures) -> None:
 
 def _log(action: str, resource: str, count: int, error: BaseException) -> None:
     more = f" and {count - 1} more" if count > 1 else ""
-    logger.log(logging.ERROR if action == "execute" or isinstance(error, DeadLetterError) else logging.WARNING,
-               "failed to %s %s%s: %r", action, resource, more, error,
-               exc_info=None if isinstance(error, (PhononError, redis.RedisError)) else error)
+    level = logging.ERROR if action == "execute" or isinstance(error, DeadLetterError) else logging.WARNING
+    from_cluster = isinstance(error, (PhononError, redis.RedisError))
+    logger.log(level, "failed to %s %s%s: %r", action, resource, more, error, exc_info=None if from_cluster else error)
 
 
 def _first(failures: Failures) -> Optional[BaseException]:
@@ -368,7 +401,9 @@ def _first(failures: Failures) -> Optional[BaseException]:
     def rank(each: Delivery) -> int:
         if each.outcome is None or each.outcome is Outcome.UNKNOWN:
             return 0
-        return 1 if isinstance(failures[each], DeadLetterError) else 2 + isinstance(failures[each], PendingError)
+        if isinstance(failures[each], DeadLetterError):
+            return 1
+        return 3 if isinstance(failures[each], PendingError) else 2
     return failures[min(failures, key=rank)] if failures else None
 
 
@@ -376,12 +411,14 @@ def raise_first(failures: Failures) -> None:
     for each, error in failures.items():
         each.raised = not isinstance(error, ReentrantCallError)  # that one asks for another flush
     first = _first(failures)
-    if first is not None:
-        given_up = [each for each in failures if each.outcome is Outcome.UNKNOWN]
-        if any(failures[each] is first for each in given_up):
-            for each in given_up:
-                each.expiry_raised = True
-        raise first
+    if first is None:
+        return
+
+    given_up = [each for each in failures if each.outcome is Outcome.UNKNOWN]
+    if any(failures[each] is first for each in given_up):
+        for each in given_up:
+            each.expiry_raised = True
+    raise first
 
 
 def _error_for(delivery: Delivery, error: Exception) -> Exception:

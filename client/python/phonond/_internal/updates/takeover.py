@@ -32,6 +32,9 @@ PAGE = 1000
 # A closing process begins to execute other processes' records for at most this many seconds.
 CLOSING_TIME = 5.0
 
+# The type of each record, if it is known, and its number of crashes, by resource.
+_Records = Dict[str, Tuple[Optional[str], int]]
+
 
 class Deliveries(Protocol):
     """A process's unfinished deliveries. Outbox implements it."""
@@ -129,14 +132,20 @@ class Takeover:
                 self._pending_at = 0.0
                 executed = self._round(float("inf"), flushing=True)
                 left = left - executed if executed else 0
-            failed = self._finish(self._adopted(), float("inf"), True) or self._scheduler.support.likely() and any(
-                self._list("backoff", self._classes.queries()[0], 1) or ())
+            failed = self._finish(self._adopted(), float("inf"), flushing=True) or self._any_in_backoff()
         except (PhononError, redis.RedisError) as error:
             return PendingError(f"all updates are merged, but some records may not be stored yet: {error}")
         if failed:
             return PendingError("all updates are merged, but execute has failed for some records, which are retried")
         self._scheduler.spilled -= count
         return None
+
+    def _any_in_backoff(self) -> bool:
+        """Whether a record of this process's classes waits for a retry."""
+        if not self._scheduler.support.likely():
+            return False
+        exact, _ = self._classes.queries()
+        return any(self._list("backoff", exact, 1) or ())
 
     def _adopted(self) -> List[Job]:
         return [job for job in self._scheduler.jobs() if job.generation is None]
@@ -165,13 +174,19 @@ class Takeover:
         self._scheduler.report({job: job.error for job in jobs if job.error is not None})
         return bool(failures)
 
-    def _orphans(self) -> List[Job]:
+    def _ready(self) -> Optional[_Records]:
+        """Lists the records that nobody has claimed."""
         exact, loose = self._classes.queries()
         exact += dict.fromkeys(Query(each.prefix, None) for each in list(self._callbacks))
         rows = self._list("ready", exact + loose, PAGE) if self._scheduler.support.likely() else None
         if rows is None and now() >= self._pending_at:
             self._pending_at = now() + jitter(self._session.ttl / 2) - INTERVAL / 2
             rows = {replies.text(name): (None, 0) for name in self._session.client.persist("REF.PENDING")}
+        return rows
+
+    def _orphans(self) -> List[Job]:
+        """Returns a new job for each ready record that this process can execute and is not working on."""
+        rows = self._ready()
         outbox = self._outbox()
         if not rows or outbox is None:
             return []
@@ -184,17 +199,24 @@ class Takeover:
                 own[resource].due = 0.0
             elif resource not in merging and self._scheduler.claimer.delayed_until(resource) <= at:
                 select = partial(self._select, resource, updates.get(resource))
-                if select(kind) if kind is not None else self._classes.may_have(resource) or self.callback(resource):
+                wanted = self._may_want(resource) if kind is None else select(kind) is not None
+                if wanted:
                     job = Job(resource, new_owner(self._session.name), select)
                     job.types, job.alone = (kind or "",), crashes >= SUSPECT_CRASHES
                     jobs.append(job)
         return jobs
 
-    def _list(self, state: str, queries: Sequence[Query], count: int) -> Optional[Dict[str, Tuple[Optional[str], int]]]:
-        """Returns the type and the crashes of the matching records, by resource, or None without REF.RECORDS."""
-        found = self._session.client.persist_all([
-            ("REF.RECORDS", "STATE", state, "PREFIX", each.prefix, *(("TYPE", each.type) if each.type else ()),
-             "COUNT", count) for each in queries])
+    def _may_want(self, resource: str) -> bool:
+        return self._classes.may_have(resource) or self.callback(resource) is not None
+
+    def _list(self, state: str, queries: Sequence[Query], count: int) -> Optional[_Records]:
+        """Returns the matching records, or None without REF.RECORDS."""
+        commands = []
+        for each in queries:
+            of_type = ("TYPE", each.type) if each.type else ()
+            commands.append(("REF.RECORDS", "STATE", state, "PREFIX", each.prefix, *of_type, "COUNT", count))
+
+        found = self._session.client.persist_all(commands)
         if any(map(self._scheduler.support.rejects, found)):
             return None
         rows = [replies.mapping(row) for reply in checked(found) for row in reply]

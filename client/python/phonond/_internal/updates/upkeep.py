@@ -112,7 +112,8 @@ class Upkeep:
             victims = [each for each in victims if not each.outbox.session.closed]
             self._evicting.update(dict.fromkeys(victims))
         try:
-            if victims and surplus > min(BATCH, cache.max_entries) // 2 and victims[0].update._kind().background:
+            lagging = surplus > min(BATCH, cache.max_entries) // 2
+            if victims and lagging and victims[0].update._kind().background:
                 for merger in self._mergers:
                     merger.start()
             cache._flush(victims, Goal.TRY)
