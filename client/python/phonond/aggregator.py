@@ -79,9 +79,11 @@ class Aggregator:
         for option, function in ("connect", connect), ("store", store):
             if function is not None and (not callable(function) or hasattr(function, "cursor")):
                 raise ConfigError(f"{option} must be a function, not {type(function).__name__}")
+
         for option, seconds in ("every", every), ("store_timeout", store_timeout):
             if not isinstance(seconds, (int, float)) or not 0 < seconds < 10 ** 9:
                 raise ConfigError(f"{option} must be a positive number of seconds, not {seconds!r}")
+
         self.name = name
         self.client = client or connections.client()
         self._schema = Schema(name, fields)
@@ -157,7 +159,8 @@ class Aggregator:
         self._append(*self._check_many(rows), source, position)
 
     def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]]) -> Tuple[_Rows, int]:
-        checked, size = [], 0
+        checked = []
+        size = 0
         for key, values in rows.items() if isinstance(rows, Mapping) else rows:
             key, key_size = check_key(key)
             row, row_size = self._schema.check(values)
@@ -175,12 +178,14 @@ class Aggregator:
             self._start()
         elif sender.full():
             self._wait_for_room()
+
         if name is not None:
             self._append_from(name, position, rows, size)
         elif position is None:
             sender.queue.append((None, None, size, rows))
         else:
             raise ConfigError("a position needs a source")
+
         if size:
             sender.queued_bytes += size
         if not waiting % WAKE_EVENTS or self._closed:
@@ -192,12 +197,14 @@ class Aggregator:
         if source.chain.lost is not None:
             source.chain.told = True
             raise source.chain.lost.with_traceback(None)
+
         if source.last is not None and order <= source.last[0]:
             if (order, rows) == source.last:  # the same event again
                 return
             raise ValueError(
                 f"the positions of {name} must increase, but {position_of(order)} follows "
                 f"{position_of(source.last[0])}. For an event with several keys, use add_many")
+
         if source.counted is not None and (order > MAX_INTEGER) != (source.counted > MAX_INTEGER):
             raise ValueError(f"{name} is at {position_of(source.counted)!r}, and {position!r} is of another kind")
         if source.counted is None or order > source.counted:
@@ -239,7 +246,8 @@ class Aggregator:
     def _resume(self, name: str) -> _Source:
         encoded = label("a source", name)
         cell = self._read_position(name, encoded)
-        known, order = self._sources.get(name), parse_position(cell) if cell else None
+        known = self._sources.get(name)
+        order = parse_position(cell) if cell else None
         if known is not None:
             if known.chain.lost is None and known.chain.acknowledged == cell:
                 known.last = None
@@ -276,11 +284,14 @@ class Aggregator:
         self._closed = True
         if not self._started:
             return
-        end, lost = now() + (math.inf if timeout is None else timeout), None
+
+        end = now() + (math.inf if timeout is None else timeout)
+        lost = None
         try:
             self.flush(timeout)
         except SourceLostError as error:
             lost = error
+
         self._sender.stop()
         if not self._sender.unsent():
             exits.forget_aggregator(self)

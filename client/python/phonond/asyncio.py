@@ -259,7 +259,8 @@ class Election:
         """Waits until this process is the leader, then awaits lead. If leadership is lost, cancels lead and campaigns
         again."""
         while True:
-            leadership, unrelated = self._factory(), False
+            leadership = self._factory()
+            unrelated = False
             try:
                 async with leadership:
                     try:

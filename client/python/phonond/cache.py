@@ -81,6 +81,7 @@ class LruCache:
         if own is not None and own.frozen:  # merging it into another update could count it twice
             outbox.raise_first(self._flush([own], Goal.MERGE))
             return None
+
         if val._merged_by_force() and val._sent_by_force:
             val._sent_by_force = False
             self._note_forced(key, val)
@@ -143,6 +144,7 @@ class LruCache:
             val._id = key
         if (size := val._checked_size()) > SMALLEST_ARGUMENT_LIMIT:
             return None
+
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
@@ -183,19 +185,22 @@ class LruCache:
         delivery = val._delivery
         if delivery is None or delivery.outcome is not None or delivery.cache is not None:
             delivery = val._new_delivery()
+
         claim = Claim()
         with claim.running:
             if not delivery.mutex.take(claim):
                 raise PhononError(f"another call is working on {val.resource_id}")
             if delivery.outcome is not None:  # withdrawn by Process.close
                 return False
+
             # Add the entry before acquiring the reference, which an interrupt would otherwise leak.
             delivery.prepare()
             self._outboxes.add(cast(outbox.Outbox, delivery.outbox))
             with self._mu:
                 if key in self._entries:
                     return False
-                delivery.key, delivery.size = key, size
+                delivery.key = key
+                delivery.size = size
                 if self._entries.setdefault(key, delivery) is not delivery:
                     return False
                 delivery.cache = self
@@ -228,11 +233,13 @@ class LruCache:
         client = val._process.client
         if entry.size + size <= client._accepted_size or entry.update is val or entry.outbox.session.closed:
             return True
+
         claim = Claim()
         with claim.running:
             if not entry.mutex.take(claim) or entry.frozen:
                 return True  # _combine waits
             entry.size = _update_of(entry)._checked_size()
+
         try:
             client.check_size(entry.resource, entry.size + size)
         except TooLargeError:
@@ -249,14 +256,18 @@ class LruCache:
             if entry.outbox.session.closed:  # its process failed to flush it on close
                 self._outboxes.add(val._process._outbox)
                 cached = _update_of(entry)
-                cached._process, cached._given_process = val._process, val._given_process
+                cached._process = val._process
+                cached._given_process = val._given_process
                 entry.move_to(val._process._outbox)
             if entry.frozen:
                 return False
-            ours, theirs = entry.update._kind(), val._kind()
+
+            ours = entry.update._kind()
+            theirs = val._kind()
             if ours is not theirs and (ours.named or theirs.named) and not ours.accepts(theirs.type):
                 raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
                                     "another key, or the same phonond_type")
+
             entry.raised = False
             self._touch(entry)
             if entry.update is not val:
@@ -295,6 +306,7 @@ class LruCache:
         oldest = [each for each in oldest if each not in skip][:count]
         if len(self._entries) <= self.max_entries:
             return oldest
+
         at = now()
         for each in oldest:
             if each.retry_at > at:  # its eviction has failed: do not retry it for every new key
@@ -409,7 +421,8 @@ class LruCache:
             try:
                 found += [] if update is None else differences.late_changes(update)
             except EncodingError as error:  # it is raised once, so that later flushes can succeed
-                self._forced[key], lost = None, error
+                self._forced[key] = None
+                lost = error
         return found, lost
 
     def purge(self) -> None:

@@ -75,12 +75,14 @@ class Client:
         self._nodes = Nodes(hosts if isinstance(hosts, Mapping) else {"": hosts}, region, port)
         if min(connect_timeout, reply_timeout, timeout) <= 0:
             raise ConfigError("timeouts must be positive")
+
         self.timeout = timeout
         self.db = db
         self.patience = reply_timeout
         if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
             options.pop("socket_timeout", None)
         self.pipeline_timeout: float = max(reply_timeout, options.get("socket_timeout", 0))
+
         self._class = SSLConnection if ssl else Connection
         self._options: Dict[str, Any] = {
             "db": db,
@@ -93,10 +95,12 @@ class Client:
         }
         if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
             self._options["protocol"] = 2
+
         try:
             self._class(**self._options)  # validates the options without connecting
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
+
         self.has_merge = False  # whether REF.MERGE has succeeded; a cluster never drops support for it
         self._accepted_size = SMALLEST_ARGUMENT_LIMIT
         self._commands: Optional[Commands] = None
@@ -161,7 +165,8 @@ class Client:
     def attempts(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Tuple[Any, int]:
         """Like persist, but also returns how many attempts may have reached a node."""
         end = now() + waits + (self.timeout if within is None else within)
-        pause, sent = FIRST_PAUSE, 0
+        pause = FIRST_PAUSE
+        sent = 0
         while True:
             try:
                 with self.link(end - now()) as link:
@@ -183,21 +188,26 @@ class Client:
         :param on_unknown: called when the outcome of an attempt is unknown
         """
         results: List[Any] = [None] * len(commands)
-        todo, backoff, unknown = list(range(len(commands))), Backoff(self.timeout), False
+        todo = list(range(len(commands)))
+        backoff = Backoff(self.timeout)
+        unknown = False
         while todo:
             try:
                 with self.link() as link:
                     found = link.pipeline([commands[i] for i in todo])
             except NotAppliedError as error:
                 found = [error] * len(todo)
+
             for i, reply in zip(todo, found):
                 results[i] = reply
             if any(isinstance(reply, UnknownOutcomeError) for reply in found):
                 unknown = True
                 on_unknown()
+
             todo = [i for i in todo if isinstance(results[i], TRANSIENT)]
             if len(todo) < len(found):
                 backoff.reset()
+
             if todo and not backoff.sleep():
                 last = results[todo[0]]
                 if unknown and not isinstance(last, UnknownOutcomeError):
@@ -225,6 +235,7 @@ class Client:
                 self.persist("PING")  # raises if the cause is an outage rather than the size
                 raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
             limit = size
+
         if size > limit:
             raise TooLargeError(f"{key} has {size} bytes, and the nodes' resp.max_bulk is {limit}")
         self._accepted_size = limit
@@ -269,6 +280,7 @@ class Client:
         if each is not None:  # redis-py applies socket_timeout to its AUTH and SELECT too
             for name in "socket_connect_timeout", "socket_timeout":
                 options[name] = min(options[name], max(each, 0.001))
+
         failures: List[str] = []
         cause: Optional[Exception] = None
         for address in self._nodes.order():
@@ -276,6 +288,7 @@ class Client:
                 raise ClosedError("the client is closed")
             if failures and now() >= end:
                 break
+
             connection = self._class(host=address.host, port=address.port, **options)
             link = Link(address, connection, options["socket_connect_timeout"])
             try:

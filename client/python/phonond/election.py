@@ -36,6 +36,7 @@ class Election:
                 logger.warning("campaign for %s failed, retrying: %s", self._name, error)
                 time.sleep(LONGEST_PAUSE)
                 continue
+
             try:
                 lead(lock)
             except LostError:
@@ -47,6 +48,7 @@ class Election:
                 if not lock.lost:
                     lock.release()
                 raise
+
             if not lock.lost:
                 lock.release()
                 return

@@ -98,8 +98,10 @@ class Model(Update):
         return self._id.decode("utf-8", "backslashreplace") if isinstance(self._id, bytes) else self._id
 
     def _adopt_resource(self, resource: str) -> None:
-        self._fixed_resource_id, self._id = resource, unescaped(resource)[len(self._prefix()):]
-        self._diff_totals, self._on_complete_args = {}, ((), {})
+        self._fixed_resource_id = resource
+        self._id = unescaped(resource)[len(self._prefix()):]
+        self._diff_totals = {}
+        self._on_complete_args = ((), {})
 
     def _reset_change(self) -> None:
         self.__setstate__({"id": self.id})

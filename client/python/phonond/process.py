@@ -81,8 +81,10 @@ class Process:
             raise TypeError(f"{', '.join(options)} cannot be given together with a client")
         if ttl is None:
             ttl = _ttl_for(heartbeat_interval)
+
         self.client = client
-        self.process_ttl, self.session_length = process_ttl, session_length
+        self.process_ttl = process_ttl
+        self.session_length = session_length
         self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
         self._session = Session(client, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
         self._session.owner = weak = weakref.ref(self)
@@ -98,6 +100,7 @@ class Process:
         def outbox() -> Optional[Outbox]:
             process = weak()
             return None if process is None else process._outbox
+
         classes = Classes(load)
         self._scheduler = Scheduler(self._session, report_jobs)
         self._takeover = Takeover(self._session, self._scheduler, classes, outbox)

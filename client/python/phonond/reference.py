@@ -48,6 +48,7 @@ class Reference:
             resource = resource if session is None else session
             assert _default_process is not None
             session = _default_process()
+
         self._prepare(session if isinstance(session, Session) else session._session, name_of(resource))
         self.block = block
         try:
@@ -179,7 +180,8 @@ class Reference:
 
     def _send_release(self, defer: bool) -> Any:
         """Sends REF.RELEASE and returns the reply. Retries are safe: the last owner gets the same reply again."""
-        client, command = self.session.client, ("REF.RELEASE", self.resource, self.owner)
+        client = self.session.client
+        command = ("REF.RELEASE", self.resource, self.owner)
         if self.force_expiry:
             return client.persist(*command, "COMPLETE")
         # Defer only if there is a payload or an older completion; otherwise finish the completion immediately.
@@ -203,6 +205,7 @@ class Reference:
             self.session.check_orphans()
         if error is None:
             return
+
         only_delayed = isinstance(error, PendingError) and not isinstance(error, UnknownOutcomeError)
         if error is job.error or not only_delayed:
             raise error
@@ -258,6 +261,7 @@ def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optio
         return []
     for each in references:
         session.remember(each.owner)
+
     found, lease = session.acquire_all(
         lambda lease: [("REF.ACQUIRE", each.resource, each.owner, "SESSION", lease.id) for each in references])
     for each, reply in zip(references, found):
@@ -265,6 +269,7 @@ def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optio
             if each.held is not None:
                 session.drop(each.held)
             each._generation = replies.numbers(reply)[1]
-            each.held, each.missing = Held(lease, each.owner, (each.resource,)), False
+            each.held = Held(lease, each.owner, (each.resource,))
+            each.missing = False
             session.keep(each.held)
     return [reply if isinstance(reply, Exception) else None for reply in found]

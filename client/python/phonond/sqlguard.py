@@ -114,12 +114,16 @@ def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any]]:
     if hasattr(connection, "in_atomic_block"):
         yield from _django_transaction(connection)
         return
+
     transaction = connection
     if hasattr(connection, "exec_driver_sql"):  # SQLAlchemy's, which must know of the transaction if write uses it
-        transaction, connection = connection.get_transaction() or connection.begin(), connection.connection
+        transaction = connection.get_transaction() or connection.begin()
+        connection = connection.connection
+
     dialect = _dialect(getattr(connection, "dbapi_connection", connection))
     if inspect.iscoroutinefunction(connection.commit):
         raise ConfigError("the connection is asynchronous: use store_async")
+
     try:
         yield dialect, connection
         transaction.commit()
@@ -145,6 +149,7 @@ def _dialect(connection: Any) -> _Dialect:
             break
     else:
         raise ConfigError(f"{type(connection).__name__} is not a DB-API connection with ? or %s as placeholder")
+
     autocommit = getattr(connection, "autocommit", None)
     if not isinstance(autocommit, bool):  # sqlite3 has it from Python 3.12 on, and ignores it by default
         autocommit = getattr(connection, "isolation_level", "") is None

@@ -120,6 +120,7 @@ class Update:
         for name, seconds in ("hard_session", hard_session), ("soft_session", soft_session):
             if not isinstance(seconds, (float, int, Real)):  # it would keep a cache from expiring updates in time
                 raise ConfigError(f"invalid {name} {seconds!r}: must be a number of seconds")
+
         forks.check()
         self._kind()  # reports invalid options
         self.hard_session = hard_session
@@ -236,11 +237,16 @@ class Update:
             # What force_expiry has merged must not count again, unless the application has cleared it.
             holds_merged_change = self._merged_by_force() and getattr(self, "doc", True)
             if ended and not holds_merged_change:
-                self._delivery, self._remainder, self._sent_by_force = None, None, False
-        self._touched, self._carrier = now(), None
+                self._delivery = None
+                self._remainder = None
+                self._sent_by_force = False
+
+        self._touched = now()
+        self._carrier = None
         # merge need not accept an update whose change was cleared.
         if isinstance(update, Update) and update._is_empty():
             return
+
         if isinstance(update, Update) and self._is_empty():
             self.__setstate__({name: copy.deepcopy(value) for name, value in update.__getstate__().items()
                                if name not in payloads.IDENTITY})
@@ -257,9 +263,11 @@ class Update:
         delivery.check_process()
         if not delivery.merge_only:
             delivery.outbox.scheduler.executor.note_caller()
+
         failures = delivery.outbox.flush([delivery], Goal.MERGE if delivery.merge_only else Goal.STORE)
         for each in differences.late_changes(self):
             failures.update(each.outbox.flush([each], Goal.STORE))
+
         outbox.raise_first(failures)
         if delivery.outcome is Outcome.UNKNOWN:
             raise merging.expired(delivery)
@@ -287,7 +295,8 @@ class Update:
         if kind.fields is None:
             kind.fields = payloads.field_names(self) or None
         if classes is not None:
-            prefix, resource = self._prefix(), self.resource_id
+            prefix = self._prefix()
+            resource = self.resource_id
             custom = resource.startswith(records.PREFIX) and not resource.startswith(prefix)
             classes.add(kind, records.PREFIX if custom else prefix)
 
@@ -425,6 +434,7 @@ class Update:
             return self.end_session()
         if self._is_empty():
             return
+
         early = self._make_clone(deep=True)._new_delivery()
         try:
             own.await_acquisition()
@@ -461,7 +471,10 @@ class Update:
         """Sets the attributes that a record may lack: phonon's clients do not store _id."""
         self._fixed_resource_id = resource
         self.collection, _, self._id = records.unescaped(resource)[len(records.PREFIX):].partition(".")
-        self.database, self.spec, self.doc, self.init_cache = "test", None, {}, False
+        self.database = "test"
+        self.spec = None
+        self.doc = {}
+        self.init_cache = False
 
     # Pickle support
 
@@ -487,7 +500,8 @@ class ConflictFreeUpdate(Update):
 
     def merge(self, other: Any) -> None:
         for name in "doc", *self.state():
-            ours, theirs = getattr(self, name), getattr(other, name)
+            ours = getattr(self, name)
+            theirs = getattr(other, name)
             if isinstance(ours, dict):
                 for key, amount in (theirs or {}).items():
                     ours[key] = ours.get(key, 0) + amount

@@ -57,7 +57,8 @@ def decode(cell: bytes) -> Value:
     try:
         if cell[:1] != ABSENT:
             return cell.decode()
-        tag, rest = cell[1:2], cell[2:]
+        tag = cell[1:2]
+        rest = cell[2:]
         if tag == b"s":
             return rest.decode("utf-8", "surrogatepass")
         if tag == b"i":
@@ -142,12 +143,14 @@ class Schema:
         self.resource = label("an aggregator's name", name)
         if not isinstance(fields, Mapping) or not 0 < len(fields) <= MAX_FIELDS:
             raise ConfigError(f"fields must map 1 to {MAX_FIELDS} names to operators, as in {{'n': 'sum'}}")
+
         self.fields = {field: str(operator).lower() for field, operator in fields.items()}
         for field, operator in self.fields.items():
             if operator not in OPERATORS:
                 raise ConfigError(f"the operator of {field!r} must be one of {', '.join(OPERATORS)}, not {operator!r}")
         if "key" in self.fields:
             raise ConfigError("a field cannot be called 'key': that is the name of each row's key")
+
         names = [label("a field's name", field) for field in self.fields]
         self.declaration = [each for pair in zip(names, self.fields.values()) for each in pair]
         self.columns = ["FIELDS", len(names), *names]
@@ -162,12 +165,14 @@ class Schema:
             value = values.get(self._counter)
             if type(value) is int and MIN_INTEGER <= value <= MAX_INTEGER:
                 return (value,), 0
+
         row: List[Any] = [None] * len(self.operators)
         size = 0
         try:
             items = values.items()
         except AttributeError:
             raise EncodingError(f"values must be a mapping such as {{'n': 1}}, not {type(values).__name__}") from None
+
         for field, value in items:
             i = self._index.get(field)
             if i is None:
@@ -180,7 +185,8 @@ class Schema:
         return tuple(row), size
 
     def _check_value(self, field: str, value: object) -> Value:
-        plain, is_last = _plain(value), self.fields[field] == "last"
+        plain = _plain(value)
+        is_last = self.fields[field] == "last"
         if plain is None or isinstance(plain, (str, bytes)) and not is_last:
             kinds = "text, bytes, an integer or a float" if is_last else "an integer or a float"
             raise EncodingError(f"the value of {field!r} must be {kinds}, not {type(value).__name__}")
@@ -196,11 +202,13 @@ class Schema:
             total = old[0] + new[0]
             if MIN_INTEGER <= total <= MAX_INTEGER:
                 return (total,)
+
         merged = list(old)
         for i, value in enumerate(new):
             if value is None:
                 continue
-            operator, before = self.operators[i], old[i]
+            operator = self.operators[i]
+            before = old[i]
             if before is None or operator == "last":
                 merged[i] = value
             elif operator == "sum":

@@ -44,7 +44,8 @@ class Chain:
     """A source or a writer. Each of its batches is applied only if the cluster is at the end of the previous one."""
 
     def __init__(self, kind: str, name: bytes, acknowledged: bytes = b"", order: Optional[int] = None) -> None:
-        self.kind, self.name = kind, name
+        self.kind = kind
+        self.name = name
         self.acknowledged = acknowledged  # the position in the cluster, as far as is known
         self.acknowledged_at = now()
         self.order = order  # that of the last event that the sender has taken
@@ -113,7 +114,8 @@ class Sender:
         self._dropped: Optional[PhononError] = None  # for the next flush
         self._rows = self._bytes = 0  # in all batches
         self._ended = 0  # the number of batches that have ended
-        self._pause, self._retry_at = FIRST_PAUSE, 0.0
+        self._pause = FIRST_PAUSE
+        self._retry_at = 0.0
         self._stopped = False
 
     def full(self) -> bool:
@@ -135,11 +137,14 @@ class Sender:
     def flush(self, timeout: Optional[float]) -> None:
         """Waits until all events that are in the queue are durable. By default, it waits while they make progress."""
         stall_timeout = self._cluster.client.timeout
-        mark, end, progress = Flush(), now() + (stall_timeout if timeout is None else timeout), self._ended
+        mark = Flush()
+        end = now() + (stall_timeout if timeout is None else timeout)
+        progress = self._ended
         self.queue.append(mark)
         self.background.wake()
         while not mark.done.wait(0 if now() >= end else min(end - now(), POLL_INTERVAL)):
-            before, progress = progress, max(batch.ended for batch in mark.batches) if mark.batches else self._ended
+            before = progress
+            progress = max(batch.ended for batch in mark.batches) if mark.batches else self._ended
             if timeout is None and progress > before:
                 end = now() + stall_timeout
             if now() >= end:
@@ -181,17 +186,21 @@ class Sender:
 
     def _drain(self) -> None:
         """Moves events from the queue into batches."""
-        merge, queue = self._cluster.schema.merge, self.queue
+        merge = self._cluster.schema.merge
+        queue = self.queue
         if self._full():
             return
+
         for _ in range(len(queue)):
             event = queue[0]  # it stays until it is in a batch, so that unsent never misses it
             if isinstance(event, Flush):
                 self._begin_flush(event)
                 queue.popleft()
                 continue
+
             source, order, size, rows = event
-            chain, grown = source or self._writer, size
+            chain = source or self._writer
+            grown = size
             is_new = order is None or chain.order is None or order > chain.order
             if chain.lost is None and is_new:
                 batch = chain.open or self._open(chain)
@@ -200,16 +209,20 @@ class Sender:
                     old = combined.get(key)
                     merged = None if old is None else merge(old, values)
                     if merged is None:
-                        self._rows, grown = self._rows + 1, True
+                        self._rows += 1
+                        grown = True
                         if old is not None:
                             batch.overflowed.append((key, old))
                     combined[key] = merged or values
+
                 if size:
-                    batch.size, self._bytes = batch.size + size, self._bytes + size
+                    batch.size += size
+                    self._bytes += size
                 if order is not None:
                     chain.order = order
                 if grown and (len(combined) + len(batch.overflowed) >= self.batch_rows or batch.size >= BATCH_BYTES):
                     self._seal(chain)
+
             if size:
                 self.queued_bytes -= size
             queue.popleft()
@@ -228,8 +241,10 @@ class Sender:
         assert batch is not None and chain.order is not None
         keys = [key for key, _ in batch.overflowed] + list(batch.rows)
         rows = [row for _, row in batch.overflowed] + list(batch.rows.values())
-        batch.count, batch.cells = len(keys), self._cluster.schema.to_cells(keys, rows)
-        batch.rows, batch.overflowed = {}, []
+        batch.count = len(keys)
+        batch.cells = self._cluster.schema.to_cells(keys, rows)
+        batch.rows = {}
+        batch.overflowed = []
         if chain.kind == "WRITER":
             chain.order += 1
         batch.position = str(position_of(chain.order)).encode()
@@ -259,7 +274,8 @@ class Sender:
         self._check_writer()
         schema = self._cluster.schema
         sent: List[Tuple[Chain, Batch, bool]] = []
-        commands, room = [], -1 if self.failure else PIPELINED_BATCHES * self.batch_rows
+        commands = []
+        room = -1 if self.failure else PIPELINED_BATCHES * self.batch_rows
         for chain in self._chains:
             previous = chain.acknowledged
             for batch in chain.sealed:
@@ -270,13 +286,16 @@ class Sender:
                                  *schema.columns, *batch.cells))
                 sent.append((chain, batch, batch is chain.sealed[0]))
                 previous = batch.position
-        began, failure = now(), None
+
+        began = now()
+        failure = None
         try:
             replies = self._cluster.pipeline(commands) if commands else []
         except UnknownOutcomeError as error:  # that of the declaration
             replies = [NotAppliedError(str(error))] * len(commands)
         except (PhononError, redis.RedisError) as error:
             replies = [error] * len(commands)
+
         for (chain, batch, first), reply in zip(sent, replies):
             if isinstance(reply, UnknownOutcomeError) and batch.doubtful_since is None:
                 batch.doubtful_since = began
@@ -288,7 +307,8 @@ class Sender:
 
     def _note_attempt(self, failure: Optional[Exception]) -> None:
         if failure is None:
-            self.failure, self._pause = None, FIRST_PAUSE
+            self.failure = None
+            self._pause = FIRST_PAUSE
             return
         if self._pause < LONGEST_PAUSE <= 2 * self._pause:  # once per outage, and not for a failover
             self._cluster.report(failure)
@@ -314,9 +334,11 @@ class Sender:
 
     def _end(self, chain: Chain, batch: Batch) -> None:
         chain.sealed.remove(batch)
-        self._rows, self._bytes = self._rows - batch.count, self._bytes - batch.size
+        self._rows -= batch.count
+        self._bytes -= batch.size
         self._ended += 1
-        batch.cells, batch.ended = [], self._ended
+        batch.cells = []
+        batch.ended = self._ended
         if not chain.sealed and chain.open is None:
             del self._chains[chain]
 

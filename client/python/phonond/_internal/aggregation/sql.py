@@ -71,8 +71,11 @@ class Transaction:
         self._owner = connection  # closing SQLAlchemy's returns the driver's to its pool
         if hasattr(connection, "exec_driver_sql"):
             connection = connection.connection
+
         self._connection = getattr(connection, "dbapi_connection", connection)
-        self._row, self._wait, self._timeout = (db, name), wait, timeout
+        self._row = (db, name)
+        self._wait = wait
+        self._timeout = timeout
         self._dialect = ""
         self._cursor: Any = None
         self._positions = b""
@@ -84,6 +87,7 @@ class Transaction:
         if self._dialect == SQLITE:
             self._held = _no_fork
             self._held.acquire()
+
         self._cursor = self._wait(self._connection.cursor())
         try:
             self._lock()
@@ -93,6 +97,7 @@ class Transaction:
             self._execute(_CREATE.format(*types))
             self._wait(self._connection.commit())
             self._lock()
+
         self._execute(_READ + (" FOR UPDATE" if self._dialect == MYSQL else ""), self._row)
         found = self._wait(self._cursor.fetchone())
         stored, positions = found.values() if isinstance(found, Mapping) else found
@@ -102,6 +107,7 @@ class Transaction:
                 f"store has committed the transaction, so generation {generation} may be partly stored. Remove the "
                 "commit or DDL from store. Then drop that generation with 'phononctl records drop', or, to store all "
                 f"of it, set the generation in phonond_aggregators to {generation - 1}")
+
         if abs(stored) >= generation:
             return self._positions
         self._execute(_WRITE, (-generation, self._positions.decode(), *self._row))  # until commit has seen all rows
@@ -136,6 +142,7 @@ class Transaction:
         finally:
             with suppress(Exception):  # the next statement fails too, if it matters
                 self._wait(cursor.close())
+
         try:
             if rejection is not None:
                 self._execute("ROLLBACK TO SAVEPOINT phonond_rows")
@@ -189,6 +196,7 @@ class Transaction:
         details = error.args[0] if error.args else None
         if self._dialect == MYSQL and isinstance(details, int):
             return details in _ROW_NUMBERS
+
         state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
         if state is None and isinstance(details, dict):  # pg8000
             state = details.get("C")

@@ -59,7 +59,9 @@ class Storer:
 
     def __init__(self, cluster: Cluster, destination: Destination, loop: Callable[[], Loop]) -> None:
         self.background = Background("aggregator storer", self._step)
-        self._cluster, self._destination, self._loop = cluster, destination, loop
+        self._cluster = cluster
+        self._destination = destination
+        self._loop = loop
         self._process = "aggregator/" + uuid.uuid4().hex  # a full cluster still opens a session with such a name
         self._session = Session(cluster.client, self._process, destination.ttl, cluster.schema.name, None, None)
         self._session.remember(self._process)
@@ -78,12 +80,14 @@ class Storer:
             raise self._pending
         if self._leaving:
             return
+
         self._leaving = True
         self.background.nudge()
         pending = f"the rows of {self._cluster.schema.name} are safe in the cluster, but not stored yet"
         if not self._storing.acquire(timeout=min(max(end - now(), 0), threading.TIMEOUT_MAX)):
             self._pending = PendingError(pending)
             raise self._pending
+
         try:
             self._store_rest(end, patient)
         except (PhononError, redis.RedisError) as error:
@@ -94,7 +98,8 @@ class Storer:
             self._session.close()
 
     def _store_rest(self, end: float, patient: bool) -> None:
-        last, certain = 0, now() + self._destination.ttl + EXPIRY_MARGIN
+        last = 0
+        certain = now() + self._destination.ttl + EXPIRY_MARGIN
         while True:
             claim = self._claim()
             last = last or claim.newest
@@ -128,6 +133,7 @@ class Storer:
                 self._cluster.report(error)
             self._reported = str(error)
             return min(self._destination.every, POLL_INTERVAL)
+
         if claim.token or not claim.oldest:
             self._reported = ""
         return 0.0 if claim.token else min(claim.delay or self._destination.every, jitter(POLL_INTERVAL))
@@ -144,6 +150,7 @@ class Storer:
                     raise
                 lease.end(SessionLostError(f"session expired or closed: {error}"))
                 continue
+
             if reply[0] == b"claimed":
                 return _Claim(*reply[1:6])
             return _Claim(oldest=reply[1], newest=reply[2], delay=reply[3] / 1000)
@@ -153,6 +160,7 @@ class Storer:
         attempt = _Attempt(self._cluster, self._destination, claim, self._loop())
         if not start_thread("aggregator store", attempt.run):
             attempt.run()
+
         while not attempt.ended.wait(max(min(attempt.deadline, end) - now(), 0)):
             if now() >= min(attempt.deadline, end):
                 attempt.error = attempt.error or TimeoutError("the database has not answered in time")
@@ -160,6 +168,7 @@ class Storer:
                 break
         if attempt.error is None:
             return
+
         text = f"{type(attempt.error).__name__}: {attempt.error}"
         with suppress(PhononError, redis.RedisError):  # the next claim replaces this one anyway
             self._cluster.client.execute("REF.FAIL", self._cluster.schema.resource, claim.token, _sendable(text))
@@ -173,7 +182,10 @@ class _Attempt:
         self.ended = Latch()
         self.error: Optional[BaseException] = None
         self.deadline = now() + destination.timeout
-        self._cluster, self._destination, self._claim, self._loop = cluster, destination, claim, loop
+        self._cluster = cluster
+        self._destination = destination
+        self._claim = claim
+        self._loop = loop
         self._own_loop: Loop = None
         self._rejected: List[Tuple[bytes, Exception]] = []
 
@@ -194,7 +206,8 @@ class _Attempt:
         """Reads the rows only while the guard is locked, so that no other attempt is about to reject one of them."""
         connect, store, _, timeout, _ = self._destination
         assert connect is not None
-        generation, cluster = self._claim.oldest, self._cluster
+        generation = self._claim.oldest
+        cluster = self._cluster
         transaction = Transaction(self._wait(connect()), cluster.client.db, cluster.schema.name, self._wait, timeout)
         try:
             positions = transaction.begin(generation)
@@ -216,7 +229,8 @@ class _Attempt:
 
     def _store_unguarded(self) -> None:
         """Passes the same rows with an idempotency key in every attempt, so rejections wait for the end."""
-        cluster, token = self._cluster, self._claim.token
+        cluster = self._cluster
+        token = self._claim.token
         prefix = f"{cluster.client.db}:{cluster.schema.name}:{self._claim.oldest}"
 
         def write(rows: List[Row], path: str) -> Optional[Exception]:
@@ -225,10 +239,12 @@ class _Attempt:
             except PermanentError as error:
                 return error
             return None
+
         by_key = sorted((row for page in self._pages() for row in page), key=lambda row: row[0])
         self._bisect(by_key, "", write)
         if not self._rejected:
             return self._done()
+
         commands = [("MULTI",), *self._rejections(), ("AGG.DONE", cluster.schema.resource, token, ""), ("EXEC",)]
         checked(checked(cluster.pipeline(commands))[-1])
         self._report_rejections()
@@ -254,7 +270,8 @@ class _Attempt:
             self._bisect(page[len(page) // 2:], path + "1", write)
 
     def _rejections(self) -> List[Tuple[Any, ...]]:
-        resource, token = self._cluster.schema.resource, self._claim.token
+        resource = self._cluster.schema.resource
+        token = self._claim.token
         return [("AGG.REJECT", resource, token, key, _sendable(f"{type(error).__name__}: {error}"))
                 for key, error in self._rejected]
 

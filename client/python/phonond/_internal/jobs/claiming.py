@@ -66,7 +66,9 @@ class Claimer:
             self._announce(wanting)
             found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
         else:
-            found, lease = self._session.client.persist_all(reports), None
+            found = self._session.client.persist_all(reports)
+            lease = None
+
         for (job, task), command, reply in zip(tasks, reports, found):
             self._reported(job, task, command[0] == "REF.FAIL", reply)
         if lease is not None:
@@ -87,6 +89,7 @@ class Claimer:
                 job.fail(reply)
                 job.due = now() + LONGEST_POLL
             return
+
         if verdict is Verdict.STORED:
             self._delays.pop(job.resource, None)
             # After a reply of 0, the next claim finds out whether the completion is still pending.
@@ -102,7 +105,8 @@ class Claimer:
     def _declined(self, job: Job, task: Task) -> None:
         if job.generation is None or job.insists and task.handler is not None:
             self._delay(job.resource)  # each claim costs two log entries
-        job.types, job.obstacle = job.types or ("",), "an older record has another type"
+        job.types = job.types or ("",)
+        job.obstacle = "an older record has another type"
         job.finished = not job.insists
 
     def _failed(self, job: Job, task: Task, error: BaseException, reply: Any) -> None:
@@ -116,12 +120,14 @@ class Claimer:
             job.steps += 1
             job.finished = task.done.generation == job.generation
             return
+
         if reply is None:
             until = self._delay(job.resource, DELAYS[-1] if isinstance(error, PermanentError) else None)
         elif isinstance(error, UnknownFieldError):
             until = self._delay(job.resource, reply[2] / 1000 + HEAD_START)
         else:
             until = now() + reply[2] / 1000
+
         job.due = job.retry_at = until
         job.fail(error)
         job.obstacle = f"the last attempt failed with {describe(error)}"
@@ -166,6 +172,7 @@ class Claimer:
             job.claiming = False
         if not kinds:
             return
+
         self._announce(list(kinds))
         found, lease = self._session.acquire_all(
             lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])

@@ -85,7 +85,8 @@ class Executor:
 
     def exhausted(self) -> bool:
         """Whether all threads are stalled, and no other may be started."""
-        workers, at = list(self._workers), now()
+        workers = list(self._workers)
+        at = now()
         return _full(workers, at) and all(each.stalled(at) for each in workers)
 
     def submit(self, tasks: List[Task]) -> None:
@@ -100,7 +101,8 @@ class Executor:
         if not self._queue:
             return True
         self._ready.set()
-        workers, at = list(self._workers), now()
+        workers = list(self._workers)
+        at = now()
         if self.exhausted():
             self.cancel(at - LONGEST_DELAY)
         elif not _full(workers, at) and _responsive(workers, at) < self._width():
@@ -125,7 +127,8 @@ class Executor:
             Run(self._session, batch, inline=True).execute()
 
     def _work(self) -> None:
-        worker, pid = _Worker(), os.getpid()
+        worker = _Worker()
+        pid = os.getpid()
         self._workers[worker] = None
         try:
             while pid == os.getpid() and not self._redundant(worker):  # gevent's threads survive a fork
@@ -136,9 +139,11 @@ class Executor:
                     continue
                 if self._queue:
                     self._ready.set()
+
                 worker.run = Run(self._session, batch, inline=False)
                 worker.run.execute()
-                worker.run, batch = None, []
+                worker.run = None
+                batch = []
                 if not self._queue:
                     self._on_idle()
         finally:
@@ -147,7 +152,8 @@ class Executor:
     def _redundant(self, worker: _Worker) -> bool:
         if len(self._workers) == 1:
             return False
-        workers, at = list(self._workers), now()
+        workers = list(self._workers)
+        at = now()
         older = workers[:workers.index(worker)]
         return _responsive(older, at) >= self._width()
 

@@ -175,7 +175,8 @@ class Job:
             return None
         _, _, modified, generation, token, payload = reply
         job = cls(resource, owner, select)
-        job.generation, job.own = generation, own
+        job.generation = generation
+        job.own = own
         if token is None:
             job.types = ("",)
         elif own is not None and lease is not None:

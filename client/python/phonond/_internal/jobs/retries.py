@@ -61,7 +61,8 @@ class Retries:
     def limit(self, task: Task) -> int:
         """Returns the MAXATTEMPTS for a task that has failed. It is idempotent."""
         assert task.handler is not None
-        policy, (_, error, at) = task.handler.policy, task.results[0]
+        policy = task.handler.policy
+        _, error, at = task.results[0]
         # An overdue call may yet store the record, and the retry of a dead letter would store it again.
         if task.blameless or isinstance(error, UnknownFieldError) or self.overdue(task.done.resource):
             return max(policy.max_attempts or 0, ATTEMPTS_IN_OUTAGE)

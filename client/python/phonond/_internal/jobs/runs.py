@@ -78,6 +78,7 @@ class Run:
         _current.set(self)
         for task in self.tasks:
             task.run = self
+
         items = [item for item in map(self._load, self.tasks) if item is not None]
         error = self._attempt(items)
         if error is None:
@@ -93,12 +94,14 @@ class Run:
         if task.lease.error() is not None:  # another process may be executing it
             task.finish(Verdict.RETURNED)
             return None
+
         try:
             loaded = task.handler.load(task.done)
         except BaseException as error:
             self._check(error)
             self._fail([(task, None)], error)
             return None
+
         if loaded is None:
             task.finish(Verdict.STORED)
             return None
@@ -109,6 +112,7 @@ class Run:
         items = _open(items)
         if not items:
             return None
+
         self.began = now()
         try:
             result = self.policy.store([loaded for _, loaded in items])
@@ -117,6 +121,7 @@ class Run:
         except BaseException as error:
             self._check(error)
             return error
+
         self.policy.stored_at = now()
         for task, _ in items:
             task.finish(Verdict.STORED)

@@ -110,6 +110,7 @@ class Scheduler:
             watch.renew()
             for job in jobs:
                 job.watch = watch
+
         self._jobs.update(dict.fromkeys(jobs))
         at = now()
         free = [job.task for job in jobs if not job.reserved(at)]
@@ -152,13 +153,15 @@ class Scheduler:
                 return False
             self._jobs.update({job: None for job in wanting if not job.private})
             self.claimer.exchange(ended, wanting)
+
         self._retire(ended + wanting)
         self._dispatch(wanting, inline, in_caller)
         return True
 
     def _dispatch(self, jobs: Sequence[Job], inline: bool, in_caller: bool) -> None:
         """Starts the jobs' tasks, and fails those that have passed their deadlines."""
-        at, waiting = now(), []
+        at = now()
+        waiting = []
         for job in jobs:
             task = job.task
             if task is None or task.results:
@@ -171,6 +174,7 @@ class Scheduler:
             elif run.overdue(at):
                 self._retries.note_overdue(task, run)
                 task.finish(Verdict.FAILED, PendingError(f"execute has not returned within {run.policy.timeout:g} s"))
+
         new = self._admit([task for task in waiting if task.queued_at is None])
         own = [task for task in waiting if in_caller and task.handler is not None and task.handler.policy.in_caller]
         if not inline:
@@ -192,7 +196,10 @@ class Scheduler:
 
     def _reportable(self, jobs: Sequence[Job]) -> List[Job]:
         """Returns the jobs whose results should be reported now."""
-        at, ended, oldest, running = now(), [], float("inf"), False
+        at = now()
+        ended = []
+        oldest = float("inf")
+        running = False
         for job in jobs:
             task = job.task
             if task is None:
@@ -209,7 +216,9 @@ class Scheduler:
     def _claimable(self, jobs: Sequence[Job], ended: Set[Job], urgent: bool) -> List[Job]:
         """Returns the jobs that should claim now: the oldest of each resource, so that the cost stays linear."""
         oldest: Dict[str, Job] = {}
-        at, occupied, unsure = now(), set(), []
+        at = now()
+        occupied = set()  # the resources that have a claim, or may have one
+        unsure = []  # the jobs whose last claim has an unknown outcome
         for job in jobs:
             task = job.task
             if task is not None:
@@ -224,9 +233,11 @@ class Scheduler:
                 occupied.add(job.resource)
                 unsure.append(job)
                 continue
+
             other = oldest.get(job.resource)
             if other is None or (job.generation or 0) < (other.generation or 0):
                 oldest[job.resource] = job
+
         due = []
         for resource, job in oldest.items():
             if job.due <= at and resource not in occupied:
@@ -273,14 +284,22 @@ class Scheduler:
         :param known: how many earlier failures each job has had, which do not count
         :param holds_lock: whether the caller has interrupted a call that holds a lock that other threads need
         """
-        watch, signal = watch or Watch(exclusive=True), Signal()
+        watch = watch or Watch(exclusive=True)
+        signal = Signal()
         failures: JobFailures = {}
         left = [job for job in jobs if job.pid == os.getpid()]
         if watch.claim is not None and not inline and len(left) > PIPELINE:
             self._run_claimed(left)
+
         for job in left:
-            job.watch, job.due, job.retry_at, job.pause = watch, 0.0, 0.0, 0.0
-        steps, end, pause = 0, now() + patience, FIRST_PAUSE
+            job.watch = watch
+            job.due = 0.0
+            job.retry_at = 0.0
+            job.pause = 0.0
+
+        steps = 0
+        end = now() + patience
+        pause = FIRST_PAUSE
         unasked = len(left) if patience else 0
         try:
             self._waiters[signal] = None
@@ -294,18 +313,22 @@ class Scheduler:
                 _check_reentrance(busy, holds_lock)
 
                 # Progress extends the wait, and so does a backoff that a job's first claim has revealed.
-                before, steps = steps, sum(job.steps for job in jobs)
+                before = steps
+                steps = sum(job.steps for job in jobs)
                 working = bool(busy) and not self._blocks_loop()
                 if working or steps != before:
                     end = max(end, now() + patience)
                 if unasked > 0:
-                    unasked, latest = unasked - PIPELINE, now() + longest_backoff
+                    unasked -= PIPELINE
+                    latest = now() + longest_backoff
                     end = max([end, *(job.retry_at + 1 for job in left if job.retry_at < latest)])
+
                 stalled = not working and now() >= end and not (sent and _may_continue(left))
                 if stalled or now() >= min(until, self.deadline):
                     for job in _worth_waiting_for(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)
                     break
+
                 if sent:
                     pause = FIRST_PAUSE
                 else:
@@ -323,7 +346,8 @@ class Scheduler:
         It stops when handlers are slow: then the steps of finish, which scan all jobs, cost little in comparison.
         """
         for i in range(0, len(jobs), PIPELINE):
-            batch, began = jobs[i:i + PIPELINE], now()
+            batch = jobs[i:i + PIPELINE]
+            began = now()
             self._dispatch(batch, inline=False, in_caller=True)
             shared = Watch(exclusive=False)
             for job in batch:
@@ -347,6 +371,7 @@ class Scheduler:
             for task in (job.task for job in held):
                 if task is not None and (late or task.queued_at is None) and not task.mutex.taken():
                     task.finish(Verdict.RETURNED)
+
             try:
                 if not self._step(held, urgent=True, inline=False):
                     if late:
@@ -360,9 +385,11 @@ class Scheduler:
     def _work(self) -> Optional[float]:
         if self._session.closed:
             self._jobs.clear()
-        at, everything = now(), self.jobs()
+        at = now()
+        everything = self.jobs()
         if not everything:
             return None
+
         jobs = [job for job in everything if not job.reserved(at)]
         known = [job.error for job in jobs]
         try:
@@ -370,12 +397,14 @@ class Scheduler:
         except (PhononError, redis.RedisError) as error:
             logger.info("failed to claim or acknowledge records: %s", error)
             return LONGEST_POLL / 5
+
         self._retire(jobs)
         failures = {job: job.error for job, before in zip(jobs, known)
                     if job.error is not None and job.error is not before and not job.watched(now())}
         self.report(failures)
         for failure in failures.values():
             _drop_tracebacks(failure)
+
         self._spill(jobs)
         time.sleep(len(jobs) * PAUSE_PER_JOB / 2)
         if sent:
@@ -404,7 +433,8 @@ class Scheduler:
 def _drop_tracebacks(error: Optional[BaseException]) -> None:
     """A job keeps its error through the backoff, and the frames would keep the records of the whole batch."""
     while error is not None and error.__traceback__ is not None:
-        error.__traceback__, error = None, error.__cause__ or error.__context__
+        error.__traceback__ = None
+        error = error.__cause__ or error.__context__
 
 
 def _check_reentrance(busy: List[Job], holds_lock: bool) -> None:
@@ -434,6 +464,7 @@ def _worth_waiting_for(jobs: List[Job], failures: JobFailures, known: Dict[Job, 
             stopped[job.resource] = error
         elif job.task is None and job.retry_at > latest_retry:
             stopped.setdefault(job.resource, _pending(job))
+
     failures.update({job: stopped[job.resource] for job in left if job.resource in stopped})
     blocked = runs.flushing() if runs.current() is not None else ()
     return [job for job in left if job.resource not in stopped and job.resource not in blocked]

@@ -57,7 +57,8 @@ def dumps(name: str, state: State) -> bytes:
     for attribute, value in state.items():
         try:
             if type(value) not in _SCALARS and not _exact(value):
-                types[attribute], record[attribute] = _tagged(value), _plain(value)
+                types[attribute] = _tagged(value)
+                record[attribute] = _plain(value)
         except (EncodingError, RecursionError) as error:
             reason = error if isinstance(error, EncodingError) else "it contains itself"
             raise EncodingError(f"{name}.{attribute} cannot be stored unchanged: {reason}. "
@@ -94,10 +95,13 @@ def carry(data: bytes, stored: bytes, names: List[str]) -> Optional[bytes]:
     """Copies attributes from one record into another without decoding them. Returns None for other encodings."""
     if not (is_record(data) and is_record(stored)):
         return None
-    record, source = json.loads(data), json.loads(stored)
+    record = json.loads(data)
+    source = json.loads(stored)
     if _TYPES not in record or not source.keys() >= set(names):
         return None
-    types, their_types = record.pop(_TYPES), source.get(_TYPES, {})
+
+    types = record.pop(_TYPES)
+    their_types = source.get(_TYPES, {})
     for name in names:
         if name not in record:
             record[name] = source[name]
@@ -127,7 +131,8 @@ def _flattened(value: Any) -> Any:
 def _like(value: Any, model: Any) -> Any:
     if not (isinstance(value, dict) and isinstance(model, dict)):
         return value
-    models, other = {_key(key): each for key, each in model.items()}, next(iter(model.values()), None)
+    models = {_key(key): each for key, each in model.items()}
+    other = next(iter(model.values()), None)
     return _refilled(model, {key: _like(each, models.get(key, other)) for key, each in value.items()})
 
 
@@ -225,12 +230,14 @@ def _untagged(value: Any) -> Any:
         return _READERS[name](content)
     if name in _SEQUENCES:
         return _SEQUENCES[name](map(_untagged, content))
+
     if name in _MAPPINGS or name == "defaultdict":
         items = {_untagged(key): _untagged(each) for key, each in content}
         if name in _MAPPINGS:
             return _MAPPINGS[name](items)
         factory = more[0] and _FACTORIES[more[0]]
         return defaultdict(factory, items)
+
     if name == "deque":
         return deque(map(_untagged, content), more[0])
     if name == "timedelta":

@@ -70,7 +70,8 @@ class Kind:
 
     def _read_options(self) -> None:
         """Reads the options whose names a program for an earlier release may use for its own attributes."""
-        cls, policy = self.cls, self.policy
+        cls = self.cls
+        policy = self.policy
         timeout = _option(cls, "execute_timeout", EXECUTE_TIMEOUT)
         timed = timeout is not EXECUTE_TIMEOUT and (timeout is None or isinstance(timeout, Real))
         has_options = self.background or timed or policy.store is not _execute_one

@@ -67,6 +67,7 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
     foreign = _check_type(update, stored_type)
     if _is_own_json(update, own):
         return _merged_json(update, stored, stored_type if foreign else "")
+
     own_name, ours = update.decode(own)
     try:
         name, theirs = update.decode(stored)
@@ -78,6 +79,7 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
         if foreign:
             raise _mismatch(update, stored_type) from error
         raise UnmergeableError(f"{update.resource_id} holds a value that cannot be decoded: {error}") from error
+
     # The other language may share a record, but only one with the same fields.
     if foreign and unknown:
         raise _mismatch(update, stored_type)
@@ -85,6 +87,7 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
         raise _mismatch(update, name)
     if plain:
         ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))
+
     payload = _merged_states(update, ours, theirs, queued)
     if unknown:
         carried = documents.carry(payload, stored, unknown)
@@ -114,7 +117,8 @@ def _merged_states(update: Record, ours: State, theirs: State, queued: bool) -> 
     """Calls the application's merge on copies of the update, and returns the encoded result."""
     missing = ours.keys() - theirs.keys() - IDENTITY
     try:
-        newer, older = update._clone_with(ours), update._clone_with(theirs, missing)
+        newer = update._clone_with(ours)
+        older = update._clone_with(theirs, missing)
         if queued:
             update._process._session.call(older.merge, newer)
             return older._to_payload()
@@ -158,7 +162,8 @@ def load(update: Record, done: Completion, untyped: bool = False) -> Optional[Re
 def _load_record(update: Record, payload: bytes, untyped: bool) -> Record:
     try:
         name, state = update.decode(payload)
-        kind, known = update._kind(), frozenset(state)
+        kind = update._kind()
+        known = frozenset(state)
         if untyped and not kind.has_codec and not kind.is_named(name):
             raise NotMineError(f"it is a record of the class {name}")
 
@@ -185,6 +190,7 @@ def _load_json(update: Record, payload: bytes) -> Record:
         stored = json.loads(payload)
     except ValueError as error:
         raise PermanentError(f"the record cannot be decoded: {describe(error)}") from error
+
     whole = update._make_clone(deep=True)
     whole._reset_change()
     if isinstance(stored, dict):
@@ -211,9 +217,11 @@ def drop_fields(update: Record, names: Collection[str]) -> None:
             update._clear_doc()
         else:
             delattr(update, name)
+
     empty: State = {}
     with suppress(AttributeError):  # clear may modify an attribute in place
         empty = {name: value for name, value in (update.clear() or {}).items() if name in names}
+
     if hidden - empty.keys() and update._has_local_attributes():
         raise UnmergeableError(f"{update.resource_id} lacks the field {min(hidden - empty.keys())!r}: return its empty "
                                "value from clear")

@@ -151,12 +151,15 @@ def _join(kind: Any, state: Dict[str, Any], collisions: Sequence[_Collision]) ->
     merge expects whole records. So it gets two copies that differ only in these values, and the rest of its result,
     which counts everything twice, is discarded.
     """
-    ours, theirs = copy.deepcopy(state), copy.deepcopy(state)
+    ours = copy.deepcopy(state)
+    theirs = copy.deepcopy(state)
     for path, text, raw in collisions:
         del _follow(ours, path)[raw]
         _follow(theirs, path)[text] = _follow(theirs, path).pop(raw)
+
     try:
-        update, other = kind.__new__(kind), kind.__new__(kind)
+        update = kind.__new__(kind)
+        other = kind.__new__(kind)
         update.__setstate__(ours)
         other.__setstate__(theirs)
         resolve(update.merge(other), None)
@@ -165,6 +168,7 @@ def _join(kind: Any, state: Dict[str, Any], collisions: Sequence[_Collision]) ->
         logger.warning("%s.merge cannot join the str and unicode forms of the key %r, so one remains bytes: %r",
                        kind.__name__, collisions[0].text, error)
         return
+
     for (path, text, raw), value in zip(collisions, merged):
         del _follow(state, path)[raw]
         _follow(state, path)[text] = value
@@ -192,6 +196,7 @@ def _text(
             return value.decode("utf-8")
         except UnicodeError:
             return value.decode("latin1")
+
     if isinstance(value, dict):
         items: Dict[Any, Any] = {}
         for key, each in value.items():
@@ -204,6 +209,7 @@ def _text(
         if isinstance(value, defaultdict):
             return defaultdict(Decimal if value.default_factory is _decimal else value.default_factory, items)
         return type(value)(items)
+
     if isinstance(value, (list, tuple, set, frozenset, deque)):
         elements = [_text(each, keep_bytes) for each in value]
         return deque(elements, value.maxlen) if isinstance(value, deque) else type(value)(elements)

@@ -81,9 +81,11 @@ class Classes:
     def _untyped(self, kinds: List[Kind]) -> Handler:
         """Returns the handler for a record from an older client or server, which uses the class name in its payload."""
         def load(done: Completion) -> Any:
-            payload, readable = replies.payload(done.payload), False
+            payload = replies.payload(done.payload)
             if payload is None:
                 return None
+
+            readable = False
             for kind in kinds:
                 try:
                     name, _ = kind.cls.decode(payload)
@@ -92,9 +94,11 @@ class Classes:
                 if kind.is_named(name):
                     return self._load_own(kind, done)
                 readable = True
+
             if not readable and payload.startswith(b'{"class":"%s",' % kinds[0].cls.__name__.encode()):
                 return self._load(kinds[0], done)  # it is ours but corrupt, and becomes a dead letter
             raise NotMineError("this process does not use the record's class")
+
         if len(kinds) == 1:
             return Handler(kinds[0].policy, load)
         return Handler(Policy(lambda updates: updates[0]._kind().policy.store(updates)), load)

@@ -52,6 +52,7 @@ class Claim:
             return False
         if self.thread != threading.get_ident():
             return True
+
         # Either the call is further up the stack, or an interrupt skipped the exit of its with statement.
         frame: Optional[FrameType] = sys._getframe(1)
         while frame is not None:
@@ -117,6 +118,7 @@ def held_by_interrupted_call(locks: Sequence[Any]) -> bool:
     owned = [each for each in locks if each._is_owned()]
     if not owned:
         return False
+
     frame: Optional[FrameType] = sys._getframe()
     left_package = False
     while frame is not None:
@@ -125,6 +127,7 @@ def held_by_interrupted_call(locks: Sequence[Any]) -> bool:
         elif left_package:
             return True
         frame = frame.f_back
+
     for each in owned:
         while each._is_owned():
             each.release()

@@ -33,7 +33,9 @@ class Backoff:
     """Exponential backoff with a total time limit, counted from the first sleep."""
 
     def __init__(self, limit: float, first: float = 0.05, longest: float = 1.0) -> None:
-        self._limit, self._first, self._longest = limit, first, longest
+        self._limit = limit
+        self._first = first
+        self._longest = longest
         self.reset()
 
     def reset(self) -> None:

@@ -39,6 +39,7 @@ def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: Fal
         raise TypeError("a blocking call in an event loop cannot await a coroutine: use phonond.asyncio")
     if loop is None or not loop.is_running():
         return asyncio.run(_await_unless(abandoned, result))
+
     future = asyncio.run_coroutine_threadsafe(_await(result), loop)
     while not concurrent.futures.wait([future], POLL_INTERVAL).done:
         if not loop.is_running() and future.cancel():
@@ -49,13 +50,15 @@ def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: Fal
 
 
 async def _await_unless(abandoned: Callable[[], bool], result: Awaitable[object]) -> None:
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    task = asyncio.current_task()
 
     def check() -> None:
         if task is not None and abandoned():
             task.cancel()
         else:
             loop.call_later(POLL_INTERVAL, check)
+
     loop.call_later(POLL_INTERVAL, check)
     try:
         await _await(result)

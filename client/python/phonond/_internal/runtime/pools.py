@@ -32,6 +32,7 @@ def exit_on_sigterm(on_timeout: Callable[[], None]) -> None:
         return
     if threading.current_thread() is not main or _has_wakeup_fd():
         return logger.warning("this worker cannot flush if its pool is terminated: " + ADVICE)
+
     signals, wakeup = socket.socketpair()
     wakeup.setblocking(False)
     signal.set_wakeup_fd(wakeup.fileno())

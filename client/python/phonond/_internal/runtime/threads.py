@@ -57,7 +57,8 @@ class _Pool:
                 return self._queue.append(work)
             if self._idle:
                 idle = self._idle.pop()  # the most recent one, so that surplus threads exit
-                idle.call, idle.bounded = work, bounded
+                idle.call = work
+                idle.bounded = bounded
                 idle.signal.set()
             else:
                 threading.Thread(target=self._serve, args=([work], bounded), name="phonond call", daemon=True).start()
@@ -65,8 +66,10 @@ class _Pool:
 
     def _serve(self, first: List[_Call], bounded: bool) -> None:
         """first is a list so that the thread's arguments do not keep the call's objects alive."""
-        idle, pid = _Idle(), os.getpid()
-        idle.call, idle.bounded = first.pop(), bounded
+        idle = _Idle()
+        pid = os.getpid()
+        idle.call = first.pop()
+        idle.bounded = bounded
         while idle.call is not None and pid == os.getpid():  # gevent's threads survive a fork
             announce = idle.call()
             with self._mu:  # become available before the caller makes its next call
@@ -75,6 +78,7 @@ class _Pool:
                 if waits:
                     self._bounded -= idle.bounded
                     self._idle.append(idle)
+
             announce()
             del announce
             if waits and not idle.signal.wait(IDLE_TIME):
@@ -111,7 +115,9 @@ async def call(
     :param bounded: whether the call may be queued behind other bounded calls
     """
     forks.check()
-    loop, context, ended = asyncio.get_running_loop(), contextvars.copy_context(), Latch()
+    loop = asyncio.get_running_loop()
+    context = contextvars.copy_context()
+    ended = Latch()
     future: "asyncio.Future[T]" = loop.create_future()
 
     def start_undo(result: T) -> None:
@@ -139,7 +145,8 @@ async def call(
                 start_undo(result)
 
     def run() -> Callable[[], None]:
-        result, failure = None, None
+        result = None
+        failure = None
         try:
             result = context.run(f, *args)
         except BaseException as error:
@@ -153,6 +160,7 @@ async def call(
     except RuntimeError:  # no thread could be started
         _pool.adding.pop(ended, None)
         raise
+
     try:
         return await future
     except asyncio.CancelledError:

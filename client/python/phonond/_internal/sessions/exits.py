@@ -86,6 +86,7 @@ def watch_child() -> None:
     if forks.uwsgi_worker_id():
         _watch_uwsgi_worker()
         _checked_pid = os.getpid()
+
     if "multiprocessing.util" in sys.modules:
         import multiprocessing.util
         if multiprocessing.parent_process() is not None:

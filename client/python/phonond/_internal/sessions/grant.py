@@ -80,11 +80,13 @@ class Grant(Held):
         if not self._session.drop(self):
             self._session.forget(self.owner)
             raise self.error() or LostError(f"{self.keys[0]} was already released")
+
         error = self.error()
         self.lose(LostError(f"{self.keys[0]} was released"))
         if error is not None:
             self._session.forget(self.owner)
             raise error
+
         try:
             # The token prevents a delayed release from releasing a newer grant.
             reply, sent = self._session.client.attempts(
@@ -134,6 +136,7 @@ def acquire(
     if reply is None:
         session.forget(owner)
         return None
+
     grant = Grant(session, lease, claim, owner, reply[0])
     session.keep(grant)
     if is_cancelled():

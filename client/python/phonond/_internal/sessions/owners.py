@@ -14,7 +14,8 @@ class _Names:
         forks.watch(self)
 
     def _forked(self) -> None:
-        self.prefix, self.counter = os.urandom(12).hex(), itertools.count()
+        self.prefix = os.urandom(12).hex()
+        self.counter = itertools.count()
 
 
 _names = _Names()

@@ -80,12 +80,15 @@ class Session:
         self._orphans_until = 0.0  # check for orphaned grants until this time
 
     def _forked(self) -> None:
-        lease, closed, held = self._lease, self._closed, self._held
+        lease = self._lease
+        closed = self._closed
+        held = self._held
         self._reset()
         self._closed = closed
         error = SessionLostError("the session belongs to the parent process and cannot be used after fork")
         for each in held:
             each.lose(error)
+
         if lease is not None:
             lease._mu = threading.RLock()
             lease.end(error)
@@ -119,11 +122,13 @@ class Session:
             lease = self._lease
             if self._closed:
                 raise ClosedError("the process is closed")
+
             if lease is None or lease.error() is not None:
                 opened = self._open(within)
                 if self._lease is lease:  # otherwise a signal handler opened one first, and this one expires unused
                     self._lease = opened
                 lease = self._lease or opened
+
             if not lease.started:
                 for run in self._keepalive_loop, *self._lease_threads:
                     _start("session", _once, lease, run)
@@ -230,9 +235,11 @@ class Session:
         with self._opening:
             self._closed = True
             lease = self._lease
+
         self._wake = True
         if lease is None:
             return
+
         alive = lease.error() is None
         lease.end(ClosedError("the process is closed"))
         if alive:
@@ -241,6 +248,7 @@ class Session:
             except (PhononError, redis.RedisError) as error:
                 logger.warning("failed to close session %s, it will expire after its TTL: %s",
                                lease.id, error)
+
         thread = lease.threads.get(self._keepalive_loop)
         if thread is not None and thread is not threading.current_thread():
             thread.join(CLOSE_TIME)
@@ -252,12 +260,15 @@ class Session:
         # Dedicated connections, so that nothing delays a renewal: one for keepalives, one for loss notifications.
         control: Optional[Link] = None
         subscriber: Optional[Link] = None
-        due, jeopardy, pause = now(), False, FIRST_PAUSE
+        due = now()
+        jeopardy = False
+        pause = FIRST_PAUSE
         try:
             while lease.error() is None:
                 if self.abandoned:
                     self.close()
                     break
+
                 try:
                     if control is None:
                         control = self._connect(lease)
@@ -265,6 +276,7 @@ class Session:
                         subscriber = self._connect(lease)
                         subscriber.call("SUBSCRIBE", "__session__:" + lease.id, within=self._request_timeout(lease))
                         due = now()  # notifications may have been missed while unsubscribed
+
                     if now() >= due or self._wake:
                         self._wake = False
                         self._keepalive(lease, control)
@@ -275,11 +287,14 @@ class Session:
                         self._wake = True
                 except (PhononError, redis.RedisError) as error:
                     logger.info("session %s was not renewed: %s", lease.id, error)
-                    control, subscriber, due = self._if_open(control), self._if_open(subscriber), now()
+                    control = self._if_open(control)
+                    subscriber = self._if_open(subscriber)
+                    due = now()
                     lease.over.wait(min(pause, max(lease.left(), 0)))
                     pause = min(2 * pause, LONGEST_PAUSE)
                 else:
                     pause = FIRST_PAUSE
+
                 if jeopardy != (lease.left() < self.ttl / 2):
                     jeopardy = not jeopardy
                     if self._on_jeopardy is not None and lease.left() > 0:
@@ -335,6 +350,7 @@ class Session:
             if missing and self.drop(each):
                 each.lose(LostError(f"{missing[0]} was revoked"))
                 self._notify_lost([each])
+
         for other in owns:
             with self._mu:
                 known = replies.text(other["owner"]) in self._owners
@@ -348,9 +364,11 @@ class Session:
         with self._mu:
             lost = [each for each in self._held if each.lease is lease]
             self._held.difference_update(lost)
+
         error = lease.error()
         if isinstance(error, ClosedError):
             return
+
         self._notify_lost(lost)
         try:  # release whatever the cluster still holds without waiting for the TTL
             self.client.execute("SESSION.CLOSE", lease.id)
@@ -398,7 +416,9 @@ def _start(name: str, f: Callable[..., object], *args: Any) -> None:
 
 def _release_orphan(link: Link, orphan: Dict[str, Any]) -> None:
     """Releases something that the session holds but this process does not track."""
-    key, owner, token = replies.text(orphan["key"]), replies.text(orphan["owner"]), int(orphan["token"])
+    key = replies.text(orphan["key"])
+    owner = replies.text(orphan["owner"])
+    token = int(orphan["token"])
     kind = replies.text(orphan["mode"])
     if kind == "semaphore":
         link.call("SEM.RELEASE", key, token)

@@ -58,7 +58,8 @@ class Commands(redis.Redis):  # type: ignore[misc]
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:
     """Calls write, intercepts its SET of key, and returns the value that it would have sent."""
     try:
-        _capture.key, _capture.value = key, None
+        _capture.key = key
+        _capture.value = None
         write()
         return _capture.value
     finally:

@@ -108,6 +108,7 @@ class Link:
         except BaseException:  # such as KeyboardInterrupt: an unread reply may still arrive
             self.close()
             raise
+
         if any(isinstance(each, TRANSIENT) for each in found):
             self.close()  # fail over to another node
         return found

@@ -28,7 +28,8 @@ def parse(text: str, port: int = DEFAULT_PORT) -> Address:
     host, colon, digits = text.rpartition(":")
     only_ipv6 = text.endswith("]") or ":" in host and not host.endswith("]")
     if not colon or only_ipv6:
-        host, digits = text, str(port)
+        host = text
+        digits = str(port)
     if not host or not digits.isdigit():
         raise ConfigError(f"invalid address {text!r}: must be host:port")
     return Address(host.strip("[]"), int(digits))
@@ -49,6 +50,7 @@ class Nodes:
         self._mu = threading.RLock()
         if region is not None:
             self._add(_addresses(regions[region], port))
+
         everywhere: List[Address] = []
         for hosts in regions.values():
             everywhere += _addresses(hosts, port)

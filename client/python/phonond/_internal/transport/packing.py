@@ -16,7 +16,8 @@ def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[byte
     if len(commands) < SHORTEST_PIPELINE and all(len(command) < SHORTEST_COMMAND for command in commands):
         return list(connection.pack_commands(commands))
     encoder = connection.encoder
-    encoding, errors = encoder.encoding, encoder.encoding_errors
+    encoding = encoder.encoding
+    errors = encoder.encoding_errors
     chunks: List[bytes] = []
     parts: List[bytes] = []
     size = 0
@@ -33,10 +34,12 @@ def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[byte
                 words.append(b"%d" % each)
             else:
                 words.append(bytes(encoder.encode(each)))
+
         packed = b"*%d\r\n%b" % (len(words), b"".join([b"$%d\r\n%b\r\n" % (len(each), each) for each in words]))
         parts.append(packed)
         size += len(packed)
         if size >= CHUNK_BYTES:
             chunks.append(b"".join(parts))
-            parts, size = [], 0
+            parts = []
+            size = 0
     return chunks + [b"".join(parts)] if parts else chunks

@@ -80,6 +80,7 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
         calls: List[Call] = self.command_stack
         if not calls and not self.watching:
             return []
+
         try:
             if self.scripts:
                 self.load_scripts()
@@ -97,6 +98,7 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
                     results.append(options[EMPTY_RESPONSE])
                 else:
                     results.append(convert(self.response_callbacks, (command, options), next(replies)))
+
             if raise_on_error:
                 self.raise_first_error(calls, results)
             return results
@@ -155,6 +157,7 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
         if isinstance(begun, Exception):  # the commands ran outside a transaction
             self._changed = True
             raise _outcome(UnknownOutcomeError, "MULTI failed", begun) if isinstance(begun, TRANSIENT) else begun
+
         self.watching = False
         if isinstance(result, Exception):
             self._changed |= not isinstance(result, redis.exceptions.ExecAbortError)  # MULTI may still be open
@@ -163,6 +166,7 @@ class Pipeline(RedisPipeline):  # type: ignore[misc]
                     raise _outcome(NotAppliedError, "the transaction was aborted", reply)
             self.raise_first_error(calls, queued)
             raise for_redis_py(result)
+
         if result is None:
             raise redis.WatchError("a watched key has changed")
         if len(result) != len(calls):

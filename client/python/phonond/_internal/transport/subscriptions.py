@@ -39,7 +39,8 @@ class PubSub(RedisPubSub):  # type: ignore[misc]
     def __init__(self, client: Dialer, *args: Any, **options: Any) -> None:
         self._client = client
         self._link: Optional[Link] = None  # None until the first command; closed while no node is connected
-        self._mu, self._pid = threading.RLock(), os.getpid()
+        self._mu = threading.RLock()
+        self._pid = os.getpid()
         super().__init__(*args, **options)
 
     # redis-py records a subscription after sending it. The lock keeps another thread from reconnecting in between.
@@ -86,6 +87,7 @@ class PubSub(RedisPubSub):  # type: ignore[misc]
             except TRANSIENT as error:
                 _pause(backoff, error)
                 continue
+
             backoff.reset()
             try:
                 return link.receive(max(end - now(), 0))

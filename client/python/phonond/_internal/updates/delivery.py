@@ -183,7 +183,8 @@ class Delivery:
     def record_release(self, reply: Any) -> None:
         """Records a reply of REF.RELEASE."""
         assert self.reference is not None
-        reference, update = self.reference, self.update
+        reference = self.reference
+        update = self.update
         merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
         lease = reference.held.lease if reference.held else None
         handler = update._handler() if merged else None
@@ -191,9 +192,13 @@ class Delivery:
         job = Job.after_release(reference.resource, reference.owner, reply, lease, update._select_older, handler)
         if job is None and self.split and reply is not None:  # it has still ended the generation before its own
             job = Job(reference.resource, reference.owner, update._select_older)
-            job.generation, job.types = reply[3] - 1, ("",)
+            job.generation = reply[3] - 1
+            job.types = ("",)
+
         if job is not None:
-            job.origin, job.insists, job.split = self, merged, self.split
+            job.origin = self
+            job.insists = merged
+            job.split = self.split
             if job.types:
                 job.types += (update._kind().type,)
         self.job = job

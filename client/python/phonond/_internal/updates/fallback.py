@@ -31,7 +31,9 @@ def merge(
 
     :param change: maps the stored payload to the new one. If it returns None, so does merge.
     """
-    resource, owner, key = reference.resource, reference.owner, receipt(reference)
+    resource = reference.resource
+    owner = reference.owner
+    key = receipt(reference)
     nodelist = f"phonon_{resource}.nodelist"
     try:
         with client.link() as link:
@@ -40,18 +42,22 @@ def merge(
                 *found, merged = link.pipeline([
                     ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("GET", key)])
                 if not key or isinstance(merged, redis.exceptions.NoPermissionError):
-                    key, merged = "", None
+                    key = ""
+                    merged = None
                 _, held, stored, _ = checked([*found, merged])
             except redis.ResponseError:
                 link.call("UNWATCH")
                 raise
+
             if merged:  # repeating REF.RELEASE gives the last owner the same reply
                 _, released = link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))
                 return ["merged", *(released or ())]
+
             payload = change(stored) if held else None
             if payload is None:
                 link.call("UNWATCH")
                 return None if held else ["noref", RECEIPT_MS if key else 0]
+
             write_receipt = [("SET", key, 1, "NX", "PX", RECEIPT_MS)] if key else []
             found = link.pipeline([
                 ("MULTI",),

@@ -151,7 +151,8 @@ class Batch:
         has_jobs = has_merge and self._support.available(resource)
 
         pipeline: List[Tuple[Delivery, Command]] = []
-        size, room = 0, self._executor.room()
+        size = 0
+        room = self._executor.room()
         for each in self._pending(deliveries):
             if self._transient is not None:
                 return
@@ -165,11 +166,13 @@ class Batch:
                 self._transact(each)
             elif command := self._command(each, has_jobs, may_claim=room > 0):
                 pipeline.append((each, command))
-                size, room = size + len(command[4]), room - 1
+                size += len(command[4])
+                room -= 1
 
             if size >= PIPELINE_BYTES or len(pipeline) >= self._window:
                 self._send(pipeline)
-                pipeline, size = [], 0
+                pipeline = []
+                size = 0
         self._send(pipeline)
 
     def _command(self, delivery: Delivery, has_jobs: bool, may_claim: bool) -> Optional[Command]:
@@ -182,12 +185,15 @@ class Batch:
         split = False
         payload = self._payload(delivery, stored, kind)
         if payload is not None and unconditional and self._starves(delivery):
-            payload, split = self._payload(delivery, None), True
+            payload = self._payload(delivery, None)
+            split = True
+
         if payload is None:
             if not has_jobs or not self._succeeds_alone(delivery, stored):
                 return None
             logger.warning("starting a new generation: %s", self._failures.pop(delivery))
-            payload, split = delivery.encoded, True
+            payload = delivery.encoded
+            split = True
         delivery.split = split or delivery.split and delivery.frozen
 
         options: List[Any] = [*update._kind().type_option, *update._complete_option()]
@@ -255,6 +261,7 @@ class Batch:
         except NotAppliedError as error:  # no node accepts a connection
             self._transient = error
             return
+
         if isinstance(found[-1], UnknownOutcomeError):
             self._window = max(self._window // 4, 1)
         for (each, command), before, reply in zip(pipeline, earlier, found):
@@ -267,7 +274,8 @@ class Batch:
             self._handle(each, before, sent, reply)
 
     def _transact(self, delivery: Delivery) -> None:
-        before, sent = delivery.in_doubt_since, now()
+        before = delivery.in_doubt_since
+        sent = now()
 
         def payload(stored: Optional[bytes]) -> Optional[bytes]:
             result = self._payload(delivery, replies.payload(stored))

@@ -138,7 +138,8 @@ class Outbox:
     def _merge_all(self, deliveries: Sequence[Delivery], wait: bool, watch: Optional[Watch]) -> Failures:
         """:param wait: whether to wait for the deliveries that other threads are working on"""
         failures: Failures = {}
-        todo, backoff = [each for each in deliveries if not each.finished], Backoff(self.session.wait_limit, 0.001, 0.1)
+        todo = [each for each in deliveries if not each.finished]
+        backoff = Backoff(self.session.wait_limit, 0.001, 0.1)
         while todo:
             try:
                 for i in range(0, len(todo), BATCH):
@@ -171,7 +172,8 @@ class Outbox:
 
     def _holds_lock(self, deliveries: Sequence[Delivery]) -> bool:
         """Whether this thread holds a lock that other threads need to finish the deliveries."""
-        session, caches = self.session, {each.cache for each in deliveries}
+        session = self.session
+        caches = {each.cache for each in deliveries}
         locks = [session._opening, session._mu, session.client._mu, session.client._nodes._mu]
         locks += [each._mu for each in caches if each is not None]
         return held_by_interrupted_call(locks)
@@ -207,14 +209,17 @@ class Outbox:
         """Finishes the deliveries that have an outcome, and gives their jobs to the scheduler."""
         claim = Claim()
         with claim.running:
-            mine, pid = [each for each in batch if each.outcome is not None and each.mutex.take(claim)], os.getpid()
+            mine = [each for each in batch if each.outcome is not None and each.mutex.take(claim)]
+            pid = os.getpid()
             mine = [each for each in mine if not each.finished and not each.acquiring and each.pid == pid]
             self._release([each for each in mine if each.outcome is Outcome.WITHDRAWN and not each.released], failures)
             self._end_references(mine)
 
             for each in mine:
                 if each.job is not None and (twin := self.scheduler.twin(each.job)) is not each.job:
-                    each.known_failures, each.job = twin.failures, twin
+                    each.known_failures = twin.failures
+                    each.job = twin
+
             self.scheduler.add([each.job for each in mine if each.job is not None], watch)
             for each in mine:
                 self._forget(each)
@@ -272,7 +277,8 @@ class Outbox:
         """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
         if self._holds_lock([]):
             raise reentrant()
-        scheduler, detached = self.scheduler, self.scheduler.detached
+        scheduler = self.scheduler
+        detached = self.scheduler.detached
         try:
             if timeout is not None:
                 scheduler.detached, scheduler.deadline = True, now() + timeout
@@ -358,6 +364,7 @@ def expire(deliveries: Sequence[Delivery], goal: Goal) -> Failures:
                 each.merge_only = False
             each.withdraw()  # in case the override did not call Update.end_session
         groups.setdefault(each.outbox, []).append(each)
+
     for outbox, group in groups.items():
         failures.update(outbox.flush(group, goal))
     return failures

@@ -28,12 +28,14 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
     if not first:
         yield list(deliveries)
         return
+
     owners = {key: owner(each) for key, each in first.items()}
     waits = len(first) == 1 and all(each.update._block for each in first.values())
 
     def request(lease: Lease) -> List[Command]:
         wait = ["WAIT", min(WAIT_MS, int(session.client.patience * 500) + 1)] if waits else []
         return [("LOCK.ACQUIRE", key, name, 0, "SESSION", lease.id, *wait) for key, name in owners.items()]
+
     released = False
     try:
         for name in owners.values():
@@ -49,6 +51,7 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
                 failures[each] = found[key]
             elif not each.update._block:
                 failures[each] = NotAcquiredError(f"another client holds {key}")
+
         yield ready
         session.client.persist_all([("LOCK.RELEASE", key, token) for key, token in tokens.items()])
         released = True

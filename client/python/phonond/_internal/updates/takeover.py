@@ -96,6 +96,7 @@ class Takeover:
                 logger.info("failed to poll for completions: %s", error)
             except Exception:
                 logger.exception("failed to poll for completions")
+
         backoff = Backoff(float("inf"))
         while lease.pid == os.getpid() and not (self._session.closed or self._session.abandoned):
             try:
@@ -115,7 +116,8 @@ class Takeover:
         stopped, self._stopped = self._stopped, True
         if stopped or not poll or not self._session.used:
             return
-        self._pending_at, end = 0.0, now() + CLOSING_TIME
+        self._pending_at = 0.0
+        end = now() + CLOSING_TIME
         try:
             self._round(end)
             self._finish(self._adopted(), end)
@@ -127,6 +129,7 @@ class Takeover:
         count = left = self._scheduler.spilled
         if not count:
             return None
+
         try:
             while left > 0:
                 self._pending_at = 0.0
@@ -135,6 +138,7 @@ class Takeover:
             failed = self._finish(self._adopted(), float("inf"), flushing=True) or self._any_in_backoff()
         except (PhononError, redis.RedisError) as error:
             return PendingError(f"all updates are merged, but some records may not be stored yet: {error}")
+
         if failed:
             return PendingError("all updates are merged, but execute has failed for some records, which are retried")
         self._scheduler.spilled -= count
@@ -166,7 +170,8 @@ class Takeover:
 
     def _finish(self, jobs: List[Job], until: float, flushing: bool = False) -> bool:
         """Returns whether any of the jobs failed."""
-        scheduler, claim = self._scheduler, Claim()
+        scheduler = self._scheduler
+        claim = Claim()
         with claim.running:
             watch = Watch(exclusive=True, claim=claim if flushing and not scheduler.detached else None)
             scheduler.add(jobs, watch)
@@ -190,10 +195,13 @@ class Takeover:
         outbox = self._outbox()
         if not rows or outbox is None:
             return []
+
         # Read the outbox first: a delivery leaves it after its job has entered the scheduler.
-        updates, merging = outbox.updates(), {each.resource for each in outbox.active() if each.released}
+        updates = outbox.updates()
+        merging = {each.resource for each in outbox.active() if each.released}
         own = {job.resource: job for job in self._scheduler.jobs()}
-        jobs, at = [], now()
+        jobs = []
+        at = now()
         for resource, (kind, crashes) in rows.items():
             if resource in own:
                 own[resource].due = 0.0
@@ -202,7 +210,8 @@ class Takeover:
                 wanted = self._may_want(resource) if kind is None else select(kind) is not None
                 if wanted:
                     job = Job(resource, new_owner(self._session.name), select)
-                    job.types, job.alone = (kind or "",), crashes >= SUSPECT_CRASHES
+                    job.types = (kind or "",)
+                    job.alone = crashes >= SUSPECT_CRASHES
                     jobs.append(job)
         return jobs
 

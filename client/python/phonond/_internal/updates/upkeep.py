@@ -42,7 +42,8 @@ class Upkeep:
     def __init__(self, cache: Entries) -> None:
         self._cache = cache
         self._flusher = Background("cache", self._flush)
-        self._interval, self._scanned = LONGEST_INTERVAL, now()
+        self._interval = LONGEST_INTERVAL
+        self._scanned = now()
         self._mergers = [Background("merge", self._merge) for _ in range(MERGERS - 1)]
         self._shared: Deque[Sequence[Delivery]] = deque()  # the batches of a large flush
         self._choosing = threading.Lock()  # only the background threads take it
@@ -91,6 +92,7 @@ class Upkeep:
             self.share(expired)
             cache._flush(expired, Goal.TRY)
             self._scanned = now()
+
         if len(cache) <= cache.max_entries:
             return self._scanned + self._interval - now()
         return 0 if self._evict() else SHORTEST_INTERVAL
@@ -111,6 +113,7 @@ class Upkeep:
             victims = cache._victims(surplus, self._evicting) if surplus > 0 else []
             victims = [each for each in victims if not each.outbox.session.closed]
             self._evicting.update(dict.fromkeys(victims))
+
         try:
             lagging = surplus > min(BATCH, cache.max_entries) // 2
             if victims and lagging and victims[0].update._kind().background:
@@ -139,6 +142,7 @@ class Upkeep:
                 elif each.outcome is None and not each.frozen:
                     each.acquiring = True
                     groups.setdefault(each.outbox, []).append(each)
+
         try:
             for box, group in groups.items():
                 try:
