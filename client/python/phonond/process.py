@@ -3,7 +3,7 @@
 import threading
 import uuid
 import weakref
-from typing import Any, Callable, List, Optional, Sequence, Union
+from typing import Any, Callable, List, Optional, Protocol, Sequence, Union
 
 from . import connections
 from ._internal.jobs.scheduler import Scheduler
@@ -11,7 +11,6 @@ from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
 from ._internal.sessions import exits
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
-from ._internal.updates.delivery import Change
 from ._internal.updates.outbox import Outbox, report_jobs
 from ._internal.updates.takeover import Takeover
 from .client import Client
@@ -24,6 +23,12 @@ from .semaphore import Semaphore
 
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
+
+
+class _Sample(Protocol):
+    """Any Update."""
+
+    def _register(self, classes: Classes) -> None: ...
 
 
 def _ttl_for(heartbeat_interval: Optional[float]) -> float:
@@ -207,7 +212,7 @@ class Process:
         else:
             self._takeover.add("", wants, complete)
 
-    def take_over(self, sample: Change) -> None:
+    def take_over(self, sample: _Sample) -> None:
         """Starts to execute the orphaned records of an update's class and collection, as its first use would.
 
         Call it when a worker starts, in case it gets no such update. The sample is not merged.
