@@ -303,7 +303,7 @@ class Scheduler:
         unasked = len(left) if patience else 0
         try:
             self._waiters[signal] = None
-            while left := _worth_waiting_for(left, failures, known or {}, min(end, now() + longest_backoff)):
+            while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
                 watch.renew()
                 try:
                     sent = self._step(left, urgent=True, inline=inline, in_caller=watch.claim is not None)
@@ -325,7 +325,7 @@ class Scheduler:
 
                 stalled = not working and now() >= end and not (sent and _may_continue(left))
                 if stalled or now() >= min(until, self.deadline):
-                    for job in _worth_waiting_for(left, failures, known or {}, float("inf")):
+                    for job in _unsettled(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)
                     break
 
@@ -449,7 +449,7 @@ def _may_continue(jobs: List[Job]) -> bool:
     return any(not job.finished and job.due <= now() for job in jobs)
 
 
-def _worth_waiting_for(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
+def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
     """Returns the jobs that are worth waiting for, and adds the errors of the others to failures."""
     stopped: Dict[str, BaseException] = {}  # later generations wait behind a failed one
     left = []
