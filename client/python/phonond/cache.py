@@ -13,7 +13,7 @@ from ._internal.runtime import forks
 from ._internal.runtime.claims import Claim
 from ._internal.runtime.clock import Backoff, now
 from ._internal.updates import differences, merging, outbox
-from ._internal.updates.delivery import Delivery, Failures, Goal, Outcome
+from ._internal.updates.delivery import Change, Delivery, Failures, Goal, Outcome
 from ._internal.updates.upkeep import Upkeep
 from .client import SMALLEST_ARGUMENT_LIMIT
 from .exceptions import (
@@ -99,7 +99,7 @@ class LruCache:
             own.withdraw()
             self._flush([own], Goal.TRY)
 
-        cached = _update_of(entry)
+        cached = entry.update
         if now() - cached._began < cached.hard_session or _flushed_in_background(cached):
             return False
         self._flush([entry], Goal.TRY)
@@ -148,7 +148,7 @@ class LruCache:
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(_update_of(entry), val)
+            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
         if self._obstacle(val) is not None:
             return None
@@ -228,7 +228,7 @@ class LruCache:
 
     def _admits(self, entry: Delivery, val: Update, size: int) -> bool:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
-        if not _same_collection(_update_of(entry), val):
+        if not _same_collection(entry.update, val):
             return False
         client = val._process.client
         if entry.size + size <= client._accepted_size or entry.update is val or entry.outbox.session.closed:
@@ -487,10 +487,10 @@ def _interrupted_outside_cache(delivery: Delivery) -> bool:
     return delivery.cache is None and not delivery.raised and not delivery.mutex.taken()
 
 
-def _flushed_in_background(update: Update) -> bool:
+def _flushed_in_background(update: Change) -> bool:
     return update._kind().background or update._ends_itself()
 
 
-def _same_collection(one: Update, other: Update) -> bool:
+def _same_collection(one: Change, other: Update) -> bool:
     """Models have no collections, but may have a field of that name."""
     return type(one)._prefix is not Update._prefix or one.collection == getattr(other, "collection", one.collection)

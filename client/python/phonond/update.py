@@ -233,13 +233,13 @@ class Update:
         if self._delivery is not None:
             if self._delivery.frozen:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
-            ended = self._delivery.outcome is not None
-            # What force_expiry has merged must not count again, unless the application has cleared it.
-            holds_merged_change = self._merged_by_force() and getattr(self, "doc", True)
-            if ended and not holds_merged_change:
-                self._delivery = None
-                self._remainder = None
-                self._sent_by_force = False
+            if self._delivery.outcome is not None:
+                # What force_expiry has merged must not count again, unless the application has cleared it.
+                holds_merged_change = self._merged_by_force() and getattr(self, "doc", True)
+                if not holds_merged_change:
+                    self._delivery = None
+                    self._remainder = None
+                    self._sent_by_force = False
 
         self._touched = now()
         self._carrier = None

@@ -40,8 +40,10 @@ class Outcome(enum.Enum):
 class Change(Record, Protocol):
     """An Update on its way into the cluster."""
 
+    collection: str
     soft_session: float
     hard_session: float
+    _began: float
     _touched: float
     _pid: int
     _block: bool
@@ -58,6 +60,7 @@ class Change(Record, Protocol):
     def _complete_option(self) -> List[str]: ...
 
     # Who executes its record
+    def _prefix(self) -> str: ...
     def _register(self, classes: Optional[Classes]) -> None: ...
     def _handler(self) -> Handler: ...
     def _select_older(self, kind: str) -> Optional[Handler]: ...
