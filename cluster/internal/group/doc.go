@@ -1,6 +1,7 @@
 // Package group runs one replica of a Raft group together with its state machine. Requests enter through
 // [Group.Submit]. The package never decides which group owns a key, and never forwards or retries a request: that is
 // package route's job. The system group and the region groups differ only in their command tables.
+// It uses no other area: its connections to peers come in through [Config].
 //
 // # Components
 //
