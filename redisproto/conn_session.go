@@ -46,21 +46,26 @@ func (c *Client) adoptSession(call command.Call) (errReply resp.Value) {
 }
 
 // prepareSessions adopts the sessions of calls before they run, or returns an error reply. A session that has ended is
-// no error here: the call itself reports that. The time spent counts against the calls' timeout.
+// no error here: the call itself reports that. spent counts against the calls' timeout. It is the longest check
+// and not the sum, which would fail a long transaction from a distant region at every attempt.
 func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, errReply resp.Value) {
-	began := time.Now()
 	for _, call := range calls {
-		if v := c.adoptSession(call); v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
-			errReply = v
-			break
+		if c.unsettledSession(call) == "" {
+			continue
+		}
+		began := time.Now()
+		v := c.adoptSession(call)
+		spent = max(spent, time.Since(began))
+		if v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
+			return spent, v
 		}
 	}
-	return time.Since(began), errReply
+	return spent, errReply
 }
 
 // confirmGrant returns the reply to a call, unless it may be a grant that is about to be taken away. It repeats the
 // check of [Client.prepareSessions], because a connection that waits for a reply does not notice that its client has
-// left.
+// left. The check has a timeout of its own, since giving up early would leave a grant's outcome unknown.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value) resp.Value {
 	if reply.IsError() {
 		return reply

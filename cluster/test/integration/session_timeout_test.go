@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,4 +41,30 @@ func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestManyQuickSessionChecksDoNotTimeOutATransaction(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, Region{Name: "us", Nodes: 3}, Region{Name: "eu", Nodes: 1})
+		defer c.Close()
+		c.Configure = func(conf *config.Config) {
+			conf.RequestTimeout = time.Second
+			conf.DefaultPlacement = "primary"
+		}
+		c.Net.Latency("us", "eu", 70*time.Millisecond)
+		c.StartAll()
+		owner, pooled := c.Client("us-1"), c.Client("eu-1")
+		defer owner.Close()
+		defer pooled.Close()
+		session := owner.Do("SESSION.OPEN", "60000", "CONN").Str
+		const calls = 20
+		pooled.Do("MULTI")
+		for i := range calls {
+			pooled.Do("REF.ACQUIRE", "resource", strconv.Itoa(i), "SESSION", session)
+		}
+		if reply := pooled.Do("EXEC"); len(reply.Elems) != calls {
+			t.Errorf("EXEC = %v, want %d replies", reply, calls)
+		}
+	})
 }
