@@ -78,7 +78,9 @@ func (b *AddressBook) Learn(m Member) (changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old, known := b.members[m.ID]
-	if known && (m.Incarnation < old.Incarnation || m == old) || !known && len(b.members) >= maxMembers {
+	nothingNew := known && (m.Incarnation < old.Incarnation || m == old)
+	full := !known && len(b.members) >= maxMembers
+	if nothingNew || full {
 		return false
 	}
 	b.members[m.ID] = m

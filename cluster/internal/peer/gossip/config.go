@@ -105,10 +105,15 @@ func (c *Config) check() error {
 			return fmt.Errorf("%w: key %d has %d bytes", ErrKey, i+1, n)
 		}
 	}
-	if c.Transport == nil && len(c.Keys) == 0 && !(input.Loopback(c.BindAddr) && (c.AdvertiseAddr == "" || input.Loopback(c.AdvertiseAddr))) {
+	if c.Transport == nil && len(c.Keys) == 0 && !c.loopbackOnly() {
 		return fmt.Errorf("%w: bound to %q, advertised as %q", ErrKeyRequired, c.BindAddr, c.AdvertiseAddr)
 	}
 	return nil
+}
+
+// loopbackOnly reports whether gossip is confined to this machine.
+func (c *Config) loopbackOnly() bool {
+	return input.Loopback(c.BindAddr) && (c.AdvertiseAddr == "" || input.Loopback(c.AdvertiseAddr))
 }
 
 // resolve returns the addresses of "host:port"; host may be a name.
@@ -172,6 +177,7 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	conf.Alive = t
 	conf.Conflict = t
 	conf.Logger = logger
+
 	if len(c.Keys) > 0 {
 		keyring, err := memberlist.NewKeyring(c.Keys, c.Keys[0])
 		if err != nil {
@@ -183,6 +189,11 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 		conf.Transport = c.Transport
 		return conf, nil
 	}
+	return c.listen(conf, logger)
+}
+
+// listen opens the UDP and TCP transport, and returns conf with that transport and the address to advertise.
+func (c *Config) listen(conf *memberlist.Config, logger *log.Logger) (*memberlist.Config, error) {
 	bind, err := c.resolve(context.Background(), c.BindAddr)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: bind address: %w", err)
@@ -192,13 +203,17 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	conf.Transport = transport
-	conf.BindAddr, conf.BindPort = bind[0].Addr().String(), transport.GetAutoBindPort()
+	conf.BindAddr = bind[0].Addr().String()
+	conf.BindPort = transport.GetAutoBindPort()
 	conf.AdvertisePort = conf.BindPort
+
 	advertise, unknown := c.advertised()
 	if unknown == nil {
-		conf.AdvertiseAddr, conf.AdvertisePort = advertise.Addr().String(), int(advertise.Port())
+		conf.AdvertiseAddr = advertise.Addr().String()
+		conf.AdvertisePort = int(advertise.Port())
 		return conf, nil
 	}
+
 	own := bind[0].Addr()
 	if own.IsUnspecified() {
 		if own, err = c.ownAddr(); err != nil {
@@ -208,7 +223,8 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	}
 	conf.AdvertiseAddr = own.String()
 	if c.AdvertiseAddr != "" {
-		c.Log.Warn("gossip: cannot resolve the advertise address; advertising a local address instead", "address", c.AdvertiseAddr, "advertised", own, "error", unknown)
+		c.Log.Warn("gossip: cannot resolve the advertise address; advertising a local address instead",
+			"address", c.AdvertiseAddr, "advertised", own, "error", unknown)
 	}
 	return conf, nil
 }

@@ -56,6 +56,7 @@ func start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: local node: %w", err)
 	}
+
 	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable()}
 	if cfg.WAN {
 		g.conflictDelay = conflictWAN
@@ -70,6 +71,7 @@ func start(cfg Config) (*Gossip, error) {
 		_ = conf.Transport.Shutdown()
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
+
 	g.keys = conf.Keyring
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.work.Go(g.notifyLoop)

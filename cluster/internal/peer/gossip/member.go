@@ -46,16 +46,24 @@ func (m *Member) check() error {
 		}
 	}
 	for _, addr := range []string{m.ClusterAddr, m.RESPAddr, m.GossipAddr} {
-		if addr == "" {
-			continue
-		}
-		host, service, err := net.SplitHostPort(addr)
-		port, portErr := strconv.ParseUint(service, 10, 16)
-		if err != nil || portErr != nil || port == 0 || host == "" || len(addr) > maxAddress || !printable(addr) {
+		if addr != "" && !validAddr(addr) {
 			return fmt.Errorf("%w: %.120q is not host:port of up to %d bytes", errMember, addr, maxAddress)
 		}
 	}
 	return nil
+}
+
+// validAddr reports whether addr is a "host:port" that fits the metadata.
+func validAddr(addr string) bool {
+	if len(addr) > maxAddress || !printable(addr) {
+		return false
+	}
+	host, service, err := net.SplitHostPort(addr)
+	if err != nil || host == "" {
+		return false
+	}
+	port, err := strconv.ParseUint(service, 10, 16)
+	return err == nil && port != 0
 }
 
 // printable reports whether s is ASCII without blanks and control characters.
@@ -111,7 +119,9 @@ func decodeMeta(b []byte) (m Member, err error) {
 		if len(b) == 0 || len(b) < 1+int(b[0]) {
 			return m, fmt.Errorf("%w: truncated metadata", errMember)
 		}
-		*s, b = string(b[1:1+int(b[0])]), b[1+int(b[0]):]
+		end := 1 + int(b[0])
+		*s = string(b[1:end])
+		b = b[end:]
 	}
 	if len(b) > 0 {
 		return m, fmt.Errorf("%w: %d trailing bytes after metadata", errMember, len(b))

@@ -23,7 +23,8 @@ func (g *Gossip) rejoinLoop() {
 	for {
 		g.join()
 		for _, c := range g.table.prune(time.Now(), g.conflictDelay) {
-			g.cfg.Log.Warn("gossip: two processes claim the same node id", "node", c.ID, "addr", c.Addrs[0], "other", c.Addrs[1])
+			g.cfg.Log.Warn("gossip: two processes claim the same node id",
+				"node", c.ID, "addr", c.Addrs[0], "other", c.Addrs[1])
 			if g.cfg.OnConflict != nil {
 				g.cfg.OnConflict(c)
 			}

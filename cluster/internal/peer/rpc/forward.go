@@ -32,7 +32,7 @@ func GroupAddress(name string, generation uint64) string {
 // unless the request is withdrawn, and must not block. The result is the frame id, or 0 if nothing was sent.
 //
 // If the address has changed when the reply arrives, the caller must treat the outcome as unknown.
-func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (id uint64) {
+func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (id uint64) {
 	kind := frameWrite
 	switch {
 	case r.Wait != nil:
@@ -42,7 +42,8 @@ func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 	case r.Retry:
 		kind = frameRetry
 	}
-	return l.send(kind, func(b []byte) []byte {
+
+	return p.send(kind, func(b []byte) []byte {
 		if w := r.Wait; w != nil {
 			ended := byte(0)
 			if w.Ended {
@@ -54,7 +55,8 @@ func (l *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 		if kind == frameRead {
 			return oplog.AppendCalls(b, r.Calls)
 		}
-		if w := r.Wait; w != nil && w.Term != 0 { // a wait has no use for Acked, and releases that lack the term ignore it
+		// A wait has no use for Acked, and releases that lack the term ignore it.
+		if w := r.Wait; w != nil && w.Term != 0 {
 			withTerm := r.Request
 			withTerm.Acked = w.Term
 			return withTerm.Append(b)
@@ -74,6 +76,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 		done(withLeader(g, groupapi.Result{Err: groupapi.ErrNotLeader}))
 		return
 	}
+
 	r := groupapi.Request{Retry: f.kind == frameRetry}
 	if f.kind == frameRead {
 		r.Calls, body, err = oplog.DecodeCalls(body)
@@ -82,17 +85,21 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 		r.Request, body, err = oplog.DecodeRequest(body)
 	}
 	calls := r.Calls
-	if err != nil || len(body) > 0 || r.Kind == oplog.FromLeader || r.Kind == oplog.Chunk || !p.resolveSpecs(name, calls) {
+	malformed := err != nil || len(body) > 0
+	leaderOnly := r.Kind == oplog.FromLeader || r.Kind == oplog.Chunk
+	if malformed || leaderOnly || !p.resolveSpecs(name, calls) {
 		done(failed(ErrRejected))
 		return
 	}
+
 	g.Submit(r, func(res groupapi.Result) {
 		if res.Deferred != nil {
 			go func(res groupapi.Result) {
 				res.Resolve(calls)
 				done(Reply{Result: res})
 			}(res)
-		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok { // a wrong-group redirect means that no script has run
+		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok {
+			// A wrong-group redirect means that no script has run.
 			done(Reply{Result: groupapi.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
 		} else {
 			done(withLeader(g, res))

@@ -75,16 +75,19 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		return
 	}
 	req, body, err := oplog.DecodeRequest(body)
-	if err != nil || len(body) > 0 || req.Kind != oplog.Wait || !p.resolveSpecs(name, req.Calls) || !req.Calls[0].Spec.Has(command.Blocking) {
+	malformed := err != nil || len(body) > 0 || req.Kind != oplog.Wait
+	if malformed || !p.resolveSpecs(name, req.Calls) || !req.Calls[0].Spec.Has(command.Blocking) {
 		done(failed(ErrRejected))
 		return
 	}
+
 	since := time.Now().Add(-time.Duration(min(age, maxAge)) * time.Microsecond)
 	since, ok := p.waitSources.admit(&req, ws, f.id, since)
 	if !ok {
 		done(failed(groupapi.ErrUncertain))
 		return
 	}
+
 	w := &groupapi.Wait{
 		ProposerID: req.ProposerID,
 		Seq:        req.Seq,
@@ -128,19 +131,19 @@ const sourceExpiry = time.Hour
 //
 // A frame carries the time waited so far but not its own transit time, which varies. To keep waiters in order,
 // a call never counts as older than an earlier call (by sequence number) from the same proposer.
-func (wc *waitSources) admit(req *oplog.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
-	wc.mu.Lock()
-	defer wc.mu.Unlock()
+func (s *waitSources) admit(req *oplog.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	now := time.Now()
-	known, ok := wc.byProposer[req.ProposerID]
+	known, ok := s.byProposer[req.ProposerID]
 	switch {
 	case ok && known.conn != conn && frame <= known.last:
 		return since, false
 	case !ok:
-		if wc.byProposer == nil {
-			wc.byProposer = map[uint64]waitSource{}
+		if s.byProposer == nil {
+			s.byProposer = map[uint64]waitSource{}
 		}
-		maps.DeleteFunc(wc.byProposer, func(_ uint64, c waitSource) bool { return now.Sub(c.at) > sourceExpiry })
+		maps.DeleteFunc(s.byProposer, func(_ uint64, c waitSource) bool { return now.Sub(c.at) > sourceExpiry })
 	}
 	seq, began := known.seq, known.since
 	if req.Seq > seq {
@@ -149,6 +152,6 @@ func (wc *waitSources) admit(req *oplog.Request, conn *remoteWaits, frame uint64
 		}
 		seq, began = req.Seq, since
 	}
-	wc.byProposer[req.ProposerID] = waitSource{conn: conn, last: frame, at: now, seq: seq, since: began}
+	s.byProposer[req.ProposerID] = waitSource{conn: conn, last: frame, at: now, seq: seq, since: began}
 	return since, true
 }

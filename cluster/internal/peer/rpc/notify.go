@@ -28,23 +28,24 @@ func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []
 		done(nil, ErrTooLarge)
 		return
 	}
-	l, size := p.Peer(node), len(body)+notifyOverhead
-	l.mu.Lock()
-	busy := l.unacked > 0 && l.unacked+size > maxUnacked
+	peer, size := p.Peer(node), len(body)+notifyOverhead
+	peer.mu.Lock()
+	busy := peer.unacked > 0 && peer.unacked+size > maxUnacked
 	if !busy {
-		l.unacked += size
+		peer.unacked += size
 	}
-	l.mu.Unlock()
+	peer.mu.Unlock()
 	if busy {
 		done(nil, groupapi.ErrBusy)
 		return
 	}
-	l.sendFrom(origin, frameNotify, func(b []byte) []byte {
+
+	peer.sendFrom(origin, frameNotify, func(b []byte) []byte {
 		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
 	}, func(r Reply) {
-		l.mu.Lock()
-		l.unacked -= size
-		l.mu.Unlock()
+		peer.mu.Lock()
+		peer.unacked -= size
+		peer.mu.Unlock()
 		done(r.data, r.Err)
 	})
 }
@@ -66,6 +67,7 @@ func (p *Peers) serveNotify(origin Origin, f frame) Reply {
 	if err != nil || len(body) < 8 {
 		return failed(ErrRejected)
 	}
+
 	p.mu.Lock()
 	s := p.senders[node]
 	if s == nil {
@@ -73,6 +75,7 @@ func (p *Peers) serveNotify(origin Origin, f frame) Reply {
 		p.senders[node] = s
 	}
 	p.mu.Unlock()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	runID := binary.BigEndian.Uint64(body)
@@ -82,6 +85,7 @@ func (p *Peers) serveNotify(origin Origin, f frame) Reply {
 	}
 	s.runID = runID
 	s.last = f.id
+
 	ack, err := p.onNotify(body)
 	if err != nil {
 		p.Log.Warn("dropped a malformed notification from a peer", "from", node, "error", err)

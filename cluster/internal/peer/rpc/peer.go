@@ -73,95 +73,97 @@ type clientConn struct {
 
 // send queues a frame and calls done once with the reply or an error. done must not block. fill appends the
 // payload before send returns. The result is the frame id, or 0 if the frame was not queued.
-func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
-	return l.sendFrom(Origin{}, kind, fill, done)
+func (p *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
+	return p.sendFrom(Origin{}, kind, fill, done)
 }
 
 // sendFrom is like send, and gives a notification its origin.
-func (l *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
-	l.mu.Lock()
-	if l.conn == nil && !l.dialing {
-		if time.Since(l.failed) < redialInterval || !l.startDial() {
-			l.mu.Unlock()
+func (p *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
+	p.mu.Lock()
+	if p.conn == nil && !p.dialing {
+		if time.Since(p.failed) < redialInterval || !p.startDial() {
+			p.mu.Unlock()
 			done(failed(ErrUnreachable))
 			return 0
 		}
 	}
-	if len(l.out) > maxQueued {
-		l.mu.Unlock()
+	if len(p.out) > maxQueued {
+		p.mu.Unlock()
 		done(failed(groupapi.ErrBusy))
 		return 0
 	}
-	l.next++
-	id = l.next
-	if len(l.pending) == 0 && l.conn != nil {
-		l.conn.seen = time.Now() // no reply was expected until now, so the liveness timeout starts here
+
+	p.next++
+	id = p.next
+	if len(p.pending) == 0 && p.conn != nil {
+		p.conn.seen = time.Now() // no reply was expected until now, so the liveness timeout starts here
 	}
-	l.expectReply()
-	l.announce()
+	p.expectReply()
+	p.announce()
 	if kind == frameNotify {
-		l.setOrigin(origin)
+		p.setOrigin(origin)
 	}
-	start := l.queued
-	l.add(kind, id, fill)
-	l.pending[id] = pendingFrame{done: done, kind: kind, start: start, end: l.queued}
-	switch c := l.conn; {
+	start := p.queued
+	p.add(kind, id, fill)
+	p.pending[id] = pendingFrame{done: done, kind: kind, start: start, end: p.queued}
+
+	switch c := p.conn; {
 	case c == nil:
-	case l.queued-l.consumed <= inlineWriteLimit && !c.sending:
-		l.flushLocked(c) // a small write cannot block, so skip waking the writer goroutine
+	case p.queued-p.consumed <= inlineWriteLimit && !c.sending:
+		p.flushLocked(c) // a small write cannot block, so skip waking the writer goroutine
 	default:
 		c.wakeWriter()
 	}
-	l.mu.Unlock()
+	p.mu.Unlock()
 	return id
 }
 
 // inlineWriteLimit is how many unread bytes a connection certainly accepts without blocking.
 const inlineWriteLimit = 8 << 10
 
-func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
-	before := len(l.out)
-	l.out = appendFrame(l.out, kind, id, fill)
-	l.queued += len(l.out) - before
+func (p *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
+	before := len(p.out)
+	p.out = appendFrame(p.out, kind, id, fill)
+	p.queued += len(p.out) - before
 }
 
-// flushLocked writes the queued frames. The caller holds l.mu, which is released during the write.
-func (l *Peer) flushLocked(c *clientConn) {
+// flushLocked writes the queued frames. The caller holds p.mu, which is released during the write.
+func (p *Peer) flushLocked(c *clientConn) {
 	c.sending = true
-	l.spoke = time.Now()
-	err := l.flush(&l.mu, c, c.noteActivity)
+	p.spoke = time.Now()
+	err := p.flush(&p.mu, c, c.noteActivity)
 	c.sending = err != nil
 	c.broken = err != nil
-	if c.broken || len(l.out) > 0 {
+	if c.broken || len(p.out) > 0 {
 		c.wakeWriter()
 	}
 }
 
 // Withdraw removes a frame from the send queue. It returns false if the frame may reach the peer.
-func (l *Peer) Withdraw(id uint64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	q, ok := l.pending[id]
-	at := len(l.out) - (l.queued - q.start)
+func (p *Peer) Withdraw(id uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	q, ok := p.pending[id]
+	at := len(p.out) - (p.queued - q.start)
 	if !ok || at < 0 {
 		return false
 	}
-	setKind(l.out[at:], framePing) // turn the frame into a ping, whose payload the peer ignores
-	delete(l.pending, id)
+	setKind(p.out[at:], framePing) // turn the frame into a ping, whose payload the peer ignores
+	delete(p.pending, id)
 	return true
 }
 
 // Cancel notifies the peer that the client of a forwarded blocking call has stopped waiting. The call still
 // gets a reply.
-func (l *Peer) Cancel(id uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if _, ok := l.pending[id]; !ok {
+func (p *Peer) Cancel(id uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, ok := p.pending[id]; !ok {
 		return
 	}
-	l.add(frameCancel, id, noPayload)
-	if l.conn != nil {
-		l.conn.wakeWriter()
+	p.add(frameCancel, id, noPayload)
+	if p.conn != nil {
+		p.conn.wakeWriter()
 	}
 }
 
@@ -169,39 +171,40 @@ func (c *clientConn) wakeWriter() { tasks.Wake(c.wake) }
 
 // Write writes b, unless the connection has been abandoned.
 func (c *clientConn) Write(b []byte) (int, error) {
-	l := c.peer
-	l.mu.Lock()
-	lost := l.conn != c
+	p := c.peer
+	p.mu.Lock()
+	lost := p.conn != c
 	if !lost {
-		l.written += len(b)
+		p.written += len(b)
 	}
-	l.mu.Unlock()
+	p.mu.Unlock()
 	if lost {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)
 }
 
-// fail abandons connection c, which is nil after a failed dial. The caller holds l.mu and must call finish
+// fail abandons connection c, which is nil after a failed dial. The caller holds p.mu and must call finish
 // after releasing it, because callbacks may resend immediately. finish fails the pending frames with err, or
 // with [ErrUnreachable] if they were not fully written, and closes c.
-func (l *Peer) fail(c *clientConn, err error) (finish func()) {
-	if c != l.conn {
+func (p *Peer) fail(c *clientConn, err error) (finish func()) {
+	if c != p.conn {
 		return func() {} // c was already replaced; the pending frames belong to the new connection
 	}
 	if c != nil {
 		close(c.gone)
-		l.conn = nil
-		l.expectReply() // the peer still counts as silent, although its pending frames are dropped
+		p.conn = nil
+		p.expectReply() // the peer still counts as silent, although its pending frames are dropped
 	}
-	pending, written := l.pending, l.written
-	l.pending = map[uint64]pendingFrame{}
-	l.out = nil
-	l.queued = 0
-	l.written = 0
-	l.consumed = 0
-	l.announced = nil
-	l.origin = Origin{}
+
+	pending, written := p.pending, p.written
+	p.pending = map[uint64]pendingFrame{}
+	p.out = nil
+	p.queued = 0
+	p.written = 0
+	p.consumed = 0
+	p.announced = nil
+	p.origin = Origin{}
 	return func() {
 		for _, q := range pending {
 			if q.end > written {
@@ -217,7 +220,7 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 }
 
 // write is the writer goroutine of c. It writes the queued frames in batches, pings, and detects a dead peer.
-func (l *Peer) write(c *clientConn) {
+func (p *Peer) write(c *clientConn) {
 	check := time.NewTicker(pingInterval)
 	ping := time.NewTimer(pingInterval)
 	defer check.Stop()
@@ -229,39 +232,41 @@ func (l *Peer) write(c *clientConn) {
 			return
 		case <-c.wake:
 		case conn := <-c.successor:
-			l.replace(c, conn)
+			p.replace(c, conn)
 		case <-check.C:
 			due = true
 		case <-ping.C:
 			pingDue = true
 		}
-		l.mu.Lock()
-		if l.conn != c {
-			l.mu.Unlock()
+		p.mu.Lock()
+		if p.conn != c {
+			p.mu.Unlock()
 			return
 		}
-		if c.broken || len(l.pending) > 0 && time.Since(c.seen) > deadTimeout {
-			finish := l.fail(c, groupapi.ErrUncertain)
-			l.mu.Unlock()
+		unresponsive := len(p.pending) > 0 && time.Since(c.seen) > deadTimeout
+		if c.broken || unresponsive {
+			finish := p.fail(c, groupapi.ErrUncertain)
+			p.mu.Unlock()
 			finish()
 			return
 		}
+
 		if pingDue {
-			ping.Reset(l.pingIfQuiet())
+			ping.Reset(p.pingIfQuiet())
 		}
 		if due && !c.replacing && c.superseded() {
 			c.replacing = true
-			l.peers.running.Go(func() { l.dialSuccessor(c) })
+			p.peers.running.Go(func() { p.dialSuccessor(c) })
 		}
-		if len(l.out) > 0 && !c.sending {
-			l.flushLocked(c)
+		if len(p.out) > 0 && !c.sending {
+			p.flushLocked(c)
 		}
-		l.mu.Unlock()
+		p.mu.Unlock()
 	}
 }
 
 // read is the reader goroutine of c. It passes replies to their callbacks.
-func (l *Peer) read(c *clientConn) {
+func (p *Peer) read(c *clientConn) {
 	defer close(c.readEnded)
 	r := bufio.NewReaderSize(c, 64<<10)
 	begun := partialReplies{}
@@ -277,25 +282,26 @@ func (l *Peer) read(c *clientConn) {
 			f.payload, err = readPayload(r, n)
 		}
 		if err != nil {
-			l.closeBroken(c)
+			p.closeBroken(c)
 			return
 		}
+
 		payload := begun.complete(f)
 		if f.id == controlID {
 			if metadata := decodeReply(payload).data; len(metadata) > 0 {
-				l.peers.Metadata.ApplyRecovery(metadata)
+				p.peers.Metadata.ApplyRecovery(metadata)
 			}
 			continue
 		}
-		l.mu.Lock()
-		q, ok := l.pending[f.id]
-		delete(l.pending, f.id)
-		l.consumed = max(l.consumed, q.end)
-		l.mu.Unlock()
+		p.mu.Lock()
+		q, ok := p.pending[f.id]
+		delete(p.pending, f.id)
+		p.consumed = max(p.consumed, q.end)
+		p.mu.Unlock()
 		switch {
 		case !ok:
 		case len(payload) > smallReply: // decode in the background, so that later replies are not delayed
-			l.peers.running.Go(func() { q.done(decodeReply(payload)) })
+			p.peers.running.Go(func() { q.done(decodeReply(payload)) })
 		default:
 			q.done(decodeReply(payload))
 		}
@@ -361,9 +367,9 @@ func (c *clientConn) Read(b []byte) (int, error) {
 }
 
 // closeBroken closes a broken connection. Requests sent over it may have been applied.
-func (l *Peer) closeBroken(c *clientConn) {
-	l.mu.Lock()
-	finish := l.fail(c, groupapi.ErrUncertain)
-	l.mu.Unlock()
+func (p *Peer) closeBroken(c *clientConn) {
+	p.mu.Lock()
+	finish := p.fail(c, groupapi.ErrUncertain)
+	p.mu.Unlock()
 	finish()
 }

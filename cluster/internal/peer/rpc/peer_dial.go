@@ -8,65 +8,66 @@ import (
 	"time"
 )
 
-// startDial starts connecting in the background, unless [Peers] is closed. The caller holds l.mu.
-func (l *Peer) startDial() bool {
-	l.peers.mu.Lock()
-	defer l.peers.mu.Unlock()
-	if l.peers.closed {
+// startDial starts connecting in the background, unless [Peers] is closed. The caller holds p.mu.
+func (p *Peer) startDial() bool {
+	p.peers.mu.Lock()
+	defer p.peers.mu.Unlock()
+	if p.peers.closed {
 		return false
 	}
-	l.dialing = true
-	l.addGreeting()
-	l.peers.running.Go(l.connect)
+	p.dialing = true
+	p.addGreeting()
+	p.peers.running.Go(p.connect)
 	return true
 }
 
 // addGreeting queues the first frame of a connection, which must announce support for chunked replies.
-func (l *Peer) addGreeting() {
-	l.add(framePing, controlID, func(b []byte) []byte { return append(b, acceptsChunks...) })
+func (p *Peer) addGreeting() {
+	p.add(framePing, controlID, func(b []byte) []byte { return append(b, acceptsChunks...) })
 }
 
-func (l *Peer) connect() {
-	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
+func (p *Peer) connect() {
+	ctx, cancel := context.WithTimeout(p.peers.dialCtx, DialTimeout)
 	defer cancel()
-	conn, err := l.peers.Links.Dial(ctx, l.node)
+	conn, err := p.peers.Links.Dial(ctx, p.node)
 	finish := func() {}
 	defer func() { finish() }()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dialing = false
-	if err == nil && l.peers.dialCtx.Err() != nil {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dialing = false
+	if err == nil && p.peers.dialCtx.Err() != nil {
 		conn.Close()
 		err = ErrUnreachable
 	}
 	if err != nil {
-		l.failed, l.refused = time.Now(), errors.Is(err, syscall.ECONNREFUSED)
-		finish = l.fail(nil, ErrUnreachable) // no frame was sent
+		p.failed = time.Now()
+		p.refused = errors.Is(err, syscall.ECONNREFUSED)
+		finish = p.fail(nil, ErrUnreachable) // no frame was sent
 		return
 	}
-	l.use(conn)
+	p.use(conn)
 }
 
 // refuses reports whether the peer's machine has just refused a connection.
-func (l *Peer) refuses() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.conn == nil && l.refused && time.Since(l.failed) < redialInterval
+func (p *Peer) refuses() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.conn == nil && p.refused && time.Since(p.failed) < redialInterval
 }
 
-// use makes conn the peer's connection. The caller holds l.mu.
-func (l *Peer) use(conn net.Conn) {
+// use makes conn the peer's connection. The caller holds p.mu.
+func (p *Peer) use(conn net.Conn) {
 	c := &clientConn{
 		Conn:      conn,
-		peer:      l,
+		peer:      p,
 		seen:      time.Now(),
 		wake:      make(chan struct{}, 1),
 		gone:      make(chan struct{}),
 		readEnded: make(chan struct{}),
 		successor: make(chan net.Conn),
 	}
-	l.conn = c
+	p.conn = c
 	c.wakeWriter()
-	l.peers.running.Go(func() { l.write(c) })
-	l.peers.running.Go(func() { l.read(c) })
+	p.peers.running.Go(func() { p.write(c) })
+	p.peers.running.Go(func() { p.read(c) })
 }

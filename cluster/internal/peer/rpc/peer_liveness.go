@@ -12,9 +12,9 @@ type liveness struct {
 	probing bool      // a Probe ping is in flight
 }
 
-func (r *liveness) expectReply() {
-	if r.silent.IsZero() {
-		r.silent = time.Now()
+func (l *liveness) expectReply() {
+	if l.silent.IsZero() {
+		l.silent = time.Now()
 	}
 }
 
@@ -23,15 +23,15 @@ func (r *liveness) expectReply() {
 const recentTraffic = pingInterval * 3 / 4
 
 // pingIfQuiet queues a ping if frames are unanswered, unless each end has just heard from the other. Replies alone are
-// not enough, because the peer checks this node's liveness too. It returns when to call it again. The caller holds l.mu.
-func (l *Peer) pingIfQuiet() (again time.Duration) {
-	if len(l.pending) == 0 {
+// not enough, because the peer checks this node's liveness too. It returns when to call it again. The caller holds p.mu.
+func (p *Peer) pingIfQuiet() (again time.Duration) {
+	if len(p.pending) == 0 {
 		return pingInterval
 	}
-	if quiet := max(time.Since(l.heard), time.Since(l.spoke)); quiet < recentTraffic {
+	if quiet := max(time.Since(p.heard), time.Since(p.spoke)); quiet < recentTraffic {
 		return recentTraffic - quiet
 	}
-	l.add(framePing, controlID, noPayload)
+	p.add(framePing, controlID, noPayload)
 	return pingInterval
 }
 
@@ -40,45 +40,45 @@ func (l *Peer) pingIfQuiet() (again time.Duration) {
 const failedRecently = DialTimeout + time.Second
 
 // Alive reports whether the peer has shown activity within the last ping interval.
-func (l *Peer) Alive() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Since(l.heard) < pingInterval
+func (p *Peer) Alive() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.heard) < pingInterval
 }
 
 // SilentFor reports whether the peer has left frames unanswered for at least d.
-func (l *Peer) SilentFor(d time.Duration) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !l.silent.IsZero() && time.Since(l.silent) >= d
+func (p *Peer) SilentFor(d time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.silent.IsZero() && time.Since(p.silent) >= d
 }
 
 // LostFor reports whether dialing fails and the peer has left frames unanswered for at least d.
-func (l *Peer) LostFor(d time.Duration) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !l.silent.IsZero() && time.Since(l.silent) >= d && time.Since(l.failed) < failedRecently
+func (p *Peer) LostFor(d time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.silent.IsZero() && time.Since(p.silent) >= d && time.Since(p.failed) < failedRecently
 }
 
 // RedialDelay returns how much longer frames fail without a new dial, because the last one has just failed.
-func (l *Peer) RedialDelay() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return max(time.Until(l.failed.Add(redialInterval)), 0)
+func (p *Peer) RedialDelay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(time.Until(p.failed.Add(redialInterval)), 0)
 }
 
 // Probe pings the peer in the background, unless it is [Peer.Alive].
-func (l *Peer) Probe() {
-	l.mu.Lock()
-	ping := !l.probing && time.Since(l.heard) >= pingInterval
-	l.probing = l.probing || ping
-	l.mu.Unlock()
+func (p *Peer) Probe() {
+	p.mu.Lock()
+	ping := !p.probing && time.Since(p.heard) >= pingInterval
+	p.probing = p.probing || ping
+	p.mu.Unlock()
 	if !ping {
 		return
 	}
-	l.send(framePing, noPayload, func(Reply) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.probing = false
+	p.send(framePing, noPayload, func(Reply) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.probing = false
 	})
 }

@@ -27,71 +27,75 @@ func (c *clientConn) superseded() bool {
 }
 
 // dialSuccessor dials the connection that replaces c, and passes it to the writer goroutine of c.
-func (l *Peer) dialSuccessor(c *clientConn) {
-	ctx, cancel := context.WithTimeout(l.peers.dialCtx, DialTimeout)
+func (p *Peer) dialSuccessor(c *clientConn) {
+	ctx, cancel := context.WithTimeout(p.peers.dialCtx, DialTimeout)
 	defer cancel()
-	if conn, err := l.peers.Links.Dial(ctx, l.node); err == nil {
+	if conn, err := p.peers.Links.Dial(ctx, p.node); err == nil {
 		select {
 		case c.successor <- conn:
 		case <-c.gone:
 			conn.Close()
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	c.replacing = false
 }
 
 // replace moves the peer's traffic from c to conn. It runs on the writer goroutine of c, which must go on if c is
 // still the peer's connection afterwards.
-func (l *Peer) replace(c *clientConn, conn net.Conn) {
-	last, ok := l.holdFrames(c)
-	l.mu.Lock()
-	if !ok || l.conn != c {
-		l.mu.Unlock()
+func (p *Peer) replace(c *clientConn, conn net.Conn) {
+	last, ok := p.holdFrames(c)
+	p.mu.Lock()
+	if !ok || p.conn != c {
+		p.mu.Unlock()
 		conn.Close()
 		return
 	}
+
 	close(c.gone)
-	l.use(conn)
+	p.use(conn)
 	var waits, others []uint64
-	for id, q := range l.pending {
+	for id, q := range p.pending {
 		if id <= last && q.kind == frameWait {
 			waits = append(waits, id)
 		} else if id <= last {
 			others = append(others, id)
 		}
 	}
-	l.mu.Unlock()
-	l.failFrames(waits)
-	l.drain(c, others)
+	p.mu.Unlock()
+	p.failFrames(waits)
+	p.drain(c, others)
 }
 
 // holdFrames writes what is queued for c, keeps later frames in the queue, and waits until the peer has handled the
 // last frame, whose id it returns.
-func (l *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
-	l.mu.Lock()
-	if l.conn != c || c.sending { // a sender is writing; the next ping interval brings another attempt
-		l.mu.Unlock()
+func (p *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
+	p.mu.Lock()
+	if p.conn != c || c.sending { // a sender is writing; the next ping interval brings another attempt
+		p.mu.Unlock()
 		return 0, false
 	}
+
 	handled := make(chan error, 1)
-	l.next++
-	last, start := l.next, l.queued
-	l.add(framePing, last, noPayload)
-	l.pending[last] = pendingFrame{
+	p.next++
+	last, start := p.next, p.queued
+	p.add(framePing, last, noPayload)
+	p.pending[last] = pendingFrame{
 		done:  func(r Reply) { handled <- r.Err },
 		kind:  framePing,
 		start: start,
-		end:   l.queued,
+		end:   p.queued,
 	}
-	queued := l.out
-	l.out = nil
-	l.announced = nil
-	l.origin = Origin{}
+
+	queued := p.out
+	p.out = nil
+	p.announced = nil
+	p.origin = Origin{}
 	c.sending = true
-	l.addGreeting()
-	l.mu.Unlock()
+	p.addGreeting()
+	p.mu.Unlock()
+
 	for alive := sendAll(c, queued, c.noteActivity) == nil; alive; {
 		select {
 		case err := <-handled:
@@ -100,21 +104,21 @@ func (l *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
 				return last, true
 			}
 		case <-time.After(deadTimeout):
-			alive = l.Alive() // the ping may be queued behind large frames
+			alive = p.Alive() // the ping may be queued behind large frames
 		}
 	}
-	l.closeBroken(c)
+	p.closeBroken(c)
 	return 0, false
 }
 
 // drain closes a replaced connection once the given frames have their replies, and fails those that get none.
-func (l *Peer) drain(c *clientConn, ids []uint64) {
+func (p *Peer) drain(c *clientConn, ids []uint64) {
 	defer c.Close()
-	defer l.failFrames(ids)
+	defer p.failFrames(ids)
 	pending := func(id uint64) bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		_, ok := l.pending[id]
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		_, ok := p.pending[id]
 		return ok
 	}
 	for end := time.Now().Add(drainTimeout); slices.ContainsFunc(ids, pending) && time.Now().Before(end); {
@@ -122,10 +126,11 @@ func (l *Peer) drain(c *clientConn, ids []uint64) {
 		case <-time.After(pingInterval / 4):
 		case <-c.readEnded:
 			return
-		case <-l.peers.dialCtx.Done():
+		case <-p.peers.dialCtx.Done():
 			return
 		}
-		if sendAll(c.Conn, appendFrame(nil, framePing, controlID, noPayload), func() {}) != nil { // the peer checks our liveness
+		ping := appendFrame(nil, framePing, controlID, noPayload) // the peer checks this node's liveness
+		if sendAll(c.Conn, ping, func() {}) != nil {
 			return
 		}
 	}
@@ -133,15 +138,15 @@ func (l *Peer) drain(c *clientConn, ids []uint64) {
 
 // failFrames fails those of the given frames that are still pending, oldest first. The replies name the peer as
 // the leader: without a hint, the sender would forget it and try other replicas, which may be down.
-func (l *Peer) failFrames(ids []uint64) {
+func (p *Peer) failFrames(ids []uint64) {
 	slices.Sort(ids)
 	for _, id := range ids {
-		l.mu.Lock()
-		q, ok := l.pending[id]
-		delete(l.pending, id)
-		l.mu.Unlock()
+		p.mu.Lock()
+		q, ok := p.pending[id]
+		delete(p.pending, id)
+		p.mu.Unlock()
 		if ok {
-			q.done(Reply{Result: groupapi.Result{Err: groupapi.ErrUncertain}, Leader: l.node})
+			q.done(Reply{Result: groupapi.Result{Err: groupapi.ErrUncertain}, Leader: p.node})
 		}
 	}
 }

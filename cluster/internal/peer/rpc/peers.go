@@ -118,12 +118,12 @@ func (p *Peers) Nodes() []string { return p.Metadata.NodeIDs() }
 func (p *Peers) Peer(node string) *Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.byNode[node]
-	if l == nil {
-		l = &Peer{node: node, peers: p, pending: map[uint64]pendingFrame{}}
-		p.byNode[node] = l
+	peer := p.byNode[node]
+	if peer == nil {
+		peer = &Peer{node: node, peers: p, pending: map[uint64]pendingFrame{}}
+		p.byNode[node] = peer
 	}
-	return l
+	return peer
 }
 
 // Close closes all connections. Pending and future RPCs fail.
@@ -138,10 +138,10 @@ func (p *Peers) Close() {
 		c.Conn.Close()
 	}
 	p.stopDialing()
-	for _, l := range peers {
-		l.mu.Lock()
-		finish := l.fail(l.conn, groupapi.ErrUncertain)
-		l.mu.Unlock()
+	for _, peer := range peers {
+		peer.mu.Lock()
+		finish := peer.fail(peer.conn, groupapi.ErrUncertain)
+		peer.mu.Unlock()
 		finish()
 	}
 	p.running.Wait()

@@ -30,11 +30,11 @@ type announcement struct{ metadata []byte }
 // must be out of service.
 func (p *Peers) AnnounceRecovery(metadata []byte) { p.recovery.Store(&announcement{metadata}) }
 
-// announce queues the latest announcement, unless the connection already has it. The caller holds l.mu.
-func (l *Peer) announce() {
-	if a := l.peers.recovery.Load(); a != l.announced {
-		l.announced = a
-		l.add(framePing, controlID, func(b []byte) []byte { return append(append(b, controlRecovery), a.metadata...) })
+// announce queues the latest announcement, unless the connection already has it. The caller holds p.mu.
+func (p *Peer) announce() {
+	if a := p.peers.recovery.Load(); a != p.announced {
+		p.announced = a
+		p.add(framePing, controlID, func(b []byte) []byte { return append(append(b, controlRecovery), a.metadata...) })
 	}
 }
 
@@ -58,11 +58,11 @@ func (p *Peers) Replaced(o Origin) bool {
 	return o.Group != "" && p.recovery.Load() != nil && p.Metadata.Outdated(o.Group, o.Replica)
 }
 
-// setOrigin sets the origin of the notifications that are queued next. The caller holds l.mu.
-func (l *Peer) setOrigin(o Origin) {
-	if o != l.origin {
-		l.origin = o
-		l.add(framePing, controlID, func(b []byte) []byte {
+// setOrigin sets the origin of the notifications that are queued next. The caller holds p.mu.
+func (p *Peer) setOrigin(o Origin) {
+	if o != p.origin {
+		p.origin = o
+		p.add(framePing, controlID, func(b []byte) []byte {
 			return binary.AppendUvarint(AppendString(append(b, controlOrigin), o.Group), o.Replica)
 		})
 	}
@@ -76,7 +76,7 @@ func (s *serverConn) control(payload []byte) {
 	case controlRecovery:
 		s.peers.Metadata.ApplyRecovery(d.Rest)
 	case controlOrigin:
-		s.origin = (Origin{Group: string(d.Bytes()), Replica: d.Uvarint()})
+		s.origin = Origin{Group: string(d.Bytes()), Replica: d.Uvarint()}
 		if d.Err != nil {
 			s.fail(errFrame)
 		}

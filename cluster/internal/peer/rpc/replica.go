@@ -98,10 +98,12 @@ func appendHeartbeat(b []byte, p groupapi.HeartbeatResponse) []byte {
 
 func decodeHeartbeat(b []byte) (p groupapi.HeartbeatResponse, err error) {
 	d := Decoder{Rest: b}
-	p.Term, p.Index = d.Uvarint(), d.Uvarint()
+	p.Term = d.Uvarint()
+	p.Index = d.Uvarint()
 	clock, n := binary.Varint(d.Rest)
 	d.take(n, n > 0)
-	p.Clock, p.Space = clock, status.Space{Level: status.SpaceLevel(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
+	p.Clock = clock
+	p.Space = status.Space{Level: status.SpaceLevel(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
 	if d.Err != nil || p.Space.Level > status.SpaceFull {
 		return groupapi.HeartbeatResponse{}, errFrame
 	}

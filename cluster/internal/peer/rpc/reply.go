@@ -25,7 +25,7 @@ var (
 // wireErrors maps the error codes of the wire format to errors.
 var wireErrors = map[byte]error{
 	codeNotLeader: groupapi.ErrNotLeader,
-	2:             groupapi.ErrUncertain,
+	codeUncertain: groupapi.ErrUncertain,
 	3:             groupapi.ErrBusy,
 	4:             groupapi.ErrUnknownProposer,
 	5:             groupapi.ErrConflict,
@@ -39,7 +39,8 @@ var wireErrors = map[byte]error{
 }
 
 const (
-	codeNotLeader = 1  // may be followed by the term of the leader hint
+	codeNotLeader = 1 // may be followed by the term of the leader hint
+	codeUncertain = 2
 	codeNoSpace   = 10 // followed by the level and the node list of a [groupapi.NoSpaceError]
 )
 
@@ -65,34 +66,35 @@ const (
 )
 
 // size returns an upper bound on the encoded size of the reply.
-func (a *Reply) size() int64 {
-	return int64(len(a.data)+len(a.Leader)+64) + resp.Size(a.Replies)
+func (r *Reply) size() int64 {
+	return int64(len(r.data)+len(r.Leader)+64) + resp.Size(r.Replies)
 }
 
 // Append appends the encoded reply to b.
-func (a Reply) Append(b []byte) []byte { return appendReply(b, a, nil) }
+func (r Reply) Append(b []byte) []byte { return appendReply(b, r, nil) }
 
-func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
+func appendReply(b []byte, r Reply, sink resp.Sink) []byte {
 	code := byte(0)
-	if a.Err != nil {
-		code = 2 // errors without a code arrive as ErrUncertain
+	if r.Err != nil {
+		code = codeUncertain // errors without a code arrive as ErrUncertain
 		for c, err := range wireErrors {
-			if errors.Is(a.Err, err) {
+			if errors.Is(r.Err, err) {
 				code = c
 			}
 		}
 	}
+
 	b = append(b, code)
-	b = AppendString(b, a.Leader)
+	b = AppendString(b, r.Leader)
 	switch code {
 	case 0:
 	case codeNotLeader:
-		if a.Term != 0 {
-			b = binary.AppendUvarint(b, a.Term)
+		if r.Term != 0 {
+			b = binary.AppendUvarint(b, r.Term)
 		}
 		return b
 	case codeNoSpace:
-		why, ok := errors.AsType[*groupapi.NoSpaceError](a.Err)
+		why, ok := errors.AsType[*groupapi.NoSpaceError](r.Err)
 		if !ok {
 			why = &groupapi.NoSpaceError{Level: status.SpaceFull}
 		}
@@ -100,17 +102,17 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	default:
 		return b
 	}
-	b = binary.AppendUvarint(b, uint64(len(a.Replies)))
-	for _, v := range a.Replies {
+	b = binary.AppendUvarint(b, uint64(len(r.Replies)))
+	for _, v := range r.Replies {
 		b = v.AppendBinaryParts(b, sink)
 		if sink != nil {
 			b = sink.Take(b)
 		}
 	}
-	if a.Scripted {
+	if r.Scripted {
 		return append(b, scriptedMark)
 	}
-	return resp.AppendText(b, a.data, sink)
+	return resp.AppendText(b, r.data, sink)
 }
 
 // scriptedMark follows the replies of a request that ran scripts. Releases before 0.3.0 neither send nor read
@@ -120,23 +122,25 @@ const scriptedMark = 1
 func decodeReply(b []byte) Reply {
 	d := Decoder{Rest: b}
 	code := d.Byte()
-	a := Reply{Leader: string(d.Bytes())}
+	r := Reply{Leader: string(d.Bytes())}
 	b = d.Rest
 	if d.Err != nil {
 		return failed(groupapi.ErrUncertain)
 	}
+
 	if code != 0 {
-		a.Err = wireErrors[code]
+		r.Err = wireErrors[code]
 		switch {
-		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
-			a.Err = groupapi.ErrUncertain
+		case r.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(status.SpaceFull)):
+			r.Err = groupapi.ErrUncertain
 		case code == codeNotLeader:
-			a.Term, _ = binary.Uvarint(b)
+			r.Term, _ = binary.Uvarint(b)
 		case code == codeNoSpace:
-			a.Err = &groupapi.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
+			r.Err = &groupapi.NoSpaceError{Level: status.SpaceLevel(b[0]), Where: string(b[1:])}
 		}
-		return a
+		return r
 	}
+
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n > uint64(len(b)) {
 		return failed(groupapi.ErrUncertain)
@@ -148,17 +152,17 @@ func decodeReply(b []byte) Reply {
 	}
 	// Do not trust the count: n values take far more memory than n bytes.
 	if n > 0 {
-		a.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
+		r.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
 	}
 	for range n {
 		v, rest, err := decode(b)
 		if err != nil {
 			return failed(groupapi.ErrUncertain)
 		}
-		a.Replies = append(a.Replies, v)
+		r.Replies = append(r.Replies, v)
 		b = rest
 	}
-	a.data = b
-	a.Scripted = n > 0 && len(b) > 0
-	return a
+	r.data = b
+	r.Scripted = n > 0 && len(b) > 0
+	return r
 }

@@ -32,8 +32,8 @@ type largeReply struct {
 	Reply
 }
 
-func (l *largeReplies) add(id uint64, a Reply, size int64) {
-	l.waiting = append(l.waiting, largeReply{id: id, size: size, Reply: a})
+func (l *largeReplies) add(id uint64, r Reply, size int64) {
+	l.waiting = append(l.waiting, largeReply{id: id, size: size, Reply: r})
 	l.size += size
 }
 
@@ -76,9 +76,9 @@ func (l *largeReplies) end() {
 }
 
 // chunks yields the encoded reply. Each chunk is valid until the next one is requested.
-func (a Reply) chunks(yield func([]byte) bool) {
+func (r Reply) chunks(yield func([]byte) bool) {
 	s := &chunkSink{yield: yield}
-	s.pass(appendReply(nil, a, s))
+	s.pass(appendReply(nil, r, s))
 }
 
 type chunkSink struct {
@@ -115,11 +115,11 @@ func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
 		if _, err := io.ReadFull(r, size[:]); err != nil {
 			return err
 		}
-		cond := binary.BigEndian.Uint64(size[:])
-		if cond > maxChunkedReply {
+		total := binary.BigEndian.Uint64(size[:])
+		if total > maxChunkedReply {
 			return errFrame
 		}
-		p[id] = make([]byte, 0, cond)
+		p[id] = make([]byte, 0, total)
 		return nil
 	}
 	end := len(got) + int(n)

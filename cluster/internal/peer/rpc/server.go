@@ -101,21 +101,21 @@ var errSilent = errors.New("peer stopped sending pings")
 // recovers, it resends the calls, which regain their queue positions.
 type deadlineReader struct{ s *serverConn }
 
-func (p deadlineReader) Read(b []byte) (int, error) {
+func (r deadlineReader) Read(b []byte) (int, error) {
 	// Wait in steps, so that a pause of this process does not count as silence: the next step reads the data
 	// that arrived during the pause.
 	for silent := time.Duration(0); ; silent += pingInterval {
-		if silent >= deadTimeout && p.s.waits.any() && !p.s.progressing() {
+		if silent >= deadTimeout && r.s.waits.any() && !r.s.progressing() {
 			return 0, errSilent
 		}
 		limit := time.Time{}
-		if p.s.waits.any() {
+		if r.s.waits.any() {
 			limit = time.Now().Add(pingInterval)
 		}
-		if err := p.s.SetReadDeadline(limit); err != nil {
+		if err := r.s.SetReadDeadline(limit); err != nil {
 			return 0, err
 		}
-		n, err := p.s.Conn.Read(b)
+		n, err := r.s.Conn.Read(b)
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
@@ -234,7 +234,8 @@ func (s *serverConn) write() {
 	defer s.mu.Unlock()
 	defer s.large.end()
 	for s.err == nil {
-		if s.sending || len(s.out) == 0 && len(s.large.waiting) == 0 {
+		idle := len(s.out) == 0 && len(s.large.waiting) == 0
+		if s.sending || idle {
 			s.cond.Wait()
 			continue
 		}

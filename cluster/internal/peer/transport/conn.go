@@ -143,7 +143,8 @@ func (l *listener) deliver(c *conn, deadline time.Time) {
 		return
 	case <-l.done:
 	case <-late.C:
-		l.mux.cfg.Log.Warn("connection closed: its service did not accept it in time", "service", l.key, "node", c.peer.From)
+		l.mux.cfg.Log.Warn("connection closed: its service did not accept it in time",
+			"service", l.key, "node", c.peer.From)
 	}
 	c.Close()
 }

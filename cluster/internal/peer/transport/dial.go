@@ -73,7 +73,9 @@ func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, gro
 }
 
 // dial calls connect with a flow of this link: see [link.beginDial] and [link.endDial].
-func (l *link) dial(ctx context.Context, routed bool, connect func(context.Context, *flow) (*conn, error)) (*conn, error) {
+func (l *link) dial(
+	ctx context.Context, routed bool, connect func(context.Context, *flow,
+	) (*conn, error)) (*conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	f, err := l.beginDial(routed, cancel)
@@ -171,7 +173,8 @@ func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 		if err != nil {
 			return err
 		}
-		if id.ClusterName != m.cfg.Self.ClusterName || p.To != "" && id.Node != placement.ReplicaNode(p.To) {
+		wrongNode := p.To != "" && id.Node != placement.ReplicaNode(p.To)
+		if id.ClusterName != m.cfg.Self.ClusterName || wrongNode {
 			return fmt.Errorf("%w: the peer's certificate is for %s", ErrIdentity, id.URI())
 		}
 	}

@@ -102,9 +102,11 @@ func (l *link) endDial(f *flow, c *conn, err error) error {
 	abandoned := f.abandoned.Load()
 	if err == nil && !abandoned {
 		f.heard()
-		f.dialling, f.abort = false, func() { c.raw.Close() } // closing TLS would block on the failed path
+		f.dialling = false
+		f.abort = func() { c.raw.Close() } // closing TLS would block on the failed path
 	}
-	if answered := err == nil || errors.Is(err, ErrRefused); !abandoned && answered == l.route.Load().down {
+	answered := err == nil || errors.Is(err, ErrRefused)
+	if !abandoned && answered == l.route.Load().down {
 		l.requested = true // the result contradicts the route
 	}
 	l.mu.Unlock()
@@ -237,7 +239,10 @@ func (l *link) reroute(old *route, next route, dead bool) {
 	}
 	l.updateDelays(old, &next)
 	l.route.Store(&next)
-	l.abandonLocked(func(f *flow) bool { return f.via == old.via && (dead || f.dialling && next.via != old.via) })
+	l.abandonLocked(func(f *flow) bool {
+		outdatedDial := f.dialling && next.via != old.via
+		return f.via == old.via && (dead || outdatedDial)
+	})
 	l.mu.Unlock()
 	l.logChange(old, &next)
 	if old.down && !next.down { // this peer may be the relay that others lack

@@ -30,7 +30,9 @@ func (l *link) check(r *route) {
 	if !r.down {
 		next.downAt = l.mux.ticks.Load()
 	}
-	next.oneWay = r.down && l.mux.heardAt(l.peer) > r.downAt // before the probes, so that a peer that returns does not count
+	// Decide this before the probes, so that a peer that returns does not count.
+	next.oneWay = r.down && l.mux.heardAt(l.peer) > r.downAt
+
 	current := l.newProbes()
 	defer current.close()
 	current.start(r.via)
@@ -44,16 +46,11 @@ func (l *link) check(r *route) {
 			current.start(r.via) // the first probe may have failed just before the peer came back
 			current.succeedWithin(max(minLead, other.took))
 		} else if current.first(nil) == nil {
-			next.via = direct
-			next.down = true
-			next.dropsLarge = (r.via != direct || current.hung()) && l.dropsLarge()
-			if r.via != direct && l.heardWithin(r.via, minLead) {
-				return // the relay is slow to open tunnels, or at its limit, but no path is better
-			}
-			l.reroute(r, next, next.dropsLarge)
+			l.markDown(r, next, current)
 			return
 		}
 	}
+
 	dead := !l.heardWithin(r.via, minLead)
 	if !dead && !current.succeeded() && current.pending > 0 {
 		// Something gets through: the path is congested, drops new connections, or carries only small packets.
@@ -66,6 +63,7 @@ func (l *link) check(r *route) {
 			dead = !l.heardWithin(r.via, slowLead)
 		}
 	}
+
 	if current.succeeded() {
 		if r.down {
 			l.reroute(r, route{}, false)
@@ -81,6 +79,17 @@ func (l *link) check(r *route) {
 		next = route{}
 	}
 	l.reroute(r, next, dead)
+}
+
+// markDown replaces route r after the probes of its path, which are current, and those of all others have failed.
+func (l *link) markDown(r *route, next route, current *probes) {
+	next.via = direct
+	next.down = true
+	next.dropsLarge = (r.via != direct || current.hung()) && l.dropsLarge()
+	if r.via != direct && l.heardWithin(r.via, minLead) {
+		return // the relay is slow to open tunnels, or at its limit, but no path is better
+	}
+	l.reroute(r, next, next.dropsLarge)
 }
 
 // retryDirect probes the direct link while route r uses a relay, and returns to it once it has proved stable.

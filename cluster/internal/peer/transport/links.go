@@ -92,9 +92,10 @@ func (m *Mux) allLinks() []*link { return *m.links.Load() }
 // link returns the link to a node, or nil if that is no other member.
 func (m *Mux) link(node string) *link {
 	links := m.allLinks()
-	if i, ok := slices.BinarySearchFunc(links, node, func(l *link, node string) int {
+	i, ok := slices.BinarySearchFunc(links, node, func(l *link, node string) int {
 		return cmp.Compare(l.peer, node)
-	}); ok {
+	})
+	if ok {
 		return links[i]
 	}
 	return nil

@@ -82,12 +82,23 @@ func (p *Preamble) check() error {
 		return fmt.Errorf("%w: %v is unknown", errPreamble, p.Service)
 	case !pki.ValidName(p.From) || !pki.ValidName(p.Region):
 		return fmt.Errorf("%w: missing or invalid node id or region of the caller", errPreamble)
-	case p.Group != "" && !pki.ValidName(p.Group) || p.To != "" && !pki.ValidName(placement.ReplicaNode(p.To)) || p.Service != Raft && placement.ReplicaNode(p.To) != p.To:
+	case !p.validGroup() || !p.validDestination():
 		return fmt.Errorf("%w: invalid group or destination name", errPreamble)
 	case p.To == "" && p.Service != Hello:
 		return fmt.Errorf("%w: %v requires a destination node id", errPreamble, p.Service)
 	}
 	return nil
+}
+
+func (p *Preamble) validGroup() bool { return p.Group == "" || pki.ValidName(p.Group) }
+
+// validDestination reports whether To is empty, a node id or, for Raft only, a replica name.
+func (p *Preamble) validDestination() bool {
+	node := placement.ReplicaNode(p.To)
+	if p.Service != Raft && node != p.To {
+		return false
+	}
+	return p.To == "" || pki.ValidName(node)
 }
 
 func (p *Preamble) append(b []byte) []byte {
@@ -126,6 +137,7 @@ func readPreamble(r io.Reader) (Preamble, error) {
 	p.Service = Service(rest[1])
 	copy(p.Cluster[:], rest[2:])
 	p.Epoch = binary.BigEndian.Uint64(rest[18:])
+
 	var name [1 + maxReplica]byte
 	for _, s := range []*string{&p.Group, &p.From, &p.Region, &p.To} {
 		if _, err := io.ReadFull(r, name[:1]); err != nil {

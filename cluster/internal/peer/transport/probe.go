@@ -66,7 +66,8 @@ func (l *link) probe(ctx context.Context, via string, timeout time.Duration) ans
 	} else if errors.Is(a.err, ErrBadPreamble) || errors.Is(a.err, ErrBusy) {
 		a.err = nil // the peer has answered; older releases do so with ErrBadPreamble
 	}
-	a.took, a.hung = time.Since(began), errors.Is(a.err, context.DeadlineExceeded)
+	a.took = time.Since(began)
+	a.hung = errors.Is(a.err, context.DeadlineExceeded)
 	return a
 }
 

@@ -36,7 +36,16 @@ var (
 )
 
 // reasons maps wire codes to rejection reasons. Code 0 means that the connection is accepted.
-var reasons = [...]error{nil, ErrBadPreamble, ErrWrongCluster, ErrWrongNode, ErrIdentity, ErrUnknownService, ErrStaleEpoch, ErrBusy}
+var reasons = [...]error{
+	0: nil,
+	1: ErrBadPreamble,
+	2: ErrWrongCluster,
+	3: ErrWrongNode,
+	4: ErrIdentity,
+	5: ErrUnknownService,
+	6: ErrStaleEpoch,
+	7: ErrBusy,
+}
 
 // RejectedError is the error for a connection that the peer rejected. errors.Is matches both ErrRefused and Reason.
 type RejectedError struct {

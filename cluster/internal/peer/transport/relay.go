@@ -48,8 +48,10 @@ func (m *Mux) openTunnel(ctx context.Context, relay, to string) (net.Conn, error
 		return m.connect(ctx, addr, relay, f, p)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("relay %s: %v", relay, err) // not wrapped: the relay's refusal says nothing about the destination
+		// Not wrapped: the relay's refusal says nothing about the destination.
+		return nil, fmt.Errorf("relay %s: %v", relay, err)
 	}
+
 	t, reply := tunnel{c}, make([]byte, 1)
 	err = interruptible(ctx, c, func() error {
 		_, err := io.ReadFull(c, reply)
@@ -75,7 +77,9 @@ func (m *Mux) serveRelay(c *conn) {
 	defer m.tunnels.Add(-1)
 	reply, l := tunnelDenied, m.link(c.peer.Group)
 	var onward *conn
-	if room := m.tunnels.Add(1) <= int64(m.limits.Tunnels); room && l != nil && l.peer != c.peer.From && m.link(c.peer.From) != nil {
+	hasRoom := m.tunnels.Add(1) <= int64(m.limits.Tunnels)
+	betweenMembers := l != nil && l.peer != c.peer.From && m.link(c.peer.From) != nil
+	if hasRoom && betweenMembers {
 		onward, reply = m.dialOnward(l)
 		if onward != nil {
 			defer onward.Close()
@@ -84,6 +88,7 @@ func (m *Mux) serveRelay(c *conn) {
 	if _, err := c.Write([]byte{reply}); err != nil || onward == nil {
 		return
 	}
+
 	var back sync.WaitGroup
 	back.Go(func() { splice(c, onward) })
 	splice(onward, c)

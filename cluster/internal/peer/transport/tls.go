@@ -12,7 +12,8 @@ import (
 
 func checkIdentity(id identity.Node, secure bool) error {
 	if !pki.ValidName(id.Node) || !pki.ValidName(id.Region) || secure && !pki.ValidName(id.ClusterName) {
-		return fmt.Errorf("transport: node %q, region %q or cluster %q is not a valid name", id.Node, id.Region, id.ClusterName)
+		return fmt.Errorf("transport: node %q, region %q or cluster %q is not a valid name",
+			id.Node, id.Region, id.ClusterName)
 	}
 	return nil
 }

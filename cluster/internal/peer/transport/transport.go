@@ -138,6 +138,7 @@ func New(cfg Config) (*Mux, error) {
 			return nil, err
 		}
 	}
+
 	ln, err := cfg.Network.Listen(cfg.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("transport: %w", err)
@@ -146,6 +147,7 @@ func New(cfg Config) (*Mux, error) {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.links.Store(new([]*link))
 	m.ticks.Store(1)
+
 	m.serve(Probe, m.serveProbe)
 	if cfg.Relay {
 		m.serve(Relay, m.serveRelay)
@@ -276,7 +278,8 @@ func (m *Mux) logHandshakeFailure(c *conn, err error) {
 		// This is normal while a node starts up or creates a replica; the peer redials.
 		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service, "group", p.Group)
 	case p.From != "":
-		log.Warn("connection between nodes refused", "other", p.From, "region", p.Region, "service", p.Service, "group", p.Group)
+		log.Warn("connection between nodes refused",
+			"other", p.From, "region", p.Region, "service", p.Service, "group", p.Group)
 	case errors.Is(err, io.EOF):
 		log.Debug("connection closed without a preamble")
 	default:
@@ -299,6 +302,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 		c.Conn = secure
 		caller = secure.ConnectionState().PeerCertificates[0]
 	}
+
 	// Read the whole preamble before rejecting. Otherwise a dialler that is still writing would see a
 	// connection reset instead of the reason.
 	p, err := readPreamble(c.Conn)
@@ -307,6 +311,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	c.peer = p
 	l, rejection := m.admit(c, caller)
 	if rejection != nil {
@@ -336,6 +341,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 			return nil, reject(ErrIdentity, "the certificate is for %s", id.URI())
 		}
 	}
+
 	ours := m.clusterID()
 	stranger := p.Service == Hello && (ours.IsZero() || p.Cluster.IsZero())
 	switch {
@@ -346,6 +352,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 	case placement.ReplicaNode(p.To) != self.Node && p.To != "":
 		return nil, reject(ErrWrongNode, "this is node %s", self.Node)
 	}
+
 	want := service{Service: p.Service, group: p.Group, replica: ""}
 	switch p.Service {
 	case Raft:
@@ -364,7 +371,8 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 	}
 	if m.cfg.Trust != nil && p.Service == Raft {
 		if err := m.cfg.Trust(m.ctx, p.From); err != nil {
-			return nil, reject(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v", self.Node, p.From, err)
+			return nil, reject(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v",
+				self.Node, p.From, err)
 		}
 	}
 	m.mu.Lock()
