@@ -33,11 +33,12 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	for i := range calls {
 		c := &calls[i]
 		name, whole := "", false
-		if c.Spec.Scatter != command.AllGroups && (c.Spec.Scripting == command.NoScripting || r.runsBuiltin(c)) {
+		if r.mayShareRequest(c) {
 			name, whole = r.owner(table, c)
 		}
 		k := r.kindOf(c, name)
-		if !whole || k == Unbatched || i > 0 && (name != group || k != kind) {
+		differs := i > 0 && (name != group || k != kind)
+		if !whole || k == Unbatched || differs {
 			return "", Unbatched
 		}
 		group, kind = name, k
@@ -45,9 +46,20 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	return group, kind
 }
 
+// mayShareRequest reports whether c needs neither all groups nor the script interpreter.
+func (r *Router) mayShareRequest(c *command.Call) bool {
+	if c.Spec.Scatter == command.AllGroups {
+		return false
+	}
+	return c.Spec.Scripting == command.NoScripting || r.runsBuiltin(c)
+}
+
 // runsBuiltin reports whether c runs a built-in lock script that need not be loaded into other groups first.
 func (r *Router) runsBuiltin(c *command.Call) bool {
-	return c.Spec.RunsScript() && !fsm.IsSpeculative(*c) && (c.Spec.Scripting == command.RunSHA || r.scriptLoaded(c.Args[1]))
+	if !c.Spec.RunsScript() || fsm.IsSpeculative(*c) {
+		return false
+	}
+	return c.Spec.Scripting == command.RunSHA || r.scriptLoaded(c.Args[1])
 }
 
 // kindOf returns the kind of c, whose keys the given group owns.

@@ -19,24 +19,24 @@ type keyScope struct {
 	home    string // the region in which the group's leader should run
 }
 
-func (n keyScope) String() string {
-	what := n.command
+func (s keyScope) String() string {
+	what := s.command
 	if what == "" {
-		what = quote(n.key)
+		what = quote(s.key)
 	}
-	if n.region == "" {
+	if s.region == "" {
 		return what + " spans several regions"
 	}
-	if n.home != "" && n.home != n.region {
-		return fmt.Sprintf("%s lives in %s, in group %s", what, n.home, n.region)
+	if s.home != "" && s.home != s.region {
+		return fmt.Sprintf("%s lives in %s, in group %s", what, s.home, s.region)
 	}
-	return what + " lives in " + n.region
+	return what + " lives in " + s.region
 }
 
 // advice returns the hint, for an error message, on how to handle keys that are in another region.
-func (n keyScope) advice() string {
-	if n.command != "" {
-		return "Send " + n.command + " by itself"
+func (s keyScope) advice() string {
+	if s.command != "" {
+		return "Send " + s.command + " by itself"
 	}
 	return "Give keys that are used together the same {tag}; phononctl place can bring them to one region"
 }
@@ -84,7 +84,7 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	for i := range calls {
 		all = append(all, t.scopes(&calls[i])...)
 	}
-	i := slices.IndexFunc(all, func(n keyScope) bool { return n.region == "" || n.region != all[0].region })
+	i := slices.IndexFunc(all, func(s keyScope) bool { return s.region == "" || s.region != all[0].region })
 	switch {
 	case i < 0: // the slot table has changed since routing, and the keys are now in one region
 		return resp.ErrCrossSlot
@@ -100,9 +100,10 @@ func (t *Table) WrongGroup(region string, c *command.Call) string {
 	if t.only == region {
 		return ""
 	}
-	for _, n := range t.scopes(c) {
-		if n.region != region {
-			return fmt.Sprintf("%v, the script runs in %s. Name the keys of a script in KEYS: it runs where they live. %s", n, region, n.advice())
+	for _, s := range t.scopes(c) {
+		if s.region != region {
+			return fmt.Sprintf("%v, the script runs in %s. Name the keys of a script in KEYS: it runs where they live. %s",
+				s, region, s.advice())
 		}
 	}
 	return ""
@@ -144,8 +145,11 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	const prefix = "phonon_" // phonon's key prefix, which is not always part of the tag that places the key
 	head := tag[:n]
 	region := t.regionOfPrefix(head)
-	switch rest, ok := bytes.CutPrefix(head, []byte(prefix)); {
-	case ok && t.regionOfPrefix(rest) != region, strings.HasPrefix(prefix, string(head)) && t.regionOfPrefix(nil) != region:
+	if rest, ok := bytes.CutPrefix(head, []byte(prefix)); ok && t.regionOfPrefix(rest) != region {
+		return ""
+	}
+	mayMatchAnyResource := strings.HasPrefix(prefix, string(head))
+	if mayMatchAnyResource && t.regionOfPrefix(nil) != region {
 		return ""
 	}
 	return region

@@ -46,7 +46,8 @@ func (e *Error) rejectedForSpace() bool {
 		return false
 	}
 	why, ok := errors.AsType[*groupapi.NoSpaceError](e.Cause)
-	return errors.Is(e.Cause, groupapi.ErrNoMemory) || ok && why.Level == status.SpaceLow
+	lowOnDisk := ok && why.Level == status.SpaceLow
+	return lowOnDisk || errors.Is(e.Cause, groupapi.ErrNoMemory)
 }
 
 // reconnectHint makes go-redis close its connection, as do ioredis clients with the documented
@@ -62,15 +63,18 @@ func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
 	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
-		return resp.Err(fmt.Sprintf("ERR the replies exceed the %d MiB that nodes can forward; read less at a time, or connect to the leader of group %s", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies exceed the %d MiB that nodes can forward; read less at a time, or connect to the leader of group %s",
+			rpc.MaxReply>>20, e.Group))
 	case errors.Is(e.Cause, rpc.ErrTooLarge):
-		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline exceed %d MiB and were dropped; group %s did execute the commands", rpc.MaxReply>>20, e.Group))
+		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline exceed %d MiB and were dropped; group %s did execute the commands",
+			rpc.MaxReply>>20, e.Group))
 	case e.Maybe && moving:
 		return errPartialMigrating
 	case moving:
 		return errMigrating
 	case e.Maybe:
-		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time; it may or may not be applied", e.Group, e.Request))
+		return resp.Outage(fmt.Sprintf("TIMEOUT outcome unknown: group %s did not answer request %d in time; it may or may not be applied",
+			e.Group, e.Request))
 	case errors.Is(e.Cause, groupapi.ErrBusy):
 		text := fmt.Sprintf("TRYAGAIN group %s has too many requests waiting; this one was not applied", e.Group)
 		if errors.Is(e.Cause, errNoLeader) {
@@ -78,11 +82,13 @@ func (e *Error) Reply() resp.Value {
 		}
 		return resp.Err(text)
 	case errors.Is(e.Cause, groupapi.ErrConflict):
-		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read; nothing was applied", e.Group))
+		return resp.Err(fmt.Sprintf("TRYAGAIN conflict in group %s: a key changed after it was read; nothing was applied",
+			e.Group))
 	case errors.Is(e.Cause, groupapi.ErrNoMemory):
 		return resp.ErrNoMemory
 	case errors.Is(e.Cause, rpc.ErrRejected):
-		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not support this command; it may run an older release. Nothing was applied", e.Group))
+		return resp.Err(fmt.Sprintf("ERR the leader of group %s does not support this command; it may run an older release. Nothing was applied",
+			e.Group))
 	}
 	if why, ok := errors.AsType[*groupapi.NoSpaceError](e.Cause); ok {
 		return noSpaceReply(e.Group, why)
@@ -120,7 +126,8 @@ func noSpaceReply(name string, why *groupapi.NoSpaceError) resp.Value {
 	if why.Level == status.SpaceFull {
 		state, takes = "full", "it serves only reads"
 	}
-	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until space is freed, this request was not applied", name, state, why.Where, takes))
+	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until space is freed, this request was not applied",
+		name, state, why.Where, takes))
 }
 
 // outcome classifies the result of one attempt.
@@ -156,8 +163,11 @@ var errOutcomes = []struct {
 	{groupapi.ErrNoMemory, permanent},
 }
 
-// classify returns the outcome of an attempt that failed with err.
+// classify returns the outcome of an attempt that ended with err, which is nil for a success.
 func classify(err error) outcome {
+	if err == nil {
+		return completed
+	}
 	if _, elsewhere := errors.AsType[*fsm.WrongGroup](err); elsewhere {
 		return completed
 	}

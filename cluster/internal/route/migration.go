@@ -42,10 +42,11 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 // Progress is this node's view of a migration: the slot up to which each group has stopped serving its outgoing
 // keys. It may lag, which costs a redirect.
 type Progress struct {
-	move   uint64
-	first  uint64                         // the number that the migration had before it was canceled; else equal to move
-	closed atomic.Pointer[map[string]int] // by group: the slot below which it has stopped serving outgoing keys; copy-on-write
-	holds  *atomic.Int64                  // see [Progress.Hold]
+	move  uint64
+	first uint64 // the number that the migration had before it was canceled; else equal to move
+	// By group: the slot below which it has stopped serving outgoing keys; copy-on-write.
+	closed atomic.Pointer[map[string]int]
+	holds  *atomic.Int64 // see [Progress.Hold]
 }
 
 // NewProgress returns the progress of a migration that has just started.
@@ -250,6 +251,7 @@ func (p *pipeline) awaitMigration() {
 	if !d.redirect {
 		return
 	}
+
 	if !d.split {
 		d.since = time.Time{}
 	} else if d.since.IsZero() {
@@ -265,6 +267,7 @@ func (p *pipeline) awaitMigration() {
 	if p.ctx.Err() == nil && (d.since.IsZero() || time.Since(d.since) < splitTimeout) {
 		return
 	}
+
 	for ; p.next < len(p.calls); p.next++ {
 		p.retry = append(p.retry, p.next)
 	}

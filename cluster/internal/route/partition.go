@@ -28,12 +28,15 @@ func (r *Router) isPartitioned(name string) bool {
 			lost++
 		}
 	}
-	return lost > 0 && len(voters)-lost < len(voters)/2+1
+	quorum := len(voters)/2 + 1
+	return lost > 0 && len(voters)-lost < quorum
 }
 
 // busyCause returns why too many requests to a group are in flight: it is overloaded, or they all wait for a leader.
 func (r *Router) busyCause(name string) error {
-	if g := r.cfg.Groups.All()[name]; g != nil && g.Leader() == "" || r.isPartitioned(name) {
+	g := r.cfg.Groups.All()[name]
+	leaderless := g != nil && g.Leader() == ""
+	if leaderless || r.isPartitioned(name) {
 		return fmt.Errorf("%w: %w", groupapi.ErrBusy, errNoLeader)
 	}
 	return groupapi.ErrBusy
@@ -42,7 +45,7 @@ func (r *Router) busyCause(name string) error {
 // worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
 // voters, and during a membership change others can have a quorum.
 func (r *Router) worthAsking(node string, q *request) bool {
-	if node == "" || q.wait != nil && !q.leaderServes {
+	if node == "" || q.wait.heldBack() {
 		return false
 	}
 	peer := r.peers.Peer(node)
@@ -53,7 +56,8 @@ func (r *Router) worthAsking(node string, q *request) bool {
 // servesDespitePartition reports whether a group seems partitioned, and yet answers a linearizable read. A blocking
 // call asks this first, because it cannot fail fast once it has reached a replica, such as a deposed leader.
 func (r *Router) servesDespitePartition(ctx context.Context, name string) bool {
-	return leaderUnknown(r.cfg.Groups.All()[name]) && r.isPartitioned(name) && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
+	seemsPartitioned := leaderUnknown(r.cfg.Groups.All()[name]) && r.isPartitioned(name)
+	return seemsPartitioned && !r.RunOne(ctx, 0, name, "DBSIZE").IsError()
 }
 
 // probeVoters pings the voters of a group in the background.

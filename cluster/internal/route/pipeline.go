@@ -52,7 +52,9 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 }
 
 // doUntil is [Router.Do] for one part of a pipeline. failed is true if a call got no reply from its group.
-func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls, original []command.Call) (replies []resp.Value, failed bool) {
+func (r *Router) doUntil(
+	ctx context.Context, deadline time.Time, calls, original []command.Call,
+) (replies []resp.Value, failed bool) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	p := pipeline{router: r, ctx: ctx, calls: calls, original: original}
@@ -67,7 +69,8 @@ func unmixedPrefix(calls []command.Call) int {
 	}
 	scripts, exclusive := false, false
 	for i, c := range calls {
-		scripts, exclusive = scripts || fsm.IsSpeculative(c), exclusive || fsm.IsExclusive(c.Spec)
+		scripts = scripts || fsm.IsSpeculative(c)
+		exclusive = exclusive || fsm.IsExclusive(c.Spec)
 		if scripts && exclusive {
 			return i
 		}
@@ -77,12 +80,13 @@ func unmixedPrefix(calls []command.Call) int {
 
 // pipeline is the state of one batch of calls that is being routed.
 type pipeline struct {
-	router      *Router
-	ctx         context.Context
-	calls       []command.Call
-	original    []command.Call // the calls as the client sent them; nil if none can have been replaced by a built-in lock script
-	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
-	unit        *unit          // if non-nil, the transaction or blocking call to send in place of the single call
+	router *Router
+	ctx    context.Context
+	calls  []command.Call
+	// The calls as the client sent them; nil if none can have been replaced by a built-in lock script.
+	original    []command.Call
+	fixedGroups []string // if non-nil, the group for each call, regardless of its keys
+	unit        *unit    // if non-nil, the transaction or blocking call to send in place of the single call
 	replies     []resp.Value
 	failed      []*Error // the errors of calls that got no reply from their group
 
@@ -109,6 +113,7 @@ func (p *pipeline) run() []resp.Value {
 		} else {
 			p.fillRound()
 		}
+
 		p.deliverAll()
 		for _, q := range p.requests {
 			if p.unit != nil {
@@ -117,6 +122,7 @@ func (p *pipeline) run() []resp.Value {
 				p.handleResult(q)
 			}
 		}
+
 		p.requests = p.requests[:0]
 		p.size = 0
 		p.bytes = 0
@@ -147,7 +153,8 @@ func (p *pipeline) fillRound() {
 			p.retry = append(p.retry, i)
 			break
 		}
-		if p.separate && len(p.retry) > 0 { // each call may need its own request, and rescanning all calls each time is quadratic
+		// Each call may need its own request, and rescanning all calls each time is quadratic.
+		if p.separate && len(p.retry) > 0 {
 			break
 		}
 	}
@@ -173,6 +180,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 			return false
 		}
 	}
+
 	name, whole := p.router.owner(table, c)
 	switch {
 	case whole:
@@ -193,6 +201,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	case !first:
 		return false
 	}
+
 	reply, err := p.router.scatter(p.ctx, table, *c)
 	p.replies[i] = reply
 	if err != nil {
@@ -220,12 +229,15 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 			p.requests[0].at = make([]int, 0, n)
 		}
 	}
+
 	q := p.requests[at]
-	if len(q.calls) > 0 && (q.full || alone || q.readOnly && (writes || len(q.calls) == p.maxReads)) {
+	endsReads := q.readOnly && (writes || len(q.calls) == p.maxReads)
+	if len(q.calls) > 0 && (q.full || alone || endsReads) {
 		q.full = true
 		p.retry = append(p.retry, i)
 		return
 	}
+
 	q.calls = append(q.calls, c)
 	q.at = append(q.at, i)
 	q.full = alone
@@ -288,6 +300,7 @@ func (p *pipeline) handleResult(q *request) {
 		resent := p.handleReply(q.at[n], reply, overtaken)
 		overtaken = overtaken || !resent
 	}
+
 	rest := q.at[len(q.replies):]
 	if len(rest) == 0 {
 		return
@@ -301,15 +314,15 @@ func (p *pipeline) handleResult(q *request) {
 		p.retry = append(p.retry, rest...)
 		return
 	}
+
+	mayNeedSpace := func(i int) bool { return p.replaced(i) || mayGrow(&p.calls[i]) }
 	switch e, _ := q.err.(*Error); {
 	case e == nil: // the remaining replies exceeded the reply size limit
 		p.retry = append(p.retry, rest...)
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
 		p.maxReads = len(rest) / 2
 		p.retry = append(p.retry, rest...)
-	case e.rejectedForSpace() && slices.ContainsFunc(rest, func(i int) bool {
-		return p.replaced(i) || mayGrow(&p.calls[i])
-	}):
+	case e.rejectedForSpace() && slices.ContainsFunc(rest, mayNeedSpace):
 		p.handleNoSpace(rest, e)
 	default:
 		for _, i := range rest {

@@ -28,16 +28,16 @@ type request struct {
 	kind          oplog.RequestKind
 	watched       []command.KeyVersion
 	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
-	wait          *wait  // set for a blocking call
+	wait          *wait  // set for a blocking call; request_blocking.go has what that changes
 
 	ids          *requestIDs   // the source of the request id; nil for reads
 	decoded      oplog.Request // the request to send; zero for reads
 	body         []byte        // the encoding of the field decoded; nil for reads
 	maybeApplied bool          // some attempt may have been applied
-	leaderServes bool          // see [Router.servesDespitePartition]
 
 	replies []resp.Value // replies to the first len(replies) calls
-	err     error        // why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached
+	// Why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached.
+	err error
 }
 
 // Run executes calls in one group, in order and as one request, and returns their replies. Reads are
@@ -101,6 +101,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		q.err = &Error{Group: q.group, Cause: groupapi.ErrNotLeader}
 		return
 	}
+
 	if !q.readOnly && q.ids == nil { // a blocking call already has its id
 		q.err = r.assignID(ctx, q)
 		if q.err != nil {
@@ -108,66 +109,75 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		}
 		defer q.ids.finish(q.decoded.Seq)
 	}
-	firstSent, backoff := time.Now(), minBackoff
+	q.replies, q.err = r.retry(ctx, q)
+}
+
+// retry makes attempts until the group replies, or until another attempt would be useless or unsafe.
+func (r *Router) retry(ctx context.Context, q *request) ([]resp.Value, error) {
+	firstSent := time.Now()
 	generation := r.cfg.Metadata.Generation(q.group)
-	registered := false // whether the previous attempt ended by registering the proposer id
+	pace := pacing{backoff: minBackoff}
 	for {
-		q.leaderServes = q.wait != nil && r.servesDespitePartition(ctx, q.group)
+		r.probeBeforeWait(ctx, q)
 		a := r.try(q)
-		var err error
-		q.replies, err = r.await(ctx, q, a)
-		is := completed
-		if err != nil {
-			is = classify(err)
-		}
-		if is == completed && err != nil && q.mayRepeatEffect() && a.generation != generation {
-			// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
-			q.replies = nil
-			q.err = &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: groupapi.ErrUncertain}
-			return
-		}
-		if is == completed {
-			q.err = err
-			if q.wait != nil {
-				r.waitIDs.finish(q.group, q.wait, err == nil && !q.replies[0].IsError())
+		replies, err := r.await(ctx, q, a)
+
+		result := classify(err)
+		if result == completed {
+			redirectedAfterRecovery := err != nil && a.generation != generation
+			if redirectedAfterRecovery && q.mayRepeatEffect() {
+				// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
+				return nil, q.uncertain(groupapi.ErrUncertain)
 			}
-			return
+			r.finishWait(q, replies, err)
+			return replies, err
 		}
-		q.recordFailure(is)
-		if leaderUnknown(r.cfg.Groups.All()[q.group]) && is != permanent {
+
+		q.recordFailure(result)
+		if leaderUnknown(r.cfg.Groups.All()[q.group]) && result != permanent {
 			r.probeVoters(q.group)
 		}
-		if ctx.Err() != nil || is == permanent || is == conflict || is == partitioned && !q.maybeApplied {
-			q.err = q.failure(ctx, err)
-			return
+		if ctx.Err() != nil || !q.worthRetrying(result) {
+			return replies, q.failure(ctx, err)
 		}
-		if is == partitioned && q.wait != nil {
-			q.wait.stalled((&Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}).Reply())
+		if result == partitioned {
+			q.reportStall(err)
 		}
-		if is == unregistered && !registered {
-			registered = true
-			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
-		} else {
-			registered = false
-			select {
-			case <-ctx.Done():
-			case <-time.After(backoff/2 + rand.N(backoff/2)):
-			case <-a.changed:
-			}
-			backoff = min(backoff*2, maxBackoff)
-		}
+
+		r.prepareRetry(ctx, q, a, result, &pace)
 		if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
-			q.err = q.failure(ctx, err)
-			return
+			return replies, q.failure(ctx, err)
 		}
 		if q.mayRepeatEffect() && !q.ids.deduplicates(firstSent, time.Now()) {
-			q.err = &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: err}
-			return
+			return replies, q.uncertain(err)
 		}
-		if q.wait != nil {
-			q.wait.Ended = q.wait.client.Err() != nil
-		}
+		q.wait.noteEnded()
 	}
+}
+
+// pacing spaces out the attempts of one request.
+type pacing struct {
+	backoff        time.Duration // the longest that the next pause may be
+	justRegistered bool          // the previous attempt was followed by a registration instead of a pause
+}
+
+// prepareRetry follows the failed attempt a. It registers the proposer id if the group lacks it, and otherwise backs
+// off. It never registers twice without a pause, because a registration can fail at once.
+func (r *Router) prepareRetry(ctx context.Context, q *request, a *attempt, result outcome, pace *pacing) {
+	if result == unregistered && !pace.justRegistered {
+		pace.justRegistered = true
+		ids := cmp.Or(q.ids, r.requestIDs(q.group, r.proposer))
+		r.registerProposer(ctx, ids, q.group, a.began)
+		return
+	}
+
+	pace.justRegistered = false
+	select {
+	case <-ctx.Done():
+	case <-time.After(pace.backoff/2 + rand.N(pace.backoff/2)):
+	case <-a.changed:
+	}
+	pace.backoff = min(pace.backoff*2, maxBackoff)
 }
 
 // assignID assigns a sequence number to q and encodes it.
@@ -195,24 +205,50 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 }
 
 // recordFailure records after a failed attempt whether the request may have been applied.
-func (q *request) recordFailure(is outcome) {
-	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
-	q.maybeApplied = q.maybeApplied || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != partitioned
-	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
-		q.maybeApplied = false // if an earlier attempt had been applied, the group would have returned its cached replies
+func (q *request) recordFailure(result outcome) {
+	switch {
+	case result == conflict && q.conditional():
+		// If an earlier attempt had been applied, the group would have returned its cached replies.
+		q.maybeApplied = false
+	case q.mayHaveApplied(result):
+		q.maybeApplied = true
 	}
+}
+
+// mayHaveApplied reports whether an attempt that failed with the given result may take effect nevertheless.
+func (q *request) mayHaveApplied(result outcome) bool {
+	unansweredWrite := result == unknown && !q.readOnly
+	return unansweredWrite || q.wait.mayBeQueued(result)
+}
+
+// conditional reports whether the group applies q only if the state that it relies on is unchanged.
+func (q *request) conditional() bool { return len(q.watched) > 0 || q.pinnedAddress != "" }
+
+// worthRetrying reports whether q should get another attempt after one that failed with the given result.
+func (q *request) worthRetrying(result outcome) bool {
+	switch result {
+	case permanent, conflict:
+		return false
+	case partitioned: // fail fast, unless the outcome of an earlier attempt is still to be learned
+		return q.maybeApplied
+	}
+	return true
 }
 
 // mayRepeatEffect reports whether only the group's deduplication keeps another attempt from being applied twice.
 func (q *request) mayRepeatEffect() bool {
-	return q.maybeApplied && (q.wait == nil || !q.wait.Call.Reads)
+	return q.maybeApplied && !q.wait.onlyReads()
 }
 
 // failure returns the final error of a request that gets no replies.
 func (q *request) failure(ctx context.Context, err error) *Error {
-	// If a leader rejected a blocking call, it has checked that no earlier attempt was served.
-	maybe := q.maybeApplied && (q.wait == nil || ctx.Err() != nil)
+	maybe := q.maybeApplied && !q.wait.rejectedByLeader(ctx)
 	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: err}
+}
+
+// uncertain returns the error of a request that may or may not be applied.
+func (q *request) uncertain(cause error) *Error {
+	return &Error{Group: q.group, Maybe: true, Request: q.decoded.Seq, Cause: cause}
 }
 
 // await waits for the result of one attempt. If the client of a blocking call stops waiting, await notifies the
@@ -275,12 +311,20 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 		return // no cache is needed: the local replica knows the leader
 	}
 	leader := got.Leader
-	if got.Err == nil || errors.Is(got.Err, groupapi.ErrUnknownProposer) || errors.Is(got.Err, groupapi.ErrConflict) || errors.Is(got.Err, groupapi.ErrCancelled) {
-		leader = a.node // only a leader gives these replies
+	if onlyFromLeader(got.Err) {
+		leader = a.node
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leaders[q.group] = leader
+}
+
+// onlyFromLeader reports whether only a leader replies with err, which is nil for a success.
+func onlyFromLeader(err error) bool {
+	return err == nil ||
+		errors.Is(err, groupapi.ErrUnknownProposer) ||
+		errors.Is(err, groupapi.ErrConflict) ||
+		errors.Is(err, groupapi.ErrCancelled)
 }
 
 // try sends q to the presumed leader of its group.
@@ -289,12 +333,10 @@ func (r *Router) try(q *request) *attempt {
 	if q.pinnedAddress != "" && q.pinnedAddress != r.address(q.group) {
 		q.markStale()
 	}
-	req := groupapi.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied}
+	a.wait = q.wait.forAttempt()
+	req := groupapi.Request{Request: q.decoded, Encoded: q.body, Retry: q.maybeApplied, Wait: a.wait}
 	req.Calls = q.calls
-	if q.wait != nil {
-		a.wait = new(q.wait.Wait)
-		req.Wait = a.wait
-	}
+
 	g := r.cfg.Groups.All()[q.group]
 	if g != nil {
 		a.changed = g.LeaderChanged()
@@ -304,14 +346,16 @@ func (r *Router) try(q *request) *attempt {
 			return a
 		}
 	}
+
 	a.node = r.target(q.group, g)
 	searching := leaderUnknown(g) // any replica can supply a leader hint
+	unappliedWrite := !q.readOnly && !q.maybeApplied
 	switch {
 	case searching && r.isPartitioned(q.group) && !r.worthAsking(a.node, q):
 		a.finish(groupapi.Result{Err: errPartitioned})
 	case a.node == "":
 		a.finish(groupapi.Result{Err: errNoLeader})
-	case g != nil && searching && !q.readOnly && !q.maybeApplied && !r.peers.Peer(a.node).Alive():
+	case g != nil && searching && unappliedWrite && !r.peers.Peer(a.node).Alive():
 		// The local replica has lost its leader, so this node may be partitioned. A write sent over a connection
 		// that is silently dead would have an unknown outcome.
 		a.finish(groupapi.Result{Err: rpc.ErrUnreachable})

@@ -45,17 +45,17 @@ func newRequestIDs(proposer uint64, idle time.Duration) *requestIDs {
 }
 
 // begin returns the next sequence number. It blocks while maxInFlight requests are in flight.
-func (o *requestIDs) begin(ctx context.Context) (seq uint64, err error) {
+func (ids *requestIDs) begin(ctx context.Context) (seq uint64, err error) {
 	for {
-		o.mu.Lock()
-		if o.next+1-o.acked < maxInFlight {
-			o.next++
-			seq = o.next
-			o.mu.Unlock()
+		ids.mu.Lock()
+		if ids.next+1-ids.acked < maxInFlight {
+			ids.next++
+			seq = ids.next
+			ids.mu.Unlock()
 			return seq, nil
 		}
-		freed := o.freed
-		o.mu.Unlock()
+		freed := ids.freed
+		ids.mu.Unlock()
 		select {
 		case <-freed:
 		case <-ctx.Done():
@@ -65,60 +65,61 @@ func (o *requestIDs) begin(ctx context.Context) (seq uint64, err error) {
 }
 
 // finish records that request seq no longer needs its reply.
-func (o *requestIDs) finish(seq uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if seq != o.acked {
-		o.done[seq] = struct{}{}
+func (ids *requestIDs) finish(seq uint64) {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	if seq != ids.acked {
+		ids.done[seq] = struct{}{}
 		return
 	}
-	full := o.next+1-o.acked >= maxInFlight
-	o.acked++
+	full := ids.next+1-ids.acked >= maxInFlight
+	ids.acked++
 	for {
-		if _, ok := o.done[o.acked]; !ok {
+		if _, ok := ids.done[ids.acked]; !ok {
 			break
 		}
-		delete(o.done, o.acked)
-		o.acked++
+		delete(ids.done, ids.acked)
+		ids.acked++
 	}
 	if full {
-		close(o.freed)
-		o.freed = make(chan struct{})
+		close(ids.freed)
+		ids.freed = make(chan struct{})
 	}
 }
 
 // ack returns the number below which all requests are finished. The group may discard their cached replies.
-func (o *requestIDs) ack() uint64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.acked
+func (ids *requestIDs) ack() uint64 {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	return ids.acked
 }
 
 // deduplicates reports whether the group would still recognize a retry of a request that was first sent at the given
 // time. If not, the group may have applied the request and then dropped the proposer id, which any other request can
 // have registered anew.
-func (o *requestIDs) deduplicates(firstSent, now time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	expires := firstSent.Add(o.keptFor)
-	return now.Before(expires) || o.kept.from.Before(expires) && now.Before(o.kept.until)
+func (ids *requestIDs) deduplicates(firstSent, now time.Time) bool {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	expires := firstSent.Add(ids.keptFor)
+	keptByRegistrations := ids.kept.from.Before(expires) && now.Before(ids.kept.until)
+	return now.Before(expires) || keptByRegistrations
 }
 
 // noteRegistration records a registration that was applied between two times.
-func (o *requestIDs) noteRegistration(sent, answered time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !answered.Before(o.kept.until) {
-		o.kept.from = answered
+func (ids *requestIDs) noteRegistration(sent, answered time.Time) {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	if !answered.Before(ids.kept.until) {
+		ids.kept.from = answered
 	}
-	o.kept.until = sent.Add(o.keptFor)
+	ids.kept.until = sent.Add(ids.keptFor)
 }
 
 // everRegistered reports whether a registration has succeeded.
-func (o *requestIDs) everRegistered() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return !o.kept.until.IsZero()
+func (ids *requestIDs) everRegistered() bool {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	return !ids.kept.until.IsZero()
 }
 
 // registerProposer registers this node's proposer id with a group, unless that was done after the time began.

@@ -1,9 +1,3 @@
-// Package route finds the group that owns a command's keys, locates its leader, and retries until the outcome
-// is known. Package node calls it for every data command. How the leader serves a request is up to
-// [group.Group.Submit], which route calls directly or through package rpc.
-//
-// Requests wait out elections, and retries reuse the request id, so clients see a pause instead of an error and
-// nothing is applied twice. Clients are never redirected to another node.
 package route
 
 import (
@@ -91,8 +85,9 @@ type Router struct {
 	// scriptsAfter is the Unix time in ms until which EVAL skips loading its script into the other groups.
 	scriptsAfter atomic.Int64
 	lockScripts  lockScripts
-	runAs        map[command.Scripting]command.Call // the commands that replace EVAL and EVALSHA of a lock script, without arguments
-	nextReplica  atomic.Uint64                      // round-robin counter, used while the leader is unknown
+	// The commands that replace EVAL and EVALSHA of a lock script, without arguments.
+	runAs       map[command.Scripting]command.Call
+	nextReplica atomic.Uint64 // round-robin counter, used while the leader is unknown
 }
 
 // New returns a router and registers its RPC handlers.
@@ -141,10 +136,10 @@ type idSpace struct {
 func (r *Router) requestIDs(group string, proposer uint64) *requestIDs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o := r.idsByGroup[idSpace{group: group, proposer: proposer}]
-	if o == nil {
-		o = newRequestIDs(proposer, r.cfg.ProposerIdle)
-		r.idsByGroup[idSpace{group: group, proposer: proposer}] = o
+	ids := r.idsByGroup[idSpace{group: group, proposer: proposer}]
+	if ids == nil {
+		ids = newRequestIDs(proposer, r.cfg.ProposerIdle)
+		r.idsByGroup[idSpace{group: group, proposer: proposer}] = ids
 	}
-	return o
+	return ids
 }

@@ -44,7 +44,8 @@ func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (r
 		applied = applied || err.Maybe
 		err.Maybe = applied
 		redirect, ok := errors.AsType[*fsm.WrongGroup](err.Cause)
-		if !ok || redirect.Move <= table.latest || swaps && applied { // only SWAPDB is not idempotent
+		repeatable := !swaps || !applied // only SWAPDB is not idempotent
+		if !ok || redirect.Move <= table.latest || !repeatable {
 			return resp.Value{}, err
 		}
 		table = r.awaitTable(ctx, redirect.Move)
@@ -66,7 +67,9 @@ func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (
 	if err != nil {
 		return resp.Value{}, err
 	}
-	if !table.Migrating() || !flushes && !lists {
+
+	needsSecondPass := table.Migrating() && (flushes || lists)
+	if !needsSecondPass {
 		return join(c.Spec, first), nil
 	}
 	second, err := r.sendToAll(ctx, table, c)
@@ -112,7 +115,8 @@ func (p *pipeline) combinedError(c command.Call) *Error {
 			e = *f
 		}
 	}
-	e.Maybe = e.Maybe || c.Spec.Has(command.Write) && len(p.failed) < len(p.replies)
+	partlyApplied := c.Spec.Has(command.Write) && len(p.failed) < len(p.replies)
+	e.Maybe = e.Maybe || partlyApplied
 	return &e
 }
 
@@ -171,6 +175,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	if (len(c.Args)-1)%step != 0 {
 		return resp.ErrArity(c.Spec.Name), nil
 	}
+
 	p := pipeline{router: r, ctx: ctx}
 	parts := map[string]int{} // for each group, the index of its call in p.calls
 	var keys [][]int          // for each group's call, the positions of its keys in c
@@ -186,6 +191,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 		p.calls[part].Args = append(p.calls[part].Args, c.Args[i:i+step]...)
 		keys[part] = append(keys[part], (i-c.Spec.FirstKey)/step)
 	}
+
 	replies := p.run()
 	if err := p.combinedError(c); err != nil {
 		return resp.Value{}, err
@@ -194,6 +200,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	if total.Kind != resp.Array {
 		return total, nil
 	}
+
 	inOrder := make([]resp.Value, len(total.Elems))
 	for part, v := range replies {
 		if len(v.Elems) != len(keys[part]) {
@@ -250,6 +257,7 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 		table := r.cfg.Table.Load()
 		cursor = scanPosition{move: table.latestMigration(), again: table.Migrating()}.cursor(0)
 	}
+
 	elems := []resp.Value{}
 	for want := scanCount(c.Args); ; {
 		page := r.scanGroup(ctx, c, cursor)
@@ -258,7 +266,8 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 		}
 		elems = append(elems, page.Elems[1].Elems...)
 		cursor, _ = fsm.ParseCursor([]byte(page.Elems[0].Str))
-		if cursor == 0 || len(elems) >= want || cursor&(1<<fsm.CursorBits-1) != 0 {
+		withinGroup := cursor&(1<<fsm.CursorBits-1) != 0
+		if cursor == 0 || len(elems) >= want || withinGroup {
 			return resp.List(page.Elems[0], resp.List(elems...))
 		}
 	}

@@ -69,11 +69,13 @@ func (l *lockScripts) add(s *lockScript) {
 func (r *Router) learnLockScripts(calls []command.Call) {
 	for i := range calls {
 		c := &calls[i]
-		if !fsm.IsSpeculative(*c) && c.Spec.Scripting != command.LoadScript || r.lockScripts.find(c) != nil {
+		hasScript := fsm.IsSpeculative(*c) || c.Spec.Scripting == command.LoadScript
+		if !hasScript || r.lockScripts.find(c) != nil {
 			continue
 		}
 		sha, text := r.sourceOf(c)
-		if text == "" || len(text) > maxLockScriptBytes || strings.Contains(text, "pcall") { // with pcall, the script goes on where the built-in one fails
+		// With pcall, the script goes on where the built-in one fails.
+		if text == "" || len(text) > maxLockScriptBytes || strings.Contains(text, "pcall") {
 			continue
 		}
 		if builtin := r.cfg.Scripts.LockScript(sha, text); builtin != "" && builtin != text {
@@ -110,7 +112,8 @@ func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 
 // builtinCall returns an equivalent call to a built-in lock script, if there is one.
 func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
-	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" { // only the client's own script enforces read-only mode and ACLs
+	// Only the client's own script enforces read-only mode and ACLs.
+	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
 		return like, false
 	}
 	s := r.lockScripts.find(c)

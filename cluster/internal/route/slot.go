@@ -113,7 +113,8 @@ type Table struct {
 	primary string          // the region that owns all keys that match no rule; "" if those are spread
 	only    string          // the region that owns all keys; "" if several regions may own some
 
-	migration *Places   // the tables before and after the running migration, if any; ranges, spread and rules are then empty
+	// The tables before and after the running migration, if any; ranges, spread and rules are then empty.
+	migration *Places
 	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
 	stamps    bool      // see [Table.Stamp]
@@ -139,7 +140,8 @@ func newSlotRanges(list []placement.Range) (slotRanges, error) {
 		next = int(r.Last) + 1
 	}
 	if next != placement.SlotCount {
-		return nil, fmt.Errorf("%w: the ranges end with slot %d, the last slot is %d", ErrTable, next-1, placement.SlotCount-1)
+		return nil, fmt.Errorf("%w: the ranges end with slot %d, the last slot is %d",
+			ErrTable, next-1, placement.SlotCount-1)
 	}
 	return rs, nil
 }
@@ -179,6 +181,7 @@ func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.
 		t.regions[r.Region] = true
 	}
 	t.primary = t.ranges.only()
+
 	if len(rules) > placement.MaxRules {
 		return nil, fmt.Errorf("%w: %d rules, at most %d are supported", ErrTable, len(rules), placement.MaxRules)
 	}
@@ -195,6 +198,7 @@ func NewTable(epoch uint64, ranges, spread []placement.Range, rules []placement.
 			t.regions[r.Region] = true
 		}
 	}
+
 	if len(t.regions) == 1 {
 		t.only = t.primary
 	}

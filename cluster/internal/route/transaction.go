@@ -70,14 +70,16 @@ func (t *Table) stampAll(calls []command.Call) []command.Call {
 
 // handleUnitResult processes the outcome of a transaction or other [unit], like handleResult for plain calls.
 func (p *pipeline) handleUnitResult(q *request) {
-	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
+	redirect, redirected := errors.AsType[*fsm.WrongGroup](q.err)
+	switch {
+	case redirected:
 		p.redirects.note(p.router.cfg.Table.Load(), redirect)
 		p.retry = append(p.retry, 0)
-	} else if q.err != nil {
+	case q.err != nil:
 		p.fail(0, q.err.(*Error))
-	} else if len(q.replies) < len(q.calls) { // nothing was executed: an earlier attempt was redirected
+	case len(q.replies) < len(q.calls): // nothing was executed: an earlier attempt was redirected
 		p.retry = append(p.retry, 0)
-	} else if len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]) {
+	case len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]):
 		p.reopened = append(p.reopened, 0)
 		p.retry = append(p.retry, 0)
 	}
@@ -125,8 +127,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		return reply
 	case fenced(q):
 		return fsm.ErrRestoring
-	case q.replies[0].IsError() && q.replies[0].Str == errtext.RepliesTooLong.Str: // so that its PUBLISH does not run either
-		return errtext.RepliesTooLong
+	case q.replies[0].IsError() && q.replies[0].Str == errtext.RepliesTooLong.Str:
+		return errtext.RepliesTooLong // not an array, so that the transaction's PUBLISH does not run either
 	}
 	return resp.List(q.replies...)
 }
@@ -134,13 +136,13 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 // fenced reports whether the transaction was rejected because a backup is being restored over its keys. A
 // rejected write transaction has that error in every reply.
 func fenced(q *request) bool {
-	retryable := 0
+	rejected := 0
 	for _, v := range q.replies {
 		if v.IsError() && v.Str == fsm.ErrRestoring.Str {
-			retryable++
+			rejected++
 		}
 	}
-	return retryable > 0 && (q.readOnly || retryable == len(q.replies))
+	return rejected > 0 && (q.readOnly || rejected == len(q.replies))
 }
 
 // openSubsessions opens the transaction's sessions in the group of its keys, where needed. It bypasses the

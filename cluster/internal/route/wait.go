@@ -16,11 +16,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// wait is the state of a blocking call that is shared by all its attempts.
+// wait is the state of a blocking call that is shared by all its attempts. It is nil for any other request, and
+// the functions in this file then do nothing or report false, so that the retry loop needs no special cases.
 type wait struct {
 	groupapi.Wait                  // the template for each attempt
 	client        context.Context  // canceled when the client stops waiting
 	stalled       func(resp.Value) // see [Router.Wait]
+	leaderServes  bool             // see [Router.servesDespitePartition]
 }
 
 // stopped returns a channel that is closed when the client stops waiting, so that the leader can be notified.
@@ -30,6 +32,59 @@ func (w *wait) stopped() <-chan struct{} {
 		return nil
 	}
 	return w.client.Done()
+}
+
+// forAttempt returns a copy of the template, or nil if w is nil.
+func (w *wait) forAttempt() *groupapi.Wait {
+	if w == nil {
+		return nil
+	}
+	return new(w.Wait)
+}
+
+// noteEnded makes the next attempt tell the leader whether the client has stopped waiting.
+func (w *wait) noteEnded() {
+	if w != nil {
+		w.Ended = w.client.Err() != nil
+	}
+}
+
+// mayBeQueued reports whether a failed attempt of a blocking call may have reached a replica. The call may then be
+// queued there, whatever the attempt returned.
+func (w *wait) mayBeQueued(result outcome) bool {
+	return w != nil && result != unsent && result != partitioned
+}
+
+// onlyReads reports whether w is a blocking call that changes nothing, such as XREAD.
+func (w *wait) onlyReads() bool { return w != nil && w.Call.Reads }
+
+// rejectedByLeader reports whether a blocking call that reached a replica has failed before ctx was done. A leader has
+// then rejected it, after checking that no earlier attempt was served.
+func (w *wait) rejectedByLeader(ctx context.Context) bool { return w != nil && ctx.Err() == nil }
+
+// heldBack reports whether w is a blocking call that must not be sent to a group that seems partitioned.
+func (w *wait) heldBack() bool { return w != nil && !w.leaderServes }
+
+// probeBeforeWait decides [wait.heldBack] for the next attempt of a blocking call.
+func (r *Router) probeBeforeWait(ctx context.Context, q *request) {
+	if q.wait != nil {
+		q.wait.leaderServes = r.servesDespitePartition(ctx, q.group)
+	}
+}
+
+// reportStall tells the caller of [Router.Wait] which reply giving up would yield.
+func (q *request) reportStall(cause error) {
+	if q.wait != nil {
+		q.wait.stalled(q.uncertain(cause).Reply())
+	}
+}
+
+// finishWait releases the id of a blocking call that the group has answered or redirected.
+func (r *Router) finishWait(q *request, replies []resp.Value, err error) {
+	if q.wait != nil {
+		replied := err == nil && !replies[0].IsError()
+		r.waitIDs.finish(q.group, q.wait, replied)
+	}
 }
 
 // waitIDs assigns sequence numbers to this node's blocking calls. They use their own proposer id and are
@@ -78,6 +133,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call, re
 		ws.next++
 	}
 	b := ws.of(name)
+
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
 	if call.Reads { // XREAD never reaches the log, so it cannot acknowledge the replies of earlier calls
@@ -85,6 +141,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call, re
 	}
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
+
 	req := oplog.Request{Kind: oplog.Wait, ProposerID: ws.proposer, Seq: seq, Done: done, Calls: []command.Call{c}}
 	w := &wait{Wait: groupapi.Wait{ProposerID: ws.proposer, Seq: seq, Done: done, Call: call}, client: client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
@@ -148,6 +205,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 		}
 		c = fsm.WithLatestIDs(c, ids)
 	}
+
 	calls, repeated := []command.Call{c}, false
 	q, reply, err := r.doUnit(withGrace, unit{
 		calls: calls,

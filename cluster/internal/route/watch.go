@@ -22,6 +22,7 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	calls := []command.Call{r.callOn(name, db, keys...)}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
+
 	address, recovery := "", r.lastRecovery()
 	q, errReply, err := r.doUnit(ctx, unit{
 		calls: calls,
@@ -41,6 +42,7 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 	case len(q.replies[0].Elems) != len(keys):
 		return nil, resp.ErrInternal
 	}
+
 	versions := make([]command.KeyVersion, len(keys))
 	for i, v := range q.replies[0].Elems {
 		versions[i] = command.KeyVersion{

@@ -132,8 +132,9 @@ func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 // concurrent use.
 type Client struct {
 	reads *Reads
-	since time.Duration       // when the client last got a reply from the leader, whose log position is unknown
-	seen  map[string]position // by group: the newest log position observed; its time is set only if it was fetched after c.since
+	since time.Duration // when the client last got a reply from the leader, whose log position is unknown
+	// By group: the newest log position observed; its time is set only if it was fetched after c.since.
+	seen map[string]position
 }
 
 // Begin returns the state of a client that has just sent READONLY, and may already have seen replies from any
@@ -152,7 +153,9 @@ func (c *Client) SawLatest() {
 
 // Read serves calls locally. If ok is false, the caller must route them to the leader. If together is set, all
 // calls read the same state. Unless allowStale is set, only keys under a read-everywhere prefix are served.
-func (c *Client) Read(ctx context.Context, calls []command.Call, together, allowStale bool) (replies []resp.Value, ok bool) {
+func (c *Client) Read(
+	ctx context.Context, calls []command.Call, together, allowStale bool,
+) (replies []resp.Value, ok bool) {
 	if !allowStale && !c.reads.Covers(calls) {
 		return nil, false
 	}
@@ -182,8 +185,11 @@ func (r *Reads) Covers(calls []command.Call) bool {
 	return true
 }
 
+// groupReader serves calls whose keys one group owns. If ok is false, they must go to the leader.
+type groupReader func(group string, calls []command.Call) (replies []resp.Value, ok bool)
+
 // forEachGroup calls read for each run of calls owned by one group, and returns all replies.
-func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(group string, calls []command.Call) ([]resp.Value, bool)) (replies []resp.Value, ok bool) {
+func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupReader) (replies []resp.Value, ok bool) {
 	barrier := r.invalidatedAt.Load()
 	if len(calls) == 0 || !r.node.enabled() {
 		return nil, false
@@ -192,6 +198,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 	if slices.ContainsFunc(calls, func(c command.Call) bool { return !readableLocally(c.Spec) }) {
 		return nil, false
 	}
+
 	for len(calls) > 0 {
 		owner, whole := r.router.Owner(calls[0])
 		if !whole {
@@ -213,6 +220,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 		replies = append(replies, more...)
 		calls = calls[n:]
 	}
+
 	if r.invalidatedAt.Load() != barrier || !r.node.enabled() { // a restore may have started during the read
 		return nil, false
 	}
@@ -222,11 +230,15 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read func(grou
 // readableLocally reports whether a follower may serve a command. Time-dependent commands and phonond's own,
 // such as LOCK.INFO, must go to the leader.
 func readableLocally(s *command.Spec) bool {
-	return s.Has(command.ReadOnly) && !s.Has(command.Clock) && !s.Has(command.Internal) && !s.Has(command.Blocking) && !s.RunsScript() && s.Since != ""
+	plainRead := s.Has(command.ReadOnly) && !s.Has(command.Blocking) && !s.RunsScript()
+	inRedis := s.Since != "" && !s.Has(command.Internal)
+	return plainRead && inRedis && !s.Has(command.Clock)
 }
 
 // read serves calls for one group.
-func (c *Client) read(ctx context.Context, name string, calls []command.Call, allowStale bool) (replies []resp.Value, ok bool) {
+func (c *Client) read(
+	ctx context.Context, name string, calls []command.Call, allowStale bool,
+) (replies []resp.Value, ok bool) {
 	r, seen := c.reads, c.seen[name]
 	var p position
 	if !allowStale || r.Covers(calls) { // without allowStale, Read has already checked that all keys are read-everywhere
@@ -238,6 +250,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	if !allowStale {
 		return nil, false
 	}
+
 	g := r.node.replica(name)
 	switch {
 	case g == nil:
@@ -247,7 +260,9 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	default:
 		replies, p, ok = r.readLocal(name, g, seen, calls)
 	}
-	if age := r.Uptime() - p.asked; ok && age <= r.MaxAge && c.accepts(seen, p) { // the process may have been paused during the read
+
+	age := r.Uptime() - p.asked // the process may have been paused during the read
+	if ok && age <= r.MaxAge && c.accepts(seen, p) {
 		r.answered.Add(int64(len(calls)))
 		r.ages.Add(int64(len(calls)) * int64(age))
 		c.saw(name, position{epoch: p.epoch, index: p.index})
@@ -260,7 +275,9 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 }
 
 // readLatest serves linearizable local reads of read-everywhere keys, from a state no older than position seen.
-func (r *Reads) readLatest(ctx context.Context, name string, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
+func (r *Reads) readLatest(
+	ctx context.Context, name string, seen position, calls []command.Call,
+) (replies []resp.Value, p position, ok bool) {
 	if g := r.node.replica(name); g == nil {
 		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, latest: true, calls: calls})
 	} else {
@@ -303,15 +320,19 @@ func (c *Client) saw(name string, p position) {
 
 // readLocal reads from the local replica, unless its state is too stale or older than seen. The returned
 // position gives the age of the replies.
-func (r *Reads) readLocal(name string, g Replica, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
+func (r *Reads) readLocal(
+	name string, g Replica, seen position, calls []command.Call,
+) (replies []resp.Value, p position, ok bool) {
 	p = r.progress(name, g)
 	age := r.Uptime() - p.asked
 	if p.asked == 0 || age > r.MaxAge/2 {
 		r.refresh(name)
 	}
-	if p.asked == 0 || age > r.MaxAge || seen.epoch > p.epoch || !g.KnowsMigration(r.requiredMigration()) {
+	tooStale := p.asked == 0 || age > r.MaxAge
+	if tooStale || seen.epoch > p.epoch || !g.KnowsMigration(r.requiredMigration()) {
 		return nil, p, false
 	}
+
 	least := p.index
 	if seen.epoch == p.epoch {
 		least = max(least, seen.index)
@@ -321,7 +342,9 @@ func (r *Reads) readLocal(name string, g Replica, seen position, calls []command
 }
 
 // readFromLeader executes calls on the leader and fetches its log position in the same request.
-func (r *Reads) readFromLeader(ctx context.Context, name string, calls ...command.Call) (replies []resp.Value, p position, ok bool) {
+func (r *Reads) readFromLeader(
+	ctx context.Context, name string, calls ...command.Call,
+) (replies []resp.Value, p position, ok bool) {
 	p.asked = r.Uptime()
 	replies, err := r.router.Run(ctx, name, append([]command.Call{r.Position}, calls...))
 	if err != nil || len(replies) != len(calls)+1 || len(replies[0].Elems) != 2 {

@@ -92,14 +92,15 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		if q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
-		if owner, _ := r.router.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
-			return nil, nil
+		if owner, _ := r.router.Owner(q.calls[i]); owner != q.group {
+			return nil, nil // this node and the caller disagree about a migration
 		}
 	}
 	g := r.node.replica(q.group)
 	if g == nil || !r.node.enabled() {
 		return nil, nil // the neighbor falls back to the leader
 	}
+
 	var replies []resp.Value
 	var p position
 	var ok bool
@@ -112,6 +113,7 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 	if !ok {
 		return nil, nil
 	}
+
 	b = binary.AppendUvarint(nil, uint64(r.Uptime()-p.asked))
 	b = binary.AppendUvarint(b, p.epoch)
 	b = binary.AppendUvarint(b, p.index)
@@ -145,7 +147,10 @@ func (q readRequest) append(b []byte) []byte {
 
 func parseRequest(b []byte) (q readRequest, err error) {
 	d := rpc.Decoder{Rest: b}
-	q.group, q.seen.epoch, q.seen.index, q.latest = string(d.Bytes()), d.Uvarint(), d.Uvarint(), d.Uvarint() == 1
+	q.group = string(d.Bytes())
+	q.seen.epoch = d.Uvarint()
+	q.seen.index = d.Uvarint()
+	q.latest = d.Uvarint() == 1
 	calls, rest, err := oplog.DecodeCalls(d.Rest) // fails if an earlier field was malformed
 	if err != nil || len(rest) > 0 || len(calls) == 0 {
 		return q, errRequest

@@ -148,19 +148,29 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Groups.All() {
-			if name == placement.System || !g.IsLeader() || !n.State.Supports(feature.Merge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
-				continue
-			}
-			s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale
-			if err != nil {
-				continue
-			}
-			if args := g.SetEverywhere(s.Everywhere); args != nil {
-				if reply := n.Router.Get().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
-					n.Peers.Log.Warn("failed to update a group's read-everywhere prefixes; will retry", "group", name, "error", reply.Str)
-				}
+			if name != placement.System && g.IsLeader() && n.State.Supports(feature.Merge) {
+				n.syncPrefixesOf(name, g)
 			}
 		}
+	}
+}
+
+// syncPrefixesOf updates the prefixes of one group, if they differ from those in the metadata.
+func (n *Node) syncPrefixesOf(name string, g *group.Group) {
+	if g.SetEverywhere(n.State.Load().Everywhere) == nil {
+		return
+	}
+	s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale
+	if err != nil {
+		return
+	}
+	args := g.SetEverywhere(s.Everywhere)
+	if args == nil {
+		return
+	}
+	if reply := n.Router.Get().RunOne(n.Tasks.Ctx, 0, name, args...); reply.IsError() {
+		n.Peers.Log.Warn("failed to update a group's read-everywhere prefixes; will retry",
+			"group", name, "error", reply.Str)
 	}
 }
 

@@ -34,7 +34,9 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 // closeEverywhere closes a session in all groups; if bound is given, only if it is bound to that connection.
 // The group in which it was opened goes first, so that it cannot spread to further groups. reply is the reply
 // to SESSION.CLOSE. draining lists the groups whose leaders still have locks to release.
-func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
+func (s *Sessions) closeEverywhere(
+	ctx context.Context, id, reason string, bound ...string,
+) (reply resp.Value, draining []string) {
 	home, ok := s.groupOf(id)
 	if !ok {
 		return resp.Int(0), nil
@@ -63,7 +65,9 @@ func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string
 
 // closeIn closes a session in one group. reply is 1 if it was closed, 0 if not, or an error. subsessions lists
 // the other groups in which it is open, and left reports whether locks remain to be released.
-func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
+func (s *Sessions) closeIn(
+	ctx context.Context, group, id, reason string, bound ...string,
+) (reply resp.Value, subsessions []resp.Value, left bool) {
 	if !s.canDrain() {
 		reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
 		if reply.Kind != resp.Array {

@@ -60,6 +60,7 @@ func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 	if old != nil {
 		old.cancel()
 	}
+
 	s.tasks.Go(func() {
 		defer cancel()
 		every := time.Duration(ttl) * time.Millisecond / 3
@@ -70,16 +71,21 @@ func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 				s.closeIfBound(ctx, id, bound)
 			}
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.bindings[id] == b {
-			delete(s.bindings, id)
-		}
-		s.bound[bound]--
-		if s.bound[bound] == 0 {
-			delete(s.bound, bound)
-		}
+		s.dropBinding(id, b)
 	})
+}
+
+// dropBinding forgets b, which a later binding of the session may have replaced already.
+func (s *Sessions) dropBinding(id string, b *binding) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.bindings[id] == b {
+		delete(s.bindings, id)
+	}
+	s.bound[b.to]--
+	if s.bound[b.to] == 0 {
+		delete(s.bound, b.to)
+	}
 }
 
 // unbind stops keeping a session alive.
@@ -117,6 +123,7 @@ const reasonDisconnected = "its connection is closed"
 // closeIfBound closes a session if it is still bound to the named connection.
 func (s *Sessions) closeIfBound(ctx context.Context, id, bound string) {
 	if reply, _ := s.closeEverywhere(ctx, id, reasonDisconnected, bound); reply.IsError() {
-		s.cfg.Log.Warn("failed to close the session of a disconnected client; its locks are held until its TTL expires", "session", id, "error", reply.Str)
+		s.cfg.Log.Warn("failed to close the session of a disconnected client; its locks are held until its TTL expires",
+			"session", id, "error", reply.Str)
 	}
 }

@@ -18,6 +18,7 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
+
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	list := []resp.Value{}
@@ -48,6 +49,7 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 		})
 		list = list[:min(count, len(list))]
 	}
+
 	for _, shown := range list {
 		for _, sub := range subsessions[shown.Field("id").Str] {
 			addLosses(shown, sub)

@@ -67,6 +67,7 @@ type Sessions struct {
 	tasks       sync.WaitGroup
 }
 
+// New returns the session manager of a node. The caller must register its [Sessions.Handlers].
 func New(cfg Config) *Sessions {
 	return &Sessions{
 		cfg:         cfg,
@@ -127,7 +128,8 @@ type openArgs struct {
 	conn           bool
 }
 
-var errTTL = resp.Err("ERR session TTL must be from " + strconv.Itoa(fsm.MinSessionTTL) + " to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
+var errTTL = resp.Err("ERR session TTL must be from " + strconv.Itoa(fsm.MinSessionTTL) +
+	" to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
 
 func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 	var err error
@@ -135,6 +137,7 @@ func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 	if err != nil || o.ttl < fsm.MinSessionTTL || o.ttl > fsm.MaxSessionTTL {
 		return o, errTTL
 	}
+
 	for i := 2; i < len(args); i++ {
 		name := strings.ToUpper(string(args[i]))
 		if name == "CONN" {
@@ -171,6 +174,7 @@ func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
 			return o, resp.ErrSyntax
 		}
 	}
+
 	if o.grace > 0 && !o.conn {
 		return o, resp.Err("ERR GRACE requires CONN: it is how long the session outlives its connection")
 	}
@@ -207,6 +211,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
+
 	s.forgetSubsessions(id)
 	if o.conn {
 		s.bind(c, id, bound, o.ttl, o.grace)
@@ -217,12 +222,13 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 // KeepAlive executes SESSION.KEEPALIVE in the session's own group and in every other group where it is open.
 func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	id := string(args[1])
-	if len(args) > 3 || len(args) == 3 && !strings.EqualFold(string(args[2]), "CONN") {
+	withConn := len(args) == 3 && strings.EqualFold(string(args[2]), "CONN")
+	if len(args) > 2 && !withConn {
 		return resp.ErrSyntax
 	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
-	if len(args) < 3 {
+	if !withConn {
 		return s.keepAlive(ctx, id)
 	}
 	return s.rebind(ctx, c, id)
@@ -256,6 +262,7 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	if reply.IsError() || len(reply.Elems) < 2 {
 		return reply
 	}
+
 	ttl := reply.Elems[0]
 	losses := reply.Elems[1].Int
 	subsessions := reply.Elems[2:]
@@ -291,6 +298,7 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
+
 	owns := []resp.Value{}
 	for _, g := range reply.Field("groups").Elems {
 		v := s.do(ctx, g.Str, "session.owns", id)

@@ -132,11 +132,13 @@ const openTimeout = 25 * time.Second
 func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
-	ttl, created := time.Duration(info[0].Int)*time.Millisecond, strconv.FormatInt(info[4].Int, 10)
+	ttl := time.Duration(info[0].Int) * time.Millisecond
+	created := strconv.FormatInt(info[4].Int, 10)
 	put := []string{id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0", created}
 	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
+
 	for slow := true; slow; { // if opening was slow, the session may already have expired in that group
 		began := time.Now()
 		reply := s.put(ctx, group, put...)
@@ -145,6 +147,7 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 		}
 		slow = time.Since(began) >= ttl/2
 	}
+
 	s.tasks.Go(func() {
 		for range tasks.Ticks(ctx, ttl/4) {
 			s.do(ctx, group, "session.alive", id)
