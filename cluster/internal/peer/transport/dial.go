@@ -72,10 +72,11 @@ func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, gro
 	return c, nil
 }
 
+// connectFunc opens a connection over the path of a flow.
+type connectFunc func(context.Context, *flow) (*conn, error)
+
 // dial calls connect with a flow of this link: see [link.beginDial] and [link.endDial].
-func (l *link) dial(
-	ctx context.Context, routed bool, connect func(context.Context, *flow,
-	) (*conn, error)) (*conn, error) {
+func (l *link) dial(ctx context.Context, routed bool, connect connectFunc) (*conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	f, err := l.beginDial(routed, cancel)
