@@ -78,7 +78,8 @@ func (s *State) Propagate(ctx context.Context, epoch uint64) (missing []string) 
 				return node
 			}
 		} else if _, err := s.Peers.Call(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
-			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up", "other", node, "error", err)
+			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up",
+				"other", node, "error", err)
 			return node
 		}
 		return ""

@@ -1,8 +1,8 @@
 // Package metadata manages the cluster metadata, which is the state of the system group: nodes, regions,
 // groups, key placement, users, settings and the feature level. [State] caches it on each node and changes it
 // by compare-and-swap through the system group's leader. The other functions are pure: they plan a change on a
-// [system.State]. Packages admin, membership, rebalance and replicamanager call it. It never moves a replica or a key
-// itself.
+// [system.State]. Package node creates the State, and the control plane and the admin commands use it. The package
+// never moves a replica or a key itself.
 package metadata
 
 import (
@@ -88,7 +88,8 @@ func (s *State) Read(ctx context.Context) (resp.Value, error) {
 func (s *State) Latest(ctx context.Context) (*system.State, error) {
 	text, err := s.Read(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot change cluster metadata while the system group has no leader: restart its nodes with their data directories; if most of them are lost, run phononctl recover system (%w)", err)
+		return nil, fmt.Errorf("cannot change cluster metadata while the system group has no leader: restart its nodes with their data directories; if most of them are lost, run phononctl recover system (%w)",
+			err)
 	}
 	if text.Kind != resp.Bulk {
 		return nil, ErrStarting
@@ -116,7 +117,9 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 		if err := CheckFeatureLevel(now, feature.Members); err != nil {
 			return nil, err
 		}
-		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", strconv.FormatUint(now.Epoch, 10), now.Encode()))
+
+		epoch := strconv.FormatUint(now.Epoch, 10)
+		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", epoch, now.Encode()))
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("the system group did not store the change in time: %w", err)
@@ -132,7 +135,9 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 
 // ChangeOrPreview is like Change, but returns both the old and the new metadata. If dry is set, it stores
 // nothing.
-func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
+func (s *State) ChangeOrPreview(
+	ctx context.Context, dry bool, change func(before, now *system.State) error,
+) (before, after *system.State, err error) {
 	_, err = s.Change(ctx, func(now *system.State) (err error) {
 		if before, err = system.Decode(now.Encode()); err != nil {
 			return err
@@ -140,10 +145,12 @@ func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(befor
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := CheckFeatureLevel(now, feature.Members); early != nil && now.Encode() != before.Encode() { // report a too low feature level here, because Decode's error would not help an operator
+		// Report a too low feature level here, because Decode's error would not help an operator.
+		if early := CheckFeatureLevel(now, feature.Members); early != nil && now.Encode() != before.Encode() {
 			return early
 		}
-		if after, err = system.Decode(now.Encode()); dry && err == nil {
+		after, err = system.Decode(now.Encode())
+		if dry && err == nil {
 			*now = *before
 		}
 		return err

@@ -67,6 +67,7 @@ func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error
 	case i >= 0:
 		to.Rules = slices.Delete(to.Rules, i, i+1)
 	}
+
 	rule := system.Rule{Prefix: prefix}
 	switch where {
 	case Default:
@@ -123,7 +124,9 @@ func startMigration(s *system.State, to system.KeyPlacement) error {
 	from := s.KeyPlacement()
 	byPrefix := func(a, b system.Rule) int { return strings.Compare(a.Prefix, b.Prefix) }
 	slices.SortFunc(to.Rules, byPrefix)
-	if slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread) && slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules) {
+	sameSlots := slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread)
+	sameRules := slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules)
+	if sameSlots && sameRules {
 		return reject("these keys are already in that region")
 	}
 	s.StartMigration(to, nil)
@@ -185,6 +188,7 @@ func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) 
 	case s.Group(region).Home == region:
 		return region, nil
 	}
+
 	for _, g := range s.Groups {
 		if g.Name != placement.System && g.Home == region {
 			return g.Name, nil
@@ -198,11 +202,21 @@ func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) 
 		s.Groups[i].Home = region
 		return g.Name, plan(s, mirrors)
 	}
-	for _, r := range s.Rules { // for the error message, find a region with two groups, which could be merged to free one
-		if owner := DefaultOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
-			return "", reject("region %s has no Raft group, and none is free to move there. Region %s has two: phononctl place %q %s merges their keys and frees one",
-				region, s.Group(owner).Home, r.Prefix, s.Group(owner).Home)
+	return "", noFreeGroup(s, region)
+}
+
+// noFreeGroup rejects placing keys in a region without a group. If another region has two, it advises merging them.
+func noFreeGroup(s *system.State, region string) error {
+	owner := DefaultOwner(s)
+	for _, r := range s.Rules {
+		if owner == "" || r.Region == "" || r.Region == owner {
+			continue
+		}
+		if home := s.Group(owner).Home; s.Group(r.Region).Home == home {
+			return reject("region %s has no Raft group, and none is free to move there. Region %s has two: phononctl place %q %s merges their keys and frees one",
+				region, home, r.Prefix, home)
 		}
 	}
-	return "", reject("region %s has no Raft group, and none is free to move there; free one by moving its keys to another region", region)
+	return reject("region %s has no Raft group, and none is free to move there; free one by moving its keys to another region",
+		region)
 }

@@ -28,7 +28,8 @@ const maxRevoked = 1000
 // AddNode adds a node and replans the replicas.
 func AddNode(s *system.State, n system.Node, mirrors HasMirror) error {
 	if regions := nodeRegions(s); !slices.Contains(regions, n.Region) {
-		return reject("there is no region %s; the regions are %s. Correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
+		return reject("there is no region %s; the regions are %s. Correct the region setting, or add it: phononctl region add %s",
+			n.Region, strings.Join(regions, ", "), n.Region)
 	}
 	n.Incarnation = firstIncarnation(s)
 	s.Nodes = append(slices.Clone(s.Nodes), n)
@@ -40,7 +41,8 @@ func AddNode(s *system.State, n system.Node, mirrors HasMirror) error {
 func ReplaceNode(s *system.State, n system.Node) error {
 	old := s.Node(n.ID)
 	if old.Region != n.Region {
-		return reject("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
+		return reject("node %s is in region %s, not %s: correct the region setting, or give the new node another id",
+			n.ID, old.Region, n.Region)
 	}
 	revoke(s, *old)
 	n.Incarnation = firstIncarnation(s)
@@ -49,7 +51,8 @@ func ReplaceNode(s *system.State, n system.Node) error {
 	*old = n
 	for i := range s.Groups {
 		g := &s.Groups[i]
-		if g.Name == placement.System && !slices.Contains(g.Replicas(), n.ID) { // the system group was recovered without this node
+		// The system group may have been recovered without this node.
+		if g.Name == placement.System && !slices.Contains(g.Replicas(), n.ID) {
 			g.Learners = append(slices.Clone(g.Learners), n.ID)
 		}
 		if slices.Contains(g.Replicas(), n.ID) {
@@ -91,7 +94,8 @@ func CancelLeave(s *system.State, id string, mirrors HasMirror) error {
 	case !n.Leaving:
 		return reject("node %s is not leaving", id)
 	case !slices.Contains(nodeRegions(s), n.Region):
-		return reject("the node's region %s was removed; add it again first: phononctl region add %s", n.Region, n.Region)
+		return reject("the node's region %s was removed; add it again first: phononctl region add %s",
+			n.Region, n.Region)
 	}
 	n.Leaving = false
 	return plan(s, mirrors)
@@ -130,12 +134,16 @@ func adopt(s *system.State, g *system.Group, now Members) {
 		}
 		return list
 	}
-	g.Voters, g.Learners = nodes(now.Voters), nodes(now.Learners)
+	g.Voters = nodes(now.Voters)
+	g.Learners = nodes(now.Learners)
 }
 
 // RenumberReplica assigns a new number to a replica whose node has deleted its data.
 func RenumberReplica(s *system.State, group, name string) error {
-	if g, node := s.Group(group), placement.ReplicaNode(name); g != nil && slices.Contains(g.Replicas(), node) && placement.ReplicaName(node, g.Numbers[node]) == name {
+	g := s.Group(group)
+	node := placement.ReplicaNode(name)
+	assigned := g != nil && slices.Contains(g.Replicas(), node)
+	if assigned && placement.ReplicaName(node, g.Numbers[node]) == name {
 		number(s, g, node)
 	}
 	return nil
@@ -201,13 +209,15 @@ func planWith(s *system.State, h placement.Health, mirrors HasMirror, fromScratc
 	if len(staying) == 0 {
 		return reject("no other node would be left to keep the data: start a new one first")
 	}
-	p, err := placement.PlanWith(h, groups(s, fromScratch...), PlacementNodes(staying, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal))
+	nodes := PlacementNodes(staying, s.Witnesses, mirrors)
+	p, err := placement.PlanWith(h, groups(s, fromScratch...), nodes, s.Homes(), placement.Goal(s.Goal))
 	switch {
 	case errors.Is(err, placement.ErrImpossible):
 		return err
 	case err != nil:
 		return reject("%v", err)
 	}
+
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
 		if err := place(s, &s.Groups[i], p); err != nil {
@@ -228,7 +238,8 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	case !ok:
 		return reject("no suitable nodes were found for the replicas of group %s", g.Name)
 	case len(next.Leaders) == 0:
-		return reject("only nodes of witness regions would be left, which cannot lead group %s: start another node first", g.Name)
+		return reject("only nodes of witness regions would be left, which cannot lead group %s: start another node first",
+			g.Name)
 	}
 	if g.Name == placement.System { // a leaving node keeps following the metadata until it is removed
 		for _, n := range s.Nodes {
@@ -247,8 +258,10 @@ func assign(s *system.State, g *system.Group, next placement.Group) {
 	g.Voters = next.Voters
 	g.Learners = next.Learners
 	g.Leaders = next.Leaders
-	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
-		g.Learners = append(slices.Clone(g.Learners), first) // keep the replica that the group was recovered from: it may hold the only copy of the data
+	first := placement.ReplicaNode(g.RecoveredFrom)
+	if slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
+		// Keep the replica that the group was recovered from: it may hold the only copy of the data.
+		g.Learners = append(slices.Clone(g.Learners), first)
 	}
 	now := g.Replicas()
 	g.Numbers = maps.Clone(g.Numbers)
@@ -286,78 +299,4 @@ func PlacementNodes(nodes []system.Node, witnesses []string, mirrors HasMirror) 
 		})
 	}
 	return list
-}
-
-// AddedWarnings returns the [ResilienceWarnings] that a change introduces, and the tolerance that it costs while
-// nodes are dead.
-func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []string) {
-	old := ResilienceWarnings(before, mirrors)
-	list = slices.DeleteFunc(ResilienceWarnings(after, mirrors), func(w string) bool { return slices.Contains(old, w) })
-	return append(list, lostWithDead(before, after)...)
-}
-
-// ResilienceWarnings describes the failures that the cluster would not survive.
-func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
-	recovered, _ := recovering(s)
-	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool {
-		return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name)
-	})
-	warnings := placement.Existing(PlacementNodes(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
-	if len(recovered) > 0 {
-		warnings = append(warnings, "these groups were recovered and have reduced fault tolerance until all nodes are up: "+strings.Join(recovered, ", "))
-	}
-	return warnings
-}
-
-// DescribeChanges describes the differences in regions and replicas between two states, one line per region or
-// group.
-func DescribeChanges(before, after *system.State) (list []string) {
-	for _, region := range before.Witnesses {
-		if !slices.Contains(after.Witnesses, region) && after.Region(region) != nil {
-			list = append(list, "region "+region+" stops being a witness region")
-		}
-	}
-	for _, region := range after.Witnesses {
-		if !slices.Contains(before.Witnesses, region) && before.Region(region) == nil { // report a region that did not exist before, since its name may be a typo
-			list = append(list, "region "+region+" is new: a witness region without nodes, until some join there")
-		}
-	}
-	for _, now := range after.Groups {
-		was := before.Group(now.Name)
-		if was == nil {
-			list = append(list, fmt.Sprintf("group %s starts on the nodes %s", now.Name, strings.Join(now.Voters, ", ")))
-			continue
-		}
-		nodes := slices.Concat(was.Replicas(), now.Replicas())
-		slices.Sort(nodes)
-		var moves []string
-		if was.Home != now.Home {
-			moves = append(moves, "its home becomes region "+now.Home)
-		}
-		for _, node := range slices.Compact(nodes) {
-			voted := slices.Contains(was.Voters, node)
-			votes := slices.Contains(now.Voters, node)
-			learned := slices.Contains(was.Learners, node)
-			learns := slices.Contains(now.Learners, node)
-			switch {
-			case votes && !voted:
-				moves = append(moves, node+" becomes a voter")
-			case learns && !learned && leaving(after, node): // a leaving node stays a learner of the system group until it is removed
-				moves = append(moves, node+" leaves")
-			case learns && !learned:
-				moves = append(moves, node+" becomes a learner")
-			case (voted || learned) && !votes && !learns:
-				moves = append(moves, node+" leaves")
-			}
-		}
-		if len(moves) > 0 {
-			list = append(list, "group "+now.Name+": "+strings.Join(moves, ", "))
-		}
-	}
-	return list
-}
-
-func leaving(s *system.State, id string) bool {
-	node := s.Node(id)
-	return node != nil && node.Leaving
 }

@@ -25,7 +25,8 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
 		return !slices.Contains(up, n.ID) || !slices.Contains(regions, n.Region)
 	})
-	p, err := placement.PlanFrom(groups(s, append(s.RegionNames(), placement.System)...), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
+	unassigned := groups(s, append(s.RegionNames(), placement.System)...)
+	p, err := placement.PlanFrom(unassigned, PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
 		return reject("%v", err)
 	}
@@ -33,6 +34,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	if !ok {
 		return reject("no suitable nodes were found for the replicas of group %s", name)
 	}
+
 	g.Voters = next.Voters
 	g.Learners = next.Learners
 	g.Leaders = next.Leaders
@@ -40,9 +42,11 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
 		g.Learners = append(g.Learners, first) // keep the replica that the group is recovered from: it holds the data
 	}
+
 	if name == placement.System {
 		void := system.Numbers{First: s.LastNumber + 1}
-		s.LastNumber += skippedNumbers + rand.Uint64N(skippedNumbers) // random, so that recoveries on both sides of a partition get different generations
+		// Random, so that recoveries on both sides of a partition get different generations.
+		s.LastNumber += skippedNumbers + rand.Uint64N(skippedNumbers)
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
@@ -68,8 +72,9 @@ func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 		}
 		return plan(s, mirrors, recovered...)
 	}
+
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
-		return absent(n) && !slices.Contains(members, n.ID) || n.Leaving
+		return n.Leaving || (absent(n) && !slices.Contains(members, n.ID))
 	})
 	p, err := placement.PlanFrom(groups(s), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
@@ -97,7 +102,8 @@ func RecoveryComplete(s *system.State, up []string) bool {
 func recovering(s *system.State) (names, members []string) {
 	for _, g := range s.Groups {
 		if g.RecoveredFrom != "" {
-			names, members = append(names, g.Name), append(members, g.Replicas()...)
+			names = append(names, g.Name)
+			members = append(members, g.Replicas()...)
 		}
 	}
 	return names, members
@@ -111,7 +117,7 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 		return ""
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool {
-		return n.ID != node && !slices.Contains(members, n.ID) || n.Leaving
+		return n.Leaving || (n.ID != node && !slices.Contains(members, n.ID))
 	})
 	for i := range nodes {
 		nodes[i].Dead = false // as it will be when ReplanRecovered sees the node
@@ -120,11 +126,13 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 	if err != nil {
 		return ""
 	}
+
 	for _, name := range recovered {
 		now := s.Group(name)
 		next, _ := p.Group(name)
 		votes := slices.Contains(next.Voters, node) && !slices.Contains(now.Voters, node)
-		if votes || slices.Contains(next.Learners, node) && !slices.Contains(now.Replicas(), node) {
+		learns := slices.Contains(next.Learners, node) && !slices.Contains(now.Replicas(), node)
+		if votes || learns {
 			return name
 		}
 	}

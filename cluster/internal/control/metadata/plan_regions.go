@@ -28,11 +28,13 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 		}
 		return plan(s, mirrors)
 	}
+
 	s.Regions = append(slices.Clone(s.Regions), system.Region{Name: name, Epoch: 1})
 	s.Groups = append(slices.Clone(s.Groups), system.Group{Name: name, Home: name})
 	if err := plan(s, mirrors); err != nil {
 		return err
 	}
+
 	g := s.Group(name)
 	var ready []string
 	for _, node := range g.Voters {
@@ -42,7 +44,8 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 		}
 	}
 	if len(ready) <= len(g.Voters)/2 {
-		return reject("a majority of the nodes that would store the new region's keys must be up: %s", strings.Join(g.Voters, ", "))
+		return reject("a majority of the nodes that would store the new region's keys must be up: %s",
+			strings.Join(g.Voters, ", "))
 	}
 	return nil
 }
@@ -94,11 +97,13 @@ func vacate(s *system.State, name string) error {
 		return reject("region %s is the primary region: choose another one first: phononctl region primary NAME", name)
 	case len(homes) == 1:
 		return reject("region %s is the only one that can store keys; add another first", name)
+
 	}
 	distance := placement.ByOrder(homes)
 	others := without(homes, name)
 	nearest := slices.MinFunc(others, func(a, b string) int { return distance(name, a) - distance(name, b) })
-	s.Regions, s.Groups = slices.Clone(s.Regions), slices.Clone(s.Groups)
+	s.Regions = slices.Clone(s.Regions)
+	s.Groups = slices.Clone(s.Groups)
 	s.Region(name).Removed = true
 	for i := range s.Groups {
 		if s.Groups[i].Home == name {
@@ -114,7 +119,8 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	first := s.Group(placement.System)
 	switch {
 	case slices.Contains(s.Witnesses, name):
-		return reject("region %s is a witness region and cannot store keys: phononctl region add %s makes it an ordinary one", name, name)
+		return reject("region %s is a witness region and cannot store keys: phononctl region add %s makes it an ordinary one",
+			name, name)
 	case !slices.Contains(s.Homes(), name):
 		return unknownRegion(s, name)
 	case first.Home == name:
@@ -122,6 +128,7 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == name && !n.Leaving }):
 		return reject("region %s has no node: start one there first", name)
 	}
+
 	s.Groups = slices.Clone(s.Groups)
 	s.Group(placement.System).Home = name
 	to := s.KeyPlacement()
@@ -163,7 +170,8 @@ func ownsKeys(s *system.State, name string) bool {
 		places = append(places, s.Migration.Destination())
 	}
 	return slices.ContainsFunc(places, func(p system.KeyPlacement) bool {
-		return owns(p.Slots) || owns(p.Spread) || slices.ContainsFunc(p.Rules, func(rule system.Rule) bool { return rule.Region == name })
+		byRule := slices.ContainsFunc(p.Rules, func(rule system.Rule) bool { return rule.Region == name })
+		return byRule || owns(p.Slots) || owns(p.Spread)
 	})
 }
 

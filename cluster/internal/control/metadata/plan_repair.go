@@ -66,7 +66,9 @@ func Substitute(s *system.State, h placement.Health, mirrors HasMirror) error {
 }
 
 // An editor changes the votes of groups without planning anew.
-type editor func(current []placement.Group, nodes []placement.Node, regions []string, goal placement.Goal, h placement.Health) ([]placement.Group, error)
+type editor func(
+	current []placement.Group, nodes []placement.Node, regions []string, goal placement.Goal, h placement.Health,
+) ([]placement.Group, error)
 
 func edit(s *system.State, h placement.Health, mirrors HasMirror, change editor) error {
 	nodes := PlacementNodes(stayingNodes(s), s.Witnesses, mirrors)
@@ -89,7 +91,8 @@ func edit(s *system.State, h placement.Health, mirrors HasMirror, change editor)
 }
 
 // MarkAlive clears the marks of dead nodes that have returned, and replans the replicas. down lists the nodes that do
-// not answer. Those without a mark count as voters, as they would without repair, and get their votes when they are back.
+// not answer. Those without a mark count as voters, as they would without repair, and get their votes when they are
+// back.
 func MarkAlive(s *system.State, ids, down []string, mirrors HasMirror) error {
 	clearMarks(s, ids)
 	return planWith(s, placement.Health{Down: down, Returned: ids}, mirrors)
@@ -121,6 +124,7 @@ func RepairOutlook(s *system.State, down []string, mirrors HasMirror) (helps boo
 	if LargeOutage(s, down) {
 		return false, "repair does not act while a third of the nodes are down"
 	}
+
 	after := *s
 	for _, id := range s.NodeIDs() {
 		if !slices.Contains(down, id) {
@@ -130,6 +134,7 @@ func RepairOutlook(s *system.State, down []string, mirrors HasMirror) (helps boo
 			return false, Reason(err)
 		}
 	}
+
 	var regions, stopped []string // the regions of the down voters, and the groups without a quorum
 	for i, g := range s.Groups {
 		if !slices.Equal(g.Voters, after.Groups[i].Voters) {
@@ -150,14 +155,15 @@ func RepairOutlook(s *system.State, down []string, mirrors HasMirror) (helps boo
 	case len(regions) == 0:
 		return false, "the nodes that are down have no votes left to move"
 	}
-	return false, "repair cannot help with the remaining nodes: restart the nodes that are down, or add a node in " + strings.Join(regions, " and ")
+	return false, "repair cannot help with the remaining nodes: restart the nodes that are down, or add a node in " +
+		strings.Join(regions, " and ")
 }
 
 // tolerance returns what the planned voters of a group tolerate while the given nodes are down.
 func tolerance(s *system.State, g *system.Group, down []string) placement.Tolerance {
-	return placement.ToleranceOf(g.Voters, func(id string) bool {
-		return !slices.Contains(down, id)
-	}, func(id string) string { return s.Node(id).Region })
+	up := func(id string) bool { return !slices.Contains(down, id) }
+	regionOf := func(id string) string { return s.Node(id).Region }
+	return placement.ToleranceOf(g.Voters, up, regionOf)
 }
 
 // lostWithDead describes the failures that a change stops groups from surviving, given that the dead nodes stay
@@ -167,7 +173,8 @@ func lostWithDead(before, after *system.State) (list []string) {
 	if len(dead) == 0 {
 		return nil
 	}
-	down := slices.Concat(dead, slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return after.Node(id) != nil })) // only a node that is down can be removed
+	removed := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return after.Node(id) != nil })
+	down := slices.Concat(dead, removed) // only a node that is down can be removed
 	for _, g := range after.Groups {
 		old := before.Group(g.Name)
 		if old == nil || RegionVacant(after, g.Name) {
@@ -184,7 +191,8 @@ func lostWithDead(before, after *system.State) (list []string) {
 		default:
 			continue
 		}
-		list = append(list, fmt.Sprintf("group %s would not survive the loss of %s while these nodes are down: %s", g.Name, loss, strings.Join(dead, ", ")))
+		list = append(list, fmt.Sprintf("group %s would not survive the loss of %s while these nodes are down: %s",
+			g.Name, loss, strings.Join(dead, ", ")))
 	}
 	return list
 }
