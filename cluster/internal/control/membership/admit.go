@@ -46,6 +46,7 @@ func (m *Membership) admit(a *hello, h hello) bool {
 	if !free {
 		return true
 	}
+
 	level := state.Features
 	if level < feature.Members {
 		level = min(h.Features, m.Supported(node.ID))
@@ -57,6 +58,7 @@ func (m *Membership) admit(a *hello, h hello) bool {
 			return true
 		}
 	}
+
 	state, err = m.State.Change(ctx, func(s *system.State) error {
 		metadata.RaiseFeatureLevel(s, level)
 		switch old := s.Node(node.ID); {
@@ -83,18 +85,22 @@ func (m *Membership) admit(a *hello, h hello) bool {
 
 // replaceable returns the identity of a joining node's previous data directory, or "" for a new node. If that
 // directory is still in use, or a group may need it, it explains that in the reply and returns false.
-func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.State, node system.Node) (identity string, free bool) {
+func (m *Membership) replaceable(
+	ctx context.Context, a *hello, state *system.State, node system.Node,
+) (identity string, free bool) {
 	old := state.Node(node.ID)
 	if old == nil || old.Identity == node.Identity {
 		return "", true
 	}
 	m.Learn(*old) // the old process may have joined too recently to be in the address book
 	if addr, up := m.upWith(node.ID, old.Identity); up {
-		a.Rejected = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id", node.ID, addr)
+		a.Rejected = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id",
+			node.ID, addr)
 		return "", false
 	}
 	if group := m.LeaderlessGroup(ctx, state, old); group != "" {
-		a.Wait = fmt.Sprintf("group %s has no leader, and may need the previous data directory of node %s to elect one: start the node with that directory, or first start another node of the group", group, node.ID)
+		a.Wait = fmt.Sprintf("group %s has no leader, and may need the previous data directory of node %s to elect one: start the node with that directory, or first start another node of the group",
+			group, node.ID)
 		return "", false
 	}
 	return old.Identity, true
@@ -104,7 +110,8 @@ func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.St
 // data directory, the group might never elect a leader again.
 func (m *Membership) LeaderlessGroup(ctx context.Context, s *system.State, node *system.Node) string {
 	for _, g := range s.Groups {
-		mayVote := g.Home == node.Region || slices.Contains(g.Voters, node.ID) || node.Dead && slices.Contains(g.Learners, node.ID)
+		demoted := node.Dead && slices.Contains(g.Learners, node.ID)
+		mayVote := g.Home == node.Region || slices.Contains(g.Voters, node.ID) || demoted
 		if g.Name == placement.System || !mayVote {
 			continue
 		}

@@ -40,8 +40,9 @@ func (m *Membership) Find(ctx context.Context) (*Genesis, identity.ClusterID, er
 	if err != nil {
 		return nil, id, err
 	}
-	if member := g.State.Node(m.Self().ID); member == nil || member.Identity != m.Self().Identity {
-		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the data directory mixes files from two different directories", genesisFile)
+	if !isMember(&g.State, m.Self()) {
+		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the data directory mixes files from two different directories",
+			genesisFile)
 	}
 	return g, id, nil
 }
@@ -66,12 +67,19 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		if name := m.Config.Cluster.Name; name != g.State.Name {
-			return nil, fmt.Errorf("%s belongs to cluster %q, but cluster.name says %q: a cluster cannot be renamed", path, g.State.Name, name)
+			return nil, fmt.Errorf("%s belongs to cluster %q, but cluster.name says %q: a cluster cannot be renamed",
+				path, g.State.Name, name)
 		}
 		return g, nil
 	case !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	}
+	return m.awaitCluster(ctx, path)
+}
+
+// awaitCluster greets the configured nodes until this one has joined or bootstrapped a cluster, and saves the bootstrap
+// record at path.
+func (m *Membership) awaitCluster(ctx context.Context, path string) (*Genesis, error) {
 	var logged time.Time
 	for {
 		replies, missing := m.greetAll(ctx)
@@ -82,6 +90,7 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 		if g != nil {
 			return g, writeJSON(path, g)
 		}
+
 		waits := waitReasons(replies)
 		m.Waits.Store(&waits)
 		if time.Since(logged) > joinLogInterval {
@@ -89,7 +98,8 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 			if len(waits) > 0 {
 				m.Log.Info("waiting to be admitted to the cluster", "reasons", waits)
 			} else if len(missing) > 0 {
-				m.Log.Info("waiting for all configured nodes to bootstrap the cluster; to join a running cluster, regions must list a node that is up", "missing", missing)
+				m.Log.Info("waiting for all configured nodes to bootstrap the cluster; to join a running cluster, regions must list a node that is up",
+					"missing", missing)
 			}
 		}
 		if !tasks.Sleep(ctx, joinRetryInterval) {
@@ -124,7 +134,9 @@ func (m *Membership) greetAll(ctx context.Context) (replies []hello, missing []s
 				case err != nil:
 					missing = append(missing, addr+m.whyMissing(err))
 				case h.Node.Region != r.Name:
-					replies = append(replies, hello{Rejected: fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s", addr, r.Name, h.Node.ID, h.Node.Region)})
+					why := fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s",
+						addr, r.Name, h.Node.ID, h.Node.Region)
+					replies = append(replies, hello{Rejected: why})
 				default:
 					replies = append(replies, h)
 				}
@@ -169,16 +181,19 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		nodes[a.Node.ID] = a.Node
 		features = min(features, a.Features)
 	}
+
 	if len(missing) > 0 || len(waitReasons(replies)) > 0 {
 		return nil, nil
 	}
 	if _, ok := nodes[m.Self().ID]; !ok {
-		return nil, fmt.Errorf("%w: none of the configured regions lists this node, whose address is %s", errRejected, m.Self().ClusterAddr)
+		return nil, fmt.Errorf("%w: none of the configured regions lists this node, whose address is %s",
+			errRejected, m.Self().ClusterAddr)
 	}
 	list := slices.SortedFunc(maps.Values(nodes), func(a, b system.Node) int { return cmp.Compare(a.ID, b.ID) })
 	if list[0].ID != m.Self().ID {
 		return nil, nil // another node bootstraps the cluster; a later handshake will fetch its bootstrap record
 	}
+
 	g, warnings, err := Bootstrap(m.Config, list, m.Users.Get())
 	if err != nil {
 		return nil, err
@@ -187,6 +202,7 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		m.Log.Warn(w)
 	}
 	m.Log.Info("bootstrapped cluster", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	g.State.Features = max(g.State.Features, features) // start at the feature level that all nodes support, or new commands would be rejected for a few seconds
+	// Start at the feature level that all nodes support, or new commands would be rejected for a few seconds.
+	g.State.Features = max(g.State.Features, features)
 	return g, nil
 }

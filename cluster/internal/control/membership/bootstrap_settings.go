@@ -28,7 +28,16 @@ func (m *Membership) settingsHash() string {
 		Name, Regions, Witnesses, Goal, Rules, Mirrors any
 		Default                                        config.Placement  `json:",omitempty"`
 		Users                                          map[string]string `json:",omitempty"`
-	}{c.Cluster.Name, c.Regions, c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions(), byDefault, m.Users.Get()})
+	}{
+		Name:      c.Cluster.Name,
+		Regions:   c.Regions,
+		Witnesses: c.WitnessRegions,
+		Goal:      c.SurvivalGoal,
+		Rules:     c.PlacementRules,
+		Mirrors:   c.Mirror.Regions(),
+		Default:   byDefault,
+		Users:     m.Users.Get(),
+	})
 	if err != nil {
 		panic(err) // this type always encodes
 	}
@@ -60,7 +69,8 @@ func differences(a, b hello) string {
 		case !told:
 			list = append(list, name)
 		case here != b.Settings[name]:
-			list = append(list, fmt.Sprintf("%s (%s on %s, %s on %s)", name, here, a.Node.ID, b.Settings[name], b.Node.ID))
+			list = append(list, fmt.Sprintf("%s (%s on %s, %s on %s)",
+				name, here, a.Node.ID, b.Settings[name], b.Node.ID))
 		}
 	}
 	return strings.Join(list, ", ")
@@ -84,23 +94,28 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 				setting, cmp.Or(here, "nothing"), cmp.Or(there, "nothing"), remedy))
 		}
 	}
+
 	regions := s.Homes()
-	if here := slices.DeleteFunc(conf.Homes(), func(r string) bool {
-		return slices.Contains(s.Witnesses, r)
-	}); !slices.Equal(here, intersect(regions, here)) {
-		compare("the list of names in regions", strings.Join(here, ", "), strings.Join(regions, ", "), "use phononctl region to change it. The addresses in regions are still used at every start to find the other nodes")
+	here := slices.DeleteFunc(conf.Homes(), func(r string) bool { return slices.Contains(s.Witnesses, r) })
+	if !slices.Equal(here, intersect(regions, here)) {
+		compare("the list of names in regions", strings.Join(here, ", "), strings.Join(regions, ", "),
+			"use phononctl region to change it. The addresses in regions are still used at every start to find the other nodes")
 	}
 	if len(conf.WitnessRegions) > 0 {
-		compare("witness_regions", sorted(conf.WitnessRegions), sorted(intersect(s.Witnesses, conf.Regions.Names())), "use phononctl region to change it")
+		compare("witness_regions", sorted(conf.WitnessRegions), sorted(intersect(s.Witnesses, conf.Regions.Names())),
+			"use phononctl region to change it")
 	}
-	if conf.SurvivalGoal != config.Default().SurvivalGoal { // a default value may just mean that the setting is absent, so do not warn about it
+	// A default value may just mean that the setting is absent, so do not warn about it.
+	if conf.SurvivalGoal != config.Default().SurvivalGoal {
 		compare("survival_goal", conf.SurvivalGoal, s.Goal, "use phononctl survive to change it")
 	}
 	if by := conf.DefaultPlacement; by != "" && len(s.Regions) > 1 {
-		compare("default_placement", string(by), string(metadata.DefaultPlacement(s)), "use phononctl place --default to change it")
+		compare("default_placement", string(by), string(metadata.DefaultPlacement(s)),
+			"use phononctl place --default to change it")
 	}
 	if len(conf.PlacementRules) > 0 {
-		compare("placement_rules", conf.PlacementRules.Sorted().String(), metadata.PlacementRules(s).Sorted().String(), "use phononctl place to change it")
+		compare("placement_rules", conf.PlacementRules.Sorted().String(), metadata.PlacementRules(s).Sorted().String(),
+			"use phononctl place to change it")
 	}
 	return list
 }

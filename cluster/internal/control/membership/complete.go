@@ -88,28 +88,34 @@ func (b *rejoinWatcher) check(m *Membership) {
 		*b = rejoinWatcher{}
 		return
 	}
+
 	replies := m.Survey.Nodes()
 	now := slices.Sorted(maps.Keys(replies))
 	steady := slices.Equal(now, b.up)
 	returned := slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) })
 	b.up = now
-	if !steady || !returned && !metadata.RecoveryComplete(s, now) {
+	due := returned || metadata.RecoveryComplete(s, now)
+	if !steady || !due {
 		return
 	}
+
 	generations := map[string]uint64{} // the recovered groups that are serving again, each with its recovery generation
 	for _, r := range slices.Concat(slices.Collect(maps.Values(replies))...) {
 		if spec := s.Group(r.Group); spec != nil && r.Serving {
 			generations[r.Group] = spec.RecoveryGen
 		}
 	}
-	if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
+	_, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
 		for _, g := range s.Groups {
-			if generation, leads := generations[g.Name]; g.RecoveredFrom != "" && (!leads || generation != g.RecoveryGen) {
+			generation, leads := generations[g.Name]
+			serving := leads && generation == g.RecoveryGen
+			if g.RecoveredFrom != "" && !serving {
 				return fmt.Errorf("group %s is not serving yet", g.Name)
 			}
 		}
 		return metadata.ReplanRecovered(s, now, m.Config.Mirror.Has)
-	}); err != nil {
+	})
+	if err != nil {
 		m.Log.Warn("failed to assign replicas of the recovered groups to the nodes that are up", "error", err)
 		return
 	}

@@ -29,12 +29,16 @@ type Genesis struct {
 
 // Bootstrap creates a cluster with the given nodes and initial users. It is called once per cluster, on the
 // node whose id sorts first.
-func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
+func Bootstrap(
+	conf *config.Config, nodes []system.Node, users map[string]string,
+) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
-	plan, err := placement.Plan(metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, placement.Goal(conf.SurvivalGoal))
+	candidates := metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has)
+	plan, err := placement.Plan(candidates, regions, placement.Goal(conf.SurvivalGoal))
 	if err != nil {
 		return nil, nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}
+
 	var seed [16]byte
 	rand.Read(seed[:]) // never fails
 	g = &Genesis{
@@ -89,7 +93,8 @@ func placeKeys(s *system.State, conf *config.Config) {
 		}
 	}
 	slices.Sort(s.Everywhere)
-	if len(s.Everywhere) > 0 { // older releases reject read-everywhere rules in the configuration, so require a higher level
+	// Older releases reject read-everywhere rules in the configuration, so require a higher level.
+	if len(s.Everywhere) > 0 {
 		s.Features = feature.Chunks
 	}
 }
@@ -116,12 +121,11 @@ func (g *Genesis) forNode(s *system.State, node string) *Genesis {
 	}
 	switch {
 	case len(numbers) > 0:
+		return &Genesis{State: *s, Seed: g.Seed, Numbers: numbers}
 	case g.Numbers == nil:
 		return g
-	default:
-		return nil
 	}
-	return &Genesis{State: *s, Seed: g.Seed, Numbers: numbers}
+	return nil
 }
 
 // Register initializes the system group's metadata if necessary, and records this node's addresses there. It
@@ -132,7 +136,11 @@ func (m *Membership) Register() (done bool) {
 	if err != nil {
 		panic(err) // this type always encodes
 	}
-	for _, call := range [][]command.Call{metadata.Call("SYS.INIT", first.Encode()), metadata.Call("SYS.NODE", string(self))} {
+	calls := [][]command.Call{
+		metadata.Call("SYS.INIT", first.Encode()),
+		metadata.Call("SYS.NODE", string(self)),
+	}
+	for _, call := range calls {
 		replies, err := m.State.Run(m.Tasks.Ctx, placement.System, call)
 		if err != nil {
 			return false

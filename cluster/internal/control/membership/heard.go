@@ -41,12 +41,14 @@ func (m *Membership) handleHeard(nodes []string) (map[string]time.Duration, erro
 		_, err := m.Peers.Call(ctx, node, "features", nil)
 		return err == nil
 	})
+
 	ages := map[string]time.Duration{}
 	for i, node := range nodes {
 		if answered[i] {
 			ages[node] = 0
 		}
 	}
+
 	for _, g := range m.Groups.All() {
 		for _, p := range g.Peers() {
 			if slices.Contains(nodes, p.Node) {

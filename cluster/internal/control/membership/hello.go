@@ -91,6 +91,7 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	defer c.Close()
 	deadline, _ := ctx.Deadline()
 	c.SetDeadline(deadline)
+
 	asked := m.Uptime()
 	if err := writeHello(c, m.hello()); err != nil {
 		return hello{}, err
@@ -130,7 +131,8 @@ func (m *Membership) ServeHellos(ln net.Listener) {
 				return // the hello claims a different node id than the connection
 			}
 			m.onHello(h)
-			a, clock := m.reply(h), m.Clock.Read()
+			a := m.reply(h)
+			clock := m.Clock.Read()
 			a.Clock = &clock
 			writeHello(c, a)
 		})
@@ -161,15 +163,17 @@ func (m *Membership) reply(h hello) hello {
 	if g == nil {
 		// The hashes also differ if rules or regions are merely reordered, so compare the settings too.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
-			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
+			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap",
+				a.Node.ID, differences(h, a))
 		}
 		return a
 	}
+
 	state := cmp.Or(m.State.Load(), &g.State)
 	if h.Cluster == a.Cluster && state.Version().After(h.Version) {
 		a.Latest = state
 	}
-	if member := state.Node(h.Node.ID); h.Cluster == a.Cluster && (member == nil || member.Identity != h.Node.Identity) && !IdentityRevoked(state, h.Node) {
+	if h.Cluster == a.Cluster && !isMember(state, h.Node) && !IdentityRevoked(state, h.Node) {
 		latest, err := m.newerState() // the node may have been admitted a moment ago
 		if err != nil {
 			a.Wait = err.Error()
@@ -177,29 +181,40 @@ func (m *Membership) reply(h hello) hello {
 		}
 		state = latest
 	}
-	member := state.Node(h.Node.ID)
+
 	name, told := h.Settings["cluster.name"]
 	switch {
 	case h.Cluster != "" && h.Cluster != a.Cluster:
-		a.Rejected = fmt.Sprintf("node %s belongs to cluster %s, node %s to cluster %s: one of them has the data directory of another cluster", h.Node.ID, h.Cluster, a.Node.ID, a.Cluster)
+		a.Rejected = fmt.Sprintf("node %s belongs to cluster %s, node %s to cluster %s: one of them has the data directory of another cluster",
+			h.Node.ID, h.Cluster, a.Node.ID, a.Cluster)
 	case h.Cluster == "" && told && name != g.State.Name:
-		a.Rejected = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions", h.Node.ID, name, a.Node.ID, g.State.Name)
+		a.Rejected = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions",
+			h.Node.ID, name, a.Node.ID, g.State.Name)
 	case IdentityRevoked(state, h.Node):
 		a.Replaced = true
-		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was down: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
-	case member != nil && member.Identity == h.Node.Identity:
+		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was down: keep it stopped, or remove its data_dir so that it joins as a new node",
+			h.Node.ID)
+	case isMember(state, h.Node):
 		m.Learn(h.Node)
 		a.Genesis = g.forNode(state, h.Node.ID)
 		if a.Genesis == nil {
 			a.Wait = "this node does not have the bootstrap configuration; ask another one"
 		}
-	case h.Cluster == "" && m.admit(&a, h):
-	case member == nil:
-		a.Rejected = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s", g.State.Name, g.State.ID, h.Node.ID)
+	case h.Cluster == "" && m.admit(&a, h): // admit has filled in the reply
+	case state.Node(h.Node.ID) == nil:
+		a.Rejected = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s",
+			g.State.Name, g.State.ID, h.Node.ID)
 	default:
-		a.Rejected = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too", h.Node.ID)
+		a.Rejected = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too",
+			h.Node.ID)
 	}
 	return a
+}
+
+// isMember reports whether s lists a node with the data directory that it has now.
+func isMember(s *system.State, node system.Node) bool {
+	member := s.Node(node.ID)
+	return member != nil && member.Identity == node.Identity
 }
 
 const rediscoverInterval = 10 * time.Second
@@ -215,13 +230,7 @@ func (m *Membership) Rediscover() {
 					continue
 				}
 				h, err := m.Greet(m.Tasks.Ctx, addr)
-				reason := ""
-				if h.Cluster != "" { // a node without a cluster is about to join this one, so its complaints about bootstrap settings are irrelevant
-					reason = h.Rejected
-				}
-				if errors.Is(err, transport.ErrWrongCluster) {
-					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
-				}
+				reason := rejection(h, err)
 				if reason != "" && reason != refused[addr] {
 					m.Log.Error("another node rejected this node's handshake", "addr", addr, "reason", reason)
 				}
@@ -240,4 +249,15 @@ func (m *Membership) Rediscover() {
 			return
 		}
 	}
+}
+
+// rejection returns why a greeted node rejects this one, or "".
+func rejection(reply hello, err error) string {
+	if errors.Is(err, transport.ErrWrongCluster) {
+		return "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
+	}
+	if reply.Cluster == "" {
+		return "" // it is about to join this cluster, so its complaints about bootstrap settings are irrelevant
+	}
+	return reply.Rejected
 }

@@ -63,7 +63,8 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return Identity{}, err
-	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet: adopt the configured id, which may correct one that the cluster rejected
+	case len(id.Groups) == 0 && !InCluster(dir):
+		// Not a member yet: adopt the configured id, which may correct one that the cluster rejected.
 		id.Node = cmp.Or(node, id.Node)
 		id.Region = region
 	default:
@@ -79,9 +80,11 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 func (id *Identity) check(path, node, region string) error {
 	switch {
 	case node != "" && id.Node != node:
-		return fmt.Errorf("%s belongs to node %q, but the configuration says %q: a node's id cannot change. If two nodes' directories were swapped, swap them back; a new node needs an empty one", path, id.Node, node)
+		return fmt.Errorf("%s belongs to node %q, but the configuration says %q: a node's id cannot change. If two nodes' directories were swapped, swap them back; a new node needs an empty one",
+			path, id.Node, node)
 	case id.Region != region:
-		return fmt.Errorf("%s belongs to a node in region %q, but the configuration says %q: a node cannot move between regions. If two nodes' directories were swapped, swap them back", path, id.Region, region)
+		return fmt.Errorf("%s belongs to a node in region %q, but the configuration says %q: a node cannot move between regions. If two nodes' directories were swapped, swap them back",
+			path, id.Region, region)
 	}
 	return nil
 }
@@ -91,7 +94,8 @@ func CheckIdentity(dir, node, region string) error {
 	var id Identity
 	path := filepath.Join(dir, IdentityFile)
 	switch err := readJSON(path, &id); {
-	case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission): // the operator may not be the user that runs the node
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
+		// The operator may not be the user that runs the node.
 		return nil
 	case err != nil:
 		return err

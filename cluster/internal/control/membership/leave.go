@@ -32,7 +32,11 @@ func (m *Membership) replicasMoved(id string) bool {
 			return false
 		}
 		for _, r := range g.Replicas {
-			if r.Node == g.Leader && (!r.Settled || slices.Contains(r.Voters, id) || g.Name != placement.System && slices.Contains(r.Learners, id)) {
+			if r.Node != g.Leader {
+				continue
+			}
+			holdsData := g.Name != placement.System && slices.Contains(r.Learners, id)
+			if !r.Settled || slices.Contains(r.Voters, id) || holdsData {
 				return false
 			}
 		}

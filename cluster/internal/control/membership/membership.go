@@ -1,6 +1,6 @@
 // Package membership bootstraps a cluster and admits, replaces and removes its nodes. It also owns the member
 // identity in a node's data directory, detects stale copies of that directory, and coordinates recovery from a
-// loss of quorum. Packages cluster, admin and replicamanager call it. It never changes a group's Raft configuration:
+// loss of quorum. Packages node, admin and replicamanager call it. It never changes a group's Raft configuration:
 // it changes the cluster metadata, and package rebalance follows.
 package membership
 
@@ -126,6 +126,7 @@ func (m *Membership) Nodes() []system.Node {
 	if i, ok := heard[m.Self().ID]; ok {
 		list[i] = m.Self()
 	}
+
 	order := map[string]int{}
 	for i, r := range m.Config.Regions.Names() {
 		order[r] = i

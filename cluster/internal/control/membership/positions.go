@@ -54,7 +54,8 @@ func OpenPositions(dir, identity string) (*Positions, error) {
 		err = json.Unmarshal(b, &known)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: if it is damaged, remove it: the other nodes have the same information", p.path, err)
+		return nil, fmt.Errorf("%s: %w: if it is damaged, remove it: the other nodes have the same information",
+			p.path, err)
 	}
 	for identity, r := range known {
 		p.add(identity, r)
@@ -174,7 +175,8 @@ func (p *Positions) hasMet(node string) bool {
 // save writes the known positions to disk if they have changed.
 func (p *Positions) save() error {
 	p.mu.Lock()
-	all, unsaved := p.copyKnown(), p.unsaved
+	all := p.copyKnown()
+	unsaved := p.unsaved
 	p.unsaved = false
 	p.mu.Unlock()
 	if !unsaved {

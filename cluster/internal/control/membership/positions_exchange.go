@@ -45,12 +45,14 @@ func (m *Membership) ExchangeAllPositions(g *Genesis) {
 			addrs[addr] = true
 		}
 	}
-	for _, node := range g.State.Nodes { // add the members' last known addresses, which may differ from the configured ones
+	// Add the members' last known addresses, which may differ from the configured ones.
+	for _, node := range g.State.Nodes {
 		if addr, ok := m.Book.Addr(node.ID); ok {
 			addrs[addr] = true
 		}
 	}
 	delete(addrs, m.Self().ClusterAddr)
+
 	var wg sync.WaitGroup
 	for addr := range addrs {
 		wg.Go(func() { _, _ = m.Greet(ctx, addr) })
@@ -145,6 +147,7 @@ func (m *Membership) report(ctx context.Context, confirmed map[string]nodePositi
 	if err != nil {
 		panic(err) // this type always encodes
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
 	behind := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {

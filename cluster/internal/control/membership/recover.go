@@ -44,6 +44,7 @@ func (m *Membership) survivors(name string) (list []Survivor, unreachable []stri
 		}
 		return e, json.Unmarshal(out, &e)
 	})
+
 	state := m.State.Load()
 	for _, node := range state.Nodes {
 		e, ok := replies[node.ID]
@@ -56,7 +57,8 @@ func (m *Membership) survivors(name string) (list []Survivor, unreachable []stri
 		}
 	}
 	if len(list) == 0 {
-		return nil, nil, fmt.Errorf("no reachable node has a replica of group %s. If it was just recovered, wait a few seconds; otherwise start a node that had one, or restore a backup", name)
+		return nil, nil, fmt.Errorf("no reachable node has a replica of group %s. If it was just recovered, wait a few seconds; otherwise start a node that had one, or restore a backup",
+			name)
 	}
 	slices.SortStableFunc(list, func(a, b Survivor) int {
 		return -cmp.Or(cmp.Compare(a.Position.Term, b.Position.Term), cmp.Compare(a.Position.Index, b.Position.Index))
@@ -85,7 +87,8 @@ func (m *Membership) checkRecoverable(name string, strict bool) (first string, e
 		case g.Name == name && g.Leader != "":
 			return "", fmt.Errorf("group %s has a leader: there is nothing to recover", name)
 		case (g.Name == name || g.Name == placement.System) && g.WhyHidden() != "":
-			return "", fmt.Errorf("group %s may be serving: %s; repair the network instead, or use another node", g.Name, g.WhyHidden())
+			return "", fmt.Errorf("group %s may be serving: %s; repair the network instead, or use another node",
+				g.Name, g.WhyHidden())
 		case g.Name == name && g.Spare() >= 0:
 			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
 		case g.Name != placement.System || g.Leader != "":
@@ -124,7 +127,8 @@ func (m *Membership) Recover(name, from string) error {
 	}
 	best := list[0]
 	if best.Replica != from {
-		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was just recovered: run the command again", best.Replica, best.Node, from)
+		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was just recovered: run the command again",
+			best.Replica, best.Node, from)
 	}
 	up := slices.DeleteFunc(m.State.Load().NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
 	return m.recoverFrom(name, best, up)
@@ -171,7 +175,9 @@ type SystemRecovery struct {
 
 // Plan returns the metadata of the recovered system group, and the command that stores it. The argument replica
 // is the encoded metadata in the surviving replica, and known is the copy that its node has cached.
-func (r *SystemRecovery) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
+func (r *SystemRecovery) Plan(
+	replica string, known *system.State, mirrors func(region string) bool,
+) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
 		err = metadata.RecoverGroup(next, placement.System, r.Replica, r.Up, mirrors)

@@ -20,11 +20,13 @@ func LoadState(dir string, g *Genesis) (*system.State, error) {
 	if err == nil {
 		s, err = system.Decode(s.Encode())
 	}
-	if err != nil || s.ID != g.State.ID || !s.Newer(&g.State) {
-		if errors.Is(err, os.ErrNotExist) {
-			err = nil
-		}
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return &g.State, nil
+	case err != nil:
 		return &g.State, err
+	case s.ID != g.State.ID || !s.Newer(&g.State):
+		return &g.State, nil
 	}
 	return s, nil
 }
